@@ -29,7 +29,8 @@ from kapi.storage.memory import MemoryStorage
 from kcore.env import Env
 
 GROUP = '/registry/rbac.authorization.k8s.io/'
-ROLES, PODS = 1_000, 5_000
+ROLES = 1_000
+PODS = 5_000
 ISSUER = 'https://kubernetes.default.svc'
 Call = Callable[[], Awaitable[object]]
 
@@ -46,7 +47,8 @@ def loaded(env: Env) -> Cache:
     for i in range(ROLES):
         rule = {'verbs': ['get', 'list'], 'apiGroups': ['', 'apps'], 'resources': ['pods', 'deployments']}
         put(f'{GROUP}roles/', f'ns-{i}/r', rules=[rule])
-        subject, ref = {'kind': 'User', 'name': f'user-{i}'}, {'kind': 'Role', 'name': 'r'}
+        subject = {'kind': 'User', 'name': f'user-{i}'}
+        ref = {'kind': 'Role', 'name': 'r'}
         put(f'{GROUP}rolebindings/', f'ns-{i}/b', subjects=[subject], roleRef=ref)
     for i in range(PODS):
         volumes = [{'name': 'v', 'secret': {'secretName': f's-{i}'}}]
@@ -56,7 +58,9 @@ def loaded(env: Env) -> Cache:
 
 
 def cases(cache: Cache, env: Env) -> dict[str, Call]:
-    rbac, node, fairness = Rbac(cache), NodeAuthorizer(cache), Fairness(cache, 600, now)
+    rbac = Rbac(cache)
+    node = NodeAuthorizer(cache)
+    fairness = Fairness(cache, 600, now)
     tokens = Tokens(FixedKeys(key_set(new_key())), ISSUER, (ISSUER,), env)
     accounts = ServiceAccountTokens(tokens, cache, env)
     entry = cache.peek('/registry/serviceaccounts/default/app')
@@ -85,7 +89,8 @@ def cases(cache: Cache, env: Env) -> dict[str, Call]:
 
 async def per_second(call: Call, seconds: float, env: Env) -> float:
     await call()
-    begun, count = env.clock.monotonic(), 0
+    begun = env.clock.monotonic()
+    count = 0
     while (took := env.clock.monotonic() - begun) < seconds:
         for _ in range(100):
             await call()

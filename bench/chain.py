@@ -41,7 +41,8 @@ from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab import progress
 
-CALLS, SMOKE_CALLS = 3_000, 30
+CALLS = 3_000
+SMOKE_CALLS = 30
 WARM_CALLS = 20
 MERGE = 'application/merge-patch+json'
 Samples = dict[str, list[float]]
@@ -55,7 +56,8 @@ class Body:
     """A request body that has arrived."""
 
     def __init__(self, data: bytes) -> None:
-        self._data, self.total_bytes = data, len(data)
+        self._data = data
+        self.total_bytes = len(data)
 
     def is_eof(self) -> bool:
         return True
@@ -74,7 +76,8 @@ class TimedChain:
     """The admission chain, and how long it took."""
 
     def __init__(self, inner: Chain, samples: Samples) -> None:
-        self._inner, self._samples = inner, samples
+        self._inner = inner
+        self._samples = samples
         self.mutates = inner.mutates
 
     async def mutate(self, a: Attributes) -> None:

@@ -33,7 +33,8 @@ async def test_call({fixture}, n):
 
 @contextlib.contextmanager
 def timed(figures: Figures) -> Iterator[None]:
-    wall, cpu = time.perf_counter(), time.process_time()
+    wall = time.perf_counter()
+    cpu = time.process_time()
     yield
     figures.add(ms=1000 * (time.perf_counter() - wall), cpu_ms=1000 * (time.process_time() - cpu))
 
@@ -45,7 +46,8 @@ def under_pytest(fixture: str, count: int) -> None:
         calls = [[time.time(), 0.0]]
         subprocess.check_output([sys.executable, '-m', 'pytest', '-p', 'kubeling.pytest_plugin'], cwd=folder, env=env)
         calls += map(json.loads, Path(folder, 'calls').read_text().splitlines())
-    first, further = Figures(), Figures()
+    first = Figures()
+    further = Figures()
     for before, after in pairwise(calls):
         (further if first.values else first).add(ms=1000 * (after[0] - before[0]), cpu_ms=1000 * (after[1] - before[1]))
     emit('cluster', f'{fixture}: pytest to first call', first)
@@ -53,7 +55,8 @@ def under_pytest(fixture: str, count: int) -> None:
 
 
 async def many(count: int) -> None:
-    serving, whole = Figures(), Figures()
+    serving = Figures()
+    whole = Figures()
     async with testing.Cluster() as first, contextlib.AsyncExitStack() as others:
         await first.clock.advance(0)
         before = rss_mb(os.getpid())

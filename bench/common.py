@@ -159,11 +159,13 @@ def etcd(binary: str) -> Iterator[Target]:
     """A fresh etcd of MEMBERS processes, with its own defaults."""
     with tempfile.TemporaryDirectory(prefix='bench-') as directory:
         ports = free_ports(2 * MEMBERS)
-        clients, peers = ports[:MEMBERS], ports[MEMBERS:]
+        clients = ports[:MEMBERS]
+        peers = ports[MEMBERS:]
         cluster = ','.join(f'm{i}=http://127.0.0.1:{p}' for i, p in enumerate(peers))
         with _processes() as start:
             for i, (client, peer) in enumerate(zip(clients, peers, strict=True)):
-                ours, theirs = f'http://127.0.0.1:{client}', f'http://127.0.0.1:{peer}'
+                ours = f'http://127.0.0.1:{client}'
+                theirs = f'http://127.0.0.1:{peer}'
                 start(
                     [
                         binary,

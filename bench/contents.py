@@ -39,8 +39,11 @@ ROWS = {
 """The rows of the comparison with Kubernetes, and their labels."""
 _WIRES = ('start', 'deployments', '*/json-*', '*/protobuf-http2', 'create-pods/*', 'list-pods/*')
 """In the other rows, protobuf over HTTP/1.1 is no better for either side than these wires."""
-_ONE, _HUNDRED, _THOUSAND = '1 clients', '100 clients', '1000 clients'
-_CROWD, _OWN = '1000 watchers, 16 writers', '1000 watchers, own connections, 16 writers'
+_ONE = '1 clients'
+_HUNDRED = '100 clients'
+_THOUSAND = '1000 clients'
+_CROWD = '1000 watchers, 16 writers'
+_OWN = '1000 watchers, own connections, 16 writers'
 _ETCD, _GRPC, _BUSY = (f'--vs etcd{more} --seconds 1.5' for more in ('', ' --protocol etcd', ' --beside 4'))
 _RATE = 'ops_per_s|wins_per_s|events_per_s'
 _WORKLOADS = (

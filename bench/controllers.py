@@ -61,14 +61,18 @@ async def requests(client: Client) -> float:
 
 
 async def measure(data: Path, sets: int, idle_s: float) -> Figures:
-    env, figures = Env.real(), Figures()
+    env = Env.real()
+    figures = Figures()
     async with Client(load(data / 'kubeconfig', env), env, user_agent='bench') as client, asyncio.TaskGroup() as group:
-        informer, changed = Informer(client, REPLICASETS), asyncio.Event()
+        informer = Informer(client, REPLICASETS)
+        changed = asyncio.Event()
         informer.on_change(lambda _old, _new: changed.set())
         watching = start(group, 'informer', informer.run())
         await informer.synced()
         processes = managers(data)
-        cpu, calls, began = cpu_s(processes), await requests(client), now()
+        cpu = cpu_s(processes)
+        calls = await requests(client)
+        began = now()
         slots = asyncio.Semaphore(PARALLEL)
 
         async def create(number: int) -> None:
@@ -88,7 +92,8 @@ async def measure(data: Path, sets: int, idle_s: float) -> Figures:
             rss_mb=max(p.memory_info().rss for p in processes) / 2**20,
         )
         await asyncio.sleep(min(idle_s, 5.0))  # events and garbage of the burst
-        cpu, began = cpu_s(processes), now()
+        cpu = cpu_s(processes)
+        began = now()
         await asyncio.sleep(idle_s)
         figures.add(idle_cpu_percent=(cpu_s(processes) - cpu) * 100 / (now() - began))
         watching.cancel()

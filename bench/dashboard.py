@@ -90,7 +90,8 @@ def renderers(browser: Browser) -> list[psutil.Process]:
 
 
 def watched(browser: Browser, server: Server, pods: int, tabs: int, seconds: float) -> Figures:
-    figures, count = Figures(), int(seconds * CHANGES_PER_S)
+    figures = Figures()
+    count = int(seconds * CHANGES_PER_S)
     change = b'{"metadata":{"labels":{"tabs":"%d"}}}' % tabs
     patches = [request('PATCH', f'{PODS}/pod-{i % pods}', change, 'application/merge-patch+json') for i in range(count)]
     with browser.new_context(ignore_https_errors=True) as context:

@@ -86,7 +86,8 @@ async def _measure(server: Server, numbers: Iterator[int], case: tuple[int, int,
                 break
         bodies = {number: definition(number, levels) for number in islice(numbers, measured)}
         gets: list[float] = []
-        reading, cpu = group.create_task(_read(reader, gets)), server.cpu_s()
+        reading = group.create_task(_read(reader, gets))
+        cpu = server.cpu_s()
         times = [await _register(writer, number, body) for number, body in bodies.items()]
         reading.cancel()
         figures.add(

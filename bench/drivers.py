@@ -65,7 +65,8 @@ class KstoreDriver:
 
     def __init__(self, client: StoreClient) -> None:
         assert client.endpoint is not None
-        self._client, self.endpoint = client, client.endpoint
+        self._client = client
+        self.endpoint = client.endpoint
         self._errors: list[StoreError] = []
         """What ended watches before their time."""
         self.put = client.put
@@ -116,7 +117,8 @@ class EtcdDriver:
     """The driver for etcd's protocol. Watches of one connection share one stream, as clientv3's do."""
 
     def __init__(self, client: Client, endpoint: tuple[str, int]) -> None:
-        self._client, self.endpoint = client, endpoint
+        self._client = client
+        self.endpoint = endpoint
         self._watch: Stream | None = None
         self._created: deque[asyncio.Future[None]] = deque()
         self._watchers: list[OnEvents] = []

@@ -82,7 +82,8 @@ def measure(fault: signal.Signals, target: Target) -> Figures:
 
 def run(settings: Settings) -> None:
     trials = 1 if settings.smoke else max(20, settings.runs)
-    killed, stopped = partial(measure, signal.SIGKILL), partial(measure, signal.SIGSTOP)
+    killed = partial(measure, signal.SIGKILL)
+    stopped = partial(measure, signal.SIGSTOP)
     compare(
         replace(settings, runs=trials), 'failover', f'kill -9 leader, {trials} trials', killed, 'median_ms', each_s=2.5
     )

@@ -200,7 +200,8 @@ class Case:
     def sum_up(self) -> Figures:
         for who, (alone, crowded) in self.times.items():
             for rank, p in (('p50', 0.5), ('p99', 0.99)):
-                first, second = percentile(sorted(alone), p), percentile(sorted(crowded), p)
+                first = percentile(sorted(alone), p)
+                second = percentile(sorted(crowded), p)
                 self.figures.add(
                     **{
                         f'{who}_{rank}_ms': first * 1000,
@@ -213,16 +214,20 @@ class Case:
 
 
 def measure(runner: asyncio.Runner, directory: Path, admin: Server, name: str, settings: Settings) -> Figures:
-    quiet, manager = known_as(admin, directory, 'quiet'), known_as(admin, directory, MANAGER)
+    quiet = known_as(admin, directory, 'quiet')
+    manager = known_as(admin, directory, MANAGER)
     case = Case()
     for _ in range(1 if settings.smoke else ROUNDS * settings.runs):
         case.add(0, runner.run(both(quiet, manager, settings.seconds)))
         connections = 5 if settings.smoke else FLOOD_CONNECTIONS
         with flooding(admin, directory, name, connections) as flood:
             pids = {'server': admin.pid, 'flood': flood.pid, 'clients': os.getpid()}
-            begun, answered, before = now(), flood.answered.value, {who: cpu_s(pid) for who, pid in pids.items()}
+            begun = now()
+            answered = flood.answered.value
+            before = {who: cpu_s(pid) for who, pid in pids.items()}
             times = runner.run(both(quiet, manager, settings.seconds))
-            took, answered = now() - begun, flood.answered.value - answered
+            took = now() - begun
+            answered = flood.answered.value - answered
             case.figures.add(**{f'{who}_cpu': (cpu_s(pid) - before[who]) / took for who, pid in pids.items()})
         case.add(1, times)
         case.figures.add(flood_per_s=answered / took, flood_times=answered / max(len(times[0]), 1))

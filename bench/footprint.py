@@ -34,7 +34,8 @@ SETTLE_S = IDLE_S = 15.0
 
 def kctl(verb: str, *flags: str, group: str = 'cluster') -> float:
     """Seconds from the start of the interpreter to its exit."""
-    argv, began = [sys.executable, '-m', 'kctl', group, verb, *flags], now()
+    argv = [sys.executable, '-m', 'kctl', group, verb, *flags]
+    began = now()
     env = os.environ | OFFLINE | {'PYTHONDONTWRITEBYTECODE': ''}
     done = subprocess.run(argv, env=env, capture_output=True, text=True, check=False)
     if done.returncode:

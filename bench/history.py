@@ -20,7 +20,9 @@ from bench.figures import Figures, emit
 from kcore.contracts.causes import HEADER, Cause
 from scripts.lab import progress
 
-CLIENTS, ROUNDS, WRITES = 10, 10, 500
+CLIENTS = 10
+ROUNDS = 10
+WRITES = 500
 TIMELINE = '/kubeling/timeline'
 CHANGE = b'{"metadata":{"annotations":{"turn":"%d"}}}'
 CASES: dict[str, Callable[[int], bytes]] = {
@@ -69,7 +71,8 @@ async def _queries(server: Server) -> None:
         for name, path in QUERIES.items():
             figures = Figures()
             for _ in range(3):
-                began, cpu = now(), server.cpu_s()
+                began = now()
+                cpu = server.cpu_s()
                 await _send(connection, iter([request('GET', path)]))
                 figures.add(wall_ms=(now() - began) * 1000, cpu_ms=(server.cpu_s() - cpu) * 1000)
             emit('history', name, figures)

@@ -38,7 +38,8 @@ from scripts.lab import progress
 BACKEND, OURS, NGINX, SEVERAL = (f'127.241.{os.getpid() % 256}.{n}' for n in range(1, 5))
 PORTS = {'http': 18080, 'https': 18443}
 CORES = sorted(os.sched_getaffinity(0))
-PROXY_CORE, OTHER_CORES = CORES[:1], CORES[1:] or CORES
+PROXY_CORE = CORES[:1]
+OTHER_CORES = CORES[1:] or CORES
 WARM_UP_REQUESTS = 15
 """The number of warm-up requests on each TLS connection."""
 HOST = 'app-50.example.com'
@@ -90,7 +91,8 @@ async def proxy(address: str, ready: Connection) -> None:
             paths.add('prefix', path, Rule((Backend('ns/app'),), Limits(read_s=60)))
     endpoints = [(BACKEND, PORTS['http'])]
     server = Server(Pool(lambda service, port: endpoints, from_host), random.Random())
-    plain, secure = Site({b'': hosts}), Site({b'': hosts}, {b'': certificates.fallback()})
+    plain = Site({b'': hosts})
+    secure = Site({b'': hosts}, {b'': certificates.fallback()})
     assert not server.serve({(address, PORTS['http']): plain, (address, PORTS['https']): secure})
     gc.set_threshold(*GC_THRESHOLDS)
     gc.freeze()
@@ -150,7 +152,8 @@ def h2load(mode: str, seconds: float, connections: int, address: str, mark: Mark
                 mark()
                 time.sleep(seconds)
                 mark()
-                took, text = now() - began, log.read()
+                took = now() - began
+                text = log.read()
             finally:
                 child.kill()
     rows = [line.split() for line in text.splitlines()[1:-1]]  # start, status, microseconds
@@ -186,7 +189,8 @@ def scaling(settings: Settings, load: Load) -> None:
     counts = [n for n in (1, 2, 4, 8) if n <= len(CORES)]
     for count in progress.steps(counts, settings.runs * (settings.seconds + 1), '{} processes'):
         with contextlib.ExitStack() as stack:
-            pids, figures = [stack.enter_context(process(partial(proxy, SEVERAL))) for _ in range(count)], Figures()
+            pids = [stack.enter_context(process(partial(proxy, SEVERAL))) for _ in range(count)]
+            figures = Figures()
             for _ in range(settings.runs):
                 measure(figures, load, SEVERAL, pids)
         emit('ingress', f'{count} processes, post', figures)
@@ -198,7 +202,8 @@ def run(settings: Settings) -> None:
         return
     raise_open_files()
     with contextlib.ExitStack() as stack:
-        folder, seconds = Path(stack.enter_context(tempfile.TemporaryDirectory())), max(1, round(settings.seconds))
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        seconds = max(1, round(settings.seconds))
         (folder / 'pair.pem').write_bytes(b''.join(certificates.self_signed(HOST, [HOST])))
         (script := folder / 'report.lua').write_text(REPORT)
         for name, text in SCRIPTS.items():
@@ -211,7 +216,8 @@ def run(settings: Settings) -> None:
         loads = dict(cases(settings, script, seconds))
         settings.plan(len(loads), 2 * seconds + 1)
         for case, load in loads.items():
-            mine, peer = Figures(), Figures()
+            mine = Figures()
+            peer = Figures()
             for _ in settings.runs_of(case):
                 measure(mine, load, OURS, [ours])
                 measure(peer, load, NGINX, [theirs])

@@ -26,7 +26,9 @@ from kcore.env import Env
 from kcore.logql.model import SECOND, Search, format_nano
 from scripts.lab import progress
 
-PODS, HOURS, HOUR = 100, 24, 3600 * SECOND
+PODS = 100
+HOURS = 24
+HOUR = 3600 * SECOND
 START = 1_767_225_600 * SECOND
 RARE, RARE_ID = 'segfault', '7f3a9c0de1b24455'
 """Search terms that occur in only three lines, one of them in the last hour."""
@@ -46,7 +48,8 @@ def formats(rng: random.Random) -> list[Callable[[], str]]:
     letters = 'eeeetttaaaooiinnsshhrrdlcumwfgypbvk'
     words = [''.join(rng.choices(letters, k=rng.randint(2, 10))) for _ in range(2000)]
     words[20] = 'timeout'
-    zipf, n = list(itertools.accumulate(1 / rank for rank in range(1, len(words) + 1))), rng.randrange
+    zipf = list(itertools.accumulate(1 / rank for rank in range(1, len(words) + 1)))
+    n = rng.randrange
 
     def prose(count: int) -> str:
         return ' '.join(rng.choices(words, cum_weights=zipf, k=count))
@@ -54,7 +57,8 @@ def formats(rng: random.Random) -> list[Callable[[], str]]:
     def any_of(*choices: str) -> Callable[[], str]:
         return lambda: rng.choice(choices)
 
-    message, name = any_of(*(prose(6) for _ in range(40))), any_of(*words[15:35])
+    message = any_of(*(prose(6) for _ in range(40)))
+    name = any_of(*words[15:35])
     level = any_of(*['info'] * 16, 'debug', 'debug', 'warn', 'error')
     ticks = itertools.accumulate(n(2 * SECOND) for _ in itertools.count())
 
@@ -114,22 +118,28 @@ def measure(root: Path, pods: int, size: int) -> dict[str, dict[str, float]]:
     for number in range(pods):
         labels = {'namespace': f'team-{number % 8}', 'pod': f'app-{number}', 'container': 'main', 'node': 'node-1'}
         sources.append(source.Source(root / 'pods' / str(number) / 'main' / '0.log', labels.copy))
-    retention, metrics = settings.Retention(1 << 30, 7 * 24 * HOUR), settings.Metrics(CollectorRegistry())
+    retention = settings.Retention(1 << 30, 7 * 24 * HOUR)
+    metrics = settings.Metrics(CollectorRegistry())
     copier = writer.Writer(Env.real(), root / 'logstore', retention, metrics)
     text = cpu = wall = 0.0
     for written in write_hours([s.path for s in sources], size):
-        cpu, wall, left = cpu - time.process_time(), wall - time.perf_counter(), sources
+        cpu = cpu - time.process_time()
+        wall = wall - time.perf_counter()
+        left = sources
         while left:
             copier.copy(left)
             left = [s for s in left if s.behind]
-        text, cpu, wall = text + written / 1e6, cpu + time.process_time(), wall + time.perf_counter()
+        text = text + written / 1e6
+        cpu = cpu + time.process_time()
+        wall = wall + time.perf_counter()
     shutil.rmtree(root / 'pods')  # the searches find deleted pods
     disk = sum(file.stat().st_size for file in (root / 'logstore').iterdir()) / 1e6
     found = {'ingest': {'mb': text, 'mb_per_cpu_s': text / cpu, 'mb_per_s': text / wall, 'disk_pct': 100 * disk / text}}
     for case, (query, hours, expected) in SEARCHES.items():
         end = START + HOURS * HOUR
         asked = Search('lines', query, end - hours * HOUR, end, step=60 * SECOND)
-        cpu, wall = time.process_time(), time.perf_counter()
+        cpu = time.process_time()
+        wall = time.perf_counter()
         answer = search.Searcher(copier.store, asked, lambda: None).answer()
         found[case] = {'cpu_ms': 1e3 * (time.process_time() - cpu), 'ms': 1e3 * (time.perf_counter() - wall)}
         assert len(answer['entries']) == expected if expected else answer['ranges'][0], case

@@ -30,7 +30,8 @@ from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab, Machine, unavailable
 
 DEFAULT = '/api/v1/namespaces/default'
-PORT, DIRECT_PORT = 8080, 8081
+PORT = 8080
+DIRECT_PORT = 8081
 LOADS = {'requests_per_s': ('/',), 'connections_per_s': ('/', '-HConnection: close'), 'mib_per_s': ('/mib',)}
 """Figure → path and options of wrk."""
 IDLE_S = 20.0
@@ -89,7 +90,8 @@ def _traffic(settings: Settings, mode: str) -> None:
         address = _running(api)[-1]['status']['podIP']
         in_pod = partial(km1.run, 'kctl', 'exec', 'client-km1', '--')
         until('nginx', lambda: not in_pod(WRK, '-d1', f'http://{address}:{PORT}', check=False).returncode)
-        ours, direct = Figures(), Figures()
+        ours = Figures()
+        direct = Figures()
         sides = (ours, in_pod, f'{address}:{PORT}'), (direct, km1.run, f'{km2.address}:{DIRECT_PORT}')
         command = WRK, '-t1', '-c16', f'-d{max(1, round(settings.seconds))}'
         for name, (path, *options) in [*LOADS.items()] * settings.runs:

@@ -15,14 +15,16 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
 from scripts.lab import localcluster, progress
 
-OBJECTS, OBJECT_KB = 5_000, 2
+OBJECTS = 5_000
+OBJECT_KB = 2
 
 
 def run(settings: Settings) -> None:
     if not (found := etcds()):
         print('bench move: skipped: there is no etcd here', file=sys.stderr)
         return
-    objects, figures = 10 if settings.smoke else OBJECTS, Figures()
+    objects = 10 if settings.smoke else OBJECTS
+    figures = Figures()
     progress.plan(1, 15)
     settings.plan(1, 12)
     progress.step('filling a cluster')

@@ -78,7 +78,9 @@ def run_benchmark(argv: Sequence[str]) -> list[Record]:
 
 def measure(name: str, runs: int = RUNS, more: Sequence[str] = (), run: Run = run_benchmark) -> Measurement:
     """Run the commands of a table, each with the arguments `more`. Raises CannotRun."""
-    table, busy, began = TABLES[name], psutil.cpu_percent(0.5), now()
+    table = TABLES[name]
+    busy = psutil.cpu_percent(0.5)
+    began = now()
     metrics = {metric for view in table.views for metric in view.metrics}
     records = [r for command in table.commands for r in _repeated([*shlex.split(command), *more], runs, metrics, run)]
     about = {'date': f'{datetime.datetime.now(datetime.UTC):%F}', **machine(), 'busy_percent': round(busy)}
@@ -127,7 +129,8 @@ def _shown(name: str, measured: Measurement) -> list[Record]:
 
 
 def caption(name: str, measured: Measurement) -> str:
-    about, shown = measured.about, _shown(name, measured)
+    about = measured.about
+    shown = _shown(name, measured)
     runs = min(r['runs'] for r in shown)
     notes = [
         about['date'],

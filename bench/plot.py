@@ -17,7 +17,9 @@ from bench.contents import ROWS
 from bench.goals import KUBERNETES, matching
 from bench.tables import Record, number
 
-OURS, PEER, MISSED = '#1f6fb2', '#d9730d', '#a9c7e3'
+OURS = '#1f6fb2'
+PEER = '#d9730d'
+MISSED = '#a9c7e3'
 ADVANTAGES = {'ops_per_s': 'Rate: times higher', 'cpu_us': 'CPU: times less', 'p99_ms': 'p99: times lower'}
 WATCH_CASE = re.compile(r'(?P<watchers>\d+) watchers(?P<own>, own connections)?, \d+ writers')
 WATCH_PANELS = {
@@ -93,9 +95,11 @@ def _watches(picture: Figure, records: Sequence[Record]) -> str:
 def _curve(axes: Axes, points: dict[int, Record], side: str, *, own: bool) -> None:
     if not points:
         return
-    watchers, records = list(points), list(points.values())
+    watchers = list(points)
+    records = list(points.values())
     label = f'{records[0]["peer"] if side else "Kubeling"}, {"own" if own else "shared"} connections'
-    color, values = PEER if side else OURS, [r[f'{side}value'] for r in records]
+    color = PEER if side else OURS
+    values = [r[f'{side}value'] for r in records]
     axes.plot(watchers, values, 's--' if own else 'o-', color=color, label=label)
     ranges = [r.get(f'{side}range', (value, value)) for r, value in zip(records, values, strict=True)]
     axes.fill_between(watchers, *zip(*ranges, strict=True), color=color, alpha=0.15, linewidth=0)

@@ -37,12 +37,14 @@ class BenchError(Exception):
 
 
 RATE_PER_S = 10
-WARM, BURST = 10, 100
+WARM = 10
+BURST = 100
 IDLE_AT = (0, 110, 500)
 FIRST_NODE_MOST = 110
 SETTLE_S = 5.0
 """The time after the last start or end in which an agent sends its events and statuses, and becomes idle."""
-LOG_LINE, LOG_LINES = 'x' * 99, 200_000
+LOG_LINE = 'x' * 99
+LOG_LINES = 200_000
 PORT_BASE = 11900
 NODES = ('node-1', 'node-2', 'node-3')
 """The nodes. Each has only 253 pod addresses, since its part of the cluster's range is a /24."""
@@ -146,7 +148,9 @@ class Watcher:
 
 class Bench:
     def __init__(self, client: Client, watcher: Watcher, costs: Costs) -> None:
-        self._client, self._watcher, self._costs = client, watcher, costs
+        self._client = client
+        self._watcher = watcher
+        self._costs = costs
         self._agents = costs.agents()
         self._serial = 0
 
@@ -174,7 +178,8 @@ class Bench:
     async def burst(self, count: int, figures: Figures) -> None:
         """Create all pods at once, and measure the starts per second and what one costs each part of the cluster."""
         born: dict[str, float] = {}
-        before, began = self._costs.now(), now()
+        before = self._costs.now()
+        began = now()
         async with asyncio.TaskGroup() as group:
             for _ in range(count):
                 start(group, 'create', self._create(born))
@@ -214,7 +219,8 @@ class Bench:
     async def idle(self, seconds: float, figures: Figures) -> None:
         await asyncio.sleep(SETTLE_S)
         agents = self._agents if len(self._watcher.running) > FIRST_NODE_MOST else self._agents[:1]
-        before, began = [sum(a.cpu_times()[:2]) for a in agents], now()
+        before = [sum(a.cpu_times()[:2]) for a in agents]
+        began = now()
         await asyncio.sleep(seconds)
         used = sum(sum(a.cpu_times()[:2]) - b for a, b in zip(agents, before, strict=True))
         memory = max((a.memory_full_info() for a in agents), key=lambda m: m.uss)
@@ -237,7 +243,9 @@ class Bench:
 async def _measure(data: Path, settings: Settings, cases: dict[str, Figures]) -> None:
     """Measure all cases, and put their figures into `cases`."""
     env = Env.real()
-    paced, burst, logs = Figures(), Figures(), Figures()
+    paced = Figures()
+    burst = Figures()
+    logs = Figures()
     idle = {n: Figures() for n in ((0, 2) if settings.smoke else IDLE_AT)}
     cases |= {f'idle, {count} pods': figures for count, figures in idle.items()}
     cases |= {f'create to Running, {RATE_PER_S}/s': paced, 'burst': burst, 'logs of one container': logs}

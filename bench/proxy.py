@@ -32,7 +32,9 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from scripts.lab import progress
 
-BACKEND, FRONT, NAMES = '127.20.0.1', '127.20.0.2', '127.20.0.3'
+BACKEND = '127.20.0.1'
+FRONT = '127.20.0.2'
+NAMES = '127.20.0.3'
 PORT = 18080
 BLOCK = bytes(1 << 20)
 CLIENTS = 8
@@ -109,13 +111,16 @@ def used_us(pid: int) -> float:
 
 
 def download(side: Side, seconds: float) -> Figures:
-    buffer, total = bytearray(1 << 20), 0
+    buffer = bytearray(1 << 20)
+    total = 0
     with socket.create_connection((side.host, PORT)) as client:
         client.sendall(b'd')
-        before, began = used_us(side.pid), now()
+        before = used_us(side.pid)
+        began = now()
         while now() - began < seconds:
             total += client.recv_into(buffer)
-        took, cpu = now() - began, used_us(side.pid) - before
+        took = now() - began
+        cpu = used_us(side.pid) - before
     found = Figures()
     found.add(mb_per_s=total / took / 1e6, cpu_ms_per_gb=cpu / 1e3 / (total / 1e9))
     return found
@@ -124,7 +129,8 @@ def download(side: Side, seconds: float) -> Figures:
 def timed(side: Side, seconds: float, once: Callable[[], Any]) -> Figures:
     """Time repeated calls of `once`, one after the other in this process."""
     times: list[float] = []
-    before, end = used_us(side.pid), now() + seconds
+    before = used_us(side.pid)
+    end = now() + seconds
     while (started := now()) < end:
         once()
         times.append(now() - started)
@@ -190,9 +196,11 @@ def run(settings: Settings) -> None:
     settings.plan(len(CASES), 2 * settings.seconds)
     progress.plan(1, settings.seconds)
     with process(backend) as behind, process(proxy) as between, process(names) as name_server:
-        direct, proxied = Side('direct', BACKEND, behind), Side('proxy', FRONT, between)
+        direct = Side('direct', BACKEND, behind)
+        proxied = Side('proxy', FRONT, between)
         for case, measure in CASES.items():
-            mine, peer = Figures(), Figures()
+            mine = Figures()
+            peer = Figures()
             for _ in settings.runs_of(case):
                 for side, figures in ((proxied, mine), (direct, peer)):
                     for metric, [value] in measure(side, settings.seconds).values.items():

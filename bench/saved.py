@@ -36,8 +36,11 @@ from tests.support.registry.recipes import POSTGRES, postgres
 from tests.support.registry.server import RegistryServer
 
 T = TypeVar('T')
-DEFINITIONS, LEVELS, ROWS = 100, 2, 100_000
-PSQL, PASSWORD = f'{POSTGRES}/bin/psql', 'bench'
+DEFINITIONS = 100
+LEVELS = 2
+ROWS = 100_000
+PSQL = f'{POSTGRES}/bin/psql'
+PASSWORD = 'bench'
 META = {'name': 'db', 'namespace': 'default', 'labels': {'app': 'db'}}
 
 
@@ -68,10 +71,12 @@ def run(settings: Settings) -> None:
 
 def _start(file: Path, rows: int, figures: Figures) -> None:
     with _directory() as copy:
-        began, cpu = now(), children_cpu_s()
+        began = now()
+        cpu = children_cpu_s()
         up_s = kctl('up', f'--from={file}', f'--data-dir={copy}')
         assert _query(copy, 'select count(*) from t') == str(rows)
-        query_s, cpu = now() - began, children_cpu_s() - cpu
+        query_s = now() - began
+        cpu = children_cpu_s() - cpu
         figures.add(up_s=up_s, query_s=query_s, cpu_s=cpu + processes_cpu_s({one for _, one in processes(copy)}))
 
 
@@ -117,7 +122,8 @@ def _with_client(data: Path, work: Callable[[Client], Awaitable[T]]) -> T:
 def _query(data: Path, sql: str) -> str:
     """The answer of the database, as soon as its Service leads to it and it has recovered."""
     address = _with_client(data, lambda client: client.get(SERVICES, 'db', 'default'))['spec']['clusterIP']
-    argv, deadline = [PSQL, '-h', address, '-U', 'postgres', '-tAqc', sql], now() + START_TIMEOUT_S
+    argv = [PSQL, '-h', address, '-U', 'postgres', '-tAqc', sql]
+    deadline = now() + START_TIMEOUT_S
     while True:
         done = subprocess.run(argv, env={'PGPASSWORD': PASSWORD}, capture_output=True, text=True, check=False)
         if done.returncode != 2 or now() > deadline:  # 2: no connection

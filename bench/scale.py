@@ -28,8 +28,10 @@ from kcore.meta.objects import condition_is, status_of
 from scripts.lab import localcluster, progress
 
 SIZES = (100, 1_000, 5_000)
-PODS_PER_NODE, REPLICAS = 2, 100
-PROBE_S, POLL_S_PER_POD = 0.05, 0.0001
+PODS_PER_NODE = 2
+REPLICAS = 100
+PROBE_S = 0.05
+POLL_S_PER_POD = 0.0001
 TIMEOUT_S = 900.0
 BINDINGS = Resource('rbac.authorization.k8s.io', 'v1', 'rolebindings', 'RoleBinding')
 
@@ -42,7 +44,8 @@ class Usage:
 
     @staticmethod
     def of(data: Path, env: Env) -> Usage:
-        processes, cpu = localcluster.components(data, env), Counter[str]()
+        processes = localcluster.components(data, env)
+        cpu = Counter[str]()
         for name, process in processes.items():
             cpu[name.partition('-')[0]] += cpu_s(process.pid)
         return Usage(cpu, sum(process.memory_full_info().pss for process in processes.values()) / 1024)
@@ -83,16 +86,20 @@ async def _baseline() -> Usage:
 
 
 async def _measure(nodes: int, empty: Usage) -> dict[str, float]:
-    env, pods, latencies = Env.real(), nodes * PODS_PER_NODE, list[float]()
+    env = Env.real()
+    pods = nodes * PODS_PER_NODE
+    latencies = list[float]()
     with localcluster.directory() as data:
         async with asyncio.TaskGroup() as group:
-            over, began = asyncio.Event(), now()
+            over = asyncio.Event()
+            began = now()
             group.create_task(_probe(data, env, latencies, over))
             await asyncio.to_thread(localcluster.up, data, *_flags(nodes))
             nodes_s = now() - began
             async with await _connect(data, env) as client:
                 await _run_pods(client, 1)  # as in the baseline: the scheduler and the controllers have their caches
-                with_nodes, began = await asyncio.to_thread(Usage.of, data, env), now()
+                with_nodes = await asyncio.to_thread(Usage.of, data, env)
+                began = now()
                 await _run_pods(client, pods)
                 pods_s = now() - began
             over.set()
@@ -151,7 +158,8 @@ async def _probe(data: Path, env: Env, latencies: list[float], over: asyncio.Eve
         latencies.append(now() - began)
 
     async with await _connect(data, env) as client, asyncio.TaskGroup() as group:
-        role, user = {'kind': 'ClusterRole', 'name': 'cluster-admin'}, {'kind': 'User', 'name': 'probe'}
+        role = {'kind': 'ClusterRole', 'name': 'cluster-admin'}
+        user = {'kind': 'User', 'name': 'probe'}
         await client.create(BINDINGS, {'metadata': meta, 'roleRef': role, 'subjects': [user]})
         await client.create(CONFIGMAPS, {'metadata': meta})
         for n in itertools.takewhile(lambda _: not over.is_set(), itertools.count()):

@@ -131,7 +131,9 @@ def singular(case: str) -> str:
 
 def cell(record: Record) -> str:
     """A figure, and in brackets the peer's and the ratio."""
-    text, peer, metric = number(record['value']), record.get('peer_value'), record['metric']
+    text = number(record['value'])
+    peer = record.get('peer_value')
+    metric = record['metric']
     if peer and metric not in WITHOUT_PEER:
         text += f' ({number(peer)})' if metric in WITHOUT_RATIO else f' ({number(peer)}, {ratio(record)})'
     return text

@@ -93,7 +93,9 @@ class Tally:
             await asyncio.sleep(0.002)
         if set(self._counts) != {puts}:
             raise CannotRun(f'watchers got {min(self._counts)} to {max(self._counts)} events of {puts} puts')
-        samples, self._samples, self._delivered.value = self._samples, [], 0
+        samples = self._samples
+        self._samples = []
+        self._delivered.value = 0
         return samples
 
 
@@ -133,7 +135,8 @@ class Writer:
 
         It stops early if the watchers lag, so that their backlog too ends after about `seconds`.
         """
-        began, before = now(), self.puts
+        began = now()
+        before = self.puts
 
         async def one() -> None:
             while (spent := now() - began) < seconds / 5 or spent < seconds * self._share_delivered(before):
@@ -154,10 +157,12 @@ class Writer:
 
     async def measure(self, writing: Awaitable[None]) -> dict[str, float]:
         _, cpu_before = await self._drain()
-        began, before = now(), self.puts
+        began = now()
+        before = self.puts
         await writing
         samples, cpu_after = await self._drain()
-        seconds, puts = now() - began, self.puts - before
+        seconds = now() - began
+        puts = self.puts - before
         events = puts * self.case.watchers
         generator, *members = ((b - a) / events * 1e6 for a, b in zip(cpu_before, cpu_after, strict=True))
         found = {
@@ -207,7 +212,8 @@ class Writer:
 
 
 async def write(target: Target, options: dict[str, Any], pipe: Any) -> dict[str, float]:
-    case, seconds = options['case'], options['seconds']
+    case = options['case']
+    seconds = options['seconds']
     writer = Writer(await target.open(), case, options['place'], options['watchers'])
     await go(pipe)
     try:

@@ -102,7 +102,8 @@ class Backend:
     @staticmethod
     def of_webhook(config: Mapping[str, Any], timeout_s: int) -> Backend:
         """The backend that a webhook's clientConfig describes. The URL's query gives the webhook its timeout."""
-        bundle, timeout = config.get('caBundle') or '', f'timeout={timeout_s}s'
+        bundle = config.get('caBundle') or ''
+        timeout = f'timeout={timeout_s}s'
         if config.get('url'):
             parts = urlsplit(config['url'])
             path = f'{_cleaned(parts.path)}?{parts.query}{"&" if parts.query else ""}{timeout}'
@@ -177,7 +178,8 @@ class Transport:
         `client_cert` names the certificate and key files that identify this server to aggregated servers.
         """
         self._resolver = Resolver(cache, env.rng)
-        self._disk, self._private = env.disk, private
+        self._disk = env.disk
+        self._private = private
         self._client_cert = client_cert
         self._pool = http.Pool(env, CONNECTIONS_MAX)
         self._pods = http.Pool(replace(env, net=pods), CONNECTIONS_MAX)

@@ -100,7 +100,8 @@ class UnsupportedMediaType(ApiError):
 class AlreadyExists(ApiError):
     @classmethod
     def of(cls, resource: Resource, name: str, *, deleting: bool = False, generated: bool = False) -> AlreadyExists:
-        text, details = f'{resource.qualified} "{name}" already exists', _details(resource, name)
+        text = f'{resource.qualified} "{name}" already exists'
+        details = _details(resource, name)
         if generated:
             text += ', the server was not able to generate a unique name for the object'
             details['retryAfterSeconds'] = 1

@@ -69,9 +69,13 @@ def parse_target(target: str) -> tuple[str, dict[str, list[str]]]:
 def parse(method: str, path: str, query: Mapping[str, Sequence[str]]) -> RequestInfo:
     parts = path.strip('/').split('/')
     if parts[0] == 'api' and len(parts) > 2:
-        group, version, rest = '', parts[1], parts[2:]
+        group = ''
+        version = parts[1]
+        rest = parts[2:]
     elif parts[0] == 'apis' and len(parts) > 3:
-        group, version, rest = parts[1], parts[2], parts[3:]
+        group = parts[1]
+        version = parts[2]
+        rest = parts[3:]
     else:
         return RequestInfo(path, method.lower(), query, long_running=path in LONG_PATHS)
     verb = _VERBS.get(method, method.lower())
@@ -80,8 +84,11 @@ def parse(method: str, path: str, query: Mapping[str, Sequence[str]]) -> Request
         rest = rest[1:]
     namespace = ''
     if rest[0] == 'namespaces' and len(rest) > 2 and rest[2] not in _NAMESPACE_SUBRESOURCES:
-        namespace, rest = rest[1], rest[2:]
-    plural, name, subresource = rest[0], rest[1] if len(rest) > 1 else '', rest[2] if len(rest) > 2 else ''
+        namespace = rest[1]
+        rest = rest[2:]
+    plural = rest[0]
+    name = rest[1] if len(rest) > 1 else ''
+    subresource = rest[2] if len(rest) > 2 else ''
     if verb == 'get' and not subresource:
         verb = _read_verb(name, query, watch_path=watch_path)
     elif verb == 'delete' and not name:

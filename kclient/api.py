@@ -167,7 +167,8 @@ class Client:
         Raises AlreadyExists, Forbidden (also for a namespace that is terminating), Invalid.
         """
         meta = obj.get('metadata') or {}
-        where, name = meta.get('namespace'), name or meta.get('name') or ''
+        where = meta.get('namespace')
+        name = name or meta.get('name') or ''
         path = _object(r, where, name, subresource) if subresource else _collection(r, where)
         return await self._json('POST', path, params=_params(fieldManager=field_manager), body=_typed(r, obj))
 

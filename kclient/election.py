@@ -58,7 +58,8 @@ class Observer:
     """What a candidate knows of the lease, and since when by its own monotonic clock. Pure."""
 
     def __init__(self, identity: str, timing: Timing) -> None:
-        self._identity, self._timing = identity, timing
+        self._identity = identity
+        self._timing = timing
         self._seen: tuple[str, str] | None = None
         self._since = 0.0
 
@@ -67,7 +68,8 @@ class Observer:
         spec = spec_of(lease)
         record = (str(spec.get('holderIdentity') or ''), str(spec.get('renewTime') or ''))
         if record != self._seen:
-            self._seen, self._since = record, now
+            self._seen = record
+            self._since = now
 
     @property
     def holder(self) -> str:
@@ -114,11 +116,14 @@ class LeaderElector:
         *,
         timing: Timing | None = None,
     ) -> None:
-        self._name, self._namespace, self._identity = name, namespace, identity
+        self._name = name
+        self._namespace = namespace
+        self._identity = identity
         self.timing = timing if timing is not None else Timing()
         # Leaves time to ask another server. Source: client-go, resourcelock.NewFromKubeconfig.
         deadline_s = max(self.timing.renew_deadline_s / 2, 1.0)
-        self._client, self._env = client.lane('election').within(deadline_s), env
+        self._client = client.lane('election').within(deadline_s)
+        self._env = env
         self._observer = Observer(identity, self.timing)
         self._lease: Obj | None = None
         self._valid_until = float('-inf')
@@ -191,7 +196,8 @@ class LeaderElector:
         try:
             won = await self._acquire()
         except Conflict:
-            self._lease, self._met = None, True
+            self._lease = None
+            self._met = True
             return False
         except ClientError as e:
             self._lease = None
@@ -232,8 +238,10 @@ class LeaderElector:
 
     async def _release(self) -> None:
         """Give the lease back so that another need not wait; best effort, within one retry period."""
-        lease, held = self._lease, self.leading
-        self._valid_until, self._lease = float('-inf'), None
+        lease = self._lease
+        held = self.leading
+        self._valid_until = float('-inf')
+        self._lease = None
         if lease is None or not held:
             return
         spec = {**lease['spec'], 'holderIdentity': '', 'leaseDurationSeconds': 1}

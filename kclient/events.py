@@ -121,7 +121,8 @@ class Correlator:
     """Turns a fact into the Event to create or the patch to send, or drops it if its object has too many. Pure."""
 
     def __init__(self, component: str, host: str) -> None:
-        self._component, self._host = component, host
+        self._component = component
+        self._host = host
         self._known = _Lru[_Known]()
         self._similar = _Lru[tuple[float, frozenset[str]]]()
         self._buckets = _Lru[float]()
@@ -233,7 +234,8 @@ class Pace:
     """A token bucket of `burst` events that refills at `per_s`, where 0 means no limit. Pure."""
 
     def __init__(self, per_s: float = 0.0, burst: int = 1) -> None:
-        self._per_s, self._burst = per_s, burst
+        self._per_s = per_s
+        self._burst = burst
         self._empty_at = float('-inf')
 
     def take(self, now: float) -> float:
@@ -284,7 +286,9 @@ class EventRecorder:
         pace: Pace | None = None,
         queue_max: int = QUEUE_MAX,
     ) -> None:
-        self._client, self._env, self._pace = client, env, pace or Pace()
+        self._client = client
+        self._env = env
+        self._pace = pace or Pace()
         self._queue_max = queue_max
         self._correlator = Correlator(component, host)
         self._load = _Load()

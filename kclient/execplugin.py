@@ -34,7 +34,8 @@ class Credential:
 def ask(files: KubeFiles, user: Entry, cluster: Entry) -> Credential:
     """Run the program of `user` and wait for it. Raises ConfigError."""
     plugin: Mapping[str, Any] = user.body['exec'] or {}
-    version, command = plugin.get('apiVersion'), str(plugin.get('command') or '')
+    version = plugin.get('apiVersion')
+    command = str(plugin.get('command') or '')
     if version not in VERSIONS:
         raise ConfigError(f'{user.file}: users[].user.exec.apiVersion: {version!r} is none of {", ".join(VERSIONS)}')
     if not command:

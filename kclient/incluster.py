@@ -16,7 +16,8 @@ ACCOUNT = Path('/var/run/secrets/kubernetes.io/serviceaccount')
 
 def in_cluster(env: Env, account: Path = ACCOUNT) -> ClientConfig | None:
     """The configuration of the pod's ServiceAccount; None outside of pods. The token is read anew when it changes."""
-    host, port = os.environ.get('KUBERNETES_SERVICE_HOST'), os.environ.get('KUBERNETES_SERVICE_PORT')
+    host = os.environ.get('KUBERNETES_SERVICE_HOST')
+    port = os.environ.get('KUBERNETES_SERVICE_PORT')
     files = {name: account / name for name in ('token', 'ca.crt', 'namespace')}
     if not host or not port or not env.disk.exists(files['token']):
         return None

@@ -73,10 +73,13 @@ class Informer:
     ) -> None:
         self.resource = r
         self.store = Store(indexers or {})
-        self._transform, self._latest = transform, dict[str, Any]()
+        self._transform = transform
+        self._latest = dict[str, Any]()
         self._metadata_only = metadata_only
-        self._client, self._namespace = client, namespace
-        self._label_selector, self._field_selector = label_selector, field_selector
+        self._client = client
+        self._namespace = namespace
+        self._label_selector = label_selector
+        self._field_selector = field_selector
         self._handlers: list[Handler] = []
         self._staged: dict[str, Obj] | None = None
         self._synced = asyncio.Event()
@@ -105,7 +108,8 @@ class Informer:
             await self._reflect()
 
     async def _reflect(self) -> NoReturn:
-        machine, backoff = Reflector(), Backoff(RELIST_BASE_S, RELIST_CAP_S, self._client.env.rng)
+        machine = Reflector()
+        backoff = Backoff(RELIST_BASE_S, RELIST_CAP_S, self._client.env.rng)
         while True:
             began = self._client.env.clock.monotonic()
             wanted = self._client.progress.wanted
@@ -212,7 +216,8 @@ class Informer:
         return self._latest
 
     def _commit(self, resource_version: str) -> None:
-        staged, self._staged = self._staged or {}, None
+        staged = self._staged or {}
+        self._staged = None
         for key in sorted(self.store.keys() - staged.keys()):
             self._remove(key)
         for key, obj in staged.items():
@@ -227,7 +232,8 @@ class Informer:
 
     def _put(self, key: str, obj: Obj) -> None:
         if (known := self.store.get(key)) is not None:
-            before, after = known['metadata'], obj['metadata']
+            before = known['metadata']
+            after = obj['metadata']
             if before.get('resourceVersion') == after.get('resourceVersion'):
                 return
             if before.get('uid') != after.get('uid'):
@@ -256,7 +262,8 @@ class InformerSet:
     """
 
     def __init__(self, client: Client, *, transform: Transform | None = None) -> None:
-        self._client, self._transform = client, transform
+        self._client = client
+        self._transform = transform
         self._informers: dict[tuple[Resource, str | None, str, str, bool], Informer] = {}
         self._group: asyncio.TaskGroup | None = None
         self._tasks: dict[Informer, asyncio.Task[NoReturn]] = {}

@@ -98,7 +98,8 @@ def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> C
     cluster = files.entry('clusters', str(chosen.body.get('cluster') or ''))
     named = str(chosen.body.get('user') or '')
     user = files.entry('users', named) if named else Entry('', {}, chosen.file)
-    servers, authority = servers_of(files, cluster), files.data(cluster, 'certificate-authority')
+    servers = servers_of(files, cluster)
+    authority = files.data(cluster, 'certificate-authority')
     token, certificate, key, ends = _credentials(files, user, cluster)
     return ClientConfig(
         servers=servers,
@@ -127,7 +128,8 @@ def _credentials(
         raise ConfigError(f'{user.file}: users[].user.auth-provider is not supported; `exec` has taken its place')
     from_file = files.file(user, 'tokenFile')
     token = from_file.decode('utf-8').strip() if from_file else str(user.body.get('token') or '')
-    certificate, key = files.data(user, 'client-certificate'), files.data(user, 'client-key')
+    certificate = files.data(user, 'client-certificate')
+    key = files.data(user, 'client-key')
     if 'exec' not in user.body or token or certificate:
         return token, certificate, key, None
     from kclient import execplugin  # noqa: PLC0415 — few kubeconfigs name a program

@@ -128,7 +128,9 @@ class WorkQueue(Generic[K]):
     """
 
     def __init__(self, env: Env, *, base_s: float = RETRY_BASE_S, cap_s: float = RETRY_CAP_S) -> None:
-        self._env, self._base_s, self._cap_s = env, base_s, cap_s
+        self._env = env
+        self._base_s = base_s
+        self._cap_s = cap_s
         self._sets: ThreeSets[K] = ThreeSets()
         self._delays: Delays[K] = Delays()
         self._failures: dict[K, int] = {}

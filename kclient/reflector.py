@@ -156,7 +156,8 @@ class Reflector:
         if page.continue_:
             self.state = Listing(page.continue_)
         else:
-            self.state, self._broken = Watching(page.resource_version), False
+            self.state = Watching(page.resource_version)
+            self._broken = False
             ops.append(Commit(page.resource_version))
         return ops
 

@@ -23,7 +23,8 @@ class Release:
         self._listeners: list[Callable[[], object]] = []
 
     def set(self, gates: Gates) -> None:
-        before, self.gates = self.gates, gates
+        before = self.gates
+        self.gates = gates
         self.known.set()
         for listener in [*self._listeners] if gates != before else ():
             listener()

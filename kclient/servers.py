@@ -39,7 +39,8 @@ def _others(files: KubeFiles, cluster: Entry) -> Iterator[str]:
             for server in (extension.get('extension') or {}).get('servers') or ():
                 yield _url(cluster, server)
             return
-    family, authority = _family(cluster), files.data(cluster, 'certificate-authority')
+    family = _family(cluster)
+    authority = files.data(cluster, 'certificate-authority')
     if family is None or authority is None:
         return
     for other in files.all('clusters'):

@@ -46,7 +46,8 @@ class Store:
         """Add an index, unless one has this name, and index the objects already stored."""
         if name in self._indexers:
             return
-        self._indexers[name], self._indexes[name] = fn, {}
+        self._indexers[name] = fn
+        self._indexes[name] = {}
         for key, obj in self._objects.items():
             self._enter(name, key, obj)
 

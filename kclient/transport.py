@@ -96,7 +96,8 @@ class HttpTransport:
         """`observe` is called for every attempt, on any server."""
         self.config = config
         """The configuration, as its files were when a request last checked them."""
-        self._env, self._observe = env, observe
+        self._env = env
+        self._observe = observe
         self._headers = {'User-Agent': user_agent, 'Accept': 'application/json'}
         self._tls: ssl.SSLContext | None = None
         self._looked = env.clock.monotonic()
@@ -154,13 +155,16 @@ class HttpTransport:
         except ConfigError as e:
             log.warning('credentials were not read anew', err=str(e))
             return
-        self.config, self._tls, self._routes = fresh, tls, {}
+        self.config = fresh
+        self._tls = tls
+        self._routes = {}
         self._current = min(self._current, len(fresh.servers) - 1)
         log.info('credentials were read anew', file=str(fresh.origin.path if fresh.origin else ''))
 
     async def close(self) -> None:
         self._closed = True
-        sessions, self._sessions = self._sessions, {}
+        sessions = self._sessions
+        self._sessions = {}
         await asyncio.gather(*(session.close() for session in sessions.values()))
 
     async def send(self, call: Call) -> aiohttp.ClientResponse:
@@ -206,7 +210,9 @@ class HttpTransport:
             attempt += 1
 
     async def _observed(self, call: Call, attempt: int) -> aiohttp.ClientResponse:
-        monotonic, host, code = self._env.clock.monotonic, self.server.partition('://')[2], FAILED
+        monotonic = self._env.clock.monotonic
+        host = self.server.partition('://')[2]
+        code = FAILED
         began = monotonic()
         try:
             response = await self._once(call)

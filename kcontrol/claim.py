@@ -40,7 +40,8 @@ def plan_claim(owner: Obj, candidates: Iterable[Obj]) -> Claim:
 
     Pure. `candidates` are the objects of the namespace that it owns or that have no owner.
     """
-    uid, selector = owner['metadata']['uid'], selector_of(owner)
+    uid = owner['metadata']['uid']
+    selector = selector_of(owner)
     keep: list[Obj] = []
     adopt: list[Obj] = []
     release: list[Obj] = []

@@ -34,7 +34,8 @@ NAMESPACE_INDEX = 'namespace'
 DISCOVERY_S = 30.0
 """How long the result of API discovery is cached."""
 PACED_FROM = 50
-PACE_MIN_S, PACE_PER_OBJECT_S = 0.2, 0.0001
+PACE_MIN_S = 0.2
+PACE_PER_OBJECT_S = 0.0001
 
 
 @dataclass(frozen=True, slots=True)

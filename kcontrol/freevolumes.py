@@ -19,7 +19,8 @@ _Kind = tuple[str, str, str]
 _Tag = tuple[str, ...]
 _Shelf = dict[tuple[str, ...], list[tuple[Decimal, str]]]
 """The sizes and names of volumes in order, by their access modes."""
-_ALL, _ANYWHERE = ('all',), ('anywhere',)
+_ALL = ('all',)
+_ANYWHERE = ('anywhere',)
 _NODE_KEYS = _NAME, _HOSTNAME = 'metadata.name', 'kubernetes.io/hostname'
 
 
@@ -38,12 +39,14 @@ class FreeVolumes:
             self._remove(old)
         if volume is not None and is_free(volume) and not deleting(volume):
             self._volumes[name] = volume
-            shelves, modes = self._shelves.setdefault(_kind(volume), {}), _modes(volume)
+            shelves = self._shelves.setdefault(_kind(volume), {})
+            modes = _modes(volume)
             for tag in _tags(volume):
                 insort(shelves.setdefault(tag, {}).setdefault(modes, []), (size_of(volume), name))
 
     def _remove(self, volume: Obj) -> None:
-        shelves, modes = self._shelves[_kind(volume)], _modes(volume)
+        shelves = self._shelves[_kind(volume)]
+        modes = _modes(volume)
         for tag in _tags(volume):
             row = shelves[tag][modes]
             del row[bisect_left(row, (size_of(volume), name_of(volume)))]
@@ -62,8 +65,11 @@ class Search:
     """The free volumes that fit one claim. It is valid until the index changes."""
 
     def __init__(self, claim: Obj, volumes: Mapping[str, Obj], shelves: Mapping[_Tag, _Shelf]) -> None:
-        self._volumes, self._shelves = volumes, shelves
-        self._asked, self._modes, self._selector = asked_of(claim), set(_modes(claim)), selector_of(claim)
+        self._volumes = volumes
+        self._shelves = shelves
+        self._asked = asked_of(claim)
+        self._modes = set(_modes(claim))
+        self._selector = selector_of(claim)
         tags = _ALL, *(('label', *label) for label in self._selector.needs)
         self._shortest = min(([shelves.get(tag, {})] for tag in tags), key=_length)
 
@@ -71,7 +77,8 @@ class Search:
         """The best volume that this node can reach, or without `node` the best of all. but: names to leave out."""
         if not self._shelves:
             return None
-        shelves, labels = self._shortest, labels or {}
+        shelves = self._shortest
+        labels = labels or {}
         if node:
             tags = _ANYWHERE, ('node', _NAME, node), *(('node', *label) for label in labels.items())
             shelves = min(shelves, [self._shelves[tag] for tag in tags if tag in self._shelves], key=_length)

@@ -53,7 +53,8 @@ async def serve_health(group: asyncio.TaskGroup, address: str, env: Env, manager
         return web.Response(text='ok')
 
     async def healthz_of(request: web.Request) -> web.Response:
-        stuck, name = manager.stuck(), request.match_info['name']
+        stuck = manager.stuck()
+        name = request.match_info['name']
         if name not in stuck:
             return web.Response(status=404, text=f'{name}: no such controller runs here\n')
         return _health({name: stuck[name]}, verbose=False)

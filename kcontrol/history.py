@@ -21,7 +21,8 @@ async def sync_revisions(c: Ctx, owner: Obj, resource: Resource) -> tuple[list[O
     """
     candidates = [*c.owned(CONTROLLERREVISIONS, owner), *c.orphans(CONTROLLERREVISIONS, namespace_of(owner))]
     held = await carry_out(c, plan_claim(owner, candidates), owner, resource, CONTROLLERREVISIONS)
-    found, number = equal_to(owner, held), next_number(held)
+    found = equal_to(owner, held)
+    number = next_number(held)
     if found is None:
         found = await _create(c, owner, resource, number)
         if found is None:
@@ -29,7 +30,8 @@ async def sync_revisions(c: Ctx, owner: Obj, resource: Resource) -> tuple[list[O
         held = [r for r in held if name_of(r) != name_of(found)] + [found]
     elif int(found['revision']) < number - 1:  # the template came back: its revision is the newest again
         newest = await c.patch(CONTROLLERREVISIONS, found, {'revision': number})
-        held, found = [newest if r is found else r for r in held], newest
+        held = [newest if r is found else r for r in held]
+        found = newest
     return held, found
 
 

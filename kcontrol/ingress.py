@@ -44,11 +44,13 @@ PACKAGES = Path(__file__).resolve().parent.parent
 
 class Proxies:
     def __init__(self, client: Client, env: Env, config: ControlConfig) -> None:
-        self._env, self._config = env, config
+        self._env = env
+        self._config = config
         self._client = client.of_component(catchup.component(catchup.MANAGER, config.identity))
         self._client.progress.dependencies = self._wanted
         self._informers = InformerSet(self._client, transform=strip_managed_fields)
-        self._used, self._unused = asyncio.Event(), asyncio.Event()
+        self._used = asyncio.Event()
+        self._unused = asyncio.Event()
         for resource in (INGRESSES, GATEWAYS):
             self._informers.get(resource, metadata_only=True).on_change(self._count)
 
@@ -86,7 +88,8 @@ class Proxies:
                 return
 
     async def _keep_running(self, number: int) -> NoReturn:
-        backoff, clock = Backoff(0.1, 10.0, self._env.rng), self._env.clock
+        backoff = Backoff(0.1, 10.0, self._env.rng)
+        clock = self._env.clock
         while True:
             began = clock.monotonic()
             log.warning('ingress proxy ended', code=await self._run_once(number))

@@ -20,4 +20,6 @@ CERTIFICATESIGNINGREQUESTS = Resource(
     'certificates.k8s.io', 'v1', 'certificatesigningrequests', 'CertificateSigningRequest', namespaced=False
 )
 CLUSTERROLES = Resource('rbac.authorization.k8s.io', 'v1', 'clusterroles', 'ClusterRole', namespaced=False)
-CSIDRIVERS, CSINODES, VOLUMEATTACHMENTS = gvk.CSIDRIVERS, gvk.CSINODES, gvk.VOLUMEATTACHMENTS
+CSIDRIVERS = gvk.CSIDRIVERS
+CSINODES = gvk.CSINODES
+VOLUMEATTACHMENTS = gvk.VOLUMEATTACHMENTS

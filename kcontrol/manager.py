@@ -36,7 +36,8 @@ from kcore.tasks import start_essential
 log = structlog.get_logger('kcontrol.manager')
 
 LEASE_NAMESPACE = 'kube-system'
-MANAGER_LEASE, SCHEDULER_LEASE = 'kube-controller-manager', 'kube-scheduler'
+MANAGER_LEASE = 'kube-controller-manager'
+SCHEDULER_LEASE = 'kube-scheduler'
 
 
 class UnknownController(ValueError):
@@ -52,7 +53,8 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
     client_config = load(config.kubeconfig, env)
     scheduler_config = load(config.scheduler_kubeconfig, env) if config.scheduler_kubeconfig else client_config
     manager = Manager(config, env)
-    seen, agent = manager.metrics.requested, f'kubeling-{{}}/{config.identity}'
+    seen = manager.metrics.requested
+    agent = f'kubeling-{{}}/{config.identity}'
     async with (
         Client(client_config, env, user_agent=agent.format('controller-manager'), observe=seen) as client,
         Client(scheduler_config, env, user_agent=agent.format('scheduler'), observe=seen) as scheduler_client,
@@ -94,7 +96,8 @@ class Manager:
     """Competes for the two leaderships, and runs the controllers or the scheduler while it holds one."""
 
     def __init__(self, config: ControlConfig, env: Env) -> None:
-        self._config, self._env = config, env
+        self._config = config
+        self._env = env
         self._policy = scheduler_policy(config, env)
         self.metrics = Metrics()
         self.electors: dict[str, LeaderElector] = {}

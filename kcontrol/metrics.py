@@ -121,7 +121,9 @@ class Metrics:
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
-        self._queues, self._pending, self._volumes = _Queues(), _Pending(), _Volumes()
+        self._queues = _Queues()
+        self._pending = _Pending()
+        self._volumes = _Volumes()
         for collector in (self._queues, self._pending, self._volumes):
             self.registry.register(collector)
         self.release = Release()

@@ -17,5 +17,6 @@ def resolve(value: int | str | None, total: int, *, up: bool) -> int:
 
 def rollout_bounds(surge: int | str | None, unavailable: int | str | None, replicas: int) -> tuple[int, int]:
     """(maxSurge, maxUnavailable) as counts; never both 0, since nothing could move then."""
-    extra, missing = resolve(surge, replicas, up=True), resolve(unavailable, replicas, up=False)
+    extra = resolve(surge, replicas, up=True)
+    missing = resolve(unavailable, replicas, up=False)
     return (extra, missing) if extra or missing else (0, 1)

@@ -44,7 +44,9 @@ class Failed(Exception):
 
     def __init__(self, reason: str, cause: ApiError, done: int = 0) -> None:
         super().__init__(str(cause))
-        self.reason, self.cause, self.done = reason, cause, done
+        self.reason = reason
+        self.cause = cause
+        self.done = done
 
 
 async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PLAIN) -> list[Obj]:
@@ -57,7 +59,8 @@ async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PL
     size = 1
     rest = list(pods)
     while rest:
-        batch, rest = rest[:size], rest[size:]
+        batch = rest[:size]
+        rest = rest[size:]
         errors = await _all([lambda p=p: create(p) for p in batch])  # type: ignore[misc]
         if errors:
             # A namespace that goes away takes the owner with it: nothing to report, nothing to retry.

@@ -65,7 +65,8 @@ class Runner:
         *,
         metrics: Metrics | None = None,
     ) -> None:
-        self._env, self.metrics = env, metrics if metrics is not None else Metrics()
+        self._env = env
+        self.metrics = metrics if metrics is not None else Metrics()
         self._informers = InformerSet(client, transform=strip_managed_fields)
         self._client = client
         self._reconciles = count(1)

@@ -53,7 +53,8 @@ class Selectors:
     def selecting(self, objects: Iterable[Obj | None]) -> Iterator[str]:
         """The keys of the selectors that match one of `objects` in their namespace. A key may repeat."""
         for obj in filter(None, objects):
-            namespace, labels = namespace_of(obj), labels_of(obj)
+            namespace = namespace_of(obj)
+            labels = labels_of(obj)
             for key, (home, selector) in self._index.candidates({**labels, IN_NAMESPACE: namespace}):
                 if home == namespace and selector.matches(labels):
                     yield key

@@ -28,7 +28,8 @@ COMPLETED = 'pv.kubernetes.io/bind-completed'
 BY_CONTROLLER = 'pv.kubernetes.io/bound-by-controller'
 SELECTED_NODE = 'volume.kubernetes.io/selected-node'
 CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
-ATTRIBUTES, CURRENT_ATTRIBUTES = 'volumeAttributesClassName', 'currentVolumeAttributesClassName'
+ATTRIBUTES = 'volumeAttributesClassName'
+CURRENT_ATTRIBUTES = 'currentVolumeAttributesClassName'
 DELAYED = 'WaitForFirstConsumer'
 """The binding mode of classes whose claims are bound with the placement of a pod."""
 
@@ -70,7 +71,8 @@ def refers_to(volume: Obj, claim: Obj) -> bool:
 
 def mismatch(volume: Obj, claim: Obj) -> str:
     """Why the volume cannot serve the claim, as the API's users read it; empty when it can."""
-    spec, wanted = spec_of(volume), spec_of(claim)
+    spec = spec_of(volume)
+    wanted = spec_of(claim)
     if deleting(volume):
         return f'the volume is marked for deletion "{name_of(volume)}"'
     if size_of(volume) < asked_of(claim):

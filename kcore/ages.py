@@ -21,7 +21,8 @@ class Deadlines:
     """Times the deletions that the API defines by wall time, and distrusts implausible time stamps."""
 
     def __init__(self, clock: Clock) -> None:
-        self._clock, self._began = clock, clock.monotonic()
+        self._clock = clock
+        self._began = clock.monotonic()
         self._doubted: dict[str, float] = {}
         """The monotonic time since which each implausible stamp has been known, by key."""
 
@@ -31,7 +32,8 @@ class Deadlines:
         stamped:    when the time to live began.
         by_wall_s:  what is left of it by the wall clock.
         """
-        now, age_s = self._clock.monotonic(), (self._clock.wall() - stamped).total_seconds()
+        now = self._clock.monotonic()
+        age_s = (self._clock.wall() - stamped).total_seconds()
         watched = age_s <= now - self._began + SKEW_S
         if age_s >= -SKEW_S and (watched or by_wall_s >= -UNWATCHED_S_MAX):
             self._doubted.pop(key, None)
@@ -48,7 +50,8 @@ class RunningTime:
     """The seconds for which a component has run, over all its starts. Its files keep the count, and use it for ages."""
 
     def __init__(self, clock: Clock) -> None:
-        self._clock, self._zero = clock, clock.monotonic()
+        self._clock = clock
+        self._zero = clock.monotonic()
 
     def now_s(self) -> float:
         return self._clock.monotonic() - self._zero

@@ -63,7 +63,8 @@ def parse(text: str, zone: tzinfo = UTC) -> Schedule:
     if len(text) > CHARS_MAX:
         raise ValueError(f'the schedule has {len(text)} characters, the limit is {CHARS_MAX}')
     if (prefix := _ZONE.fullmatch(text)) is not None:
-        zone, text = load_zone(prefix[1]), prefix[2].strip()
+        zone = load_zone(prefix[1])
+        text = prefix[2].strip()
     if text.startswith('@every '):
         return Every(_delay(text.removeprefix('@every ')))
     if text.startswith('@'):
@@ -107,7 +108,8 @@ def _range(text: str, bounds: _Bounds) -> tuple[range, bool]:
     first, *last = span.split('-')
     star = first in ('*', '?')
     if star:
-        low, high = bounds.low, bounds.high
+        low = bounds.low
+        high = bounds.high
     else:
         low = _value(first, bounds)
         if len(last) > 1:
@@ -184,7 +186,8 @@ class Calendar:
         return None
 
     def _fits_day(self, at: datetime) -> bool:
-        day, weekday = at.day in self.days, at.isoweekday() % 7 in self.weekdays
+        day = at.day in self.days
+        weekday = at.isoweekday() % 7 in self.weekdays
         return (day and weekday) if self.both_days else (day or weekday)
 
     def _midnight(self, year: int, month: int, day: int = 1) -> datetime:

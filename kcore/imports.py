@@ -74,7 +74,8 @@ class _Method:
     __slots__ = '__name__', '_build', '_function'
 
     def __init__(self, create: Callable[..., Any], name: str, *args: Any, **options: Any) -> None:
-        self.__name__, self._build = name, partial(create, name, *args, **options)
+        self.__name__ = name
+        self._build = partial(create, name, *args, **options)
         self._function: Any = None
 
     def _compiled(self) -> Any:

@@ -14,7 +14,8 @@ import sys
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
 """System call numbers, the same on x86-64 and aarch64. glibc has had functions for these calls only since 2.36."""
 _MFD_CLOEXEC = 1
-_M_MMAP_THRESHOLD, _M_ARENA_MAX = -3, -8
+_M_MMAP_THRESHOLD = -3
+_M_ARENA_MAX = -8
 _libc = ctypes.CDLL(None, use_errno=True)
 
 

@@ -34,7 +34,8 @@ class _Release(Collector):
         self._gates = gates
 
     def collect(self) -> Iterator[Metric]:
-        gates, labels = self._gates(), ('git_version', 'major', 'minor')
+        gates = self._gates()
+        labels = ('git_version', 'major', 'minor')
         build = GaugeMetricFamily('kubernetes_build_info', 'The Kubernetes version that is served.', labels=labels)
         build.add_metric((f'v{gates.version}', '1', str(gates.minor)), 1)
         enabled = GaugeMetricFamily('kubernetes_feature_enabled', '1 for an open feature gate.', labels=('name',))

@@ -5,7 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 _VARINT_BYTES_MAX = 10
-VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
+VARINT = 0
+FIXED64 = 1
+BYTES = 2
+FIXED32 = 5
 
 
 class ProtobufError(ValueError):
@@ -38,7 +41,8 @@ def message(*values: tuple[int, int | bytes]) -> bytes:
 def fields(data: bytes) -> list[tuple[int, int, Any]]:
     """(number, wire type, value) of every field; varints as unsigned int, the rest as bytes."""
     found: list[tuple[int, int, Any]] = []
-    at, end = 0, len(data)
+    at = 0
+    end = len(data)
     while at < end:
         tag = data[at]
         if tag & 0x87 == BYTES and at + 1 < end and (size := data[at + 1]) < 0x80 and at + 2 + size <= end:

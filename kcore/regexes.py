@@ -40,7 +40,9 @@ class Budget:
         within(self._classes, CLASSES_MAX, 'Unicode classes')
         within(self._repeats, REPEATS_MAX, 'counted repetitions')
         options = re2.Options()
-        options.log_errors, options.encoding, options.max_mem = False, encoding, self._program_max * _INSTRUCTION_BYTES
+        options.log_errors = False
+        options.encoding = encoding
+        options.max_mem = self._program_max * _INSTRUCTION_BYTES
         try:
             trial = re2.compile(pattern, options)
         except re2.error as e:

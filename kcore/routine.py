@@ -22,7 +22,8 @@ class Activity:
 
     def note_change(self) -> None:
         self.changed_at = self._loop.time()
-        parked, self.parked = self.parked, {}
+        parked = self.parked
+        self.parked = {}
         for timer in parked:
             timer.arm()
 
@@ -34,8 +35,10 @@ class Timer:
     """Calls back after `period_s`, but waits for a change if the last one is more than `settle_s` ago."""
 
     def __init__(self, period_s: float, callback: Callable[[], object], settle_s: float = 0.0) -> None:
-        self._loop, self._context = asyncio.get_running_loop(), copy_context()
-        self._callback, self._activity = callback, ACTIVITY.get()
+        self._loop = asyncio.get_running_loop()
+        self._context = copy_context()
+        self._callback = callback
+        self._activity = ACTIVITY.get()
         self._handle: asyncio.TimerHandle | None = None
         now = self._loop.time()
         self._due = now + period_s

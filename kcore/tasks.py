@@ -107,7 +107,8 @@ async def stop(*tasks: asyncio.Task[Any] | None) -> None:
     """Cancel and await. Raises what a task raised other than its cancellation, and the caller's own cancellation."""
     caller = asyncio.current_task()
     assert caller is not None
-    live, requests = [t for t in tasks if t is not None], caller.cancelling()
+    live = [t for t in tasks if t is not None]
+    requests = caller.cancelling()
     for t in live:
         t.cancel()
     for t in live:

@@ -13,7 +13,8 @@ class Turns:
         If no task has finished for that long, all waiting tasks go on without a slot. A queue that moves keeps its
         limit, however long it is.
         """
-        self._free, self._patience_s = asyncio.Semaphore(at_once), patience_s
+        self._free = asyncio.Semaphore(at_once)
+        self._patience_s = patience_s
         self._began: dict[object, float] = {}
         """When each occupied slot was taken, oldest first."""
         self._waiting: dict[asyncio.Timeout, None] = {}
@@ -51,7 +52,9 @@ class Turns:
             self._write_off()
             self._arm()
             return
-        waiting, self._waiting, self._watchdog = self._waiting, {}, None
+        waiting = self._waiting
+        self._waiting = {}
+        self._watchdog = None
         for stalled in waiting:
             stalled.reschedule(moved_at)
 
@@ -69,7 +72,8 @@ class _Turn:
     """Each request of a client takes one, and a generator as a context manager costs three times as much."""
 
     def __init__(self, turns: Turns) -> None:
-        self._turns, self._now = turns, asyncio.get_running_loop().time
+        self._turns = turns
+        self._now = asyncio.get_running_loop().time
 
     async def __aenter__(self) -> None:
         turns = self._turns

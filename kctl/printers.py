@@ -33,8 +33,11 @@ class TablePrinter:
         headers: bool = True,
         prefix: str = '',
     ) -> None:
-        self._wide, self._namespaces, self._show_labels = wide, namespaces, show_labels
-        self._headers, self._prefix = headers, prefix
+        self._wide = wide
+        self._namespaces = namespaces
+        self._show_labels = show_labels
+        self._headers = headers
+        self._prefix = prefix
         self._columns = Columns()
         self._definitions: list[Obj] = []
         self._label_columns: Sequence[str] = ()
@@ -64,7 +67,8 @@ class TablePrinter:
         return [*(['NAMESPACE'] if self._namespaces else []), *names, *(['LABELS'] if self._show_labels else [])]
 
     def _row(self, row: Obj) -> list[str]:
-        cells, meta = row.get('cells') or [], (row.get('object') or {}).get('metadata') or {}
+        cells = row.get('cells') or []
+        meta = (row.get('object') or {}).get('metadata') or {}
         labels = meta.get('labels') or {}
         text = [cell_text(cells[i]) for i in self._shown() if i < len(cells)]
         if self._prefix and text:
@@ -140,7 +144,8 @@ def _columns(spec: str) -> list[tuple[str, str]]:
 
 def _split_commas(spec: str) -> Iterable[str]:
     """Split at the commas outside brackets."""
-    depth, start = 0, 0
+    depth = 0
+    start = 0
     for i, c in enumerate(spec):
         depth += (c in '[(') - (c in '])')
         if c == ',' and depth == 0:
@@ -166,7 +171,9 @@ class Format:
 
     def __init__(self, output: str, *, tables: bool = False, headers: bool = True, managed: bool = False) -> None:
         name, _, self._template = output.partition('=')
-        self.name, self._managed, self._first = name.lower(), managed, True
+        self.name = name.lower()
+        self._managed = managed
+        self._first = True
         allowed = sorted((*FORMATS, *(('wide', 'custom-columns-file') if tables else ())))
         if name and self.name not in allowed:
             problem = f'unable to match a printer suitable for the output format "{output}"'
@@ -179,11 +186,13 @@ class Format:
             self._template = self._template if '{' in self._template else f'{{{self._template}}}'
             jsonpath.render(self._template, {})  # a mistake shows before anything is changed
         self._columns = _columns(self._template) if self.name == 'custom-columns' else []
-        self._headers, self._widths = headers, Columns()
+        self._headers = headers
+        self._widths = Columns()
 
     def _read(self, text: str) -> None:
         """Parse a file of custom columns, which has their titles in its first line and their paths in the second."""
-        self.name, self._template = self.name.removesuffix('-file'), text
+        self.name = self.name.removesuffix('-file')
+        self._template = text
         if self.name == 'custom-columns':
             titles, paths, *_ = (line.split() for line in (*text.splitlines(), '', ''))
             if len(titles) != len(paths):

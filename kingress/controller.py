@@ -50,7 +50,8 @@ def _slim(obj: Obj) -> None:
 class Controller:
     def __init__(self, client: Client, identity: str, dial: Dial, connections_max: int = CONNECTIONS_MAX) -> None:
         client = client.of_component(catchup.component(catchup.INGRESS, identity))
-        self._client, self._env = client, client.env
+        self._client = client
+        self._env = client.env
         self._identity = identity
         self._informers = InformerSet(client, transform=_slim)
         self._pool = Pool(Endpoints(self._informers.get(ENDPOINTSLICES)).lookup, dial)
@@ -126,7 +127,8 @@ class Controller:
 
     def _bind(self) -> bool:
         """Serve the plan's sites. Returns whether the plan already knew which addresses cannot be bound."""
-        before, self._unbound = self._unbound, self.server.serve(self._plan.sites)
+        before = self._unbound
+        self._unbound = self.server.serve(self._plan.sites)
         if before.keys() != self._unbound.keys():
             self._stale.set()
         return before.keys() == self._unbound.keys()

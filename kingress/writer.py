@@ -49,7 +49,8 @@ class Writer:
             self._warnings.add_after(warning, SETTLE_S)
         self._warned = set(plan.warnings)
         for warning in sorted(self._reported.keys() - self._warned):
-            obj, (_, reason, message) = self._reported.pop(warning), warning
+            obj = self._reported.pop(warning)
+            (_, reason, message) = warning
             if any(uid_of(store.get(key_of(obj)) or {}) == uid_of(obj) for store in plan.stores.values()):
                 self._events.event(obj, 'Normal', RESOLVED, f'{reason} no longer applies: {message}')
 

@@ -74,7 +74,8 @@ class Command:
     def decode(data: bytes) -> Command:
         """Parse an encoded command. Raises ProtocolError, BadRequest. The state machine checks the arguments."""
         try:
-            fields, caller = unpack(data), None
+            fields = unpack(data)
+            caller = None
             if data[0] == 0x92:
                 caller, fields = Caller(*fields[0]), fields[1]
             client, sequence, acked, retry, number, *arguments = fields

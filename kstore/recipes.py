@@ -53,7 +53,8 @@ class Session:
 
     async def until_lost(self, work: Coroutine[Any, Any, None]) -> None:
         """Do `work`, and give it up when the lease ends."""
-        loss, task = start_detached('lease loss', self.lost.wait()), start_detached('until lost', work)
+        loss = start_detached('lease loss', self.lost.wait())
+        task = start_detached('until lost', work)
         try:
             await asyncio.wait((task, loss), return_when=asyncio.FIRST_COMPLETED)
         finally:

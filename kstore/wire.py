@@ -129,7 +129,8 @@ class Hello:
             raise ProtocolError(f'protocol version {version!r} is not supported, this is {VERSION}')
         if role not in (Role.CLIENT, Role.PEER) or not all(isinstance(n, int) for n in (cluster, member, level)):
             raise ProtocolError('malformed hello')
-        address, proof = address if isinstance(address, str) else '', proof if isinstance(proof, bytes) else b''
+        address = address if isinstance(address, str) else ''
+        proof = proof if isinstance(proof, bytes) else b''
         return Hello(Role(role), cluster, member, address, level, proof)
 
 
@@ -174,7 +175,9 @@ class FrameReader:
         if buffer:
             buffer += data
             source = buffer
-        position, end, payloads = 0, len(source), []
+        position = 0
+        end = len(source)
+        payloads = []
         while end - position >= 4:
             (length,) = _LENGTH.unpack_from(source, position)
             if length > self._limit:

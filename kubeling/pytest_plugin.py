@@ -214,7 +214,8 @@ def _kubeling_runner(request: pytest.FixtureRequest) -> Iterator[Any]:
 
 def _makes_cluster(function: Any) -> bool:
     """Whether the test's own code names `Cluster`, directly or through a module."""
-    testing, function = sys.modules.get('kubeling.testing'), inspect.unwrap(function)
+    testing = sys.modules.get('kubeling.testing')
+    function = inspect.unwrap(function)
     if not hasattr(function, '__code__'):
         return False
     names = function.__code__.co_names
@@ -228,7 +229,8 @@ def _makes_cluster(function: Any) -> bool:
 @contextmanager
 def _on_foreign_loop(is_async: bool) -> Iterator[None]:
     """Let `Cluster()` know that it would get real time by accident."""
-    before, SEEDS.on_foreign_loop = SEEDS.on_foreign_loop, is_async
+    before = SEEDS.on_foreign_loop
+    SEEDS.on_foreign_loop = is_async
     try:
         yield
     finally:
@@ -240,7 +242,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     SEEDS.rewind()
     if not isinstance(item, pytest.Function):
         return
-    names, is_async = item.fixturenames, inspect.iscoroutinefunction(item.obj)
+    names = item.fixturenames
+    is_async = inspect.iscoroutinefunction(item.obj)
     wants_loop = is_async and (item.get_closest_marker('kubeling') or _makes_cluster(item.obj))
     if wants_loop or {_RUNNER, '_kubeling_shared_runner'}.intersection(names):
         definitions = item._fixtureinfo.name2fixturedefs
@@ -324,10 +327,12 @@ def pytest_runtest_makereport(
     report = yield
     if report.failed and (SEEDS.drawn or '_kubeling_shared_runner' in getattr(item, 'fixturenames', ())):
         test = f'{os.path.relpath(item.path, item.config.invocation_params.dir)}::{item.nodeid.partition("::")[2]}'
-        title, words = f'Kubeling seed {SEEDS.first}', ['pytest', test, f'--kubeling-seed={SEEDS.first}']
+        title = f'Kubeling seed {SEEDS.first}'
+        words = ['pytest', test, f'--kubeling-seed={SEEDS.first}']
         if SEEDS.start:
             start = SEEDS.start.isoformat().replace('+00:00', 'Z')
-            title, words = f'{title}, start {start}', [*words, f'--kubeling-start={start}']
+            title = f'{title}, start {start}'
+            words = [*words, f'--kubeling-start={start}']
         for name in ('pods', 'pod-network', 'from'):
             if value := item.config.getoption(f'--kubeling-{name}'):
                 words.append(f'--kubeling-{name}={value}')

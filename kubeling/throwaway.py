@@ -121,7 +121,10 @@ class Throwaway:
 
     @contextmanager
     def _started(self) -> Iterator[Path]:
-        shape, wish, origin, progress = self.shape, self.wish, None, Progress(self._env, quiet=True)
+        shape = self.shape
+        wish = self.wish
+        origin = None
+        progress = Progress(self._env, quiet=True)
         with ExitStack() as stack:
             try:
                 if self.source:
@@ -200,7 +203,8 @@ def _simulated(layout: Layout, wish: Wish, source: Path | None, trust: bool) -> 
     api: dict[str, Any] = {'feature_gates': wish.feature_gates or (), 'runtime_config': wish.runtime_config or ()}
     settings = {'api': api}
     if layout.is_private:
-        api['service_cidr'], settings['manager'] = layout.service_range, {'cluster_cidr': layout.pod_range}
+        api['service_cidr'] = layout.service_range
+        settings['manager'] = {'cluster_cidr': layout.pod_range}
     shape: dict[str, Any] = {'nodes': layout.nodes, 'stores': layout.stores, 'kubernetes': wish.release or ''}
     shape |= {'from_file': source, 'trust': trust, 'pod_network': layout.pod_network} if source else {}
     with ExitStack() as stack:

@@ -22,7 +22,9 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 VENV = os.path.normpath(os.path.join(ROOT, os.environ.get('KUBELING_VENV') or '.venv'))
 BIN = os.path.join(VENV, 'bin')
 PYTHON = os.path.join(BIN, 'python')
-OLDEST, NEWEST, OLDEST_GLIBC = (3, 11), (3, 14), (2, 28)
+OLDEST = (3, 11)
+NEWEST = (3, 14)
+OLDEST_GLIBC = (2, 28)
 SUPPORTED = 'CPython %d.%d to %d.%d on Linux with glibc %d.%d or newer, on x86_64 or aarch64' % (
     OLDEST + NEWEST + OLDEST_GLIBC
 )
@@ -111,7 +113,9 @@ def link(site):
 
 
 def install(lock, stamp):
-    name, folder, other = os.path.basename(lock), os.path.basename(VENV), unsupported()
+    name = os.path.basename(lock)
+    folder = os.path.basename(VENV)
+    other = unsupported()
     if other:
         sys.stderr.write('! Kubeling supports %s, and this is %s.\n' % (SUPPORTED, other))
         sys.stderr.write('! pip may need compilers for C++ and Rust; see docs/install.md.\n')

@@ -26,14 +26,16 @@ MESSAGES = re.compile(r'TestAllTypes|google\.protobuf|object_value|enum_value|co
 
 def message(tokens: Iterator[str]) -> Any:
     """Protobuf's text format: the values of each field as a list. Adjacent strings are joined."""
-    found, name = defaultdict(list), ''
+    found = defaultdict(list)
+    name = ''
     for token in tokens:
         if token in '}>':
             break
         if token[0] in '"\'':
             found[name][-1] += quoted(token)
         else:
-            name, value = token, next(tokens)
+            name = token
+            value = next(tokens)
             found[name].append(message(tokens) if value in '{<' else quoted(value) if value[0] in '"\'' else value)
     return found
 

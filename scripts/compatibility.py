@@ -114,7 +114,8 @@ def check_environment(namespace: str, kubeconfig: str, kubectl: str, **more: str
 
 def run_kubectl(version: str, kubeconfig: str, only: str) -> list[Outcome]:
     """Run the checks of all verbs with one version of kubectl."""
-    program, minor = binary(version), version.partition('.')[2]
+    program = binary(version)
+    minor = version.partition('.')[2]
     assert program is not None
     with check_environment(f'compat-1-{minor}', kubeconfig, program, MINOR=minor, EDITOR='true') as env:
         ok, said = shell(SETUP, env)

@@ -118,7 +118,8 @@ def run_with_images() -> bool:
 @cache
 def marked() -> dict[str, dict[str, Test]]:
     """Our test by mark and name. Raises RuntimeError when the tests cannot be collected."""
-    marks, output = _Marks(), io.StringIO()
+    marks = _Marks()
+    output = io.StringIO()
     files = [str(p) for p in sorted((ROOT / 'tests').rglob('test_*.py')) if 'conformance' in p.read_text()]
     options = ['--collect-only', '-q', '-p', 'no:cacheprovider', f'--rootdir={ROOT}']
     with contextlib.redirect_stdout(output):
@@ -134,7 +135,8 @@ def matched() -> tuple[dict[Name, Test], list[str]]:
     titles = Counter(plain(n.title) for n in known)
     keys = {plain(n.full): n for n in known}
     keys |= {plain(n.title): n for n in known if titles[plain(n.title)] == 1}
-    found, stray = {}, []
+    found = {}
+    stray = []
     for mark, test in marked()['conformance'].items():
         if plain(mark) in keys:
             found[keys[plain(mark)]] = test
@@ -148,7 +150,8 @@ def _routing_names() -> list[list[str]]:
 
 
 def _routing() -> list[str]:
-    ours, known = marked()['routing'], _routing_names()
+    ours = marked()['routing']
+    known = _routing_names()
     lines = [
         '',
         '## Ingress and Gateway API',

@@ -72,7 +72,8 @@ def circles(graph: Graph) -> list[list[str]]:
 
 
 def _reachable(graph: Graph, start: str) -> set[str]:
-    seen, todo = {start}, [start]
+    seen = {start}
+    todo = [start]
     while todo:
         new = graph[todo.pop()] - seen
         seen |= new

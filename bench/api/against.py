@@ -31,7 +31,8 @@ STARTS = 3
 
 async def one_round(server: Server, prefix: str, count: int, together: asyncio.Barrier) -> dict[str, float]:
     """Microseconds for each request or event. A watch event includes its share of the patch that caused it."""
-    names, change = [f'{prefix}-{n}' for n in range(count)], b'{"metadata":{"annotations":{"turn":"%d"}}}'
+    names = [f'{prefix}-{n}' for n in range(count)]
+    change = b'{"metadata":{"annotations":{"turn":"%d"}}}'
 
     def patches(turn: int) -> list[bytes]:
         return [request('PATCH', f'{PODS}/{name}', change % turn, 'application/merge-patch+json') for name in names]
@@ -61,7 +62,8 @@ async def one_round(server: Server, prefix: str, count: int, together: asyncio.B
 
 async def rounds(servers: Sequence[Server], number: int, count: int) -> list[list[dict[str, float]]]:
     """The figures of each round but the first, which warms the servers."""
-    together, core = asyncio.Barrier(len(servers)), max(os.sched_getaffinity(0))
+    together = asyncio.Barrier(len(servers))
+    core = max(os.sched_getaffinity(0))
     for server in servers:
         os.sched_setaffinity(server.pid, {core})
         await create_all(server, ACCOUNTS, [b'{"metadata":{"name":"default"}}'])

@@ -56,7 +56,9 @@ async def handshakes(server: Server, directory: Path, seconds: float) -> Cases:
     with ProcessPoolExecutor(1, multiprocessing.get_context('spawn')) as pool:
         storm = partial(asyncio.get_running_loop().run_in_executor, pool, _storm, server.port, directory)
         await storm(0)  # the process has started
-        cpu, loop_cpu, began = server.cpu_s(), _loop_cpu_s(server), now()
+        cpu = server.cpu_s()
+        loop_cpu = _loop_cpu_s(server)
+        began = now()
         count = await storm(seconds / 2) * (now() - began)
         figures = Figures()
         figures.add(

@@ -66,7 +66,8 @@ class Connection:
     """One keep-alive connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
 
     async def call(self, data: bytes) -> tuple[int, bytes]:
         """Send a request, and return the response's status and body."""
@@ -157,7 +158,9 @@ async def load(server: Server, clients: int, requests: Iterator[bytes], seconds:
     async with connected(server, clients) as connections:
         for connection in connections:  # the server's half of the handshake is not measured
             await connection.call(request('GET', '/livez'))
-        store_cpu, cpu, began = sum(map(cpu_s, server.store_pids)), server.cpu_s(), now()
+        store_cpu = sum(map(cpu_s, server.store_pids))
+        cpu = server.cpu_s()
+        began = now()
         await asyncio.gather(*map(client, connections))
         figures = latencies(now() - began, times)
         figures.add(**cost(server.cpu_s() - cpu, len(times)))

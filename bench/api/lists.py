@@ -34,7 +34,8 @@ REPEATS = 5
 
 def placed_pod(number: int, node: str) -> bytes:
     obj = orjson.loads(pod(f'{node}-{number}'))
-    obj['metadata']['labels']['app'], obj['spec']['nodeName'] = f'app-{number % 100}', node
+    obj['metadata']['labels']['app'] = f'app-{number % 100}'
+    obj['spec']['nodeName'] = node
     return orjson.dumps(obj)
 
 
@@ -67,7 +68,8 @@ async def lists(server: Server, pods: int, nodes: int) -> Cases:
 
 async def _all_pages(connection: Connection, path: str) -> float:
     """The seconds that it takes to list all pages."""
-    began, page = now(), path
+    began = now()
+    page = path
     while True:
         status, body = await connection.call(request('GET', page))
         assert status == 200, body

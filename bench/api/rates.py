@@ -37,7 +37,8 @@ async def rates(server: Server, directory: Path, seconds: float, clients: int, v
     def gets(prefix: str) -> Iterator[bytes]:
         yield from itertools.cycle([request('GET', prefix + name) for name in names])
 
-    change, merge = b'{"metadata":{"annotations":{"turn":"%d"}}}', 'application/merge-patch+json'
+    change = b'{"metadata":{"annotations":{"turn":"%d"}}}'
+    merge = 'application/merge-patch+json'
     requests = {
         'create': creates(),
         'get': gets(f'{PODS}/'),

@@ -34,7 +34,8 @@ class Watching(asyncio.Protocol):
     """One watch that counts its events. Given the times of the writes, it also measures their delays."""
 
     def __init__(self, opening: bytes) -> None:
-        self._opening, self._rest = opening, b''
+        self._opening = opening
+        self._rest = b''
         self.sent: list[float] | None = None
         self.delays: list[float] = []
         self.seen = -1
@@ -91,11 +92,14 @@ async def fanout(server: Server, seconds: float, watchers: int) -> Cases:
         timed = watches[::TIMED_EVERY]
         for writers in WRITERS:
             for watch in timed:
-                watch.sent, watch.delays = sent, []
-            cpu, before = server.cpu_s(), len(sent)
+                watch.sent = sent
+                watch.delays = []
+            cpu = server.cpu_s()
+            before = len(sent)
             await load(server, writers, writes(), seconds)
             await delivered(watches, len(sent))
-            figures, events = Figures(), watchers * (len(sent) - before)
+            figures = Figures()
+            events = watchers * (len(sent) - before)
             delays = sorted(delay for watch in timed for delay in watch.delays)
             figures.add(
                 events_per_s=events / (now() - sent[before]),

@@ -24,7 +24,8 @@ from kcore.features.gates import DEFAULT
 from scripts.comparison.sides import SetupError
 from scripts.lab import guard, progress
 
-NAME, OURS = 'control-plane', 'Kubeling'
+NAME = 'control-plane'
+OURS = 'Kubeling'
 WIRES = {PODS: (JSON_1, PROTOBUF_1, PROTOBUF_2), CUSTOM: (JSON_1, JSON_2)}
 """client-go uses the last of each. Custom resources have no protobuf."""
 ROWS = {

@@ -56,7 +56,8 @@ class Session:
         return [opened[n // sharing] for n in range(clients)]
 
     def _dial(self) -> Connection:
-        port, token = self._account.port, self._account.token.encode()
+        port = self._account.port
+        token = self._account.token.encode()
         fields = (b'accept', self.wire.media), (b'user-agent', b'bench/v1'), (b'authorization', b'Bearer ' + token)
         with socket.create_connection(('127.0.0.1', port), PATIENCE_S) as plain:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -69,7 +70,9 @@ class Session:
 
     def calls(self, clients: Sequence[Connection], calls: Iterator[Call], seconds: float = math.inf) -> list[float]:
         """Send calls until they or the seconds run out, and return their latencies."""
-        times, deadline, active = list[float](), now() + seconds, len(clients)
+        times = list[float]()
+        deadline = now() + seconds
+        active = len(clients)
 
         def proceed(caller: Caller) -> None:
             nonlocal active
@@ -127,7 +130,9 @@ class Caller:
     """One client. It checks each answer, notes its latency in `times`, and calls `proceed`."""
 
     def __init__(self, connection: Connection, times: list[float], proceed: Callable[[Caller], None]) -> None:
-        self._connection, self._times, self._proceed = connection, times, proceed
+        self._connection = connection
+        self._times = times
+        self._proceed = proceed
 
     def send(self, call: Call) -> None:
         self._call, self._body, self._size, self._began = call, b'', 0, now()
@@ -154,7 +159,8 @@ class Audience:
     """Watchers of one collection. All of them get the same events in the same order."""
 
     def __init__(self, session: Session, on_delivered: Callable[[], None]) -> None:
-        self.session, self.on_delivered = session, on_delivered
+        self.session = session
+        self.on_delivered = on_delivered
         self.size = self.opened = 0
         self.arrivals: list[list[float]] = []
         """For each event, when it reached each watcher."""
@@ -183,7 +189,9 @@ class Watcher:
 
     def on_data(self, data: bytes) -> None:
         self._last = data or self._last
-        audience, first, at = self._audience, self._seen, now()
+        audience = self._audience
+        first = self._seen
+        at = now()
         self._seen += self._count(data)
         for number in range(first, self._seen):
             if number == len(audience.arrivals):
@@ -205,7 +213,8 @@ class Watcher:
 
     def _frames(self, data: bytes) -> int:
         data = self._prefix + data
-        at, end = self._missing, len(data)
+        at = self._missing
+        end = len(data)
         count = int(0 < at <= end)
         while at + 4 <= end:
             at += 4 + int.from_bytes(data[at : at + 4])
@@ -222,11 +231,13 @@ class Broadcast:
     """
 
     def __init__(self, session: Session, changes: Iterator[Call]) -> None:
-        self._session, self._changes = session, changes
+        self._session = session
+        self._changes = changes
         self._audience = Audience(session, self._write)
         self._idle: list[Caller] = []
         self._sent: list[float] = []
-        self._writers, self._deadline = 0, 0.0
+        self._writers = 0
+        self._deadline = 0.0
 
     def open(self, path: bytes, watchers: int, writers: int) -> None:
         self._writers = writers
@@ -237,7 +248,8 @@ class Broadcast:
         """Raises WrongAnswer."""
         self._deadline = now() + seconds
         self._write()
-        audience, sent = self._audience, self._sent
+        audience = self._audience
+        sent = self._sent
         self._session.until(lambda: len(self._idle) == self._writers and audience.delivered >= len(sent))
         if len(audience.arrivals) != len(sent):
             raise WrongAnswer(f'{len(sent)} writes caused {len(audience.arrivals)} events')

@@ -13,11 +13,13 @@ from kapi.schemas import protoencode
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
-APPS, NODES = 20, 50
+APPS = 20
+NODES = 50
 GROUP = 'bench.example.com'
 SERIAL = 'XXXXXXX'
 """Stands for an object's number. The number has the same length, so that it fits into encoded protobuf."""
-_TEXT, _NUMBER = {'type': 'string'}, {'type': 'integer', 'minimum': 0}
+_TEXT = {'type': 'string'}
+_NUMBER = {'type': 'integer', 'minimum': 0}
 
 
 def _labels(app: int) -> dict[str, str]:
@@ -117,7 +119,9 @@ class Kind:
         return self.collection.format(namespace).encode()
 
     def creates(self, namespace: str, numbers: Iterator[int], wire: Wire, gates: Gates) -> Iterator[Call]:
-        path, serial, shapes = self.path(namespace), SERIAL.encode(), map(self.make, range(100))
+        path = self.path(namespace)
+        serial = SERIAL.encode()
+        shapes = map(self.make, range(100))
         bodies = [orjson.dumps(obj) if wire.media == JSON else protoencode.encode(obj, gates) for obj in shapes]
         return (
             Call(b'POST', path, b'serial-%07d' % n, bodies[n % 100].replace(serial, b'%07d' % n), wire.media)
@@ -130,7 +134,8 @@ class Kind:
 
     def patches(self, namespace: str, count: int, turns: Iterator[int]) -> Iterator[Call]:
         """Merge patches that go round the objects. Each sets an annotation to a new value."""
-        path, change = self.path(namespace), b'{"metadata":{"annotations":{"turn":"%b"}}}'
+        path = self.path(namespace)
+        change = b'{"metadata":{"annotations":{"turn":"%b"}}}'
         for turn in turns:
             mark = b'turn-%07d' % turn
             yield Call(

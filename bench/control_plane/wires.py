@@ -19,7 +19,8 @@ from kcore.network.http2 import frames
 from kcore.network.http2.fields import Field
 from kcore.network.http2.frames import frame
 
-JSON, PROTOBUF = b'application/json', b'application/vnd.kubernetes.protobuf'
+JSON = b'application/json'
+PROTOBUF = b'application/vnd.kubernetes.protobuf'
 
 
 class WrongAnswer(Exception):
@@ -34,8 +35,10 @@ class Wire(NamedTuple):
     http2: bool
 
 
-JSON_1, JSON_2 = Wire('json-http1', JSON, False), Wire('json-http2', JSON, True)
-PROTOBUF_1, PROTOBUF_2 = Wire('protobuf-http1', PROTOBUF, False), Wire('protobuf-http2', PROTOBUF, True)
+JSON_1 = Wire('json-http1', JSON, False)
+JSON_2 = Wire('json-http2', JSON, True)
+PROTOBUF_1 = Wire('protobuf-http1', PROTOBUF, False)
+PROTOBUF_2 = Wire('protobuf-http2', PROTOBUF, True)
 
 
 class Call(NamedTuple):
@@ -128,7 +131,8 @@ class Compressor:
     def __init__(self) -> None:
         self._numbers: dict[Field, int] = {}
         self._table = deque[Field]()
-        self._added, self._room = 0, HeaderTable.DEFAULT_SIZE
+        self._added = 0
+        self._room = HeaderTable.DEFAULT_SIZE
 
     def encode(self, fields: Iterable[Field]) -> bytes:
         parts = []
@@ -160,10 +164,13 @@ class Http2:
     _WINDOW = 2**30
 
     def __init__(self, write: Callable[[bytes], None], host: bytes, fields: Sequence[Field]) -> None:
-        self._write, self._host, self._fields = write, host, fields
+        self._write = write
+        self._host = host
+        self._fields = fields
         self._compressor = Compressor()
         self._receivers: dict[int, Receiver] = {}
-        self._next, self._received = 1, 0
+        self._next = 1
+        self._received = 0
         self._rest = b''
         """The start of a frame other than DATA, or of a frame's header."""
         self._data = (0, 0, 0)
@@ -175,7 +182,8 @@ class Http2:
         write(frames.PREFACE + frames.settings(wishes) + more)
 
     def send(self, call: Call, receiver: Receiver) -> None:
-        number, body = self._next, call.body
+        number = self._next
+        body = call.body
         self._next += 2
         self._receivers[number] = receiver
         fields = [(b':authority', self._host), (b':method', call.method), (b':path', call.path), (b':scheme', b'https')]
@@ -193,13 +201,15 @@ class Http2:
     def read(self, data: bytes) -> None:
         self._out = out = []
         self._received += len(data)
-        data, at = self._rest + data, 0
+        data = self._rest + data
+        at = 0
         end = len(data)
         if self._data[0]:
             at = self._take(data, 0, *self._data)
         while at + 9 <= end:
             word, flags, number = frames.HEAD.unpack_from(data, at)
-            size, kind = word >> 8, word & 0xFF
+            size = word >> 8
+            kind = word & 0xFF
             if kind == frames.DATA:
                 at = self._take(data, at + 9, size, flags, number)
             elif at + 9 + size <= end:
@@ -207,7 +217,8 @@ class Http2:
                 self._control(kind, flags, number, data[at - size : at])
             else:
                 break
-        self._rest, self._out = data[at:], None
+        self._rest = data[at:]
+        self._out = None
         if self._received > self._WINDOW // 2:
             out.append(frame(frames.WINDOW_UPDATE, 0, 0, self._received.to_bytes(4)))
             self._received = 0

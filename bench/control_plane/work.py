@@ -21,7 +21,8 @@ from bench.control_plane.wires import JSON, JSON_1, Call, Wire, WrongAnswer
 from kclient import kubeconfig
 from kcore.env import Env
 
-CLIENTS, LISTERS = 50, 4
+CLIENTS = 50
+LISTERS = 4
 WRITERS = 10
 """Changes on their way to the watchers. kube-apiserver may drop a watcher that is more than ten behind."""
 STOCK, CREATED, DEPLOYED = NAMESPACES = 'stock', 'created', 'deployed'
@@ -52,7 +53,9 @@ class Meter:
         plane = self._plane
         plane.settle()
         revision = plane.revision()
-        cpu, own, began = plane.cpu_s(), time.process_time(), now()
+        cpu = plane.cpu_s()
+        own = time.process_time()
+        began = now()
         yield
         self._seconds, self._own = now() - began, time.process_time() - own
         if writes_min:
@@ -62,7 +65,8 @@ class Meter:
         self._writes = plane.revision() - revision
 
     def figures(self) -> Measured:
-        count, cpu = len(self.times), self._cpu.total()
+        count = len(self.times)
+        cpu = self._cpu.total()
         return {
             'ops_per_s': count / self._seconds,
             'cpu_us': cpu / count * 1e6,
@@ -77,7 +81,9 @@ class Work:
     """The methods from `create` on each measure one row. They raise WrongAnswer."""
 
     def __init__(self, plane: Plane, sizes: Sizes, seconds: float) -> None:
-        self._plane, self._sizes, self._seconds = plane, sizes, seconds
+        self._plane = plane
+        self._sizes = sizes
+        self._seconds = seconds
         self._numbers = itertools.count()
         self._stocked: set[Kind] = set()
         wait_for('the controllers', lambda: plane.has('/api/v1/namespaces/default/serviceaccounts/default'))
@@ -90,7 +96,8 @@ class Work:
 
     def prepare(self) -> None:
         """Create the definition, the nodes, the namespaces, and the ServiceAccount that sends the load."""
-        plane, at = self._plane, f'{datetime.datetime.now(datetime.UTC):%FT%TZ}'
+        plane = self._plane
+        at = f'{datetime.datetime.now(datetime.UTC):%FT%TZ}'
         plane.ask('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', objects.definition())
         self._defined = now()
         for n in range(objects.NODES):
@@ -105,7 +112,8 @@ class Work:
         wait_for('untainted nodes', lambda: not any(n['spec'].get('taints') for n in plane.ask('GET', nodes)['items']))
 
     def _authorize(self) -> Account:
-        plane, named = self._plane, {'metadata': {'name': 'load'}}
+        plane = self._plane
+        named = {'metadata': {'name': 'load'}}
         accounts = '/api/v1/namespaces/default/serviceaccounts'
         rule = {
             'apiGroups': ['', 'apps', objects.GROUP],
@@ -191,10 +199,13 @@ class Work:
 
         Each node's pods are watched, as its agent would.
         """
-        replicas, meter = self._sizes.replicas, Meter(self._plane)
-        path, pods = f'/apis/apps/v1/namespaces/{DEPLOYED}/deployments'.encode(), objects.APPS * replicas
+        replicas = self._sizes.replicas
+        meter = Meter(self._plane)
+        path = f'/apis/apps/v1/namespaces/{DEPLOYED}/deployments'.encode()
+        pods = objects.APPS * replicas
         bodies = [orjson.dumps(objects.deployment(app, replicas)) for app in range(objects.APPS)]
-        watch, bound = self._from_now(PODS, DEPLOYED), list[float]()
+        watch = self._from_now(PODS, DEPLOYED)
+        bound = list[float]()
         with self._session(self._plane.wire) as load:
             for n in range(objects.NODES):
                 agent = Audience(load, lambda: bound.append(now()))

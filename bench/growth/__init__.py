@@ -37,7 +37,8 @@ def run(settings: Settings) -> None:
 
 def _compare(case: Case, *, smoke: bool) -> None:
     usual = max(case.usual // SMOKE_FRACTION, 2) if smoke else case.usual
-    small, large = case.measure(usual), case.measure(usual * TIMES)
+    small = case.measure(usual)
+    large = case.measure(usual * TIMES)
     for size, figures in ((usual, small), (usual * TIMES, large)):
         emit('growth', f'{case.name}/{size}', figures)
     growth = Figures()

@@ -39,7 +39,8 @@ def _measured(job: Job, size: int) -> Figures:
     async def measure(server: Server) -> Figures:
         async with connected(server, 1) as (connection,):
             await job(connection, 1)
-            cpu, memory = server.cpu_s(), rss_mb(server.pid)
+            cpu = server.cpu_s()
+            memory = rss_mb(server.pid)
             await job(connection, size)
             figures = Figures()
             figures.add(cpu_s=server.cpu_s() - cpu, grown_mb=max(rss_mb(server.pid) - memory, 0))
@@ -106,7 +107,8 @@ def _lists_at_once(accept: str, clients: int) -> Figures:
         async with connected(server, 1) as (writer,):
             await _objects(writer, min(LISTED, 50 * clients))
         async with connected(server, clients) as connections:
-            cpu, memory = server.cpu_s(), rss_mb(server.pid)
+            cpu = server.cpu_s()
+            memory = rss_mb(server.pid)
             await asyncio.gather(*map(read, connections))
             figures = Figures()
             figures.add(cpu_s=server.cpu_s() - cpu, grown_mb=rss_mb(server.pid, peak=True) - memory)

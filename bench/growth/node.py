@@ -23,7 +23,8 @@ MB = 1_000_000
 def _ready_pod(figures: Figures, **spec: Any) -> Iterator[LocalCluster]:
     """A cluster with the pod `p`. Adds the agent's CPU time from the pod's creation to the end of the block."""
     with cluster('--stores=1', '--nodes=1') as data:
-        made, agent = LocalCluster(data), json.loads((data / 'run' / 'node-1.pid').read_text())['pid']
+        made = LocalCluster(data)
+        agent = json.loads((data / 'run' / 'node-1.pid').read_text())['pid']
         made.kctl('apply', '-f', '-', stdin=SIMULATED)
         before = cpu_s(agent)
         pod = {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'p'}, 'spec': spec}

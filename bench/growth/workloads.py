@@ -34,7 +34,8 @@ TIMEOUT_S = 900.0
 
 
 def _application(pods: int, name: str = 'app', namespace: str = NAMESPACE) -> Objects:
-    meta, selector = {'name': name, 'namespace': namespace}, {'matchLabels': {'app': name}}
+    meta = {'name': name, 'namespace': namespace}
+    selector = {'matchLabels': {'app': name}}
     policy = {'podSelector': selector, 'ingress': [{'from': [{'podSelector': selector}]}]}
     yield SERVICES, {'metadata': meta, 'spec': {'selector': {'app': name}, 'ports': [{'port': 80}]}}
     yield NETWORKPOLICIES, {'metadata': meta, 'spec': policy}
@@ -107,7 +108,8 @@ def _ours(namespaces: Iterable[Obj]) -> list[str]:
 
 
 async def _cpu_s_when_idle(data: Path, env: Env) -> float:
-    pids, before = [process.pid for process in components(data, env).values()], -IDLE_CPU_S
+    pids = [process.pid for process in components(data, env).values()]
+    before = -IDLE_CPU_S
     while (used := sum(map(cpu_s, pids))) - before >= IDLE_CPU_S:
         before = used
         await asyncio.sleep(IDLE_S)

@@ -18,7 +18,8 @@ from kcore.meta.gvk import PODS
 from knode.images.layers.removal import remove_tree
 from scripts.lab.localcluster import OFFLINE
 
-EDITS, FILES = 10, 200
+EDITS = 10
+FILES = 200
 DOCKERFILE = """\
 FROM {base}
 WORKDIR /app
@@ -30,7 +31,9 @@ USER 1000
 
 
 async def measure(lab: Lab, data: Path) -> None:
-    context, cache, figures = lab.directory / 'project', lab.directory / 'build-cache', Figures()
+    context = lab.directory / 'project'
+    cache = lab.directory / 'build-cache'
+    figures = Figures()
     (context / 'src').mkdir(parents=True)
     (context / 'Dockerfile').write_text(DOCKERFILE.format(base=lab.large_image(), files=lab.count(FILES)))
     (context / 'requirements.txt').write_text('one\n')
@@ -41,9 +44,11 @@ async def measure(lab: Lab, data: Path) -> None:
         for edit in range(lab.count(EDITS) + 1):  # the first build fills the cache
             (context / 'src/0.py').write_text(f'edit = {edit}\n')
             command = [sys.executable, '-m', 'kctl', 'image', 'build', '-q', '-t', f'app:{edit}', str(context)]
-            began, cpu = now(), children_cpu_s()
+            began = now()
+            cpu = children_cpu_s()
             subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
-            built, cpu = now(), children_cpu_s() - cpu
+            built = now()
+            cpu = children_cpu_s() - cpu
             await asyncio.wait_for(_ready(pods.client, f'app:{edit}'), TIMEOUT_S)
             if edit:
                 figures.add(rebuild_s=built - began, cpu_s=cpu, edit_to_ready_s=now() - began)

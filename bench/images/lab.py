@@ -50,7 +50,8 @@ class Lab:
     @contextlib.asynccontextmanager
     async def store(self) -> AsyncIterator[RegistryImages]:
         """An empty image store."""
-        env, root = Env.real(), self.directory / 'store'
+        env = Env.real()
+        root = self.directory / 'store'
         images = RegistryImages(env, Place(root, 'bench', architecture(), Hosts(), self.directory))
         try:
             await images.prepare()

@@ -25,7 +25,8 @@ from scripts.lab.localcluster import ROOT, directory, up
 from tests.support.registry.recipes import busybox
 
 FLAGS = ('--stores=1', '--image-sources=registry')
-PODS_PER_ROUND, NODES = 10, 8
+PODS_PER_ROUND = 10
+NODES = 8
 SETTLE_S = 0.5
 """Time for an agent to send its queued events and statuses, which are part of the cost."""
 
@@ -82,7 +83,8 @@ def _traffic(lab: Lab, clusters: Mapping[str, Path]) -> None:
 
 def _starts(lab: Lab, clusters: Mapping[str, Path]) -> None:
     """From a pod's creation until it is reported as running. CPU time is that of the agent and its helpers."""
-    image, figures = lab.image(busybox), {name: Figures() for name in clusters}
+    image = lab.image(busybox)
+    figures = {name: Figures() for name in clusters}
 
     async def start(data: Path, names: list[str]) -> list[float]:
         times = []
@@ -97,7 +99,8 @@ def _starts(lab: Lab, clusters: Mapping[str, Path]) -> None:
     for data in clusters.values():
         asyncio.run(start(data, ['warm']))
     for n, side in _turns(lab, 2):
-        data, names = clusters[side.name], [f'pod-{n}-{i}' for i in range(lab.count(PODS_PER_ROUND))]
+        data = clusters[side.name]
+        names = [f'pod-{n}-{i}' for i in range(lab.count(PODS_PER_ROUND))]
         before = processes_cpu_s(processes(data, 'node'))
         times = asyncio.run(start(data, names))
         cpu_s = processes_cpu_s(processes(data, 'node')) - before
@@ -107,9 +110,11 @@ def _starts(lab: Lab, clusters: Mapping[str, Path]) -> None:
 
 def further_node(lab: Lab) -> None:
     """The difference between a cluster with one node and one with NODES more, for each of those."""
-    figures, more = {side.name: Figures() for side in _sides(lab)}, lab.count(NODES)
+    figures = {side.name: Figures() for side in _sides(lab)}
+    more = lab.count(NODES)
     for _, side in _turns(lab):
-        small, large = _new_cluster(side, 1), _new_cluster(side, 1 + more)
+        small = _new_cluster(side, 1)
+        large = _new_cluster(side, 1 + more)
         figures[side.name].add(**{name: (large[name] - small[name]) / more for name in small})
     _report('a further node', figures)
 
@@ -117,5 +122,6 @@ def further_node(lab: Lab) -> None:
 def _new_cluster(side: Side, nodes: int) -> dict[str, float]:
     with side.cluster(nodes) as (data, wall_s):
         time.sleep(SETTLE_S)
-        cpu_s, pss_mb = processes_cpu_s(processes(data)), footprint_kib(data)['pss'] * 1024 / 1e6
+        cpu_s = processes_cpu_s(processes(data))
+        pss_mb = footprint_kib(data)['pss'] * 1024 / 1e6
     return {'wall_ms': 1000 * wall_s, 'cpu_ms': 1000 * cpu_s, 'pss_mb': pss_mb}

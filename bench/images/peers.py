@@ -77,6 +77,7 @@ def _optional(case: str) -> Iterator[None]:
 def _timed(lab: Lab, *argv: str) -> tuple[float, float]:
     """CPU and wall seconds of a command."""
     environment = {'PATH': os.environ['PATH'], 'HOME': str(lab.directory), 'XDG_RUNTIME_DIR': str(lab.directory)}
-    began, before = now(), children_cpu_s()
+    began = now()
+    before = children_cpu_s()
     subprocess.run(argv, cwd=lab.directory, env=environment, input='', capture_output=True, text=True, check=True)
     return children_cpu_s() - before, now() - began

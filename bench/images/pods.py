@@ -58,19 +58,24 @@ async def connected(data: Path) -> AsyncIterator[Pods]:
 
 async def measure(lab: Lab, data: Path) -> None:
     """Measure both sets of pods. Both stay until the end: on some file systems, deleted files slow down new ones."""
-    count, settle_s = lab.count(COUNT), 0 if lab.settings.smoke else SETTLE_S
-    images, figures = {'process': f'host:{SLEEP[0]}', 'image': lab.image(busybox)}, dict[str, Figures]()
+    count = lab.count(COUNT)
+    settle_s = 0 if lab.settings.smoke else SETTLE_S
+    images = {'process': f'host:{SLEEP[0]}', 'image': lab.image(busybox)}
+    figures = dict[str, Figures]()
     async with connected(data) as pods:
         for kind, image in images.items():
             await pods.run([f'{kind}-warm'], image)
         for kind, image in images.items():
-            before, cpu, began = footprint_kib(data), processes_cpu_s(processes(data)), now()
+            before = footprint_kib(data)
+            cpu = processes_cpu_s(processes(data))
+            began = now()
             await pods.run([f'{kind}-{n}' for n in range(count)], image)
             figures[kind] = Figures({'wall_s': [now() - began]})
             await asyncio.sleep(settle_s)
             figures[kind].add(cpu_s=processes_cpu_s(processes(data)) - cpu)
             figures[kind].add(**{f'{k}_kib_per_pod': (v - before[k]) / count for k, v in footprint_kib(data).items()})
-    ours, plain = figures['image'], figures['process']
+    ours = figures['image']
+    plain = figures['process']
     ours.add(added_cpu_s=ours.median('cpu_s') - plain.median('cpu_s'))
     emit('images', f'{count} pods', ours, ('process pods', plain))
 

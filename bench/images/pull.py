@@ -16,12 +16,16 @@ from knode.images.registry.keyring import Keyring
 
 
 async def measure(lab: Lab) -> None:
-    reference, content = parse(lab.large_image()), lab.registry.content
+    reference = parse(lab.large_image())
+    content = lab.registry.content
     manifest = json.loads(content.manifests[reference.repository, reference.tag][1])
-    ours, tar = Figures(), Figures()
+    ours = Figures()
+    tar = Figures()
     for _ in range(lab.count(3)):
         async with lab.store() as images:
-            began, own, children = now(), time.thread_time(), children_cpu_s()
+            began = now()
+            own = time.thread_time()
+            children = children_cpu_s()
             image = await images.pull(reference, Keyring(), Progress())
             ours.add(
                 packed_mb=image.size_bytes / 1e6,

@@ -43,9 +43,11 @@ async def measure(lab: Lab) -> None:
 
 
 def _process() -> tuple[float, float]:
-    began, own = now(), time.thread_time()
+    began = now()
+    own = time.thread_time()
     with subprocess.Popen(SLEEP) as process:
-        wall, own = now() - began, time.thread_time() - own
+        wall = now() - began
+        own = time.thread_time() - own
         cpu = own + processes_cpu_s([psutil.Process(process.pid)])
         process.kill()
     return cpu, wall
@@ -53,15 +55,18 @@ def _process() -> tuple[float, float]:
 
 async def _container(driver: ProcessDriver, directory: Path, layers: tuple[str, ...]) -> tuple[float, float]:
     directory.mkdir()
-    name, root = directory.name, Root(layers, f'{directory}/upper', f'{directory}/work') if layers else None
+    name = directory.name
+    root = Root(layers, f'{directory}/upper', f'{directory}/work') if layers else None
     spec = ContainerSpec(name, 'c', 0, SLEEP, {}, '/', f'{directory}/log', root=root, staging=f'{directory}/staging')
     handle = await driver.open(Sandbox(name, 'bench', name, str(directory), hostname=name), lambda: None)
     try:
         shim = psutil.Process(handle.pid)
         before = processes_cpu_s([shim, *shim.children(recursive=True)])
-        began, own = now(), time.thread_time()
+        began = now()
+        own = time.thread_time()
         record = await driver.start(handle, spec)
-        wall, own = now() - began, time.thread_time() - own
+        wall = now() - began
+        own = time.thread_time() - own
         if not record.running:
             raise BenchError(record.message)
         return own + processes_cpu_s([shim, *shim.children(recursive=True)]) - before, wall

@@ -26,7 +26,8 @@ from tests.support.registry.content import Entry
 from tests.support.registry.packages import files
 from tests.support.registry.recipes import Recipe, busybox
 
-NGINX, WRK = '/usr/sbin/nginx', '/usr/bin/wrk'
+NGINX = '/usr/sbin/nginx'
+WRK = '/usr/bin/wrk'
 PORT = 8080
 TARGET_PORT = 8081
 """The server's port behind the Service. On one port, connections would collide with the direct ones in TIME_WAIT."""

@@ -26,7 +26,9 @@ BATCH = 20
 
 class World:
     def __init__(self, workload: Workload, nodes: int) -> None:
-        self._workload, self._clock, self.numbers = workload, 0.0, count()
+        self._workload = workload
+        self._clock = 0.0
+        self.numbers = count()
         self.core = Core(DEFAULT_POLICY, random.Random(1), lambda: self._clock)
         self.nodes = [*map(workload.nodes, range(nodes))]
         self.placed: dict[str, Obj] = {}
@@ -42,7 +44,8 @@ class World:
         self.core.cache.table.refresh()
 
     def schedule(self, pods: list[Obj]) -> None:
-        core, evicted = self.core, False
+        core = self.core
+        evicted = False
         for pod in pods:
             core.pod_changed(None, pod)
         while (decision := core.next()) is not None:
@@ -61,7 +64,8 @@ class World:
             self.schedule([])
 
     def disturb(self) -> None:
-        core, intruder = self.core, self._workload.intruder
+        core = self.core
+        intruder = self._workload.intruder
         if intruder and self._workload.churn:
             i = next(self.numbers)
             service = {'metadata': {'namespace': 'default', 'name': f's-{i}'}, 'spec': {'selector': {'app': 'other'}}}
@@ -81,11 +85,14 @@ class World:
 
 def measure(workload: Workload, nodes: int, seconds: float) -> dict[str, float]:
     """Schedule pods until the workload's pods or the seconds run out, and return the figures."""
-    world, (share, make) = World(workload, nodes), workload.measured
+    world = World(workload, nodes)
+    (share, make) = workload.measured
     pods = [make(next(world.numbers)) for _ in range(int(share * nodes))]
     gc.set_threshold(*GC_THRESHOLDS)  # as in the manager's process
     gc.collect()
-    began, cpu, done = now(), time.process_time(), 0
+    began = now()
+    cpu = time.process_time()
+    done = 0
     due = began
     while not done or (done < len(pods) and now() < began + seconds):
         if now() >= due:

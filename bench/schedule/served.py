@@ -58,9 +58,12 @@ async def _measure(store: Target, server: Server, argv: list[str], nodes: int, p
         scheduler = await asyncio.create_subprocess_exec(*argv, stderr=subprocess.DEVNULL)
         try:
             roles = {'scheduler': [scheduler.pid], 'api': [server.pid], 'store': store.pids}
-            began, idle = await bindings.reaches(1), _cpu(roles)
-            bound, busy = await bindings.reaches(pods), _cpu(roles)
-            reported, done = await events.reaches(pods), _cpu(roles)
+            began = await bindings.reaches(1)
+            idle = _cpu(roles)
+            bound = await bindings.reaches(pods)
+            busy = _cpu(roles)
+            reported = await events.reaches(pods)
+            done = _cpu(roles)
         finally:
             assert scheduler.returncode is None, f'the scheduler exited with {scheduler.returncode}'
             scheduler.kill()
@@ -79,7 +82,8 @@ class _Watch:
     """Counts the lines of a chunked response."""
 
     def __init__(self, reader: asyncio.StreamReader) -> None:
-        self._reader, self._seen = reader, 0
+        self._reader = reader
+        self._seen = 0
 
     async def reaches(self, count: int) -> float:
         """The time at which `count` events have arrived."""

@@ -74,7 +74,8 @@ def _varied_node(i: int) -> Obj:
 
 def _varied_pod(i: int) -> Obj:
     """A pod with its own requests. The scheduling rules differ between the ReplicaSets, which take turns."""
-    rng, app = random.Random(i), f'app-{i % REPLICA_SETS}'
+    rng = random.Random(i)
+    app = f'app-{i % REPLICA_SETS}'
     shy = {'affinity': {'podAntiAffinity': {PREFERRED: [{'weight': 50, 'podAffinityTerm': _term(app, HOSTNAME)}]}}}
     rules = [{}, {}, {}, _in_two_zones(), _together(app), _apart(app), _spread(app), shy][i % 8]
     return _replica(i, cpu=rng.randint(10, 1_000), memory=rng.randint(16, 2_048), **rules)
@@ -97,7 +98,9 @@ def _alike(rules: Obj, initial: float, measured: float) -> Workload:
     return Workload((measured, make), (initial, make))
 
 
-_LOW, _HIGH, _HUGE = partial(pod, cpu=900), partial(pod, cpu=3_000, priority=10), partial(pod, cpu=9_000, priority=10)
+_LOW = partial(pod, cpu=900)
+_HIGH = partial(pod, cpu=3_000, priority=10)
+_HUGE = partial(pod, cpu=9_000, priority=10)
 WORKLOADS = {
     'basic': Workload((2, pod), (0.2, pod)),
     'node affinity': _alike(_in_two_zones(), 1, 2),

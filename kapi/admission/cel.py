@@ -88,7 +88,8 @@ class _Variables(Mapping[str, Any]):
 
     def __init__(self, declared: Iterable[Obj], names: Mapping[str, Any], budget: Budget) -> None:
         self._texts: dict[str, str] = {v['name']: v['expression'] for v in declared}
-        self._names, self._budget = names, budget
+        self._names = names
+        self._budget = budget
         self._results: Obj = {}
 
     def __getitem__(self, name: str) -> Any:

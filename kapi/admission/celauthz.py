@@ -28,13 +28,15 @@ class Decisions:
     """The authorization decisions made for one write."""
 
     def __init__(self, authz: union.Union, a: Attributes) -> None:
-        self._authz, self._a = authz, a
+        self._authz = authz
+        self._a = a
         self._made: dict[union.Attributes, Decision] = {}
         self.pending: union.Attributes | None = None
 
     def names(self) -> dict[str, Check]:
         """The `authorizer` variables for expressions."""
-        a, r = self._a, self._a.asked.resource
+        a = self._a
+        r = self._a.asked.resource
         own = ResourceCheck(
             self._decide,
             group=r.group,
@@ -66,7 +68,8 @@ class Decisions:
 
     async def settle(self) -> None:
         """Make the decision that was missing. Raises Forbidden when there are too many."""
-        question, self.pending = self.pending, None
+        question = self.pending
+        self.pending = None
         assert question is not None
         if len(self._made) >= DECISIONS_MAX:
             raise Forbidden(f'expressions may ask for {DECISIONS_MAX} decisions of the authorizer', details={})
@@ -88,7 +91,8 @@ class Decisions:
     async def during(self, work: Callable[[], T]) -> T:
         """Run `work`, and again after each decision that it lacked. Its warnings and annotations count once."""
         a = self._a
-        warned, noted = list(a.warnings), dict(a.annotations)
+        warned = list(a.warnings)
+        noted = dict(a.annotations)
         while True:
             try:
                 return work()

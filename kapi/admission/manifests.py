@@ -41,7 +41,8 @@ Prepare = Callable[[Obj], Obj]
 class Manifests:
     def __init__(self, file: Path, env: Env, gates: Gates, prepare: Prepare) -> None:
         """Load the configuration and all its directories. Raises BadSetting."""
-        self._disk, self._prepare = env.disk, prepare
+        self._disk = env.disk
+        self._prepare = prepare
         self._read: dict[str, dict[Path, bytes]] = {}
         self.objects: dict[str, dict[str, Obj]] = {}
         """The objects by kind and name, in the order of names. Only the kinds of configured plugins are keys."""
@@ -115,7 +116,8 @@ class Manifests:
         if manifest.get('apiVersion') != f'{CONFIGURATION_GROUP}/v1' or str(manifest.get('kind')) not in found:
             raise ValueError(f'this directory may hold only {" and ".join(found)} of {CONFIGURATION_GROUP}/v1')
         obj = self._prepare(manifest)
-        name, spec = name_of(obj), spec_of(obj)
+        name = name_of(obj)
+        spec = spec_of(obj)
         if not name.endswith(STATIC_SUFFIX):
             raise ValueError(f'the name "{name}" must end with "{STATIC_SUFFIX}"')
         if name in found[obj['kind']]:

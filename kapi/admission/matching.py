@@ -143,7 +143,8 @@ def cel_request(a: Attributes) -> Obj:
 
     Empty texts are absent, as from Go.
     """
-    r, asked = a.kind.resource, a.asked.resource
+    r = a.kind.resource
+    asked = a.asked.resource
     request = {
         'kind': _kind(a.body),
         'resource': _resource_of(r),

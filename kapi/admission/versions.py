@@ -23,7 +23,8 @@ async def seen_as(a: Attributes, kind: Kind) -> Attributes:
         return a
     if a.shown is not None:  # a Scale, an Eviction: it has the type that it has
         return replace(a, kind=kind, requested=a.asked)
-    obj, old = await _converted(a.obj, a.kind, kind), await _converted(a.old, a.kind, kind)
+    obj = await _converted(a.obj, a.kind, kind)
+    old = await _converted(a.old, a.kind, kind)
     return replace(a, kind=kind, requested=a.asked, obj=obj, old=old)
 
 

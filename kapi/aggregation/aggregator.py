@@ -81,7 +81,8 @@ class Aggregator:
             )
             before = self._remotes.get(key)
             if before is not None and before.backend == backend:
-                remote.resources, remote.openapi_url = before.resources, before.openapi_url
+                remote.resources = before.resources
+                remote.openapi_url = before.openapi_url
             found[key] = remote
         if found != self._remotes:
             self._remotes = found
@@ -91,7 +92,8 @@ class Aggregator:
         """Record the resources and the OpenAPI URL that a remote server reported."""
         remote = self._remotes.get((group, version))
         if remote is not None and (remote.resources, remote.openapi_url) != (resources, openapi_url):
-            remote.resources, remote.openapi_url = resources, openapi_url
+            remote.resources = resources
+            remote.openapi_url = openapi_url
             self.generation += 1
 
     def remotes(self) -> list[Remote]:

@@ -121,7 +121,8 @@ class KeyFiles:
             try:
                 contents = self._read()
                 if contents != self._contents:
-                    self._keys, self._contents = self._parsed(contents), contents
+                    self._keys = self._parsed(contents)
+                    self._contents = contents
                     log.info('keys of service account tokens were read anew', signer=self._keys.signer.id)
             except (BadKey, OSError) as e:
                 log.warning('keys of service account tokens were not read anew', err=str(e))

@@ -69,7 +69,8 @@ class Oidc:
         try:
             label = claims['_claim_names'].get(name)
             source = claims['_claim_sources'][label] if label is not None else {}
-            url, access = source.get('endpoint'), source.get('access_token') or ''
+            url = source.get('endpoint')
+            access = source.get('access_token') or ''
         except (AttributeError, KeyError, TypeError):
             raise BadToken(f'oidc: the source of claim {name} is missing or malformed') from None
         if not url:
@@ -134,7 +135,8 @@ class _Issuer:
     def __init__(self, url: str, remote: Remote, env: Env) -> None:
         self._base = url.rstrip('/')
         self.names = (url, self._base)
-        self._remote, self._clock = remote, env.clock
+        self._remote = remote
+        self._clock = env.clock
         self._keys: list[jwt.PyJWK] = []
         self._fetched: float | None = None
         self._lock = asyncio.Lock()

@@ -69,7 +69,8 @@ class ServiceAccountTokens:
     async def _use(self, secret: Obj, claims: Claims) -> None:
         await self._note_use(secret)
         if (secret['metadata'].get('labels') or {}).get(INVALID_SINCE):
-            namespace, name = claims.namespace, secret['metadata']['name']
+            namespace = claims.namespace
+            name = secret['metadata']['name']
             what = f'the token in secret {namespace}/{name} for service account {namespace}/{claims.account}'
             raise BadToken(
                 f'{what} has been marked invalid. Use tokens from the TokenRequest API or manually created '

@@ -192,7 +192,8 @@ class Tokens:
             if holder.kind in {'Pod', 'Node'}:
                 extra[f'authentication.kubernetes.io/{holder.kind.lower()}-name'] = (holder.name,)
                 extra[f'authentication.kubernetes.io/{holder.kind.lower()}-uid'] = (holder.uid,)
-        namespace, name = str(private['namespace']), str(account.get('name'))
+        namespace = str(private['namespace'])
+        name = str(account.get('name'))
         user = _user(namespace, name, str(account.get('uid')), extra)
         return Claims(namespace, name, user, bound, listed, max(claims['nbf'], claims['iat']), claims['exp'])
 
@@ -201,7 +202,8 @@ def _legacy(claims: Obj) -> Claims:
     def at(name: str) -> str:
         return str(claims.get(f'{LEGACY}/{name}') or '')
 
-    namespace, account = at('namespace'), at('service-account.name')
+    namespace = at('namespace')
+    account = at('service-account.name')
     if claims.get('sub') != f'system:serviceaccount:{namespace}:{account}' or not at('secret.name'):
         raise BadToken('subject and claims differ')
     user = _user(namespace, account, at('service-account.uid'), {})

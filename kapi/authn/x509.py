@@ -120,7 +120,8 @@ class ClientCertificate:
     name = 'x509'
 
     def __init__(self, peers: Peers, cache: Cache) -> None:
-        self._peers, self._configmaps = peers, cache.resource(CONFIGMAPS)
+        self._peers = peers
+        self._configmaps = cache.resource(CONFIGMAPS)
 
     async def authenticate(self, request: web.BaseRequest) -> User | None:
         peer = self._peers.of(request)

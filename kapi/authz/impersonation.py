@@ -33,7 +33,8 @@ async def impersonate(authz: Union, wanted: User, asked: Sequence[Attributes], *
 
     `asked` has the permissions that the request needs, each with the requester. Raises the first refusal, a Forbidden.
     """
-    requester, refusals = asked[0].user, []
+    requester = asked[0].user
+    refusals = []
     for mode in _modes(requester, wanted) if modes else ():
         try:
             return await _constrained(authz, mode, wanted, asked), f'{PLAIN}:{mode}'
@@ -48,7 +49,8 @@ async def impersonate(authz: Union, wanted: User, asked: Sequence[Attributes], *
 
 def _modes(requester: User, wanted: User) -> Iterator[str]:
     """The modes that fit, the narrowest first. Of a node or a ServiceAccount, a request may give only the name."""
-    node, account = _node(wanted.name), _account(wanted.name)
+    node = _node(wanted.name)
+    account = _account(wanted.name)
     if not node and not account:
         yield 'user-info'
     elif wanted.uid or wanted.groups or wanted.extra:
@@ -62,9 +64,11 @@ def _modes(requester: User, wanted: User) -> Iterator[str]:
 
 
 async def _constrained(authz: Union, mode: str, wanted: User, asked: Sequence[Attributes]) -> User:
-    requester, node = asked[0].user, _node(wanted.name)
+    requester = asked[0].user
+    node = _node(wanted.name)
     if mode == 'associated-node':  # the answers must hold for the account on every node
-        requester, node = replace(requester, extra={NODE_KEYS: tuple(sorted(requester.extra))}), '*'
+        requester = replace(requester, extra={NODE_KEYS: tuple(sorted(requester.extra))})
+        node = '*'
     await _need(authz, [a._replace(user=requester, verb=f'{PLAIN}-on:{mode}:{a.verb}') for a in asked])
     base = Attributes(requester, f'{PLAIN}:{mode}', GROUP, 'v1')
     if node:

@@ -120,8 +120,10 @@ class NodeGraph:
 
 def references(pod: Obj) -> Iterator[Ref]:
     """What a bound pod refers to. Mirror pods refer to nothing: the agent itself has made them up."""
-    spec, meta = spec_of(pod), pod['metadata']
-    node, namespace = spec.get('nodeName'), meta.get('namespace', '')
+    spec = spec_of(pod)
+    meta = pod['metadata']
+    node = spec.get('nodeName')
+    namespace = meta.get('namespace', '')
     if not node or 'kubernetes.io/config.mirror' in (meta.get('annotations') or {}):
         return
     for resource, name in named_in(spec, meta['name']):

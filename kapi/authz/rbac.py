@@ -21,8 +21,10 @@ from kcore.meta.objects import Obj
 from kcore.meta.selectors import from_label_selector
 
 _GROUP = '/registry/rbac.authorization.k8s.io/'
-ROLES, CLUSTER_ROLES = f'{_GROUP}roles/', f'{_GROUP}clusterroles/'
-BINDINGS, CLUSTER_BINDINGS = f'{_GROUP}rolebindings/', f'{_GROUP}clusterrolebindings/'
+ROLES = f'{_GROUP}roles/'
+CLUSTER_ROLES = f'{_GROUP}clusterroles/'
+BINDINGS = f'{_GROUP}rolebindings/'
+CLUSTER_BINDINGS = f'{_GROUP}clusterrolebindings/'
 _ALL = (ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS)
 EVERYWHERE = ''
 MISSING_ROLES_MAX = 10
@@ -97,7 +99,8 @@ class Grant:
         """
         namespace = self.binding['metadata'].get('namespace')
         kind, at = ('RoleBinding', f'/{namespace}') if namespace else ('ClusterRoleBinding', '')
-        ref, who = self.binding['roleRef'], self.subject
+        ref = self.binding['roleRef']
+        who = self.subject
         name = who.get('name')
         if who.get('kind') == 'ServiceAccount':
             name = f'{name}/{who.get("namespace") or namespace}'

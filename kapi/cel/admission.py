@@ -10,7 +10,9 @@ from collections.abc import Mapping
 from kcore.cel.library.authorizer import Authorizer, ResourceCheck
 from kcore.cel.types import BOOL, DYN, INT, STRING, Type, list_of, map_of, struct
 
-_TIME, _TEXTS, _LABELS = Type('timestamp'), list_of(STRING), map_of(STRING, STRING)
+_TIME = Type('timestamp')
+_TEXTS = list_of(STRING)
+_LABELS = map_of(STRING, STRING)
 _PLAIN = frozenset({'bool', 'bytes', 'double', 'duration', 'int', 'null_type', 'string', 'timestamp', 'uint'})
 _KIND = struct('kubernetes.GroupVersionKind', group=STRING, version=STRING, kind=STRING)
 _RESOURCE = struct('kubernetes.GroupVersionResource', group=STRING, version=STRING, resource=STRING)

@@ -58,7 +58,9 @@ class Size(NamedTuple):
         return Size(_times(self.min, other.min), _times(self.max, other.max))
 
 
-EMPTY, ONE, UNKNOWN = Size(0, 0), Size(1, 1), Size(0, ENDLESS)
+EMPTY = Size(0, 0)
+ONE = Size(1, 1)
+UNKNOWN = Size(0, ENDLESS)
 _LOST = Decl('lost')
 """The declaration of a path that does not exist in the schema."""
 
@@ -121,11 +123,13 @@ def estimate(tree: Typed, root: Decl, *, rule: bool = True) -> int:
 
 class _Estimate:
     def __init__(self, root: Decl, computed: Decl) -> None:
-        self._root, self._computed = root, computed
+        self._root = root
+        self._computed = computed
         self._bound: ChainMap[str, _Value] = ChainMap()
 
     def of(self, node: Typed) -> _Value:
-        e, t = node.e, node.type
+        e = node.e
+        t = node.type
         if e.kind == 'loop':
             return self._optional_map(node) if e.word.startswith('opt') else self._loop(node)
         if e.binds:
@@ -187,7 +191,8 @@ class _Estimate:
         return _Value(cost, node.type, ONE)
 
     def _call(self, node: Typed, given: list[_Value]) -> _Value:
-        name, t = node.e.function, node.type
+        name = node.e.function
+        t = node.type
         match name:
             case '_&&_' | '_||_':
                 return _Value(_total(given), t)
@@ -214,7 +219,8 @@ def _overload(name: str, overload: Overload, given: Sequence[_Value]) -> tuple[i
     """A function's own cost, and the size of its result where that is known."""
     if not overload.parameters:
         return 1, None
-    first, last = given[0], given[-1]
+    first = given[0]
+    last = given[-1]
     kind = overload.parameters[0].name
     match name:
         case '_==_' if first.type == last.type and first.type.name in _COMPARED_AT:
@@ -288,7 +294,8 @@ def _new_list(name: str, overloads: Sequence[Overload], size: Size, arguments: S
             factor = literal(0, ENDLESS)
         case 'distinct' | 'sort':
             of_texts = any(o.parameters and o.parameters[-1].of[0].name in _TEXTS for o in overloads)
-            size, factor = size.times(size), 2 + _TRAVERSE * of_texts
+            size = size.times(size)
+            factor = 2 + _TRAVERSE * of_texts
     return _add(_share(size.max, factor), 1, _BASE['list']), size
 
 

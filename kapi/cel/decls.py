@@ -118,7 +118,8 @@ def _names_itself(named: Mapping[str, Props]) -> bool:
 
 
 def _string(props: Props) -> Decl:
-    form, limit = props.get('format'), props.get('maxLength')
+    form = props.get('format')
+    limit = props.get('maxLength')
     match form:
         case 'duration':
             return Decl('duration', _SPAN_BYTES, _LEAST[form])

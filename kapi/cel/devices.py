@@ -14,7 +14,10 @@ from kcore.cel.releases import STORED, for_new_expressions
 from kcore.cel.types import BOOL, DYN, STRING, Type, map_of, struct
 from kcore.features.gates import Gates
 
-_DOMAIN_CHARS, _NAME_CHARS, _VALUE_CHARS, _ENTRIES = 63, 32, 64, 32
+_DOMAIN_CHARS = 63
+_NAME_CHARS = 32
+_VALUE_CHARS = 64
+_ENTRIES = 32
 _FIELDS = {
     'driver': STRING,
     'attributes': map_of(STRING, map_of(STRING, DYN)),

@@ -58,7 +58,8 @@ def to_cel(props: Props | None, value: Any, made: dict[tuple[int, int], Any] | N
     if not isinstance(value, dict | list):
         is_float = isinstance(value, int) and props.get('type') == 'number' and not props.get(INT_OR_STRING)
         return float(value) if is_float else value
-    made, key = {} if made is None else made, (id(props), id(value))
+    made = {} if made is None else made
+    key = (id(props), id(value))
     if key in made:
         return made[key]
     if isinstance(value, dict):

@@ -17,7 +17,8 @@ def approval(crd: Obj) -> tuple[str, str]:
     """The reason and message of the approval condition; empty for a group outside the Kubernetes project."""
     if not f'.{spec_of(crd).get("group")}'.endswith(('.k8s.io', '.kubernetes.io')):
         return '', ''
-    text, needed = annotations_of(crd).get(ANNOTATION), f'protected groups must have approval annotation "{ANNOTATION}"'
+    text = annotations_of(crd).get(ANNOTATION)
+    needed = f'protected groups must have approval annotation "{ANNOTATION}"'
     if not text:
         return 'MissingAnnotation', f'{needed}, {_SEE}'
     if text.startswith('unapproved'):

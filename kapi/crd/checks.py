@@ -154,7 +154,8 @@ def _times(above: int | None, most: int | None) -> int | None:
 
 
 def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates: Gates) -> Iterator[Invalid]:
-    value, meta = props['default'], definitions(gates).object_meta
+    value = props['default']
+    meta = definitions(gates).object_meta
     if not in_metadata and any(unknown(meta, props, value, '')):
         yield invalid(at, value, 'must not have unknown fields')
     if found := list(check_embedded(gates, props, value, MISSING, at)) or Judge(at, gates).errors(props, value):

@@ -115,7 +115,8 @@ def check_converted(before: Obj, after: Any, api_version: str) -> Obj:
     if after.get('apiVersion') != api_version or after.get('kind') != before.get('kind'):
         got = f'{after.get("apiVersion")}, Kind={after.get("kind")}'
         raise InternalError(f'conversion webhook returned an object of type {got}, expected {api_version}')
-    kept, given = before['metadata'], after['metadata']
+    kept = before['metadata']
+    given = after['metadata']
     for field in kept.keys() | given.keys():
         if field not in {'labels', 'annotations'} and kept.get(field) != given.get(field):
             raise InternalError(f'conversion webhook must not change metadata.{field}')

@@ -37,7 +37,8 @@ class Version:
 def build(crd: Obj, converter: Converter, gates: Gates = DEFAULT) -> tuple[Version, ...]:
     """The versions of an accepted definition. Raises RuleError when a rule cannot be compiled any more."""
     spec = crd['spec']
-    group, names = spec['group'], spec['names']
+    group = spec['group']
+    names = spec['names']
     schemas: Mapping[str, Structural] = {
         f'{group}/{v["name"]}': Structural(
             get_path(v, 'schema.openAPIV3Schema') or ANYTHING, v['name'], names['kind'], gates
@@ -96,7 +97,8 @@ def _deprecation(spec: Obj, version: Obj) -> str:
     """The deprecation warning of a version. It names the best later version that is served and not deprecated."""
     if not version.get('deprecated'):
         return ''
-    group, kind = spec['group'], spec['names']['kind']
+    group = spec['group']
+    kind = spec['names']['kind']
     sound = [v['name'] for v in spec['versions'] if v.get('served') and not v.get('deprecated')]
     best = min([version['name'], *sound], key=version_rank)
     advice = '' if best == version['name'] else f'; use {group}/{best} {kind}'

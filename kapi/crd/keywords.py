@@ -87,9 +87,11 @@ def check_keywords(props: Props, at: str, gates: Gates) -> Iterator[Invalid]:
 
 
 def _list(props: Props, at: str) -> Iterator[Invalid]:
-    listing, items = props.get(LIST_TYPE), props.get('items')
+    listing = props.get(LIST_TYPE)
+    items = props.get('items')
     if props.get(LIST_KEYS) and listing != 'map':
-        where, why = f'{at}.{LIST_TYPE}', f'must be map if {LIST_KEYS} is non-empty'
+        where = f'{at}.{LIST_TYPE}'
+        why = f'must be map if {LIST_KEYS} is non-empty'
         yield required(where, why) if listing is None else invalid(where, listing, why)
     if listing is None:
         return
@@ -122,17 +124,16 @@ def _map_list(keys: list[str], items: Props | list[Props] | None, at: str) -> It
 
 
 def _keys(keys: list[str], items: Props, at: str) -> Iterator[Invalid]:
-    fields, needed, is_object = (
-        items.get('properties') or {},
-        set(items.get('required') or ()),
-        items.get('type') == 'object',
-    )
+    fields = items.get('properties') or {}
+    needed = set(items.get('required') or ())
+    is_object = items.get('type') == 'object'
     if is_object and not fields.keys() >= set(keys):
         yield invalid(f'{at}.{LIST_KEYS}', keys, 'entries must all be names of item properties')
     if is_object and len(set(keys)) < len(keys):
         yield invalid(f'{at}.{LIST_KEYS}', keys, 'must not contain duplicate entries')
     for key in filter(fields.__contains__, keys):
-        where, since = f'{at}.items.properties[{key}]', f'this property is in {LIST_KEYS}, so it'
+        where = f'{at}.items.properties[{key}]'
+        since = f'this property is in {LIST_KEYS}, so it'
         if is_object and fields[key].get('type') in {'array', 'object'}:
             yield invalid(f'{where}.type', 'object', f"must be a scalar type if parent array's {LIST_TYPE} is map")
         if 'default' not in fields[key] and key not in needed:

@@ -22,7 +22,8 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -
     others:  the definitions beside this one, of any group.
     establish:  a definition whose names are accepted is to be served from now on.
     """
-    group, wanted = crd['spec']['group'], crd['spec']['names']
+    group = crd['spec']['group']
+    wanted = crd['spec']['names']
     neighbours = [status_of(o).get('acceptedNames') or {} for o in others if o['spec'].get('group') == group]
     resources = {n for a in neighbours for n in (a.get('plural'), a.get('singular'), *(a.get('shortNames') or ())) if n}
     kinds = {n for a in neighbours for n in (a.get('kind'), a.get('listKind')) if n}
@@ -30,16 +31,19 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -
     status['conditions'] = status.get('conditions') or []
     accepted: Obj = dict(status.get('acceptedNames') or {})
     before = dict(accepted)
-    reason, message = '', ''
+    reason = ''
+    message = ''
     for field, taken in (('plural', resources), ('singular', resources), ('kind', kinds), ('listKind', kinds)):
         value = wanted.get(field) or ''
         if value and value in taken:
-            reason, message = f'{field[0].upper()}{field[1:]}Conflict', f'"{value}" is already in use'
+            reason = f'{field[0].upper()}{field[1:]}Conflict'
+            message = f'"{value}" is already in use'
         elif value:
             accepted[field] = value
     clashing = [n for n in wanted.get('shortNames') or () if n in resources]
     if clashing:
-        reason, message = 'ShortNamesConflict', f'"{clashing[0]}" is already in use'
+        reason = 'ShortNamesConflict'
+        message = f'"{clashing[0]}" is already in use'
     else:
         _put(accepted, 'shortNames', wanted.get('shortNames'))
     _put(accepted, 'categories', wanted.get('categories'))

@@ -19,7 +19,8 @@ class BadPath(ValueError):
 
 def follow(path: str, props: Props, *, brackets: bool = True) -> tuple[str, Props]:
     """The path as errors show it, and the schema that it leads to. Raises BadPath."""
-    tokens, shown = (found[0] for found in _TOKEN.finditer(path)), ''
+    tokens = (found[0] for found in _TOKEN.finditer(path))
+    shown = ''
     for mark in tokens:
         if mark not in {'.', '['}:
             raise BadPath(f'expected [ or . but got: {mark}')
@@ -30,9 +31,11 @@ def follow(path: str, props: Props, *, brackets: bool = True) -> tuple[str, Prop
         if mark == '[':
             name = _unquoted(name, next(tokens, ''))
         if name in (props.get('properties') or ()):
-            shown, props = f'{shown}.{name}' if shown else name, props['properties'][name]
+            shown = f'{shown}.{name}' if shown else name
+            props = props['properties'][name]
         elif not props.get('properties') and isinstance(props.get('additionalProperties'), dict):
-            shown, props = f'{shown}[{name}]', props['additionalProperties']
+            shown = f'{shown}[{name}]'
+            props = props['additionalProperties']
         else:
             raise BadPath('does not refer to a valid field')
     return shown, props

@@ -144,7 +144,8 @@ class Evaluation:
 
     def __init__(self, gates: Gates = DEFAULT, *, ratchet: bool = False, sound: bool = False) -> None:
         self._gates = gates
-        self._ratchet, self._sound = ratchet, sound
+        self._ratchet = ratchet
+        self._sound = sound
         self._budget = Budget()
         self._stopped = False
         self._converted: dict[tuple[int, int], Any] = {}
@@ -229,11 +230,15 @@ def _refusal(rule: Rule, where: str, subject: str, text: str) -> Invalid:
     cause: Cause
     match rule.reason:
         case 'FieldValueForbidden':
-            cause, message = 'FieldValueForbidden', f'Forbidden: {text}'
+            cause = 'FieldValueForbidden'
+            message = f'Forbidden: {text}'
         case 'FieldValueRequired':
-            cause, message = 'FieldValueRequired', f'Required value: {text}'
+            cause = 'FieldValueRequired'
+            message = f'Required value: {text}'
         case 'FieldValueDuplicate':
-            cause, message = 'FieldValueDuplicate', f'Duplicate value{subject}'
+            cause = 'FieldValueDuplicate'
+            message = f'Duplicate value{subject}'
         case _:
-            cause, message = 'FieldValueInvalid', f'Invalid value{subject}: {text}'
+            cause = 'FieldValueInvalid'
+            message = f'Invalid value{subject}: {text}'
     return Invalid(where, message, cause)

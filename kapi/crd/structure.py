@@ -13,7 +13,9 @@ from kapi.registry.strategy import Invalid
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, Props
 from kcore.meta import patterns
 
-ROOT, FIELD, ITEM = 'at the root', 'for specified object fields', 'for specified array items'
+ROOT = 'at the root'
+FIELD = 'for specified object fields'
+ITEM = 'for specified array items'
 _NOT_IN_JUNCTORS = {
     **dict.fromkeys(('type', 'title', 'description', LIST_KEYS, RULES_WORD), 'empty'),
     **dict.fromkeys(('nullable', PRESERVE, EMBEDDED, INT_OR_STRING), 'false'),

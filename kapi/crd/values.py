@@ -30,7 +30,8 @@ MISSING: Any = object()
 """Marks that there is no old value, or that none can be matched with the new element."""
 NO_FIELD = '<nil>'
 """The field of an error about the whole object."""
-_INT64, _EXACT_MAX = range(-(2**63), 2**63), 2**53 - 1
+_INT64 = range(-(2**63), 2**63)
+_EXACT_MAX = 2**53 - 1
 _TYPE_NAMES = {type(None): 'null', bool: 'boolean', str: 'string', int: 'integer', float: 'number', list: 'array'}
 _BOUNDS = {'multipleOf': 'MultipleOf', 'minimum': 'Minimum boundary', 'maximum': 'Maximum boundary'}
 _KEPT_WORDS = (
@@ -91,7 +92,8 @@ def _is_unique(props: Props) -> bool:
 def _repeats(towards: Props, value: Any) -> bool:
     """Whether `_repeated` finds something. That walk visits all fields, and takes 5 % of a create."""
     if isinstance(value, dict):
-        named, others = towards['properties'], towards.get('additionalProperties')
+        named = towards['properties']
+        others = towards.get('additionalProperties')
         for key, item in value.items():
             if (below := named.get(key, others)) and _repeats(below, item):
                 return True
@@ -232,7 +234,8 @@ class Judge:
 
     def _type(self, props: Props, value: Any, at: str) -> Iterator[Invalid]:
         """Check the value's type. As upstream, a list is also accepted for a string with a format."""
-        wanted, given = _types(props), _TYPE_NAMES.get(type(value), 'object')
+        wanted = _types(props)
+        given = _TYPE_NAMES.get(type(value), 'object')
         if not wanted or given in wanted or (value is None and props.get('nullable')):
             return
         if (given == 'integer' and 'number' in wanted) or (

@@ -67,9 +67,12 @@ class Faults:
 
     async def disturb(self, watcher: Watcher, events: list[Delivery]) -> list[Delivery] | None:
         """The events to send, or None to close the watch. Raises Expired."""
-        request, sent, delaying = self._watches[watcher], [], []
+        request = self._watches[watcher]
+        sent = []
+        delaying = []
         for event in events:
-            obj, copies = event.event.entry.obj, 1
+            obj = event.event.entry.obj
+            copies = 1
             about = request._replace(info=request.info._replace(name=name_of(obj), namespace=namespace_of(obj)))
             for rule in self.rules:
                 if rule.watch and watcher not in self._ending and self._strikes(rule, about):

@@ -99,7 +99,8 @@ class Rule:
 
     def __post_init__(self) -> None:
         if self.status == 410 and self.match.verbs == ('watch',):  # servers report this inside the stream
-            self.status, self.watch = 0, 'expire'
+            self.status = 0
+            self.watch = 'expire'
         problems: dict[str, object] = {
             'a fault needs a status, a delay or a watch action': not (self.status or self.delay_s or self.watch),
             f'status must be from 400 to 599, not {self.status!r}': self.status and self.status not in range(400, 600),

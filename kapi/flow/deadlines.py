@@ -15,7 +15,9 @@ class Deadline:
     def __init__(self, deadlines: Deadlines, limit_s: float) -> None:
         task = asyncio.current_task(deadlines.loop)
         assert task is not None
-        self._deadlines, self.task, self._cancelling = deadlines, task, task.cancelling()
+        self._deadlines = deadlines
+        self.task = task
+        self._cancelling = task.cancelling()
         when = deadlines.due[self] = deadlines.loop.time() + limit_s
         if when < deadlines.timer_at:
             deadlines.arm(when)
@@ -47,11 +49,13 @@ class Deadlines:
 
     def arm(self, when: float) -> None:
         self.close()
-        self._timer, self.timer_at = self.loop.call_at(when, self._strike), when
+        self._timer = self.loop.call_at(when, self._strike)
+        self.timer_at = when
 
     def _strike(self) -> None:
         now = self.loop.time()
-        self._timer, self.timer_at = None, math.inf
+        self._timer = None
+        self.timer_at = math.inf
         for deadline in [d for d, when in self.due.items() if when <= now]:
             del self.due[deadline]
             deadline.task.cancel()

@@ -75,7 +75,8 @@ def _rule(subjects: list[Obj], *resources: Obj, paths: Obj | None = None) -> Obj
     return {**found, 'nonResourceRules': [paths]} if paths is not None else found
 
 
-_MANAGER, _SCHEDULER = user('system:kube-controller-manager'), user('system:kube-scheduler')
+_MANAGER = user('system:kube-controller-manager')
+_SCHEDULER = user('system:kube-scheduler')
 _NODE_RESOURCES = (
     _resources(['*'], [''], ['nodes', 'nodes/status'], ['*']),
     _namespaced(['*'], 'coordination.k8s.io', 'leases'),

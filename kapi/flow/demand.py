@@ -37,7 +37,8 @@ class Demand:
     def note(self, seats: int, now: float = 0.0) -> None:
         """Record that `seats` are wanted from now on. The clock is read if `now` is not given."""
         now = now or self._monotonic()
-        took, was = now - self._since, self.now
+        took = now - self._since
+        was = self.now
         self._since = now
         self._sum += took * was
         self._squares += took * was * was
@@ -51,7 +52,9 @@ class Demand:
             self.average = self._sum / took
             self.deviation = math.sqrt(max(0.0, self._squares / took - self.average**2))
         self.high, self.highest = self.highest, self.now
-        self._start, self._sum, self._squares = self._since, 0.0, 0.0
+        self._start = self._since
+        self._sum = 0.0
+        self._squares = 0.0
         envelope = self.average + self.deviation
         self.smoothed = max(envelope, SMOOTHING * self.smoothed + (1 - SMOOTHING) * envelope)
 

@@ -25,11 +25,14 @@ from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, get_path
 
 GROUP = '/registry/flowcontrol.apiserver.k8s.io/'
-SCHEMA_PREFIX, LEVEL_PREFIX = f'{GROUP}flowschemas/', f'{GROUP}prioritylevelconfigurations/'
+SCHEMA_PREFIX = f'{GROUP}flowschemas/'
+LEVEL_PREFIX = f'{GROUP}prioritylevelconfigurations/'
 FLOW_CHARS_MAX = 512
 """Only this much of a user name or namespace distinguishes flows. It bounds the tables that are keyed by flow."""
 CATCH_ALL = 'catch-all'
-QUEUES, HAND_SIZE, QUEUE_LENGTH = 64, 8, 50
+QUEUES = 64
+HAND_SIZE = 8
+QUEUE_LENGTH = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +70,8 @@ class Seat:
 
     def leave(self) -> None:
         """Release the seats. A second call does nothing."""
-        ticket, self._ticket = self._ticket, None
+        ticket = self._ticket
+        self._ticket = None
         if ticket is None:
             return
         stats = ticket.stats
@@ -96,7 +100,8 @@ class Fairness:
 
     async def enter(self, ticket: Ticket, width: int) -> Seat:
         """Wait for seats and for a place in a turn. Raises Refused."""
-        level, stats = ticket.level, ticket.stats
+        level = ticket.level
+        stats = ticket.stats
         begun = self._monotonic()
         try:
             if level.enter(ticket.flow, width, begun):

@@ -214,7 +214,8 @@ class Level:
 
     def _shortest(self, flow: str) -> tuple[int, int]:
         """(index, length) of the queue of `flow` with the fewest requests."""
-        hand, queues = dealt(flow, self.queue_count, self.hand), self.queues
+        hand = dealt(flow, self.queue_count, self.hand)
+        queues = self.queues
         for index in hand:
             if index not in queues:
                 return index, 0

@@ -103,10 +103,12 @@ class LoopBudget:
         self.refusals, self.arrivals, self.pieces = Line(self), Line(self), Line(self)
         """The queues of refusals to send, connections to accept, and chunks of long responses."""
         self.reads = Reads(self)
-        self._notified, self._notified_before = notified, notified()
+        self._notified = notified
+        self._notified_before = notified()
         self._flow, self._company = '', COMPANY_TURNS
         """The flow of the last request, and the turns left until it counts as alone."""
-        self._places, self._newcomers = PLACES, NEWCOMERS
+        self._places = PLACES
+        self._newcomers = NEWCOMERS
         self._line: Round[Standing] = Round()
         self._open = False
         """Whether work has started in this turn, or waits for the next."""
@@ -134,7 +136,8 @@ class LoopBudget:
     def note_request(self, flow: str) -> None:
         """Note that a request of `flow` has arrived; '' for an unclassified request or a chunk of a response."""
         if flow != self._flow:
-            self._flow, self._company = flow, COMPANY_TURNS
+            self._flow = flow
+            self._company = COMPANY_TURNS
 
     def join(self, standing: Standing) -> None:
         """Register a queue that has work ready to start."""
@@ -152,7 +155,8 @@ class LoopBudget:
         self._open = False
         places = self._shared_out()
         self.reads.next(alone=not (self._company or self._line))  # fewer reads let a queue drain
-        self._places, self._newcomers = places, NEWCOMERS
+        self._places = places
+        self._newcomers = NEWCOMERS
         line = self._line
         while self._places and line:
             standing = line.first()
@@ -167,7 +171,8 @@ class LoopBudget:
 
     def _shared_out(self) -> int:
         """The number of places in the turn that begins."""
-        notified, before = self._notified(), self._notified_before
+        notified = self._notified()
+        before = self._notified_before
         self._notified_before = notified
         if not self._company:
             return PLACES_ALONE

@@ -48,12 +48,14 @@ FAILURES = (sqlite3.Error, OSError, Damaged, NoRoom)
 
 class Archive:
     def __init__(self, env: Env, directory: Path | None, *, bytes_max: int, retention: int) -> None:
-        self._disk, self._directory = env.disk, directory
+        self._disk = env.disk
+        self._directory = directory
         self._running = RunningTime(env.clock)
         self._begun_s = self._verified_s = 0.0
         """The running times at which the active segment began, and at which all checks became due."""
         self.is_durable = directory is not None
-        self._bytes_max, self._retention = bytes_max, retention
+        self._bytes_max = bytes_max
+        self._retention = retention
         self._all: tuple[Segment, ...] = ()
         self._active: Segment | None = None
         self._snapshot_bytes = 0
@@ -112,7 +114,9 @@ class Archive:
         except FAILURES:
             self._remove(segment)
             raise
-        self._all, self._active, self._snapshot_bytes = (*self._all, segment), segment, segment.size
+        self._all = (*self._all, segment)
+        self._active = segment
+        self._snapshot_bytes = segment.size
         self._begun_s = self._running.now_s()
         self._close_finished()
 
@@ -221,7 +225,8 @@ class Archive:
             while record is not None and record.type != 'observed':
                 yield record
                 record = next(records, None)
-            newer, observed = segment.span, record
+            newer = segment.span
+            observed = record
         if observed is not None:
             yield observed
 

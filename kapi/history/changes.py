@@ -52,7 +52,9 @@ class Change:
         self, ref: Ref, record: Record, previous: Record | None, opened: Callable[[Record], bytes | None]
     ) -> None:
         """`opened` gives a record's value in clear text, or None if its encryption key is gone."""
-        self.ref, self.record, self._opened = ref, record, opened
+        self.ref = ref
+        self.record = record
+        self._opened = opened
         self._previous = previous if previous is not None and previous.type != 'deleted' else None
 
     def _decoded(self, record: Record | None) -> Obj:

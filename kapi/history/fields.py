@@ -14,7 +14,8 @@ DEPTH_MAX = 50
 """Deeper values are compared as a whole."""
 PATH_CHARS_MAX = 2**20
 """The path of each field repeats its parent's. A value whose fields would exceed this total is compared as a whole."""
-SUMMARY_FIELDS, SUMMARY_VALUE_CHARS = 3, 60
+SUMMARY_FIELDS = 3
+SUMMARY_VALUE_CHARS = 60
 _BOOKKEEPING = frozenset(
     {
         'metadata.managedFields',
@@ -70,7 +71,8 @@ def _parts(old: Any, new: Any) -> tuple[Obj, Obj] | None:
         return _by_key(old or {}), _by_key(new or {})
     if isinstance(old, list | None) and isinstance(new, list | None):
         for label in ('name', 'type'):
-            before, after = _by_label(old or [], label), _by_label(new or [], label)
+            before = _by_label(old or [], label)
+            after = _by_label(new or [], label)
             if before is not None and after is not None and before != after:  # else only the order differs
                 return before, after
         if old and new and len(old) == len(new) and isinstance(old[0], dict):

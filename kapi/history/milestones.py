@@ -64,7 +64,8 @@ def _pod(old: Obj, new: Obj) -> Iterator[Milestone]:
 def _workload(old: Obj, new: Obj) -> Iterator[Milestone]:
     if not new:
         return
-    was, now = spec_of(old), spec_of(new)
+    was = spec_of(old)
+    now = spec_of(new)
     if was.get('template') != now.get('template'):
         images = ', '.join(c.get('image', '') for c in get_path(now, 'template.spec.containers') or ())
         yield Milestone('rollout', 'RolloutStarted', 'info', f'New pod template with {images}')
@@ -91,7 +92,8 @@ def _progress(workload: Obj) -> str:
 
 
 def _lease(old: Obj, new: Obj) -> Iterator[Milestone]:
-    was, now = spec_of(old).get('holderIdentity'), spec_of(new).get('holderIdentity')
+    was = spec_of(old).get('holderIdentity')
+    now = spec_of(new).get('holderIdentity')
     if now and now != was and namespace_of(new) != 'kube-node-lease':
         yield Milestone('leader', 'LeaderChanged', 'info', f'{now} took over from {was}' if was else f'{now} leads')
 

@@ -30,7 +30,8 @@ async def history(reader: Reader, ref: Ref, *, since: int, before: int, limit: i
 
     def query() -> Obj:
         found: list[Obj] = []
-        size, change = 0, None
+        size = 0
+        change = None
         for change in reader.changes(ref, earliest):
             if change.record.at < since:
                 break
@@ -50,13 +51,16 @@ async def history(reader: Reader, ref: Ref, *, since: int, before: int, limit: i
 
 async def diff(reader: Reader, refs: Sequence[Ref], start: int, end: int, *, status: bool) -> Obj:
     """The net difference between two times. Raises Expired."""
-    before, after = await reader.state(refs, start), await reader.state(refs, end)
+    before = await reader.state(refs, start)
+    after = await reader.state(refs, end)
 
     def query() -> Obj:
         items: list[Obj] = []
         size = 0
         for key in sorted(before.keys() | after.keys()):
-            old, new, ref = before.get(key), after.get(key), reader.ref(key)
+            old = before.get(key)
+            new = after.get(key)
+            ref = reader.ref(key)
             if ref is None or (old and new and old.rv == new.rv):
                 continue
             if item := _difference(reader, ref, old, new, status=status):

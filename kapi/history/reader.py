@@ -27,7 +27,10 @@ REMARKS_MAX = 200
 
 class Reader:
     def __init__(self, user: User, authz: Authorizers, cache: Cache, catalog: Catalog, history: History) -> None:
-        self._user, self._authz, self._cache, self.history = user, authz, cache, history
+        self._user = user
+        self._authz = authz
+        self._cache = cache
+        self.history = history
         self.resources = {key_prefix(k.resource): k.resource for k in catalog if 'watch' in k.verbs and not k.alias}
         """The stored resources, by the prefix of their keys."""
         self.gates = catalog.gates
@@ -60,7 +63,8 @@ class Reader:
     # — rights —
 
     def _question(self, ref: Ref, subresource: str = '') -> Attributes:
-        r, verb = ref.resource, 'get' if ref.name else 'list'
+        r = ref.resource
+        verb = 'get' if ref.name else 'list'
         namespace = ref.name if r == NAMESPACES else ref.namespace
         return Attributes(self._user, verb, r.group, r.version, r.plural, subresource, namespace, ref.name)
 
@@ -111,7 +115,8 @@ class Reader:
 
     async def objects(self, resource: Resource, namespace: str = '', *, containing: str = '') -> list[Obj]:
         """The current objects of a resource whose JSON contains `containing`; empty if the user may not list them."""
-        ref, needle = Ref(resource, namespace), containing.encode()
+        ref = Ref(resource, namespace)
+        needle = containing.encode()
         entries = self._cache.resource(key_prefix(resource)).select(ref.key) if await self.may(ref) else ()
         found: list[Obj] = []
         for count, entry in enumerate(list(entries), 1):
@@ -142,7 +147,8 @@ class Reader:
         """The remarks of one kind about an object, newest first."""
         if not await self.may(ref):
             return []
-        since, archive = max(since, await self.earliest(ref)) - 1, self.history.archive
+        since = max(since, await self.earliest(ref)) - 1
+        archive = self.history.archive
         found = await self.history.read(
             lambda: list(islice(archive.backwards(REMARK + ref.key, since, FOREVER), REMARKS_MAX))
         )

@@ -51,12 +51,16 @@ class Recorder(Observer):
     def __init__(
         self, cache: Cache, clock: Clock, archive: Archive, notes: Notes, seal: Callable[[str, bytes], bytes]
     ) -> None:
-        self._cache, self._clock, self._archive, self._notes = cache, clock, archive, notes
+        self._cache = cache
+        self._clock = clock
+        self._archive = archive
+        self._notes = notes
         self._writer = Writer(archive, seal)
         self._queue: list[Queued] = []
         self._queue_bytes = 0
         self._seen_at = self._saved_at = 0
-        self._due, self._urgent = asyncio.Event(), asyncio.Event()
+        self._due = asyncio.Event()
+        self._urgent = asyncio.Event()
         self._waiting: list[tuple[int, asyncio.Event]] = []
         self._writing = False
         self._activity = asyncio.Event()
@@ -141,7 +145,10 @@ class Recorder(Observer):
     async def _record(self) -> None:
         """Open the archive, catch up, and record changes. This returns or raises only after a failure."""
         at, snapshot = self._snapshot(self.failure or 'this API server was not running')
-        self._queue, self._queue_bytes, self.failure, self._writing = [], 0, '', True
+        self._queue = []
+        self._queue_bytes = 0
+        self.failure = ''
+        self._writing = True
         last = await self._archive.run(self._archive.open)
         await self._archive.run(self._archive.trim)
         missed = None
@@ -167,13 +174,20 @@ class Recorder(Observer):
     async def _flush(self, *, patient: bool = True) -> None:
         if self.failure:
             return
-        now, queue, notes = self.now(), self._queue, self._notes.by_revision
-        count, end, rv = len(queue), self._seen_at, self._cache.revision
+        now = self.now()
+        queue = self._queue
+        notes = self._notes.by_revision
+        count = len(queue)
+        end = self._seen_at
+        rv = self._cache.revision
         for index, (seen, item) in enumerate(queue if patient else ()):
             if isinstance(item, Event) and item.rv not in notes and 0 <= now - seen < NOTE_WAIT:
-                count, end, rv = index, 0, item.rv - 1
+                count = index
+                end = 0
+                rv = item.rv - 1
                 break
-        items, self._queue = queue[:count], queue[count:]
+        items = queue[:count]
+        self._queue = queue[count:]
         self._queue_bytes = sum(len(item.value) for _, item in self._queue if not isinstance(item, Snapshot))
         served = [done for revision, done in self._waiting if revision <= rv]
         self._urgent.clear()
@@ -194,7 +208,8 @@ class Recorder(Observer):
             await asyncio.sleep(NOTE_POLL_S)
 
     async def _write(self, items: Sequence[Queued], end: int, rv: int) -> None:
-        now, notes = self.now(), self._notes.by_revision
+        now = self.now()
+        notes = self._notes.by_revision
 
         def write() -> None:
             self._writer.write(items, notes, min(end, now), rv)
@@ -209,7 +224,9 @@ class Recorder(Observer):
         self._drop(reason)
 
     def _drop(self, reason: str) -> None:
-        self.failure, self._queue, self._queue_bytes = reason, [], 0
+        self.failure = reason
+        self._queue = []
+        self._queue_bytes = 0
         self._notes.forget(self._cache.revision)
         while self._waiting:
             self._waiting.pop()[1].set()
@@ -234,7 +251,8 @@ class Recorder(Observer):
         items: list[Queued] = []
         if saved.rv == up_to_rv:
             return items
-        at, size = saved.end, 0
+        at = saved.end
+        size = 0
         watch = cast('AsyncGenerator[Batch, None]', self._cache.storage.watch(REGISTRY, from_rv=saved.rv))
         try:
             async with asyncio.timeout(REPLAY_S), aclosing(watch):
@@ -248,7 +266,9 @@ class Recorder(Observer):
                         return self._dated(items)
                     if len(items) > 2 * REPLAY_ITEMS or size > QUEUE_BYTES_MAX:
                         # The notes of the newer half may still be ahead in the stream.
-                        older, items, size = items[: len(items) // 2], items[len(items) // 2 :], size // 2
+                        older = items[: len(items) // 2]
+                        items = items[len(items) // 2 :]
+                        size = size // 2
                         await self._write(self._dated(older), 0, max((item.rv for _, item in older), default=0))
         except (StorageError, TimeoutError) as e:
             log.info('missed changes were not read from the store', err=str(e), rv=saved.rv)
@@ -256,7 +276,8 @@ class Recorder(Observer):
 
     def _dated(self, items: Iterable[Queued]) -> list[Queued]:
         """The replayed items, with the times that their notes state."""
-        notes, now = self._notes.by_revision, self.now()
+        notes = self._notes.by_revision
+        now = self.now()
         return [
             (min(now, item.at if isinstance(item, Record) else notes.get(item.rv, (at,))[0]), item)
             for at, item in items

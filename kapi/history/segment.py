@@ -59,7 +59,8 @@ class Span(NamedTuple):
 class Segment:
     def __init__(self, number: int, path: Path | None) -> None:
         """Without a `path`, the segment is kept in memory."""
-        self.number, self.path = number, path
+        self.number = number
+        self.path = path
         self.span = Span(0, 0, 0, '')
         self.size = 0
         self.usable = True
@@ -117,7 +118,8 @@ class Segment:
         for ran_s, blocks_sum, checksum in self._rows('SELECT ran, blocks, checksum FROM seal'):
             if checksum != sqlfile.row_checksum(*rows[0], ran_s, blocks_sum):
                 raise self._damaged('its checksum does not match')
-            self.ran_s, self._blocks_sum = ran_s, blocks_sum
+            self.ran_s = ran_s
+            self._blocks_sum = blocks_sum
         self.span = Span(*rows[0])
         self.size = self._rows('SELECT page_count * page_size FROM pragma_page_count, pragma_page_size')[0][0]
 
@@ -132,7 +134,8 @@ class Segment:
             found = sum(sqlfile.row_checksum(n, until, *sorted(orjson.loads(keys.get(n, '[]')))) for n, until in blocks)
             if self.ran_s is not None and found != self._blocks_sum:
                 raise self._damaged('the checksum of its index does not match')
-            self._blocks_sum, self.verified = found, True
+            self._blocks_sum = found
+            self.verified = True
 
     def latest(self) -> int:
         """The time of the last record."""
@@ -200,7 +203,8 @@ cached_block = lru_cache(CACHED_BLOCKS)(Segment.block)
 
 def _insert(db: sqlite3.Connection, block: Sequence[Record]) -> int:
     """Insert a block, and return the checksum of its entries in the index."""
-    data, until = zstd.compress(msgpack.packb(block), options=_ZSTD), block[-1].at
+    data = zstd.compress(msgpack.packb(block), options=_ZSTD)
+    until = block[-1].at
     number = db.execute('INSERT INTO blocks (until, data) VALUES (?, ?)', (until, data)).lastrowid
     keys = sorted({record.key for record in block})
     # One statement, because `executemany` would wait for the interpreter lock after every row.
@@ -209,7 +213,8 @@ def _insert(db: sqlite3.Connection, block: Sequence[Record]) -> int:
 
 
 def _within(rows: Iterable[Any], scopes: Sequence[str]) -> Iterator[Record]:
-    keys, prefixes = set(scopes), tuple(scope for scope in scopes if scope.endswith('/'))
+    keys = set(scopes)
+    prefixes = tuple(scope for scope in scopes if scope.endswith('/'))
     return (Record(*row) for row in rows if row[0] in keys or row[0].startswith(prefixes))
 
 
@@ -221,6 +226,7 @@ def _blocks(records: Iterable[Record]) -> Iterator[list[Record]]:
         size += len(record.value)
         if size >= BLOCK_BYTES:
             yield block
-            block, size = [], 0
+            block = []
+            size = 0
     if block:
         yield block

@@ -52,7 +52,8 @@ class History:
 
     def remark(self, key: str, kind: Type, value: bytes) -> None:
         """Record something that the current request says about an object, without a change of the object."""
-        now, note = self.recorder.now(), REQUEST.get()
+        now = self.recorder.now()
+        note = REQUEST.get()
         if (minute := now // (60 * SECOND)) != self._minute:
             self._minute, self._remarks = minute, Counter()
         self._remarks[note.user, kind] += 1
@@ -97,7 +98,8 @@ class History:
         return min((segment.span.start for segment in segments), default=self.recorder.now())
 
     def gaps(self, since: int, until: int) -> list[Gap]:
-        found, segments = self.archive.gaps(), self.archive.segments
+        found = self.archive.gaps()
+        segments = self.archive.segments
         if segments and (reason := self.recorder.failure or self.archive.failure):
             found.append(Gap(segments[-1].span.end, self.recorder.now() + 1, reason))
         return [gap for gap in found if gap.start < until and since < gap.end]

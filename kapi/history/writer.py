@@ -31,7 +31,8 @@ Noted = Mapping[int, tuple[int, tuple[str, ...]]]
 
 class Writer:
     def __init__(self, archive: Archive, seal: Callable[[str, bytes], bytes]) -> None:
-        self._archive, self._seal = archive, seal
+        self._archive = archive
+        self._seal = seal
         self.latest = 0
         """The time of the last record. No later record gets an earlier time."""
 
@@ -55,7 +56,8 @@ class Writer:
             if isinstance(item, Record):
                 records.append(item._replace(at=at))
                 continue
-            key, noted = item.key, notes.get(item.rv)
+            key = item.key
+            noted = notes.get(item.rv)
             kind: Type = 'deleted' if item.deleted else 'created' if item.prev is None else 'updated'
             records.append(Record(key, at, kind, item.rv, self._stored(key, item.value), noted[1] if noted else None))
             for found in milestones.milestones(item) if key.startswith(milestones.PREFIXES) else ():

@@ -42,7 +42,9 @@ class Field:
 
     def __getitem__(self, key: str) -> Field:
         child = _blank(Field)
-        child.value, child.parent, child.key = self.value.get(key) if self.value else None, self, key
+        child.value = self.value.get(key) if self.value else None
+        child.parent = self
+        child.key = key
         return child
 
     def __iter__(self) -> Iterator[Field]:

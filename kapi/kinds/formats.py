@@ -23,7 +23,8 @@ _cached_address = lru_cache(maxsize=4096)(ipaddress.ip_address)
 
 
 def _pattern(pattern: str, message: str, *examples: str) -> names.NameCheck:
-    compiled, complaint = re.compile(pattern), (names.regex_error(message, pattern, *examples),)
+    compiled = re.compile(pattern)
+    complaint = (names.regex_error(message, pattern, *examples),)
     return lambda text: () if compiled.fullmatch(text) else complaint
 
 
@@ -91,7 +92,8 @@ def ambiguous_ip(text: str) -> Complaints:
 def ambiguous_cidr(text: str) -> Complaints:
     given, _, length = text.partition('/')
     plain = f'{without_leading_zeros(given)}/{length.lstrip("0") or length[:1]}'
-    network, address = parse_cidr(plain), parse_ip(given)
+    network = parse_cidr(plain)
+    address = parse_ip(given)
     if network is None:
         return ()
     if plain != text:

@@ -23,7 +23,8 @@ _POD_SPECS = {
     ),
 }
 _CONTAINERS = 'containers|initContainers|ephemeralContainers'
-_REQUESTS, _RESULTS = 'requests.exactly|firstAvailable', 'allocation.devices.results'
+_REQUESTS = 'requests.exactly|firstAvailable'
+_RESULTS = 'allocation.devices.results'
 _STATUSES = 'status.containerStatuses|initContainerStatuses|ephemeralContainerStatuses'
 _PROBES = f'{_CONTAINERS}.livenessProbe|readinessProbe|startupProbe'
 _FILE_USERS = (
@@ -279,11 +280,15 @@ def _touches(value: Any, tree: Tree, old: Obj) -> bool:
     """Whether the value has any of the tree's gated paths. A part that `old` has too is skipped."""
     for holder in value if isinstance(value, list) else (value,):
         for key in holder.keys() & tree.keys():
-            part, below, before = holder[key], tree[key], old.get(key)
+            part = holder[key]
+            below = tree[key]
+            before = old.get(key)
             if part is None or part == before:
                 continue
             if '*' in below and part:
-                part, below, before = [*part.values()], below['*'], None
+                part = [*part.values()]
+                below = below['*']
+                before = None
             if not below or (part and _touches(part, below, before if type(before) is dict else {})):
                 return True
     return False

@@ -136,10 +136,12 @@ def check_resources(resources: Field) -> None:
 
 
 def check_requirements(resources: Field, check_name: Callable[[Field], None]) -> None:
-    limits, requests = resources['limits'], resources['requests'].entries()
+    limits = resources['limits']
+    requests = resources['requests'].entries()
     _check_amounts(resources, [*limits.entries(), *requests], check_name)
     for request in requests:
-        name, limit = request.key, limits[request.key]
+        name = request.key
+        limit = limits[request.key]
         if not limit.given:
             if not may_overcommit(name):
                 limits.required('Limit must be set for non overcommitable resources')

@@ -69,7 +69,8 @@ def check_requirement(requirement: Field, *, numeric: bool = False) -> None:
 
     Node selectors are `numeric`: they also know Gt and Lt.
     """
-    operator, values = requirement['operator'], requirement['values']
+    operator = requirement['operator']
+    values = requirement['values']
     if operator.value in {'In', 'NotIn'}:
         values.require("must be specified when `operator` is 'In' or 'NotIn'")
     elif operator.value in {'Exists', 'DoesNotExist'}:
@@ -178,7 +179,8 @@ def warn_ip(field: Field) -> None:
 
 
 def warn_cidr(field: Field) -> None:
-    network, address = formats.parse_cidr(field.text), formats.parse_ip(field.text.partition('/')[0])
+    network = formats.parse_cidr(field.text)
+    address = formats.parse_ip(field.text.partition('/')[0])
     if network and address != network.network_address:
         meanings = f'"{network}" or "{address}/{network.max_prefixlen}"'
         field.warn(f'CIDR value "{field.text}" is ambiguous in this context (should be {meanings}?)')

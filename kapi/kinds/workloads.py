@@ -56,7 +56,8 @@ def check_replica_set_spec(spec: Field) -> None:
 
 def check_workload_selector(spec: Field, kind: str) -> bool:
     """Validate the selector, and return whether it is well-formed. An absent one is, and selects nothing."""
-    selector, labels = spec['selector'], spec['template']['metadata']['labels']
+    selector = spec['selector']
+    labels = spec['template']['metadata']['labels']
     if not selector.given and kind != 'daemonset':
         selector.required()
     elif selector.given and not selector and kind != 'job':

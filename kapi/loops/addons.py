@@ -32,7 +32,9 @@ RETRY_S = 10.0
 
 class Addons:
     def __init__(self, own: OwnWrites, catalog: Catalog, registrar: Registrar, names: Iterable[str]) -> None:
-        self._own, self._catalog, self._registrar = own, catalog, registrar
+        self._own = own
+        self._catalog = catalog
+        self._registrar = registrar
         self._pending = {name: hashlib.sha256(addons.manifest(name)).hexdigest()[:16] for name in names}
         """Name → digest of the add-ons that are not known to be complete."""
         self._parsed: dict[str, list[Obj]] = {}

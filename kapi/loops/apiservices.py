@@ -117,12 +117,14 @@ class ApiServices:
         )
 
     async def _register_local(self) -> None:
-        wanted, entries = self._wanted(), self._own.cache.resource(PREFIX).entries
+        wanted = self._wanted()
+        entries = self._own.cache.resource(PREFIX).entries
         writers = dict.fromkeys(BUILT_IN_METRICS, self._own.of_additions())
         await self._own.of_additions().adopt(KIND, {'metadata': {'name': BUILT_IN_METRICS[0]}})
         await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, o) for name, o in wanted.items()))
         for entry in list(entries.values()):
-            name, labels = entry.obj['metadata']['name'], entry.obj['metadata'].get('labels') or {}
+            name = entry.obj['metadata']['name']
+            labels = entry.obj['metadata'].get('labels') or {}
             is_local = not spec_of(entry.obj).get('service')
             if name not in wanted and labels.get(MANAGED) in ({'true', 'onstart'} if is_local else {'true'}):
                 await self._own.delete(KIND, entry.obj)

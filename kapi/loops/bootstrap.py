@@ -119,7 +119,8 @@ async def _ensure_range(own: OwnWrites, cidr: str) -> None:
         await own.change(servicecidr.KIND, stored, lambda obj: obj['metadata'].pop('finalizers', None))
     await own.ensure(servicecidr.KIND, wanted)
     if not status_of(stored or {}).get('conditions'):
-        why, now = 'Kubernetes default Service CIDR is ready', own.clock.wall()
+        why = 'Kubernetes default Service CIDR is ready'
+        now = own.clock.wall()
         await own.change_status(servicecidr.KIND, wanted, lambda o: set_condition(o, 'Ready', 'True', now, message=why))
 
 

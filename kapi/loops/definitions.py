@@ -99,7 +99,8 @@ class Definitions:
             await self._own.change_status(KIND, entry.obj, settle)
 
     def _install(self, group: asyncio.TaskGroup, entry: Entry) -> None:
-        crd, uid = entry.obj, uid_of(entry.obj)
+        crd = entry.obj
+        uid = uid_of(entry.obj)
         if condition_is(crd, 'NamesAccepted') and not condition_is(crd, 'Established') and uid not in self._installing:
             self._installing.add(uid)
             tasks.start(group, f'establish {entry.key}', self._establish(entry))
@@ -132,7 +133,8 @@ class Definitions:
         log.info('a definition is gone', crd=name_of(crd))
 
     def _mark_terminating(self, crd: Obj) -> None:
-        reason, message = 'InstanceDeletionInProgress', 'CustomResource deletion is in progress'
+        reason = 'InstanceDeletionInProgress'
+        message = 'CustomResource deletion is in progress'
         set_condition(crd, 'Terminating', 'True', self._own.clock.wall(), reason=reason, message=message)
 
     async def _delete_all(self, kind: Kind) -> None:
@@ -140,7 +142,8 @@ class Definitions:
 
         Those with finalizers wait for their controllers.
         """
-        cache, prefix = self._own.cache, key_prefix(kind.resource)
+        cache = self._own.cache
+        prefix = key_prefix(kind.resource)
         await cache.fresh()
         slots = asyncio.Semaphore(DELETES_AT_ONCE)
 

@@ -57,14 +57,17 @@ class Loaded:
 
         The cache may be behind this server's last report.
         """
-        new, self.reported = self.unreported(), max(self.reported, _counts(obj))
+        new = self.unreported()
+        self.reported = max(self.reported, _counts(obj))
         if self.rule:
             self.rule.matched, self.rule.injected = _sum(self.reported, new)
 
 
 class FaultRules:
     def __init__(self, own: OwnWrites, custom: Registrar, engine: Faults) -> None:
-        self._own, self._custom, self._engine = own, custom, engine
+        self._own = own
+        self._custom = custom
+        self._engine = engine
         self._loaded = {edition: Loaded(None, PAUSED) for edition in self._stored()}
 
     async def run(self) -> None:
@@ -128,13 +131,15 @@ class FaultRules:
 
     async def _report(self, obj: Obj, loaded: Loaded) -> None:
         loaded.catch_up(obj)
-        new, reason = loaded.unreported(), loaded.reason
+        new = loaded.unreported()
+        reason = loaded.reason
 
         def edit(current: Obj) -> None:
             if _edition(current) != _edition(obj):
                 return
             matched, injected = _sum(_counts(current), new)
-            now, observed = self._own.clock.wall(), {'observedGeneration': _edition(obj)[1]}
+            now = self._own.clock.wall()
+            observed = {'observedGeneration': _edition(obj)[1]}
             set_condition(current, 'Ready', str(not loaded.problem), now, reason=reason, message=loaded.problem)
             current['status']['conditions'][0] |= observed  # `kubectl wait` reads it
             current['status'] |= {'matched': matched, 'injected': injected, **observed}
@@ -142,7 +147,8 @@ class FaultRules:
         self._custom.sync()
         if (any(new) or reason != loaded.announced) and (versions := self._custom.versions(FAULTRULES.qualified)):
             await self._own.change_status(versions[0].kind, obj, edit)
-            loaded.reported, loaded.announced = _sum(loaded.reported, new), reason
+            loaded.reported = _sum(loaded.reported, new)
+            loaded.announced = reason
 
 
 def _edition(obj: Obj) -> Edition:

@@ -51,7 +51,8 @@ def compare(users: Mapping[str, list[Obj]], claims: Mapping[str, Obj], inside: I
     `users` maps a claim's key to the Services with that address, and `inside` holds those of these keys that are within
     a range.
     """
-    found, within = Findings(frozenset(claims.keys() - users.keys())), frozenset(inside)
+    found = Findings(frozenset(claims.keys() - users.keys()))
+    within = frozenset(inside)
     for key, services in users.items():
         owner = claims.get(key, {}).get('owner')
         # The owner named in the claim goes first, then the oldest.
@@ -80,7 +81,8 @@ class AddressRepair:
 
     async def run_once(self) -> None:
         """Compare and repair once. Raises StorageError, ApiError."""
-        cache, addresses = self._own.cache, self._addresses
+        cache = self._own.cache
+        addresses = self._addresses
         claims = dict(cache.resource(RANGES).entries)
         users: dict[str, list[Obj]] = {}
         for entry in cache.resource(SERVICES).entries.values():
@@ -122,7 +124,8 @@ class AddressRepair:
 
     async def _report(self, key: str, service: Obj, reason: str, what: str) -> None:
         """Emit an event. Its name is fixed per finding, so all servers together emit it once until it expires."""
-        meta, address = service['metadata'], key.rpartition('/')[2]
+        meta = service['metadata']
+        address = key.rpartition('/')[2]
         is_ip = key.startswith(IPS)
         subject, noun = ('ClusterIP', 'Cluster IP') if is_ip else ('Port', 'Node port')
         stamp = format_time(self._own.clock.wall())

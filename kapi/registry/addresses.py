@@ -31,8 +31,10 @@ RANGES = '/registry/ranges/'
 IPS = f'{RANGES}serviceips/'
 PORTS = f'{RANGES}servicenodeports/'
 IP_ADDRESSES = Resource('networking.k8s.io', 'v1', 'ipaddresses', 'IPAddress', namespaced=False)
-SHOWN_IPS, CIDRS = key_prefix(IP_ADDRESSES), key_prefix(SERVICECIDRS)
-MANAGED_BY, ALLOCATOR = 'ipaddress.kubernetes.io/managed-by', 'ipallocator.k8s.io'
+SHOWN_IPS = key_prefix(IP_ADDRESSES)
+CIDRS = key_prefix(SERVICECIDRS)
+MANAGED_BY = 'ipaddress.kubernetes.io/managed-by'
+ALLOCATOR = 'ipallocator.k8s.io'
 _SINGLE_STACK = 'this cluster is not configured for dual-stack services'
 PICKS_MAX = 64
 """Random picks before the range is searched from its start."""
@@ -93,8 +95,10 @@ class ServiceAddresses:
 
         Source: pkg/registry/core/service/storage/alloc.go, initIPFamilies.
         """
-        spec, own = new['spec'], f'IPv{self.network.version}'
-        addresses, named = spec.get('clusterIPs') or [], len(spec.get('ipFamilies') or ())
+        spec = new['spec']
+        own = f'IPv{self.network.version}'
+        addresses = spec.get('clusterIPs') or []
+        named = len(spec.get('ipFamilies') or ())
         families = spec.setdefault('ipFamilies', [own])
         manual = _is_manual(spec)
         policy = spec.setdefault('ipFamilyPolicy', 'RequireDualStack' if manual else 'SingleStack')
@@ -141,7 +145,8 @@ class ServiceAddresses:
 
     def _some_ips(self) -> Iterator[str]:
         for network in self._networks(ready=True):
-            first, end = 2 if network is self.network else 1, network.num_addresses - 1
+            first = 2 if network is self.network else 1
+            end = network.num_addresses - 1
             for _ in range(PICKS_MAX if first < end else 0):
                 yield str(network[self._env.rng.randrange(first, end)])
             for i in range(first, end):
@@ -186,7 +191,8 @@ class ServiceAddresses:
             outside = f'the provided IP ({address}) is not in the valid range. The range of valid IPs is {valid}'
             why = 'provided IP is already allocated' if in_range else outside
             raise _refusal(new, 'spec.clusterIPs', [address], f'failed to allocate IP {address}: {why}')
-        number, ports = int(address), enumerate(new['spec'].get('ports') or ())
+        number = int(address)
+        ports = enumerate(new['spec'].get('ports') or ())
         field = next((f'ports[{i}].nodePort' for i, p in ports if p.get('nodePort') == number), 'healthCheckNodePort')
         outside = f'not in the valid range. The range of valid ports is {self._ports[0]}-{self._ports[-1]}'
         raise _refusal(new, f'spec.{field}', number, f'provided port is {"already allocated" if in_range else outside}')

@@ -52,7 +52,8 @@ class Exchange(Rules):
             return kind.strategy.validate(new, None)
         if kind.resource.qualified == 'customresourcedefinitions.apiextensions.k8s.io':
             # Objects that are stored in a version which the definition lacks are served under the new versions' names.
-            names, status = [v.get('name') for v in spec_of(new).get('versions') or ()], new['status']
+            names = [v.get('name') for v in spec_of(new).get('versions') or ()]
+            status = new['status']
             new['status'] = status | {'storedVersions': [v for v in status['storedVersions'] if v in names]}
         return WHOLE.check(kind, new, old)
 
@@ -61,7 +62,8 @@ def rules_for(new: Obj, old: Obj, write: Write) -> Rules:
     """The rules of an update. If it replaces a built-in object, or has one's replacement as `old`, it marks `new`."""
     if write.rules is not WHOLE:
         return write.rules
-    notes, before = annotations_of(new), annotations_of(old)
+    notes = annotations_of(new)
+    before = annotations_of(old)
     if mark := before.get(addons.REPLACES):
         new['metadata']['annotations'] = {**notes, addons.REPLACES: mark}
     elif addons.is_built_in(old) and (write.operation == 'Apply' or any(key in notes for key in OF_MANIFESTS)):

@@ -74,7 +74,8 @@ def _shorten(metadata: Obj, wanted_s: int, now: datetime) -> None:
     pending = metadata['deletionGracePeriodSeconds']
     when = parse_time(metadata['deletionTimestamp']) - timedelta(seconds=pending - wanted_s)
     if when < now:  # the shorter time is over, but the node still has to end the containers
-        when, wanted_s = now, min(wanted_s, 1)
+        when = now
+        wanted_s = min(wanted_s, 1)
     _set_deadline(metadata, when, wanted_s)
 
 

@@ -214,7 +214,8 @@ def _mended(node: Node | None, value: Any) -> Any:
 
 def _keeping_template(value: bytes, normal: bytes, stored: bytes) -> bytes:
     """`value` in the earlier form and with the template of `stored`, unless the write changes the template."""
-    new, old = orjson.loads(value), orjson.loads(stored)
+    new = orjson.loads(value)
+    old = orjson.loads(stored)
     if new['kind'] == 'ControllerRevision':  # its data cannot change
         new['data'] = old.get('data')
     elif new['spec']['template'] in (orjson.loads(normal)['spec']['template'], old['spec']['template']):

@@ -121,8 +121,11 @@ async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int
 
 async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
     """A page at `rv` from the cache: the present objects, with the later changes undone."""
-    resource, scope, matches = asked.resource, asked.scope, asked.selection.matches
-    keys, entries = resource.candidates(asked.narrowed, asked.selection.filter, after), resource.entries
+    resource = asked.resource
+    scope = asked.scope
+    matches = asked.selection.matches
+    keys = resource.candidates(asked.narrowed, asked.selection.filter, after)
+    entries = resource.entries
     earlier: dict[str, Entry | None] = {}
     for event in resource.history.since(rv, asked.narrowed):
         if event.entry.key > after:
@@ -179,7 +182,8 @@ def _read_token(token: str, scope: str) -> tuple[int, str]:
         raise BadRequest(f'invalid continue token: it has {len(token)} characters, the limit is {CONTINUE_CHARS_MAX}')
     try:
         found = orjson.loads(base64.urlsafe_b64decode(token + '=' * (-len(token) % 4)))
-        rv, after = found['rv'], found['start']
+        rv = found['rv']
+        after = found['start']
         if not isinstance(rv, int) or rv < 0 or not isinstance(after, str) or found['scope'] != scope:
             raise ValueError
     except (ValueError, KeyError, TypeError, binascii.Error):

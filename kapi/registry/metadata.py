@@ -122,7 +122,9 @@ def stamp_new(obj: Obj, uid: str, now: datetime) -> None:
 
 def check_version(kind: Kind, new: Obj, old: Obj) -> None:
     """The resourceVersion of an update's body must be the stored one. Raises Conflict, InvalidObject."""
-    given, stored, r = new['metadata'].get('resourceVersion'), old['metadata'], kind.resource
+    given = new['metadata'].get('resourceVersion')
+    stored = old['metadata']
+    r = kind.resource
     if given and given != '0':
         if given != stored['resourceVersion']:
             raise Conflict.of(r, stored['name'], MODIFIED)
@@ -133,7 +135,8 @@ def check_version(kind: Kind, new: Obj, old: Obj) -> None:
 
 def check_uid(resource: Resource, wanted: Obj, stored: Obj | None) -> None:
     """The uid in the body of a PUT or a Binding is a precondition. Raises Conflict."""
-    metadata, uid = wanted['metadata'], uid_of(stored) if stored else ''
+    metadata = wanted['metadata']
+    uid = uid_of(stored) if stored else ''
     if metadata.get('uid') and metadata['uid'] != uid:
         key = f'/{resource.plural}/{key_of(stored or wanted)}'
         why = (
@@ -149,7 +152,8 @@ _IMMUTABLE = ('uid', 'deletionTimestamp', 'deletionGracePeriodSeconds')
 
 def carry_over(new: Obj, old: Obj) -> None:
     """Copy the server-owned metadata from the stored object. `validate_change` refuses what still differs."""
-    given, stored = new['metadata'], old['metadata']
+    given = new['metadata']
+    stored = old['metadata']
     for field in ('creationTimestamp', 'deletionTimestamp', 'generation', 'resourceVersion'):
         if field in stored:
             given[field] = stored[field]
@@ -173,13 +177,15 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
 
 def unsafe_names(metadata: Obj) -> list[Invalid]:
     """Errors for names that cannot be a segment of a URL path. Most kinds have stricter rules, which come first."""
-    name, prefix = metadata.get('name') or '', metadata.get('generateName')
+    name = metadata.get('name') or ''
+    prefix = metadata.get('generateName')
     found = complaints('metadata.name', name, names.path_segment(name))
     return complaints('metadata.generateName', prefix, names.path_segment(f'{prefix}a')) + found if prefix else found
 
 
 def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
-    given, stored = new['metadata'], old['metadata']
+    given = new['metadata']
+    stored = old['metadata']
     yield from validate_common(given, stored, indexed=kind.strategy.gates.is_open(_INDEXED_OWNERS))
     if given.get('generateName') != stored.get('generateName'):
         yield from unsafe_names(given)
@@ -248,7 +254,8 @@ def _owners(owners: Sequence[Obj], *, indexed: bool) -> Iterator[Invalid]:
     controllers = []
     for index, owner in enumerate(owners):
         place = f'{at}[{index}]' if indexed else at
-        api_version, kind = owner.get('apiVersion') or '', owner.get('kind') or ''
+        api_version = owner.get('apiVersion') or ''
+        kind = owner.get('kind') or ''
         parts = {
             'version': api_version.rpartition('/')[2] if api_version.count('/') < 2 else '',
             'kind': kind,

@@ -27,7 +27,8 @@ def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
     schema = find(r.group, r.version, r.kind, kind.strategy.gates)
     if schema is None:
         return
-    root, meta = schema.root, obj['metadata']
+    root = schema.root
+    meta = obj['metadata']
     managed = meta.pop('managedFields', None)  # the server's own work, and often half of the object
     changed = [key for key, value in obj.items() if value != old[key]] if old and obj.keys() == old.keys() else None
     if old and changed is not None and {*changed} <= _STRUCTS and all(map(obj.get, changed)):
@@ -56,7 +57,8 @@ def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:
 
     That release stored `1.125` as `1125m`, and rounded `1.1Gi` up to whole bytes.
     """
-    spec, r = new.get('spec'), kind.resource
+    spec = new.get('spec')
+    r = kind.resource
     if spec != old.get('spec') and (schema := find(r.group, r.version, r.kind, kind.strategy.gates)):
         _kept(schema.root.child('spec'), spec, old.get('spec'))
 

@@ -54,9 +54,11 @@ class Ownership:
                 new = new | {'spec': sent['spec']}
         if write.asked is not None and write.asked.alias is not None:
             kind = write.asked
-            new, old = to_served(kind, new), old and to_served(kind, old)
+            new = to_served(kind, new)
+            old = old and to_served(kind, old)
         node, endpoint = self._endpoint(kind, write)
-        who, now = _manager(kind, write), self._env.clock.wall()
+        who = _manager(kind, write)
+        now = self._env.clock.wall()
         is_replica = (
             old is None and kind.resource is PODS and 'name' not in metadata and 'managedFields' not in metadata
         )
@@ -74,7 +76,8 @@ class Ownership:
     def apply(self, kind: Kind, old: Obj | None, config: Obj, write: Write) -> Obj:
         """Merge the applied `config` into `old`, which is None for a new object. Raises Conflict, BadRequest."""
         node, endpoint = self._endpoint(kind, write)
-        who, now = _manager(kind, write), self._env.clock.wall()
+        who = _manager(kind, write)
+        now = self._env.clock.wall()
 
         def applied(*, force: bool) -> fields.Applied:
             return fields.apply(old, config, node, who, now, force=force, has_status=kind.has_status, endpoint=endpoint)
@@ -94,7 +97,8 @@ class Ownership:
         key = kind.resource.api_version, kind.resource.kind, write.subresource
         if known := self._endpoints.get(key):
             return known
-        node, endpoint = self._node_of(kind.resource), write.rules.endpoint(kind)
+        node = self._node_of(kind.resource)
+        endpoint = write.rules.endpoint(kind)
         if not kind.edition:
             others = (k for k in self._catalog.equivalents(kind) if k.resource != kind.resource)
             versions = {k.resource.api_version: self._version(k, kind) for k in others}

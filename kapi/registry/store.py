@@ -147,7 +147,9 @@ class Registry:
         raise AssertionError('unreachable')
 
     async def _create_once(self, attributes: Attributes, obj: Obj, write: Write) -> Entry:
-        kind, namespace, strategy = attributes.kind, attributes.namespace, attributes.kind.strategy
+        kind = attributes.kind
+        namespace = attributes.namespace
+        strategy = attributes.kind.strategy
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
         write.warnings += strategy.adapt(obj, None)
         strategy.prepare(obj, None)
@@ -253,7 +255,8 @@ class Registry:
         metadata.check_name(new, name)
         metadata.check_version(kind, new, old)
         metadata.carry_over(new, old)
-        sent, new = new, write.rules.shape(kind, new, old)
+        sent = new
+        new = write.rules.shape(kind, new, old)
         strategy = kind.strategy
         write.rules.default(kind, new, old)
         self.ownership.record(kind, new, old, write, sent)

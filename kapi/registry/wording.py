@@ -11,7 +11,8 @@ from dataclasses import replace
 from kapi.registry.strategy import Invalid
 from kcore.features.gates import Gates
 
-_LABEL, _SEARCH_LABEL = '[a-z0-9]([-a-z0-9]*[a-z0-9])?', '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?'
+_LABEL = '[a-z0-9]([-a-z0-9]*[a-z0-9])?'
+_SEARCH_LABEL = '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?'
 _OF_LABEL_VALUES = r'([lL]abels|[sS]elector|matchExpressions\[\d+]\.values\[\d+]|\.operator|\.value|forZones.*)$'
 _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
     'errors are shorter': (

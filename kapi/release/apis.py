@@ -33,11 +33,13 @@ _LEVELS = ('api/all', 'api/ga', 'api/beta', 'api/alpha')
 
 def served(choice: Choice) -> list[Kind]:
     """The kinds of a cluster. Raises BadSetting."""
-    gates, settings = choice.gates, _settings(choice.runtime_config)
+    gates = choice.gates
+    settings = _settings(choice.runtime_config)
     found: list[Kind] = []
     named: set[str] = set()
     for kind in BUILT_IN:
-        r, is_open = kind.resource, not kind.gate or gates.is_open(kind.gate)
+        r = kind.resource
+        is_open = not kind.gate or gates.is_open(kind.gate)
         is_extra = not is_open and (r in _EARLY or kind is BETA)
         if not (is_open or is_extra):
             continue

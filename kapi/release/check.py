@@ -61,7 +61,8 @@ def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[Finding]
     """The findings on the clients of kinds that are deprecated or missing in `later`, the target's built-in kinds."""
     warnings = {kind.resource: kind.deprecation for kind in later}
     for use, count in sorted(uses.requests.items(), key=lambda item: item[0].user):
-        warning, what = warnings.get(use.resource), f'{use.resource.api_version} {use.resource.kind}'
+        warning = warnings.get(use.resource)
+        what = f'{use.resource.api_version} {use.resource.kind}'
         if warning != '' and not use.user.startswith(_COMPONENT_USERS):
             message = f'{warning or f"{what} is not served"} ({count} request{"s" * (count != 1)})'
             yield Finding('deprecated' if warning else 'refused', f'user {use.user}', [use.agent], message)
@@ -69,7 +70,8 @@ def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[Finding]
 
 def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]]:
     """Judge the object as if it were created again, as its manifest or its controller may do at any time."""
-    now, then = kind.strategy, later.strategy
+    now = kind.strategy
+    then = later.strategy
     if errors := [*then.validate(obj, None)]:
         known = {error.field for error in now.validate(obj, None)}  # fields, because a message may be reworded
         yield from (('refused', f'{e.field}: {e.message}') for e in errors if e.field not in known)
@@ -86,7 +88,8 @@ def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]
 
 def _of_pods(obj: Obj, kind: Kind, target: Gates, cache: Cache) -> Iterator[tuple[Verdict, str]]:
     """What admission and the nodes would newly refuse of a pod or a template."""
-    r, now = kind.resource, kind.strategy.gates
+    r = kind.resource
+    now = kind.strategy.gates
     if r != PODS and (r.group, r.plural) not in TEMPLATES:
         return
     pod = obj if r == PODS else template_of(obj)

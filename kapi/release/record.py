@@ -52,7 +52,9 @@ async def read(storage: Storage) -> Choice | None:
 
 async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
     """Fulfil the wishes of a starting server, and return the cluster's choice. Raises StorageError, BadSetting."""
-    file, flags, address = config.release_file, wish_of(config), config.advertise or config.listen
+    file = config.release_file
+    flags = wish_of(config)
+    address = config.advertise or config.listen
     left = load(disk, wish_file(file), Wish) if file else None
     while (choice := await read(storage)) is None:
         first = load(disk, file, Choice) if file else None

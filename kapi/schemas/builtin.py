@@ -80,7 +80,8 @@ class Definitions:
         """The schema node of a definition. Raises KeyError for an unknown name."""
         found = self._nodes.get(name)
         if found is None:
-            schema, rows = self.schemas[name], list(self._rows(name))
+            schema = self.schemas[name]
+            rows = list(self._rows(name))
             found = self._nodes[name] = Node(
                 'object',
                 name,
@@ -170,5 +171,6 @@ def empty_metadata(gates: Gates) -> Json:
 
 def component_names(group: str, version: str, gates: Gates = DEFAULT) -> dict[str, str]:
     """The name of each kind's definition, for one group and version."""
-    prefix, kinds = f'{group}/{version}/', definitions(gates).kinds
+    prefix = f'{group}/{version}/'
+    kinds = definitions(gates).kinds
     return {key.removeprefix(prefix): name for key, name in kinds.items() if key.startswith(prefix)}

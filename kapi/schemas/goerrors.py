@@ -91,7 +91,9 @@ def _bad_byte(text: str) -> int:
 def _of_time(text: str, *, micro: bool) -> str:
     fraction = ('.000000', r'[.,]\d{6}', '') if micro else ('', r'(?:[.,]\d+)?', '')
     parts = (*_TIME_PARTS, fraction, ('Z07:00', r'Z|[+-]\d\d:\d\d', ''))
-    layout, rest, start = ''.join(part[0] for part in parts), text, f'parsing time {_quoted(text)}'
+    layout = ''.join(part[0] for part in parts)
+    rest = text
+    start = f'parsing time {_quoted(text)}'
     for name, pattern, unit in parts:
         found = re.match(pattern, rest, re.ASCII)
         if found is None:

@@ -38,7 +38,8 @@ class _Scanner:
     """Finds the first JSON syntax error as Go's scanner does. Its methods raise ValueError."""
 
     def __init__(self, text: str) -> None:
-        self._text, self._at = text, 0
+        self._text = text
+        self._at = 0
 
     def document(self) -> None:
         closers: list[str] = []

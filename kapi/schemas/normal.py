@@ -73,7 +73,8 @@ def sieve_of(node: Node) -> Sieve:
 
 
 def _struct(node: Node) -> Sieve:
-    fields, pointers = node.fields, node.pointers
+    fields = node.fields
+    pointers = node.pointers
     exact = {key: _EXACT_TYPES.get(child.type) for key, child in fields.items()}
     written = tuple(key for key in fields if key not in node.omitted)
     nulls = {key for key in written if key in pointers or fields[key].type not in {'object', *_ZEROS}}
@@ -112,7 +113,8 @@ def _struct(node: Node) -> Sieve:
 
 
 def _collection(container: type[Any], items: Node) -> Sieve:
-    exact, sieve = _EXACT_TYPES.get(items.type), sieve_of(items)
+    exact = _EXACT_TYPES.get(items.type)
+    sieve = sieve_of(items)
 
     def sift(value: Any) -> Any:
         if type(value) is not container:

@@ -35,7 +35,8 @@ def descriptions() -> dict[str, dict[str, str]]:
 
 def _described(definition: str, field: str = '') -> str:
     """The description of a definition or of its field; empty if there is none."""
-    known, own = descriptions(), definition.rpartition('.')[2]
+    known = descriptions()
+    own = definition.rpartition('.')[2]
     return known.get(own, {}).get(field) or (known['*'].get(field, '') if field else '')
 
 
@@ -48,7 +49,8 @@ def components(group: str, version: str, kinds: Iterable[str] | None = None, gat
     names = component_names(group, version, gates)
     found: dict[str, Json] = {}
     for kind in names if kinds is None else [kind for kind in kinds if kind in names]:
-        name, gvk = names[kind], {'group': group, 'version': version, 'kind': kind}
+        name = names[kind]
+        gvk = {'group': group, 'version': version, 'kind': kind}
         found |= referred([reference(name), reference(f'{name}List')], gates)
         if gvk not in found[name][KINDS]:  # another version has the same type
             found[name] = found[name] | {KINDS: [gvk]}

@@ -44,7 +44,8 @@ def decode(body: bytes, api_version: str = '', kind: str = '', gates: Gates = DE
         raise ProtobufError('empty body')
     envelope = by_number(body[len(MAGIC) :])
     type_meta = by_number(_as_bytes(envelope.get(1, b'')))
-    api_version, kind = _text(type_meta.get(1, b'')) or api_version, _text(type_meta.get(2, b'')) or kind
+    api_version = _text(type_meta.get(1, b'')) or api_version
+    kind = _text(type_meta.get(2, b'')) or kind
     known = definitions(gates)
     name = _message_name(known, api_version, kind)
     try:
@@ -100,13 +101,16 @@ def _message(known: Definitions, name: str, data: bytes, out: dict[str, Any] | N
     """
     out = {} if out is None else out
     entries, zeros, texts, structs = _plan(known, name)
-    at, last = 0, len(data) - 1
+    at = 0
+    last = len(data) - 1
     raw: Any
     try:
         while at <= last:
-            tag, start = data[at], at + 1
+            tag = data[at]
+            start = at + 1
             if tag > 0x7F and start <= last:
-                tag, start = tag & 0x7F | data[start] << 7, start + 1
+                tag = tag & 0x7F | data[start] << 7
+                start = start + 1
             size = data[start] if start <= last and tag < 0x4000 else 0x80
             if not size and tag in zeros:
                 at = start + 1
@@ -159,7 +163,8 @@ def _map_entry(known: Definitions, shape: str, data: bytes) -> tuple[str, Any]:
 
 def _repeated(known: Definitions, shape: str, wire: int, raw: Any) -> list[Any]:
     if shape in {'v', 'b'} and wire == BYTES:  # packed
-        values, at = [], 0
+        values = []
+        at = 0
         while at < len(raw):
             number, at = read_varint(raw, at)
             values.append(_value(known, shape, VARINT, number))
@@ -190,7 +195,8 @@ def _value(known: Definitions, shape: str, wire: int, raw: Any) -> Any:
 
 def _schema_or_other(known: Definitions, shape: str, data: bytes) -> Any:
     """Decode a JSONSchemaPropsOrArray, JSONSchemaPropsOrBool or JSONSchemaPropsOrStringArray."""
-    parts, own = fields(data), 2 if shape == 'B' else 1
+    parts = fields(data)
+    own = 2 if shape == 'B' else 1
     for number, _, raw in parts:
         if number == own:
             return _message(known, JSON_SCHEMA, _as_bytes(raw))

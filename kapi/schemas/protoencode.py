@@ -91,7 +91,8 @@ class _Heads(dict[int, bytes]):
     """What precedes a field's value, by the value's size: the tag, and for a string or a message also the size."""
 
     def __init__(self, tag: bytes, *, is_sized: bool) -> None:
-        self._tag, self._is_sized = tag, is_sized
+        self._tag = tag
+        self._is_sized = is_sized
 
     def __missing__(self, size: int) -> bytes:
         head = self._tag + varint(size) if self._is_sized else self._tag
@@ -117,18 +118,26 @@ class _Struct:
     """The encoder of one message. It is compiled at its first use, because messages refer to each other."""
 
     def __init__(self, known: Definitions, name: str) -> None:
-        self._known, self._name = known, name
+        self._known = known
+        self._name = name
 
     @cached_property
     def _plan(self) -> tuple[list[bytes], dict[str, _Slot], list[_Slot]]:
         """The bytes of each field when it is absent, the fields by their JSON names, and the inlined fields."""
-        known, absent, named, inlined = self._known, [], {}, []
+        known = self._known
+        absent = []
+        named = {}
+        inlined = []
         for at, (number, (key, shape, flags)) in enumerate(sorted(known.messages[self._name].items())):
-            heads, write, zero = _heads(number, wire_of(shape)), _writer(known, shape), b''
+            heads = _heads(number, wire_of(shape))
+            write = _writer(known, shape)
+            zero = b''
             if 'm' in flags:
-                heads, write = _NO_HEADS, _map(known, number, shape)
+                heads = _NO_HEADS
+                write = _map(known, number, shape)
             elif 'r' in flags:
-                heads, write = _NO_HEADS, _repeated(known, number, shape)
+                heads = _NO_HEADS
+                write = _repeated(known, number, shape)
             elif 'p' not in flags and shape != 'y':
                 zero = _zero(known, shape)
                 zero = heads[len(zero)] + zero
@@ -174,7 +183,8 @@ def _zero(known: Definitions, shape: str) -> bytes:
 
 
 def _repeated(known: Definitions, number: int, shape: str) -> Writer:
-    heads, write = _heads(number, wire_of(shape)), _writer(known, shape)
+    heads = _heads(number, wire_of(shape))
+    write = _writer(known, shape)
 
     def write_all(items: list[Any]) -> bytes:
         out: list[bytes] = []
@@ -187,13 +197,16 @@ def _repeated(known: Definitions, number: int, shape: str) -> Writer:
 
 
 def _map(known: Definitions, number: int, shape: str) -> Writer:
-    heads, key_heads, value_heads = _heads(number), _heads(1), _heads(2, wire_of(shape))
+    heads = _heads(number)
+    key_heads = _heads(1)
+    value_heads = _heads(2, wire_of(shape))
     write = _writer(known, shape)
 
     def write_all(entries: dict[str, Any]) -> bytes:
         out: list[bytes] = []
         for key, value in sorted(entries.items()):
-            name, data = key.encode(), _zero(known, shape) if value is None else write(value)
+            name = key.encode()
+            data = _zero(known, shape) if value is None else write(value)
             start = key_heads[len(name)] + name + value_heads[len(data)]
             out += heads[len(start) + len(data)], start, data
         return b''.join(out)

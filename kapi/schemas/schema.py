@@ -135,7 +135,8 @@ def _walk_either(node: Node, value: Any, plain: str, owner: Node) -> Iterator[st
 
 def _walk_object(node: Node, value: dict[str, Any], at: str, plain: str) -> Iterator[str]:
     for key, item, repeated in _pairs(value):
-        where, child = _join(at, key), node.fields.get(key)
+        where = _join(at, key)
+        child = node.fields.get(key)
         if child is None:
             yield f'unknown field "{where}"'
             continue

@@ -132,7 +132,8 @@ class Shape:
     """One level of a schema, indexed for the walks that every object takes. Deeper levels are made on first use."""
 
     def __init__(self, props: Props, *, root: bool = False) -> None:
-        self.props, self._root = props, root
+        self.props = props
+        self._root = root
         fields = {key: p for key, p in (props.get('properties') or {}).items() if isinstance(p, dict)}
         self._properties = fields
         self._known = {*fields, *(TYPE_META if root or props.get(EMBEDDED) else ())}

@@ -40,7 +40,8 @@ def count_long_running(ctx: Context) -> None:
 
 def account(ctx: Context, code: int, seconds: float, *, terminated: bool) -> None:
     """Record a finished request. `terminated` means that flow control or the deadline ended it."""
-    info, metrics = ctx.info, ctx.server.metrics
+    info = ctx.info
+    metrics = ctx.server.metrics
     if terminated:
         metrics.terminations.labels(*_labels(ctx), code).inc()
     if terminated or ctx.kind is not None:

@@ -87,7 +87,8 @@ def _begin(ctx: Context, user: User) -> bool:
 
 
 def _write(ctx: Context, stage: Stage, more: Mapping[str, Any] | None = None) -> None:
-    audit_log, event = ctx.server.audit_log, ctx.audit_event
+    audit_log = ctx.server.audit_log
+    event = ctx.audit_event
     if audit_log is None or event is None or stage in ctx.audit.omitted:
         return
     if ctx.impersonator:

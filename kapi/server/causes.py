@@ -12,7 +12,9 @@ from kapi.server.context import Context
 from kcore.contracts.causes import CHARS_MAX, HEADER, Cause
 
 ANNOTATION = 'kubeling.dev/cause'
-NAME_CHARS_MAX, MESSAGE_CHARS_MAX, CAUSES_MAX = 256, 1_024, 10
+NAME_CHARS_MAX = 256
+MESSAGE_CHARS_MAX = 1_024
+CAUSES_MAX = 10
 _WRITES = frozenset({'create', 'update', 'patch', 'delete', 'deletecollection'})
 
 
@@ -36,7 +38,8 @@ def attribute(ctx: Context) -> None:
     verdicts = ''
     if info.subresource == 'status' and info.plural == 'pods' and '"verdicts"' in cause:
         parsed = Cause.parse(cause)
-        verdicts, cause = parsed.verdicts, parsed._replace(verdicts='').header()
+        verdicts = parsed.verdicts
+        cause = parsed._replace(verdicts='').header()
     agent = headers.get('User-Agent', '')[:NAME_CHARS_MAX]
     REQUEST.set(Note(ctx.user.name, ctx.impersonator, agent, info.verb, info.subresource, ctx.audit_id, cause))
     ctx.verdicts = verdicts
@@ -68,7 +71,8 @@ def refused(ctx: Context, error: ApiError) -> None:
     ]
     message = status['message'][:MESSAGE_CHARS_MAX]
     if secret(ctx.info):
-        message, kept = f'status {status["code"]} (the text is not kept, because it may quote the Secret)', []
+        message = f'status {status["code"]} (the text is not kept, because it may quote the Secret)'
+        kept = []
     _remark(ctx, 'refused', orjson.dumps({'code': status['code'], 'message': message, 'causes': kept}))
 
 

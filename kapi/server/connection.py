@@ -55,7 +55,8 @@ class Connection(RequestHandler):
     ) -> None:
         """`multiplex` takes the transport of a client that has chosen HTTP/2."""
         super().__init__(manager, loop=loop, **options | {'access_log': None})
-        self._serve, self._multiplex = serve, multiplex
+        self._serve = serve
+        self._multiplex = multiplex
         self._reads = reads
         self._held = b''
         self._has_paused = False
@@ -77,7 +78,8 @@ class Connection(RequestHandler):
     def data_received(self, data: bytes) -> None:
         if not self.busy and self.body.is_eof():
             if self.head_since is None:
-                self.head_since, self.head_bytes = self._loop.time(), 0
+                self.head_since = self._loop.time()
+                self.head_bytes = 0
             self.head_bytes += len(data)
             if self.head_bytes > HEAD_BYTES_MAX:
                 self.abort('head of a request is too large')
@@ -94,7 +96,8 @@ class Connection(RequestHandler):
 
     def read(self) -> None:
         """Parse the bytes that were held, and resume reading."""
-        held, self._held = self._held, b''
+        held = self._held
+        self._held = b''
         if self.transport is None:
             return  # the client left
         self._parse(held)
@@ -104,7 +107,8 @@ class Connection(RequestHandler):
     def _parse(self, data: bytes) -> None:
         super().data_received(data)
         if self._messages:  # bytes that follow a whole head belong to a body, or to the next request
-            self.head_since, self.head_bytes = None, 0
+            self.head_since = None
+            self.head_bytes = 0
 
     def pause_reading(self) -> None:
         self._has_paused = True
@@ -125,7 +129,8 @@ class Connection(RequestHandler):
 
         This replaces aiohttp's loop, which spends a task and two event-loop iterations on each.
         """
-        loop, task = self._loop, asyncio.current_task()
+        loop = self._loop
+        task = asyncio.current_task()
         assert task is not None
         try:
             while not (self._force_close or self._close or task.cancelling()):
@@ -156,9 +161,11 @@ class Connection(RequestHandler):
             self._resume_reading_if_drained()
         serve = self._serve
         if not isinstance(message, RawRequestMessage):
-            serve, message = self._make_error_handler(message), ERROR
+            serve = self._make_error_handler(message)
+            message = ERROR
         request = web.BaseRequest(message, self.body, self, StreamWriter(self, self._loop), task, self._loop)
-        self._current_request, self._request_in_progress = request, True
+        self._current_request = request
+        self._request_in_progress = True
         try:
             answer = await self._answer(serve, request)
             if not isinstance(answer, bytes):
@@ -171,12 +178,15 @@ class Connection(RequestHandler):
                 await self._drain_helper()
             return self.body.is_eof() or await self._discard_body()
         finally:
-            self._current_request, self._request_in_progress = None, False
+            self._current_request = None
+            self._request_in_progress = False
             if self._handler_waiter is not None and not self._handler_waiter.done():
                 self._handler_waiter.set_result(None)
 
     async def _answer(self, serve: Serve, request: web.BaseRequest) -> Answer:
-        self.busy, self.head_since, self.head_bytes = True, None, 0
+        self.busy = True
+        self.head_since = None
+        self.head_bytes = 0
         try:
             return await serve(request)
         except web.HTTPException as e:

@@ -75,7 +75,8 @@ def _unrecognized(r: Resource, why: str, body: bytes) -> BadRequest:
     text = begin.decode(errors='replace') if body.startswith(b'{') else begin.hex() or '<empty>'
     more = ' ...' if len(body) > SUMMARY_BYTES else ''
     if body and r == SECRETS:  # a Status reaches the audit log and the history
-        text, more = '<redacted>', ''
+        text = '<redacted>'
+        more = ''
     return BadRequest(f'the object provided is unrecognized (must be of type {r.kind}): {why} ({text}{more})')
 
 
@@ -84,7 +85,8 @@ def _converts(r: Resource, obj: Obj, gates: Gates) -> None:
 
     Go decodes the type that the body names, and then converts it.
     """
-    api_version, name = obj.get('apiVersion') or r.api_version, obj.get('kind') or r.kind
+    api_version = obj.get('apiVersion') or r.api_version
+    name = obj.get('kind') or r.kind
     if (api_version, name) == (r.api_version, r.kind):
         return
     group, _, version = api_version.rpartition('/')
@@ -112,7 +114,8 @@ def _says_what_it_is(kind: Kind, obj: Obj, data: bytes) -> None:
 def check_type(kind: Kind, obj: Obj) -> None:
     """apiVersion and kind, where given, must be the URL's; fills them in. Raises BadRequest."""
     r = kind.resource
-    version, name = obj.get('apiVersion'), obj.get('kind')
+    version = obj.get('apiVersion')
+    name = obj.get('kind')
     if version and version != r.api_version:
         raise BadRequest(
             f'the API version in the data ({version}) does not match the expected API version ({r.api_version})'
@@ -122,7 +125,8 @@ def check_type(kind: Kind, obj: Obj) -> None:
             f'{name} in version "{r.version}" cannot be handled as a {r.kind}: '
             f'the kind in the data ({name}) does not match the expected kind ({r.kind})'
         )
-    obj['apiVersion'], obj['kind'] = r.api_version, r.kind
+    obj['apiVersion'] = r.api_version
+    obj['kind'] = r.kind
 
 
 def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, strict_error: str = '') -> Obj:

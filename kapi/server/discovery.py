@@ -205,7 +205,8 @@ def _resource_list(group_version: str, kinds: Iterable[Kind], subresources_of: S
                 'verbs': sorted(sub.verbs),
             }
             if body.api_version != r.api_version:
-                found['group'], found['version'] = body.group, body.version
+                found['group'] = body.group
+                found['version'] = body.version
             resources.append(found)
     versioned = {'apiVersion': 'v1'} if '/' in group_version else {}
     return {'kind': 'APIResourceList', **versioned, 'groupVersion': group_version, 'resources': resources}

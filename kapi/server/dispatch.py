@@ -26,7 +26,8 @@ async def dispatch(ctx: Context) -> None:
 
     Raises UnknownPath, MethodNotAllowed, and whatever the handler raises.
     """
-    info, server = ctx.info, ctx.server
+    info = ctx.info
+    server = ctx.server
     server.custom.sync()
     if ctx.user_agent.startswith(helm.AGENT):
         ctx.hides_built_ins = server.helm.hides(ctx.raw.protocol.peername, info)

@@ -25,14 +25,17 @@ class GzipStream(web.StreamResponse):
     def __init__(self, env: Env, headers: Mapping[str, str]) -> None:
         super().__init__(headers={**headers, 'Content-Encoding': 'gzip', 'Vary': 'Accept-Encoding'})
         self._disk = env.disk
-        self._unsent, self._checksum, self._size = _HEADER, 0, 0
+        self._unsent = _HEADER
+        self._checksum = 0
+        self._size = 0
 
     async def write(self, data: bytes | bytearray | memoryview) -> None:
         if len(data) > STORED_BYTES_MAX:
             blocks = await self._disk.offload(_deflated, data)
         else:
             blocks = b''.join((struct.pack('<BHH', 0, len(data), len(data) ^ 0xFFFF), data, _SYNC))
-        header, self._unsent = self._unsent, b''
+        header = self._unsent
+        self._unsent = b''
         self._checksum, self._size = zlib.crc32(data, self._checksum), self._size + len(data)
         await super().write(header + blocks)
 

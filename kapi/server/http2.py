@@ -107,7 +107,8 @@ class Http2Connection(ServerConnection):
             self._leave()
 
     async def _answer(self, exchange: Exchange, head: Head) -> None:
-        writer, task = _Writer(exchange.stream, has_body=head.method != b'HEAD'), self.handlers[exchange]
+        writer = _Writer(exchange.stream, has_body=head.method != b'HEAD')
+        task = self.handlers[exchange]
         request = web.BaseRequest(_message(head), exchange.body, cast(Any, exchange), writer, task, self._loop)
         try:
             response = await self.shared.serve(request)
@@ -222,7 +223,8 @@ class Exchange:
     """Presents one HTTP/2 stream as the protocol object of an aiohttp request."""
 
     def __init__(self, connection: Http2Connection, stream: Stream, loop: asyncio.AbstractEventLoop) -> None:
-        self.connection, self.stream = connection, stream
+        self.connection = connection
+        self.stream = stream
         self.ssl_context, self.peername, self.sockname = connection.ends
         self.transport: _Transport | None = _Transport(stream, connection.transport)
         self.body = EMPTY_PAYLOAD if stream.is_received else StreamReader(cast(Any, self), BODY_BUFFER_BYTES, loop=loop)
@@ -253,7 +255,8 @@ class Exchange:
 
 class _Transport(asyncio.WriteTransport):
     def __init__(self, stream: Stream, below: asyncio.Transport) -> None:
-        self._stream, self._below = stream, below
+        self._stream = stream
+        self._below = below
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         return self._below.get_extra_info(name, default)
@@ -269,7 +272,8 @@ class _Transport(asyncio.WriteTransport):
 
 class _Writer(AbstractStreamWriter):
     def __init__(self, stream: Stream, *, has_body: bool) -> None:
-        self._stream, self._has_body = stream, has_body
+        self._stream = stream
+        self._has_body = has_body
 
     async def write_headers(self, status_line: str, headers: CIMultiDict[str]) -> None:
         """Send the response's headers.

@@ -83,7 +83,8 @@ class Kubelets:
         """The answer of a node's log store. Raises Unreachable."""
         timeout = aiohttp.ClientTimeout(total=2 * SEARCH_S, sock_connect=SEARCH_SILENCE_S, sock_read=SEARCH_SILENCE_S)
         try:
-            url, data = url_of(node) + AGENT_PATH, orjson.dumps(search)
+            url = url_of(node) + AGENT_PATH
+            data = orjson.dumps(search)
             async with self._searches.request('POST', url, data=data, ssl=self.tls, timeout=timeout) as answer:
                 body = await http.read_all(answer, SEARCH_BYTES_MAX)
             if answer.status != 200:

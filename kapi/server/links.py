@@ -46,7 +46,8 @@ class Links:
         """Rewrite one URL to lead through the proxy. Relative URLs and those of other hosts stay as they are."""
         found = _URL.match(url)
         assert found is not None
-        host, rest = found['host'], found['rest']
+        host = found['host']
+        rest = found['rest']
         if not rest.startswith('/') or (host is not None and host not in self.hosts):
             return url
         return rest if rest.startswith(self.prefix) else self.prefix + rest

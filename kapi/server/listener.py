@@ -61,7 +61,8 @@ class Listener(web.Server):
         super().__init__(cast(Any, handler), auto_decompress=False, keepalive_timeout=keepalive_timeout, **options)
         self._serve = handler
         self._reads = turns.reads if turns is not None else None
-        self._connections_max, self._request_s = connections_max, request_s
+        self._connections_max = connections_max
+        self._request_s = request_s
         self._http2 = Shared(handler, self._reads, keepalive_timeout, connections_max)
         self._sweeping: routine.Timer | None = None
 
@@ -124,7 +125,9 @@ class Door:
     """Listening sockets that accept connections only as flow control gives them a turn."""
 
     def __init__(self, listener: Listener, tls: ssl.SSLContext, turns: LoopBudget) -> None:
-        self._listener, self._tls, self._turns = listener, tls, turns
+        self._listener = listener
+        self._tls = tls
+        self._turns = turns
         self._acceptors: list[Acceptor] = []
         self._handshakes = 0
         self._arrived: set[Incoming] = set()

@@ -49,7 +49,8 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
     if ctx.form.media != JSON or ctx.form.transform:
         return await _reply(ctx, kind, entries, Entry.glance, meta)
     items = [e.raw for e in entries]  # shared with the cache
-    head, tail = orjson.dumps(_empty_list(kind, meta))[:-2], b']}'
+    head = orjson.dumps(_empty_list(kind, meta))[:-2]
+    tail = b']}'
     if not items:
         return Reply(head + tail)
     # Go leaves out the kind and apiVersion of built-in items. They are the first two fields, of one length in all.
@@ -63,7 +64,8 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
 async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Reply:
     """A list of objects that are not stored."""
     if ctx.form.media == PROTOBUF:
-        form, gates = ctx.form, ctx.server.gates
+        form = ctx.form
+        gates = ctx.server.gates
         unknown = [None] * len(objects)
         messages = await _encoded(ctx, objects, lambda obj: protoencode.message(shown(kind, obj, form), gates), unknown)
         return _protobuf_reply(ctx, kind, messages, {})
@@ -84,7 +86,9 @@ async def _chunks(head: bytes, items: list[bytes], comma: bytes, tail: bytes, sk
     for at, length in enumerate(map(len, items)):
         if size > CHUNK_BYTES:
             yield _joined(head, items[start:at], comma, skip)
-            head, start, size = comma, at, 0
+            head = comma
+            start = at
+            size = 0
         size += length
     yield _joined(head, items[start:], comma, skip) + tail
 
@@ -99,7 +103,8 @@ async def _encoded(
     ctx: Context, items: Sequence[T], encode: Callable[[T], bytes], known: Sequence[bytes | None]
 ) -> list[bytes]:
     """Encode the items whose bytes are not `known`, letting other requests run in between."""
-    messages, work = [], 0
+    messages = []
+    work = 0
     for item, found in zip(items, known, strict=True):
         messages.append(found or encode(item))
         if not found:
@@ -122,7 +127,8 @@ def _protobuf_reply(ctx: Context, kind: Kind, messages: Sequence[bytes], meta: O
     for raw in messages:
         parts += protoencode.field_start(item_field, len(raw)), raw
     size = sum(map(len, parts))
-    head, tail = protoencode.envelope_start(empty['apiVersion'], empty['kind'], size), protoencode.ENVELOPE_END
+    head = protoencode.envelope_start(empty['apiVersion'], empty['kind'], size)
+    tail = protoencode.ENVELOPE_END
     if size <= CHUNK_BYTES:
         return Reply(b''.join((head, *parts, tail)), content_type=PROTOBUF)
     return Reply(Parts(len(head) + size + len(tail), _chunks(head, parts, b'', tail)), content_type=PROTOBUF)
@@ -179,7 +185,8 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
 
 def _fragments(ctx: Context, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes]:
     """The text of a list of at least one item, one fragment an item."""
-    form, gates = ctx.form, ctx.server.gates
+    form = ctx.form
+    gates = ctx.server.gates
     if form.media == YAML:
         field = next(reversed(empty)).encode()
         before, _, after = dump(empty, form, gates).partition(field + b': []\n')
@@ -214,7 +221,8 @@ class _Rendering:
         self.is_done = True
 
     def take(self) -> bytes:
-        chunk, self._buffer = bytes(self._buffer), bytearray()
+        chunk = bytes(self._buffer)
+        self._buffer = bytearray()
         return chunk
 
     async def chunks(self) -> AsyncIterator[bytes]:

@@ -15,7 +15,8 @@ from aiohttp import web
 from kapi.server import audit, websockets
 from kapi.server.context import Context, Reply
 
-PATH, WATCH_PATH = '/debug/store', '/debug/store/watch'
+PATH = '/debug/store'
+WATCH_PATH = '/debug/store/watch'
 SAMPLE_S = 0.25
 
 
@@ -24,7 +25,8 @@ async def members(ctx: Context) -> Reply | web.StreamResponse:
     from kapi.storage.etcd.members import EtcdMembers  # noqa: PLC0415 — a start need not load every driver
     from kapi.storage.kstore import Members  # noqa: PLC0415
 
-    url, env = urlsplit(ctx.server.config.storage), ctx.server.env
+    url = urlsplit(ctx.server.config.storage)
+    env = ctx.server.env
     store = EtcdMembers(url, env) if url.scheme == 'etcd' else Members(url, env)
     async with contextlib.aclosing(store):
 

@@ -109,7 +109,9 @@ def _form(clause: Clause) -> Form | None:
         media = clause.media
     else:
         return None
-    transform, group, version = clause.param('as'), clause.param('g'), clause.param('v')
+    transform = clause.param('as')
+    group = clause.param('g')
+    version = clause.param('v')
     if clause.param('stream') not in {'', 'watch'} or clause.param('sv') not in {'', 'v1'}:
         return None
     if not transform:

@@ -83,7 +83,8 @@ def _version(gates: Gates) -> Obj:
 
 def _dump(ctx: Context, what: str) -> Reply:
     """State of priority and fairness. Raises UnknownPath."""
-    fair, clock = ctx.server.fairness, ctx.server.env.clock
+    fair = ctx.server.fairness
+    clock = ctx.server.env.clock
     fair.refresh()
     shown = list(fair.levels.values())
     match what:
@@ -92,7 +93,8 @@ def _dump(ctx: Context, what: str) -> Reply:
         case 'dump_queues':
             rows = dump.queues(shown)
         case 'dump_requests':
-            now, wall = clock.monotonic(), clock.wall()
+            now = clock.monotonic()
+            wall = clock.wall()
             rows = dump.requests(shown, lambda since: format_micro(wall - timedelta(seconds=now - since)))
         case _:
             raise UnknownPath(ctx.info.path)

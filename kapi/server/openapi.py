@@ -89,8 +89,10 @@ class OpenApi:
 
     def _narrowed(self, kinds: list[Kind]) -> Obj:
         """A v3 document. DeleteOptions and WatchEvent belong to every group; later releases name only two of them."""
-        document, r = self._build(kinds), kinds[0].resource
-        schemas, named = document['components']['schemas'], {('', 'v1'), (r.group, r.version)}
+        document = self._build(kinds)
+        r = kinds[0].resource
+        schemas = document['components']['schemas']
+        named = {('', 'v1'), (r.group, r.version)}
         if self._schemas.builtin(r) and self._schemas.gates.is_open(
             'OpenAPI names only its own group for shared kinds'
         ):

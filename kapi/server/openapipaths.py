@@ -18,7 +18,9 @@ from kapi.server.schemas import Schemas
 from kcore.meta.gvk import NAMESPACES, Resource
 from kcore.meta.objects import Obj
 
-_JSON, _YAML, _PROTOBUF = 'application/json', 'application/yaml', 'application/vnd.kubernetes.protobuf'
+_JSON = 'application/json'
+_YAML = 'application/yaml'
+_PROTOBUF = 'application/vnd.kubernetes.protobuf'
 _STREAMS = (f'{_JSON};stream=watch', f'{_PROTOBUF};stream=watch')
 _PATCHES = ('json-patch+json', 'merge-patch+json', 'strategic-merge-patch+json', 'apply-patch+yaml')
 _ACTIONS = {'create': 'post', 'update': 'put'}
@@ -91,14 +93,17 @@ class Paths:
     """Builds the OpenAPI paths of one kind."""
 
     def __init__(self, kind: Kind, schemas: Schemas) -> None:
-        self._kind, self._r, self._schemas = kind, kind.resource, schemas
+        self._kind = kind
+        self._r = kind.resource
+        self._schemas = schemas
         self._custom = not schemas.builtin(kind.resource)
 
     def all(self, subresources: Iterable[Advertised]) -> Obj:
         return {path: _item(path, operations) for path, operations in self._operations(subresources) if operations}
 
     def _operations(self, subresources: Iterable[Advertised]) -> Iterator[tuple[str, Obj]]:
-        r, verbs = self._r, self._kind.verbs
+        r = self._r
+        verbs = self._kind.verbs
         base = r.path('{namespace}') if r.namespaced else r.path()
         one = f'{base}/{{name}}'
         yield base, self._by_method(v for v in verbs if v in {'list', 'create', 'deletecollection'})
@@ -123,7 +128,8 @@ class Paths:
         return {_METHODS.get(action, action): self._operation(action, suffix, body or self._r) for action in actions}
 
     def _operation(self, action: str, suffix: str, body: Resource) -> Obj:
-        custom, name = self._custom, self._schemas.name(body)
+        custom = self._custom
+        name = self._schemas.name(body)
         schema = answer = reference(name) if self._schemas.known(body) else {'type': 'object'}
         media: tuple[str, ...] = (_JSON, _YAML) if custom else (_JSON, _YAML, _PROTOBUF)
         query = (_CUSTOM_QUERY if custom else _QUERY).get(action, ())
@@ -145,7 +151,9 @@ class Paths:
         elif action != 'get':
             request = _content(schema, media if custom else ['*/*']) | {'required': True}
         elif suffix == 'Log':
-            answer, media, query = _TEXT, ('text/plain', *media), _LOG
+            answer = _TEXT
+            media = ('text/plain', *media)
+            query = _LOG
         verb = _ID_VERBS.get(action, action), 'Collection' * (action == 'deletecollection')
         found = self._labels(action, verb, suffix, self._r if custom else body)
         found['responses'] = _responses('' if custom and action == 'patch' else action, answer, media)

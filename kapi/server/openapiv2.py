@@ -164,7 +164,8 @@ def _v2_parameter(parameter: Obj) -> Obj:
 def _v2_operation(operation: Obj) -> Obj:
     found = {k: v for k, v in operation.items() if k not in {'requestBody', 'responses', 'parameters'}}
     parameters = [_v2_parameter(p) for p in operation.get('parameters', ())]
-    request, answers = operation.get('requestBody', {}), operation['responses']['200']['content']
+    request = operation.get('requestBody', {})
+    answers = operation['responses']['200']['content']
     if request:
         schema = v2_schema(next(iter(request['content'].values()))['schema'])
         required = {'required': True} if request.get('required') else {}

@@ -7,7 +7,8 @@ import orjson
 from kapi.authn.tokens import Tokens
 from kapi.server.context import Reply
 
-DISCOVERY, KEYS = '/.well-known/openid-configuration', '/openid/v1/jwks'
+DISCOVERY = '/.well-known/openid-configuration'
+KEYS = '/openid/v1/jwks'
 PATHS = frozenset({DISCOVERY, KEYS})
 
 

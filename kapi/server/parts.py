@@ -25,7 +25,8 @@ def _copy_resources(wanted: Obj, pod: Obj, gates: Gates) -> None:
     Names and extra containers are copied too, so that validation can refuse them.
     """
     for field in ('containers', 'initContainers'):
-        present, asked = pod['spec'].get(field) or [], spec_of(wanted).get(field) or []
+        present = pod['spec'].get(field) or []
+        asked = spec_of(wanted).get(field) or []
         if len(present) != len(asked):
             pod['spec'][field] = asked
             continue

@@ -81,7 +81,8 @@ def same_origin(ctx: Context) -> None:
 
 async def fairness(ctx: Context) -> None:
     """Wait for a seat of the request's priority level; a watch keeps it until it has begun. Raises Refused."""
-    info, fair = ctx.info, ctx.server.fairness
+    info = ctx.info
+    fair = ctx.server.fairness
     if not info.long_running or info.verb == 'watch':
         ticket = fair.classify(info, ctx.user)
         fair.turns.note_request(ticket.flow)
@@ -104,7 +105,8 @@ def in_flight_limit(ctx: Context) -> None:
 
 def _width(ctx: Context, most: int) -> int:
     """The number of seats that the request takes, at most `most`."""
-    info, server = ctx.info, ctx.server
+    info = ctx.info
+    server = ctx.server
     if most == 1:
         return 1
     kind = server.catalog.find(info.group, info.version, info.plural)
@@ -131,7 +133,8 @@ async def _impersonate(ctx: Context) -> None:
         return
     modes = ctx.server.gates.is_open('ConstrainedImpersonation')
     user, ctx.constraint = await impersonation.impersonate(ctx.server.authz, wanted, _questions(ctx), modes=modes)
-    ctx.impersonator, ctx.user = ctx.user.name, user
+    ctx.impersonator = ctx.user.name
+    ctx.user = user
 
 
 async def authorize(ctx: Context) -> None:

@@ -33,7 +33,9 @@ _NODES = '/registry/nodes/'
 class PodNetwork(RealNetwork):
     def __init__(self, net: Network, agent: upgrade.Address, target: str, scheme: str) -> None:
         """target: `NAMESPACE/POD`, or a private address. With the `scheme` https, the agent speaks TLS to it."""
-        self._net, self._agent, self._path = net, agent, f'/connect/{target}/{scheme}'
+        self._net = net
+        self._agent = agent
+        self._path = f'/connect/{target}/{scheme}'
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
@@ -68,7 +70,10 @@ class NamedPods(RealNetwork):
     """
 
     def __init__(self, net: Network, cache: Cache, kubelets: Kubelets, private: PrivateRanges) -> None:
-        self._net, self._cache, self._kubelets, self.private = net, cache, kubelets, private
+        self._net = net
+        self._cache = cache
+        self._kubelets = kubelets
+        self.private = private
 
     async def dial(self, host: str, port: int) -> upgrade.Duplex:
         """Open a connection to a port of the host. Raises OSError."""

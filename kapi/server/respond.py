@@ -219,7 +219,8 @@ def _transcode(ctx: Context, reply: Reply, body: bytes) -> None:
         obj = orjson.loads(body)
         if protoencode.can_encode(obj.get('apiVersion', ''), obj.get('kind', ''), ctx.server.gates):
             with contextlib.suppress(AttributeError, TypeError, ValueError):  # a webhook's details of wrong types
-                reply.body, reply.content_type = dump(obj, form, ctx.server.gates), form.media
+                reply.body = dump(obj, form, ctx.server.gates)
+                reply.content_type = form.media
 
 
 def takes_gzip(ctx: Context) -> bool:
@@ -231,7 +232,8 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
 
     On HTTP/2 it is sent at once.
     """
-    raw, start = ctx.raw, _USUAL_STARTS.get((reply.status, reply.content_type))
+    raw = ctx.raw
+    start = _USUAL_STARTS.get((reply.status, reply.content_type))
     if start is None or reply.headers or ctx.warnings or not ctx.audit_id.isprintable():
         return None
     if raw.method in {'HEAD', 'CONNECT'} or raw.version != HttpVersion11 or 'Upgrade' in raw.headers:

@@ -53,7 +53,8 @@ class Schemas:
 
         Raises BadRequest: wrong type, or unknown fields under Strict.
         """
-        schema, custom = self.find(resource), self.custom(resource)
+        schema = self.find(resource)
+        custom = self.custom(resource)
         if schema is None and custom is None:
             return obj, []
         try:

@@ -110,9 +110,11 @@ class Frames:
                 at += 1
                 if (size := _payload_size(self._head)) is None:
                     continue
-                self._head, self._left = b'', size
+                self._head = b''
+                self._left = size
             step = min(self._left, len(data) - at)
-            at, self._left = at + step, self._left - step
+            at = at + step
+            self._left = self._left - step
             if not self._left:
                 yield data[start:at]
                 start = at

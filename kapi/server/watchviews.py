@@ -50,7 +50,8 @@ class View:
             more = delivery.entry.size
             if size and size + more > CHUNK_BYTES:
                 yield self.chunk(tuple(deliveries[start:at]), size)
-                start, size = at, 0
+                start = at
+                size = 0
             size += more
         yield self.chunk(tuple(deliveries[start:]), size)
 

@@ -11,7 +11,8 @@ from kapi.server.negotiation import JSON, YAML, Form, clauses
 from kapi.server.respond import dump
 from kcore.features.zpages import Page, flagz, statusz
 
-COMPONENT, GROUP = 'kube-apiserver', 'config.k8s.io'
+COMPONENT = 'kube-apiserver'
+GROUP = 'config.k8s.io'
 TEXT = 'text/plain'
 
 
@@ -20,7 +21,8 @@ def zpage(ctx: Context, path: str) -> Reply:
     name = path.removeprefix('/')
     content = _content(ctx, name)
     for clause in clauses(ctx.raw.headers.get('Accept', '').strip() or TEXT):
-        kind, version = clause.param('as'), clause.param('v')
+        kind = clause.param('as')
+        version = clause.param('v')
         if clause.media in {TEXT, 'text/*', '*/*'} and not kind:
             return Reply(content.text(COMPONENT).encode(), content_type=f'{TEXT}; charset=utf-8')
         is_known = (clause.param('g'), kind) == (GROUP, name.title()) and version in {'v1alpha1', 'v1beta1'}

@@ -44,7 +44,8 @@ class Barrier:
                 while gathered < len(self._waiting) < GATHERED_MAX:
                     gathered = len(self._waiting)
                     await asyncio.sleep(0)
-                readers, self._waiting = self._waiting, []
+                readers = self._waiting
+                self._waiting = []
                 try:
                     revision = await self._ask()
                 except Exception as e:

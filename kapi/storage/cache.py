@@ -116,7 +116,8 @@ class Cache:
 
         This replaces the first load.
         """
-        self._base, self.revision = other._base, other.revision
+        self._base = other._base
+        self.revision = other.revision
         for prefix, theirs in other._resources.items():
             mine = self.resource(prefix)
             mine.replace(theirs.entries.copy())
@@ -372,5 +373,6 @@ class Cache:
 
 
 def _as_event(change: CacheEvent) -> Event:
-    entry, prev = change.entry, change.prev
+    entry = change.entry
+    prev = change.prev
     return Event(entry.key, change.rv, entry.value, prev.value if prev else None, change.type == 'DELETED')

@@ -29,7 +29,9 @@ PREFIXES = ('/registry/secrets/',)
 FLAG = '--encryption-key-file'
 WRONG_KEY = 'The file (pki/encryption.keys) may be damaged: copy it from another server, or restore a backup'
 MAGIC = b'kubeling:aesgcm:v1:'
-NONCE_BYTES, KEY_BYTES, TAG_BYTES = 12, 32, 16
+NONCE_BYTES = 12
+KEY_BYTES = 32
+TAG_BYTES = 16
 DATA_KEY_USES_MAX = 1 << 24
 """Values sealed with one data key, far below what random nonces allow; then a new one is drawn."""
 OPENED_KEYS_MAX = 1_024
@@ -91,7 +93,8 @@ class Sealer:
         self._opened: dict[tuple[str, bytes], AESGCM] = {}
 
     def _draw(self) -> _DataKey:
-        key, nonce = AESGCM.generate_key(bit_length=256), _nonce()
+        key = AESGCM.generate_key(bit_length=256)
+        nonce = _nonce()
         wrapped = nonce + self._keys[self._name].encrypt(nonce, key, MAGIC + self._name.encode())
         return _DataKey(AESGCM(key), wrapped)
 
@@ -116,7 +119,9 @@ class Sealer:
             return value
         name, _, body = value[len(MAGIC) :].partition(b':')
         size = NONCE_BYTES + KEY_BYTES + TAG_BYTES
-        wrapped, nonce, sealed = body[:size], body[size : size + NONCE_BYTES], body[size + NONCE_BYTES :]
+        wrapped = body[:size]
+        nonce = body[size : size + NONCE_BYTES]
+        sealed = body[size + NONCE_BYTES :]
         try:
             return self._unwrap(key, name.decode(), wrapped).decrypt(nonce, sealed, key.encode())
         except (InvalidTag, UnicodeDecodeError, ValueError):
@@ -188,7 +193,8 @@ class EncryptedStorage:
         *,
         skips: bool = False,
     ) -> None:
-        self._inner, self._skips = inner, skips
+        self._inner = inner
+        self._skips = skips
         self._sealer = sealer
         self._renewed = renewed
         self._resealed_by: Sealer | None = None
@@ -309,7 +315,8 @@ class EncryptedStorage:
 
         Raises StorageUnavailable.
         """
-        count, sealer = 0, self._sealer
+        count = 0
+        sealer = self._sealer
         for prefix in PREFIXES:
             after = ''
             while True:

@@ -79,7 +79,8 @@ class KstoreStorage:
         query = {k: v[0] for k, v in parse_qs(url.query).items()}
         endpoints = [split_address(part) for part in url.netloc.split(',') if part]
         tls = _identity(query, env).client if 'ca' in query else None
-        deadline_s, discover = float(query.get('deadline_s', '5')), query.get('discover') == 'true'
+        deadline_s = float(query.get('deadline_s', '5'))
+        discover = query.get('discover') == 'true'
         self.client = StoreClient(
             endpoints, env, tls=tls, deadline_s=deadline_s, discover=discover, cluster=query.get('cluster', '')
         )

@@ -28,7 +28,8 @@ class _Lease:
 
 class Leases:
     def __init__(self, grant: Callable[[int], Awaitable[int]], env: Env) -> None:
-        self._grant, self._env = grant, env
+        self._grant = grant
+        self._env = env
         self._leases: dict[int, _Lease] = {}
 
     async def lease(self, ttl_s: int) -> int:

@@ -76,7 +76,9 @@ class MemoryStorage:
 
     def load(self, saved: Saved) -> None:
         """Fill a new storage."""
-        self._rv, self._first, self._held = saved.rv, saved.first, saved.held
+        self._rv = saved.rv
+        self._first = saved.first
+        self._held = saved.held
         self._log, self._map, self._keys = saved.log.copy(), saved.values.copy(), saved.keys.copy()
         for key, left_s in saved.ttls.items():
             self._expiry[key] = asyncio.get_running_loop().call_later(left_s, self._expire, key)
@@ -88,7 +90,8 @@ class MemoryStorage:
             raise KeyMissing(key) from None
 
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
-        keys, get = self._keys, self._map
+        keys = self._keys
+        get = self._map
         if rv and rv != self._rv:
             get = self._at(rv)
             keys = sorted(get)

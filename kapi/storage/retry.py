@@ -32,7 +32,8 @@ async def update_loop(key: str, change: Change, origin: Versioned | None, read: 
             latest = await read(key)
             if latest.rv == current.rv:
                 raise
-            current, fresh = latest, True
+            current = latest
+            fresh = True
             continue
         if value == current.value:
             if fresh:
@@ -40,12 +41,14 @@ async def update_loop(key: str, change: Change, origin: Versioned | None, read: 
             latest = await read(key)
             if latest.rv == current.rv:
                 return current
-            current, fresh = latest, True
+            current = latest
+            fresh = True
             continue
         outcome = await put_if(current, value)
         if isinstance(outcome, int):
             return Versioned(key, value, outcome)
-        current, fresh = outcome or await read(key), True
+        current = outcome or await read(key)
+        fresh = True
     raise RevisionConflict(f'{key} kept changing')
 
 
@@ -64,10 +67,12 @@ async def delete_loop(
         except Exception:
             if fresh:
                 raise
-            current, fresh = await read(key), True
+            current = await read(key)
+            fresh = True
             continue
         rv = await delete_if(current)
         if rv is not None:
             return Versioned(key, current.value, rv)
-        current, fresh = await read(key), True
+        current = await read(key)
+        fresh = True
     raise RevisionConflict(f'{key} kept changing')

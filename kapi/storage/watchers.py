@@ -106,7 +106,8 @@ class Watcher:
 
     def cut(self) -> None:
         """End the watch: what is buffered is dropped, the next `take` raises Overflow."""
-        self._closed, self._size = Overflow, 0
+        self._closed = Overflow
+        self._size = 0
         self._buffer.clear()
         self.wake()
         if self.on_cut is not None:
@@ -118,7 +119,8 @@ class Watcher:
         return bool(self._buffer) or any(group.members[self] < group.end for group in self.groups)
 
     def wake(self) -> None:
-        waiter, self._waiter = self._waiter, None
+        waiter = self._waiter
+        self._waiter = None
         if waiter is not None and not waiter.done():
             waiter.set_result(None)
 
@@ -135,7 +137,9 @@ class Watcher:
             self._catch_up()
         if self._closed is not None:
             raise self._closed
-        taken, self._buffer, self._size = self._buffer, [], 0
+        taken = self._buffer
+        self._buffer = []
+        self._size = 0
         return taken
 
     def _catch_up(self) -> None:
@@ -159,7 +163,9 @@ class Group:
 
     def serve(self, watchers: Iterable[Watcher]) -> None:
         """Give each of these members what it lacks. Those that lack the same get one tuple."""
-        members, end, size = self.members, self.end, 0
+        members = self.members
+        end = self.end
+        size = 0
         lacked: Deliveries = ()
         for watcher in watchers:
             if count := end - members.get(watcher, end):
@@ -292,7 +298,8 @@ class Hub:
         if self._gathering is not None:
             self._gathering.cancel()
         self._round = _steps(self._due)
-        self._due, self._gathering = {}, None
+        self._due = {}
+        self._gathering = None
         asyncio.get_running_loop().call_soon(self._step, self._round)
 
     def _step(self, steps: Iterator[bool]) -> None:
@@ -309,7 +316,8 @@ class Hub:
 def _steps(groups: Iterable[Group]) -> Iterator[bool]:
     """One round, in steps of an event-loop iteration."""
     for group in groups:
-        members, end = [*group.members], group.end
+        members = [*group.members]
+        end = group.end
         for at in range(0, len(members), SERVED_AT_ONCE):
             group.serve(members[at : at + SERVED_AT_ONCE])
             yield True

@@ -41,7 +41,8 @@ class _Asked:
 class Figures:
     def __init__(self, fetch: Fetch, clock: Clock) -> None:
         """`fetch` gives the summary of a Node, or raises Unreachable."""
-        self._fetch, self._clock = fetch, clock
+        self._fetch = fetch
+        self._clock = clock
         self._asked: dict[str, _Asked] = {}
 
     async def of(self, nodes: Collection[Obj]) -> Mapping[str, Obj]:

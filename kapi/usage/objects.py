@@ -21,7 +21,8 @@ _NANO = Decimal('1e-9')
 
 def _usage(stats: Obj) -> Obj | None:
     """The cpu and memory usage in an agent's stats; None until there is a cpu rate."""
-    cpu, memory = stats.get('cpu') or {}, stats.get('memory') or {}
+    cpu = stats.get('cpu') or {}
+    memory = stats.get('memory') or {}
     if cpu.get('usageNanoCores') is None or memory.get('workingSetBytes') is None:
         return None
     return {

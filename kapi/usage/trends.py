@@ -22,7 +22,8 @@ PERIOD_S, SAMPLES = 15.0, 60
 """The interval between samples, and how many are kept. They are only in memory, so a restart begins anew."""
 NODES_MAX, SERIES_MAX, LABEL_CHARS_MAX = 100, 5_000, 4_096
 """A cluster with more real nodes has no history. Further series, and pods with longer labels, are left out."""
-_NODES, _LEASES = '/registry/nodes/', '/registry/coordination.k8s.io/leases/kube-node-lease/'
+_NODES = '/registry/nodes/'
+_LEASES = '/registry/coordination.k8s.io/leases/kube-node-lease/'
 
 
 class Subject(NamedTuple):
@@ -49,7 +50,9 @@ class _Series:
 
 class Trends:
     def __init__(self, figures: Figures, cache: Cache, clock: Clock) -> None:
-        self._figures, self._cache, self._clock = figures, cache, clock
+        self._figures = figures
+        self._cache = cache
+        self._clock = clock
         self._series: dict[Subject, _Series] = {}
         self._times = [(0, 0.0)] * SAMPLES
         """The number and the monotonic time of each round. All rings have the same position for one round."""
@@ -63,7 +66,8 @@ class Trends:
     async def sample(self) -> None:
         nodes = self._live_nodes()
         summaries = await self._figures.of(nodes)
-        slot, self._rounds = self._rounds % SAMPLES, self._rounds + 1
+        slot = self._rounds % SAMPLES
+        self._rounds = self._rounds + 1
         self._times[slot] = self._rounds, self._clock.monotonic()
         for subject, series in list(self._series.items()):
             series.cores[slot] = series.memory[slot] = 0
@@ -73,7 +77,8 @@ class Trends:
             if summary := summaries.get(name := name_of(node)):
                 self._record(Subject('', name), labels_of(node), [summary['node']], slot)
                 for stats in summary['pods']:
-                    namespace, pod = stats['podRef']['namespace'], stats['podRef']['name']
+                    namespace = stats['podRef']['namespace']
+                    pod = stats['podRef']['name']
                     entry = self._cache.peek(f'/registry/pods/{namespace}/{pod}')
                     if entry and f'"nodeName":"{name}"'.encode() in entry.value:
                         subject = Subject(namespace, pod, name, self._tenant(namespace))
@@ -106,7 +111,9 @@ class Trends:
             for subject, series in self._series.items()
             if wanted(subject, series.labels) and subject.tenant == self._tenant(subject.namespace)
         ]
-        now, cores, memory = self._clock.monotonic(), _sums(s.cores for s in chosen), _sums(s.memory for s in chosen)
+        now = self._clock.monotonic()
+        cores = _sums(s.cores for s in chosen)
+        memory = _sums(s.memory for s in chosen)
         return [
             {'round': number, 'ageSeconds': round(now - at, 1), 'cpu': round(cpu, 6), 'memory': int(used)}
             for (number, at), cpu, used in sorted(zip(self._times, cores, memory, strict=False))

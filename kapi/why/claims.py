@@ -21,7 +21,8 @@ def is_placed(obj: Obj) -> bool:
 
 
 async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
-    volume, phase = spec_of(obj).get('volumeName') or '', status_of(obj).get('phase')
+    volume = spec_of(obj).get('volumeName') or ''
+    phase = status_of(obj).get('phase')
     if phase == 'Bound':
         bound = Finding(ref, 'Bound', f'The claim is bound to volume {volume}.', severity='info')
         yield await _stranded(reader, ref, volume) or bound
@@ -46,7 +47,8 @@ async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
 
 async def _unbound(reader: Reader, spec: Obj, event: Obj) -> tuple[str, list[str]]:
     """Why a claim is unbound, as a clause, and the advice. There is none while the built-in provisioner works."""
-    name, said = spec.get('storageClassName'), event.get('message', '')
+    name = spec.get('storageClassName')
+    said = event.get('message', '')
     if volume := spec.get('volumeName'):
         if await reader.is_missing(Ref(PERSISTENTVOLUMES, '', volume)):
             return f'the PersistentVolume "{volume}" does not exist', ['Create it, or remove spec.volumeName.']

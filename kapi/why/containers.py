@@ -32,8 +32,13 @@ _NO_OBSTACLE = frozenset(
 
 class Container:
     def __init__(self, reader: Inquiry, ref: Ref, pod: Obj, status: Obj, events: Sequence[Obj]) -> None:
-        self._reader, self._ref, self._pod, self._status, self._pod_events = reader, ref, pod, status, events
-        self._name, self._state = status.get('name', ''), status.get('state') or {}
+        self._reader = reader
+        self._ref = ref
+        self._pod = pod
+        self._status = status
+        self._pod_events = events
+        self._name = status.get('name', '')
+        self._state = status.get('state') or {}
         inits = spec_of(pod).get('initContainers') or ()
         self._spec: Obj = next((c for c in (*inits, *spec_of(pod)['containers']) if c['name'] == self._name), {})
         self._is_init = self._spec in inits and self._spec.get('restartPolicy') != 'Always'
@@ -41,7 +46,8 @@ class Container:
         self._events = [e for e in events if f'{{{self._name}}}' in (get_path(e, 'involvedObject.fieldPath') or '')]
 
     async def findings(self) -> Findings:
-        last, reason = get_path(self._status, 'lastState.terminated'), get_path(self._state, 'waiting.reason')
+        last = get_path(self._status, 'lastState.terminated')
+        reason = get_path(self._state, 'waiting.reason')
         if reason and reason not in _NO_OBSTACLE:
             yield await self._blocked(reason, self._state['waiting'].get('message') or '')
         if (end := self._state.get('terminated')) and end.get('exitCode'):
@@ -81,14 +87,16 @@ class Container:
         if end.get('reason') == 'ContainerStatusUnknown':
             message = f'{self._title} was lost, for example in a restart of its machine. Its exit code is unknown.'
             return Finding(self._ref, 'ContainerLost', message, [end.get('message')])
-        finding, restarts = await self._cause(end), self._status.get('restartCount')
+        finding = await self._cause(end)
+        restarts = self._status.get('restartCount')
         details = [*finding.details, f'It was restarted {counted(restarts, "time")}.' if restarts else '']
         if get_path(self._state, 'waiting.reason') == 'CrashLoopBackOff':
             details.append('CrashLoopBackOff: the node waits longer before each restart, up to 5 minutes.')
         return await self._with_output(replace(finding, details=[*details, end.get('message')]), previous=previous)
 
     async def _cause(self, end: Obj) -> Finding:
-        code, when = end.get('exitCode', 0), ago(self._reader, end.get('finishedAt'))
+        code = end.get('exitCode', 0)
+        when = ago(self._reader, end.get('finishedAt'))
 
         def explains(event: Obj) -> bool:
             """Whether the event explains this termination.
@@ -104,7 +112,8 @@ class Container:
             return Finding(self._ref, _ALL, message, severity='info')
         if end.get('reason') == 'OOMKilled':
             own = get_path(self._spec, 'resources.limits.memory')
-            limit, whose = own or get_path(self._pod, 'spec.resources.limits.memory'), 'it' if own else 'its pod'
+            limit = own or get_path(self._pod, 'spec.resources.limits.memory')
+            whose = 'it' if own else 'its pod'
             why = f'{whose} used more than its memory limit of {limit}' if limit else 'memory ran out'
             advice = [f'Raise resources.{"limits" if limit else "requests"}.memory, or make the program use less.']
             return Finding(self._ref, 'OOMKilled', f'{self._title} was killed {when} because {why}.', (), advice)
@@ -145,7 +154,8 @@ class Container:
         return replace(finding, details=details, severity='problem' if failed else 'waiting')
 
     async def _probe(self, kind: str, clause: str) -> Finding:
-        probe, result = self._spec.get(f'{kind}Probe') or {}, self._event(f'{kind.title()} probe').get('message', '')
+        probe = self._spec.get(f'{kind}Probe') or {}
+        result = self._event(f'{kind.title()} probe').get('message', '')
         refused = await probes.refusal(self._reader, self._pod, probe, result) if 'running' in self._state else None
         message = f'{clause}: {refused.cause}.' if refused else f'{clause}.'
         advice = [probes.advice(kind, probe, result, refused)]

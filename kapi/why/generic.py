@@ -108,7 +108,8 @@ async def reported(reader: Reader, ref: Ref, obj: Obj) -> Findings:
     """The findings for a kind without rules of its own. A custom resource's status may have any shape."""
     conditions = get_path(obj, 'status.conditions')
     for c in (c for c in conditions if isinstance(c, dict)) if isinstance(conditions, list) else ():
-        kind, holds = c.get('type'), c.get('status') == 'True'
+        kind = c.get('type')
+        holds = c.get('status') == 'True'
         if kind in (_BAD_CONDITIONS if holds else _GOOD_CONDITIONS):
             message = f'Its controller reports {kind}={c.get("status")}.'
             yield Finding(ref, str(c.get('reason') or kind), message, [str(c.get('message') or '')])
@@ -124,10 +125,8 @@ async def warnings(reader: Reader, ref: Ref, obj: Obj, wanted: Callable[[str], b
     """The newest warning events with a wanted reason. They may be over, so they do not count as problems."""
     found = [e for e in await events_of(reader, obj) if e.get('type') == 'Warning']
     for event in [e for e in found if wanted(e.get('reason') or 'Warning')][:SHOWN_MAX]:
-        reason, when = (
-            event.get('reason') or 'Warning',
-            ago(reader, event.get('lastTimestamp') or event.get('eventTime')),
-        )
+        reason = event.get('reason') or 'Warning'
+        when = ago(reader, event.get('lastTimestamp') or event.get('eventTime'))
         yield Finding(
             ref, reason, f'The warning {reason} was reported {when}.', [event.get('message')], severity='info'
         )

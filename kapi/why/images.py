@@ -26,7 +26,8 @@ async def advice(
     """Advice for an image problem. `reason` is a key of PROBLEMS, and `events` are those of the pod."""
     if reason == 'InvalidImageName':
         return ['Write the image as [REGISTRY/]NAME[:TAG], with a lowercase name and without a scheme.']
-    image, always = _short(container.get('image', '')), container.get('imagePullPolicy') == 'Always'
+    image = _short(container.get('image', ''))
+    always = container.get('imagePullPolicy') == 'Always'
     present = await _present(reader, Ref(NODES, '', spec_of(pod)['nodeName']))
     policy = 'Set imagePullPolicy: IfNotPresent. Always is the default for the tag latest and for no tag.'
     if always and image in present:

@@ -40,7 +40,8 @@ class Inquiry(Reader):
         """Why the explanation may be incomplete."""
         self.empty_peers: dict[Group, str] = {}
         """For each examined peer of a NetworkPolicy, why it matches nothing. Empty if it may match."""
-        self._agents, self._questions_left = agents, QUESTIONS_MAX
+        self._agents = agents
+        self._questions_left = QUESTIONS_MAX
         self._answers: dict[str, bytes | None] = {}
 
     async def output(self, pod: Obj, container: str, *, previous: bool = False) -> list[str] | None:
@@ -59,7 +60,8 @@ class Inquiry(Reader):
 
     async def _ask(self, pod: Obj, path: str, params: Mapping[str, str]) -> bytes | None:
         """Ask a pod's agent. Every such answer needs the right to read the pod's log."""
-        node, key = spec_of(pod).get('nodeName'), f'{path} {params}'
+        node = spec_of(pod).get('nodeName')
+        key = f'{path} {params}'
         if not await self.allowed(Ref.of(PODS, pod), 'log'):
             self.denied['get pods/log'] = None
         elif node and key not in self._answers and self._questions_left > 0:

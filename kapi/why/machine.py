@@ -54,7 +54,8 @@ async def of_ready_pod(reader: Inquiry, ref: Ref, pod: Obj) -> Findings:
     if _NO_PRIVATE_ADDRESS.search('\n'.join(output)):
         message = f'Container {name} runs, but complains about its address.'
         yield Finding(ref, 'LoopbackAddress', message, (), [advice(reader, pod, output)], output=output)
-    address, sockets = status_of(pod)['podIP'], await reader.sockets(pod) or ()
+    address = status_of(pod)['podIP']
+    sockets = await reader.sockets(pod) or ()
     if ports := sorted({port for ip, port in sockets if port >= USER_PORTS and ip in (address, '0.0.0.0', '::')}):  # noqa: S104
         message = f'The machine reaches the pod at {listed(f"{address}:{port}" for port in ports)}.'
         detail = f'So its programs cannot listen at such a port on all addresses. They can beside {_PRIVATE}.'

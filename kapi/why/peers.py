@@ -66,7 +66,8 @@ async def why_empty(reader: Inquiry, policy: Obj, peer: Obj) -> str:
     """A clause that says why the peer matches nothing. Empty if it matches a pod, or may do so."""
     if peer.get('ipBlock'):
         return ''
-    group, known = Group.of(peer, namespace_of(policy)), reader.empty_peers
+    group = Group.of(peer, namespace_of(policy))
+    known = reader.empty_peers
     if group not in known and len(known) < EXAMINED_MAX:
         known[group] = await _examine(reader, group, namespace_of(policy) if 'namespaceSelector' not in peer else '')
     return known.get(group, '')

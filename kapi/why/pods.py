@@ -88,7 +88,8 @@ async def _resizes(ref: Ref, obj: Obj) -> Findings:
 
 async def _state(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     found = [finding async for finding in _obstacles(reader, ref, obj)]
-    node, status = spec_of(obj).get('nodeName'), status_of(obj)
+    node = spec_of(obj).get('nodeName')
+    status = status_of(obj)
     if all(finding.severity == 'info' for finding in found) and not deleting(obj):
         if status.get('phase') == 'Succeeded':
             yield Finding(ref, 'Completed', 'The pod has completed successfully.', severity='info')
@@ -104,7 +105,8 @@ async def _state(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 
 async def _obstacles(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
-    node, status = Ref(NODES, '', spec_of(obj).get('nodeName') or ''), status_of(obj)
+    node = Ref(NODES, '', spec_of(obj).get('nodeName') or '')
+    status = status_of(obj)
     if node.name and not is_pod_finished(obj) and (failure := await _node_failure(reader, node, obj)):
         yield failure
     if evicted := eviction(ref, obj):
@@ -157,7 +159,8 @@ async def _without_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 
 async def _on_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
-    events, statuses = await events_of(reader, obj), container_statuses(obj)
+    events = await events_of(reader, obj)
+    statuses = container_statuses(obj)
     found = [finding for status in statuses async for finding in Container(reader, ref, obj, status, events).findings()]
     if not found and status_of(obj).get('phase') == 'Pending' and not condition_is(obj, 'PodReadyToStartContainers'):
         found = [_not_set_up(reader, ref, obj, event) for event in events if event.get('reason') in _SETUP_FAILURES][:1]
@@ -170,7 +173,8 @@ async def _on_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 
 def _not_set_up(reader: Inquiry, ref: Ref, obj: Obj, event: Obj) -> Finding:
-    reason, said = event['reason'], event.get('message', '')
+    reason = event['reason']
+    said = event.get('message', '')
     what = 'the sandbox or the network' if reason == 'FailedCreatePodSandBox' else 'a volume'
     host_paths = (volume['name'] for volume in spec_of(obj).get('volumes') or () if 'hostPath' in volume)
     on_machine = 'hostPath type check' in said or any(f'volume "{name}"' in said for name in host_paths)

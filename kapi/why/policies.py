@@ -95,7 +95,8 @@ async def of_service(reader: Inquiry, ref: Ref, pod: Obj, ports: Mapping[peers.P
     """
     if not (policies := await isolating(reader, pod, 'Ingress')):
         return
-    proxied, (_, proxy) = await backends.proxied(reader, ref), built_in('')
+    proxied = await backends.proxied(reader, ref)
+    (_, proxy) = built_in('')
     first, subject = _subject(policies, 'block')
     for target, port in ports.items():
         allowed = list(peers.allowed(policies, 'Ingress', pod, target))

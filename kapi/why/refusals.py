@@ -72,7 +72,8 @@ async def recent(reader: Reader, ref: Ref, obj: Obj | None) -> Findings:
     """The last refusal of each kind, unless the same request has succeeded since, or the object is another one."""
     seen: set[str] = set()
     for record in await reader.remarks(ref, 'refused', reader.now - RECENT):
-        note, status = note_of(record), orjson.loads(record.value)
+        note = note_of(record)
+        status = orjson.loads(record.value)
         what = 'eviction' if note.subresource == 'eviction' else f'{note.subresource} {note.verb} request'.strip()
         when = ago(reader, time_text(record.at))
         finding = refusal(ref, f'The {what} by {author_of(record)["text"]} {when}', status['message'])

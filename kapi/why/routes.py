@@ -86,7 +86,8 @@ async def _warnings(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     """The warning events that the built-in proxy has not taken back."""
     resolved = set()
     for event in await events_of(reader, obj):
-        reason, text = event.get('reason') or 'Warning', event.get('message', '')
+        reason = event.get('reason') or 'Warning'
+        text = event.get('message', '')
         if reason == RESOLVED:
             resolved.add(text.partition(': ')[2])
         elif event.get('type') == 'Warning' and text not in resolved:
@@ -95,7 +96,8 @@ async def _warnings(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 
 async def _backends(reader: Inquiry, ref: Ref, named: Iterable[backends.Backend]) -> Findings:
-    kind, seen = ref.resource.kind, set()
+    kind = ref.resource.kind
+    seen = set()
     for backend, port in list(dict.fromkeys(named))[:BACKENDS_MAX]:
         found = await reader.get(backend)
         if found is None:
@@ -119,7 +121,9 @@ async def _backends(reader: Inquiry, ref: Ref, named: Iterable[backends.Backend]
 def _failed(ref: Ref, subject: str, conditions: Iterable[Obj] | None) -> Iterator[Finding]:
     seen = set()
     for condition in conditions or ():
-        kind, status, reason = condition['type'], condition['status'], condition.get('reason', '')
+        kind = condition['type']
+        status = condition['status']
+        reason = condition.get('reason', '')
         said = (condition.get('message') or reason).rstrip('.')
         if (status == 'True') == (kind in {'Conflicted', 'PartiallyInvalid'}) and '/' not in kind and said not in seen:
             seen.add(said)
@@ -130,7 +134,8 @@ def _failed(ref: Ref, subject: str, conditions: Iterable[Obj] | None) -> Iterato
 
 async def gateway(reader: Inquiry, ref: Ref, obj: Obj, section: str | None = None) -> Findings:
     """The findings for a Gateway. With a `section`, its other listeners are left out."""
-    name, status = spec_of(obj)['gatewayClassName'], status_of(obj)
+    name = spec_of(obj)['gatewayClassName']
+    status = status_of(obj)
     if await reader.is_missing(Ref(GATEWAYCLASSES, '', name)):
         yield _missing_class(ref, GATEWAYCLASSES, name, 'controllerName', 'Or set gatewayClassName: kubeling.')
         return

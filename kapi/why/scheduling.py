@@ -51,7 +51,8 @@ _ADVICE = {
 
 
 async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
-    spec, condition = spec_of(pod), get_condition(pod, 'PodScheduled') or {}
+    spec = spec_of(pod)
+    condition = get_condition(pod, 'PodScheduled') or {}
     if gates := spec.get('schedulingGates'):
         message = f'The pod is held back by scheduling gates: {listed(gate["name"] for gate in gates)}.'
         return Finding(ref, 'SchedulingGated', message, (), ['Remove spec.schedulingGates to release it.'], 'waiting')
@@ -68,7 +69,8 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
         return Finding(ref, 'SchedulerError', 'The scheduler has met an error, and tries the pod again.', [said])
     remarks = await reader.remarks(ref, 'verdicts', micros(parse_time(meta(pod)['creationTimestamp'])))
     per_node = re.search(r'available: \d', said)
-    text, named = remarks[0].value.decode() if remarks and per_node else '', await reader.may(Ref(NODES))
+    text = remarks[0].value.decode() if remarks and per_node else ''
+    named = await reader.may(Ref(NODES))
     if not named and reader.gates.is_open('the scheduler names no taints'):
         text = _TAINT.sub('untolerated taint(s)', text)
     verdicts = Verdict.parse_all(text) if text else []

@@ -34,7 +34,8 @@ async def service(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
         async for finding in _backends(reader, ref, spec):
             yield finding
     if spec.get('type') == 'LoadBalancer' and not balancer.entries_of(obj):
-        said, name = (get_condition(obj, balancer.CONDITION) or {}).get('message'), spec.get('loadBalancerClass')
+        said = (get_condition(obj, balancer.CONDITION) or {}).get('message')
+        name = spec.get('loadBalancerClass')
         foreign = f'Start the controller of the loadBalancerClass {name}, or create the Service without that field.'
         advice = ['Correct what the message names.' if said else foreign if name else '']
         yield Finding(ref, 'NoAddress', 'No load balancer has given the Service an address.', [said], advice, 'waiting')
@@ -87,7 +88,8 @@ def _ports(ref: Ref, spec: Obj, selected: Sequence[Obj], *, listening: bool) -> 
     details = [f'The pods declare: {listed(sorted(known)) or "no ports"}.']
     advice = ['Set targetPort and protocol to those on which the program listens.']
     for port in spec.get('ports') or ():
-        target, protocol = port.get('targetPort'), protocol_of(port)
+        target = port.get('targetPort')
+        protocol = protocol_of(port)
         if f'{target}/{protocol}' in known:
             continue
         if isinstance(target, str):

@@ -37,11 +37,14 @@ class Survey:
     """The classes, devices and allocations of the cluster. They are read when the first claim is explained."""
 
     def __init__(self, reader: Reader, namespace: str) -> None:
-        self.reader, self._namespace = reader, namespace
-        self._inventory, self._usage = Inventory(), Usage()
+        self.reader = reader
+        self._namespace = namespace
+        self._inventory = Inventory()
+        self._usage = Usage()
         self._holders: dict[DeviceId, list[Obj]] = {}
         self._nodes: dict[str, Mapping[str, str]] | None = None
-        self._selecting, self._looks = Effort(), Effort()
+        self._selecting = Effort()
+        self._looks = Effort()
 
     async def explain(self, ref: Ref, title: str, claim: Obj) -> list[Finding]:
         """The findings about a claim that has no allocation. `title` begins a sentence about it."""
@@ -158,7 +161,8 @@ class Survey:
             self._selecting,
             self._looks,
         )
-        needed, rows = request.count or 1, [['Step', 'Devices left'], ['published', str(len(left))]]
+        needed = request.count or 1
+        rows = [['Step', 'Devices left'], ['published', str(len(left))]]
         for step in self._steps(
             request, search, lambda device: pools[device.id[:2]].complete and not pools[device.id[:2]].flaw
         ):
@@ -252,7 +256,8 @@ def _held(claim: Obj) -> str:
 
 def _values(expression: str, devices: Sequence[Device]) -> list[str]:
     """The values that the devices have for the attributes and capacities which an expression mentions."""
-    words, found = set(re.findall(r'\w+', expression)), dict[str, dict[str, None]]()
+    words = set(re.findall(r'\w+', expression))
+    found = dict[str, dict[str, None]]()
     for device in devices:
         entries = {**(device.obj.get('attributes') or {}), **(device.obj.get('capacity') or {})}
         for name, entry in {'driver': {'value': device.id.driver}, **entries}.items():

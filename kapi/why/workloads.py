@@ -41,7 +41,8 @@ async def _owned(reader: Inquiry, resource: Resource, owner: Obj) -> list[Obj]:
 
 async def workload(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     """The findings for a Deployment, ReplicaSet, ReplicationController, StatefulSet or DaemonSet."""
-    spec, status = spec_of(obj), status_of(obj)
+    spec = spec_of(obj)
+    status = status_of(obj)
     wanted = spec.get('replicas') or status.get('desiredNumberScheduled') or 0
     ready = status.get('readyReplicas') or status.get('numberReady') or 0
     owners = await _owned(reader, REPLICASETS, obj) if ref.resource == DEPLOYMENTS else [obj]
@@ -105,7 +106,8 @@ async def _failed_create(reader: Inquiry, ref: Ref, obj: Obj, *, lacking: bool) 
 
 
 def _rollout(ref: Ref, obj: Obj, wanted: int) -> Iterator[Finding]:
-    spec, status = spec_of(obj), status_of(obj)
+    spec = spec_of(obj)
+    status = status_of(obj)
     updated = status.get('updatedReplicas') or status.get('updatedNumberScheduled') or 0
     progress = [f'Pods with the current template: {updated} of {wanted}.']
     if spec.get('paused'):
@@ -139,9 +141,11 @@ async def _overlap(reader: Inquiry, ref: Ref, obj: Obj, own_uids: set[str]) -> F
 
 
 async def autoscaler(_: Inquiry, ref: Ref, obj: Obj) -> Findings:
-    least, most = spec_of(obj).get('minReplicas', 1), spec_of(obj).get('maxReplicas')
+    least = spec_of(obj).get('minReplicas', 1)
+    most = spec_of(obj).get('maxReplicas')
     able, active, limited = (get_condition(obj, t) or {} for t in ('AbleToScale', 'ScalingActive', 'ScalingLimited'))
-    details, title = [*_metrics(obj)], f'Autoscaler {ref.name}'
+    details = [*_metrics(obj)]
+    title = f'Autoscaler {ref.name}'
     if able.get('status') == 'False':
         advice = ['Check spec.scaleTargetRef.']
         yield Finding(ref, 'CannotScale', f'{title} cannot scale its target.', [able.get('message')], advice)
@@ -168,8 +172,10 @@ def _metrics(obj: Obj) -> Iterator[str]:
         spec_of(obj).get('metrics') or (), status_of(obj).get('currentMetrics') or (), strict=False
     ):
         field = wanted['type'][0].lower() + wanted['type'][1:]
-        source, current = wanted.get(field) or {}, (seen.get(field) or {}).get('current') or {}
-        name, target = (source.get('metric') or source).get('name'), source.get('target') or {}
+        source = wanted.get(field) or {}
+        current = (seen.get(field) or {}).get('current') or {}
+        name = (source.get('metric') or source).get('name')
+        target = source.get('target') or {}
         for measure in sorted(current.keys() & target.keys()):
             unit = '%' if measure == 'averageUtilization' else ''
             yield f'The metric {name} is at {current[measure]}{unit}, and its target is {target[measure]}{unit}.'
@@ -206,7 +212,8 @@ async def job(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 
 async def cronjob(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
-    spec, last = spec_of(obj), status_of(obj).get('lastScheduleTime')
+    spec = spec_of(obj)
+    last = status_of(obj).get('lastScheduleTime')
     if spec.get('suspend'):
         yield _suspended(ref)
     message = f'The schedule "{spec.get("schedule")}" ' + (f'last ran {ago(reader, last)}.' if last else 'has not run.')

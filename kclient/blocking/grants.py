@@ -12,7 +12,8 @@ Grant = list[tuple[Resource, Obj]]
 def grant(name: str, subject: str, resource: str, only: str = '', verbs: tuple[str, ...] = ('get',)) -> Grant:
     """A role and its binding. subject: `User/NAME` or `Group/NAME`. only: `NAMESPACE/NAME` of one object."""
     namespace, _, one = only.partition('/')
-    role, (kind, who) = 'Role' if only else 'ClusterRole', subject.split('/')
+    role = 'Role' if only else 'ClusterRole'
+    (kind, who) = subject.split('/')
     rule = {'apiGroups': [''], 'resources': [resource], 'resourceNames': [one] if one else [], 'verbs': list(verbs)}
     binding = {
         'roleRef': {'apiGroup': RBAC, 'kind': role, 'name': name},

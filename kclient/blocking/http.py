@@ -123,7 +123,8 @@ class Http:
         silence_s: float | None = None,
     ) -> Iterator[bytes]:
         """Chunks as they arrive, until the server ends the answer. With a body the request is a POST."""
-        connection, method = self._open(), 'GET' if body is None else 'POST'
+        connection = self._open()
+        method = 'GET' if body is None else 'POST'
         try:
             response = self._send(connection, method, self._url(path, params), body, headers)
             if response.status >= 400:
@@ -194,7 +195,8 @@ class Http:
         problem = ''
         for server in self.config.servers:
             url = urlsplit(server)
-            host, port = url.hostname or '', url.port or (443 if url.scheme == 'https' else 80)
+            host = url.hostname or ''
+            port = url.port or (443 if url.scheme == 'https' else 80)
             try:
                 connection = self._connect(url.scheme, host, port, proxy_for(server, self.config.proxy))
                 self.server = server

@@ -77,7 +77,9 @@ def _template(text: str) -> list[Loop | Path | str]:
     while at < len(text):
         if (part := _PART.match(text, at)) is None:
             raise CommandError(f'error parsing jsonpath {text}, unclosed action')
-        at, count, action = part.end(), count + (part['text'] is None), (part['action'] or '').strip()
+        at = part.end()
+        count = count + (part['text'] is None)
+        action = (part['action'] or '').strip()
         if count > NODES_MAX:
             raise CommandError(f'error parsing jsonpath: more than {NODES_MAX} expressions')
         if part['text'] or re.fullmatch(QUOTED, action):

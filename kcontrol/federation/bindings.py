@@ -79,7 +79,9 @@ def decide(
 
     `before` is the binding's spec so far, and `is_up` says whether a member runs a given number of replicas.
     """
-    rules, replicas, held = policy['spec'].get('placement', {}), replicas_of(template), shares_in(before)
+    rules = policy['spec'].get('placement', {})
+    replicas = replicas_of(template)
+    held = shares_in(before)
     left_s = {name: placement.tolerated_s(rules, record, now, placed=name in held) for name, record in records.items()}
     waits = [float('inf'), *filter(None, left_s.values())]
     spec: Obj = {'policy': f'{policy["kind"]}/{name_of(policy)}'} | ({} if replicas is None else {'replicas': replicas})

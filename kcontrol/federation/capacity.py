@@ -17,12 +17,14 @@ def room(template: Obj, nodes: Iterable[Obj], pods: Iterable[Obj]) -> int:
 
     `pods` are the unfinished ones; those of the template itself count as free room.
     """
-    spec, own = pod_spec_of(template), from_labels(get_path(template, 'spec.template.metadata.labels'))
+    spec = pod_spec_of(template)
+    own = from_labels(get_path(template, 'spec.template.metadata.labels'))
     used: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for pod in pods:
         if namespace_of(pod) != namespace_of(template) or not own.matches(labels_of(pod)):
             used[pod['spec'].get('nodeName', '')].update(_requests(pod['spec']))
-    needs, total = _requests(spec), 0
+    needs = _requests(spec)
+    total = 0
     for node in nodes:
         if _accepts(node, spec):
             free = Counter(in_integers(status_of(node).get('allocatable'))) - used[name_of(node)]

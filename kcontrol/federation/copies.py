@@ -15,7 +15,9 @@ from kcontrol.federation.model import Ref, digest, kind_of
 from kcore.contracts.federation import GROUP, HUB_LABEL, POLICY_ANNOTATION
 from kcore.meta.objects import Obj, annotations_of, labels_of
 
-COPY_OF, FIELDS, DIGEST = f'{GROUP}/copy-of', f'{GROUP}/fields', f'{GROUP}/digest'
+COPY_OF = f'{GROUP}/copy-of'
+FIELDS = f'{GROUP}/fields'
+DIGEST = f'{GROUP}/digest'
 IMPORT_KEY = f'{GROUP}/import'
 """The key that marks what the hub creates for an exported Service, and nothing else."""
 RETAIN_REPLICAS = f'{GROUP}/retain-replicas'

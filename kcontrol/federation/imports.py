@@ -89,7 +89,8 @@ class Imports:
                         self.queue.add(exported)
 
     async def reconcile(self, key: str) -> None:
-        records, members = self._hub.records(), self._hub.members
+        records = self._hub.records()
+        members = self._hub.members
         joined = [name for name, record in records.items() if not deleting(record)]
         lost = {name for name in joined if not condition_is(records[name], 'Ready')}
         self._hub.check_connected()
@@ -197,7 +198,8 @@ def _validity(service: Obj | None) -> Verdict:
 
 
 def _source(member: Member, export: Obj, roster: Roster | None) -> Source:
-    key, store = key_of(export), filled(member.watch(ENDPOINTSLICES))
+    key = key_of(export)
+    store = filled(member.watch(ENDPOINTSLICES))
     store.add_indexer(OWNER_LABEL, _service_of)
     slices = [piece for piece in store.by_index(OWNER_LABEL, key) if piece['addressType'] == 'IPv4']
     service = member.watch(SERVICES).store.get(key) or {}
@@ -242,14 +244,16 @@ def _clash(port: Obj, other: Obj) -> bool:
 
 def _service(member: Member, key: str, sources: Sequence[Source]) -> tuple[Ref, Wanted]:
     """The derived Service, which allocates the address, and the ServiceImport. sources: the oldest first."""
-    (namespace, name), oldest = split_key(key), sources[0].service['spec']
+    (namespace, name) = split_key(key)
+    oldest = sources[0].service['spec']
     headless = oldest.get('clusterIP') == 'None'
     ports: list[Obj] = []
     for source in sources:
         ports += [port for port in _ports(source) if not any(_clash(port, other) for other in ports)]
     spec = {'ports': ports} | {k: oldest[k] for k in ('sessionAffinity', 'sessionAffinityConfig') if k in oldest}
     derived = Ref(SERVICES, namespace, f'derived-{name[:40]}-{digest([name, headless])}')
-    address, imported = spec_of(member.copy(derived) or {}).get('clusterIP'), Ref(IMPORTS, namespace, name)
+    address = spec_of(member.copy(derived) or {}).get('clusterIP')
+    imported = Ref(IMPORTS, namespace, name)
     kind: Obj = {'type': 'Headless'} if headless else {'type': 'ClusterSetIP', 'ips': [address] if address else []}
     return derived, {
         derived: derived.new(
@@ -262,7 +266,8 @@ def _service(member: Member, key: str, sources: Sequence[Source]) -> tuple[Ref, 
 
 
 def _slices(derived: Ref, source: Source, pieces: routes.Pieces, *, own: bool) -> Wanted:
-    name, wanted = name_of(source.service), {}
+    name = name_of(source.service)
+    wanted = {}
     labels = MANAGED | {OWNER_LABEL: derived.name, SERVICE_LABEL: name, SOURCE_LABEL: source.member}
     for origin, body in pieces.items():
         ref = Ref(ENDPOINTSLICES, derived.namespace, f'imported-{name}-{source.member}-{digest([name, origin])}')

@@ -35,8 +35,11 @@ class Member:
         self, name: str, client: Client, hub: str, *, on_copy: Observer, on_object: Observer, namespace: HubNamespace
     ) -> None:
         """`on_copy` is called when a copy or its error has changed, and `on_object` when an object of `watch` has."""
-        self.name, self.client, self._hub = name, client, hub
-        self._on_copy, self._on_object = on_copy, on_object
+        self.name = name
+        self.client = client
+        self._hub = hub
+        self._on_copy = on_copy
+        self._on_object = on_object
         self._namespace = namespace
         self.answers = asyncio.Event()
         """Set while the last probe reached the cluster that joined. Writes wait for it."""
@@ -75,7 +78,8 @@ class Member:
         return found if found is not None and copies.is_copy(ref, found, self._hub) else None
 
     def is_current(self, ref: Ref) -> bool:
-        live, wanted = self.copy(ref), self._wanted.get(ref)
+        live = self.copy(ref)
+        wanted = self._wanted.get(ref)
         return live is not None and wanted is not None and copies.is_current(live, wanted)
 
     def want(self, ref: Ref, obj: Obj | None) -> None:
@@ -98,7 +102,8 @@ class Member:
                 await self._align(ref.name, needed=False)
             return
         filled(self.labelled(ref.resource))
-        live, wanted = self.copy(ref), self._wanted[ref]
+        live = self.copy(ref)
+        wanted = self._wanted[ref]
         if wanted is None:
             if live is None or deleting(live) or ref.resource.qualified in CONTAINERS:
                 self.leave_alone(ref)
@@ -129,7 +134,8 @@ class Member:
 
         needed: a copy is about to be written into it.
         """
-        ref, live = namespaces.ref_of(name), filled(self.watch(NAMESPACES)).get(name)
+        ref = namespaces.ref_of(name)
+        live = filled(self.watch(NAMESPACES)).get(name)
         source, is_template = self._namespace(self.name, name)
         if source is None:
             if needed:

@@ -50,7 +50,8 @@ def access(record: Obj, secret: Obj | None) -> ClientConfig:
     The Secret is not a kubeconfig, which could name programs and files of the hub. Raises ConfigError.
     """
     data = {key: base64.b64decode(value) for key, value in (secret or {}).get('data', {}).items()}
-    token, spec = data.get('token', b'').decode(errors='replace').strip(), record['spec']
+    token = data.get('token', b'').decode(errors='replace').strip()
+    spec = record['spec']
     if not token or not token.isprintable():
         raise ConfigError(f'the Secret {NAMESPACE}/{name_of(record)} is missing or has no token')
     return ClientConfig(
@@ -73,7 +74,10 @@ def _failure(server: str, error: Exception) -> str:
 class Membership:
     def __init__(self, hub: Hub, connect: Callable[[str, Client], Member], changed: Callable[[], None]) -> None:
         """`changed` is called when `hub.members` has changed."""
-        self._hub, self._c, self._connect, self._changed = hub, hub.c, connect, changed
+        self._hub = hub
+        self._c = hub.c
+        self._connect = connect
+        self._changed = changed
         self.secrets = hub.c.informers.get(SECRETS, namespace=NAMESPACE)
         self._running: dict[str, tuple[ClientConfig, asyncio.Task[None]]] = {}
         self._ranges: dict[str, str] = {}
@@ -82,7 +86,8 @@ class Membership:
         await stop(*(task for _, task in self._running.values()))
 
     async def reconcile(self, name: str) -> None:
-        c, record = self._c, self._c.get(MEMBERS, name)
+        c = self._c
+        record = self._c.get(MEMBERS, name)
         if record is None:
             self._ranges.pop(name, None)
             await self._disconnect(name)
@@ -118,7 +123,8 @@ class Membership:
         while True:
             verdict = await self._probe(member)
             well_at = clock.monotonic() if verdict[0] else well_at
-            record, pause_s = self._c.get(MEMBERS, member.name), PROBE_S
+            record = self._c.get(MEMBERS, member.name)
+            pause_s = PROBE_S
             try:
                 if record and member.answers.is_set():
                     await (self._release(member, record) if deleting(record) else self._renew(member))
@@ -175,7 +181,8 @@ class Membership:
 
     async def _renew(self, member: Member) -> None:
         """Renew the hub's token for a member after a tenth of its life, so that it outlasts a long outage."""
-        secret, now = self.secrets.store.get(f'{NAMESPACE}/{member.name}'), self._c.now()
+        secret = self.secrets.store.get(f'{NAMESPACE}/{member.name}')
+        now = self._c.now()
         if secret is None or annotations_of(secret).get(RENEW_ANNOTATION, '') > format_time(now):
             return
         issued = (await member.client.within(PROBE_S).create(SERVICEACCOUNTS, TOKEN_REQUEST, subresource='token'))[

@@ -28,7 +28,8 @@ def weakness(live: Obj, wanted: Obj) -> str:
     """Why nothing may be written into the member's namespace; empty if it is as strict as the hub wants it."""
     if _level(live) >= _level(wanted):
         return ''
-    name, level = name_of(live), LEVELS[_level(wanted)]
+    name = name_of(live)
+    level = LEVELS[_level(wanted)]
     return (
         f'namespace {name} enforces {LEVELS[_level(live)]} there, but {level} on the hub; '
         f'run `kubectl label --overwrite namespace {name} {ENFORCE}={level}` in the member'

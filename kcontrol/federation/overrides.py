@@ -29,7 +29,8 @@ def override(obj: Obj, overriders: Obj) -> Obj:
     for field in ('command', 'args'):
         for rule in overriders.get(f'{field}Overrider', ()):
             for container in (c for c in containers if c.get('name') == rule['containerName']):
-                words, given = container.get(field, []), rule.get('value', [])
+                words = container.get(field, [])
+                given = rule.get('value', [])
                 container[field] = words + given if rule['operator'] == 'add' else [w for w in words if w not in given]
     for field in ('labels', 'annotations'):
         for rule in overriders.get(f'{field}Overrider', ()):
@@ -58,7 +59,9 @@ def _place(obj: Any, path: str) -> tuple[Obj, str]:
 def _image(image: str, rule: Obj) -> str:
     found = _IMAGE.fullmatch(image)
     assert found is not None
-    parts, part, value = found.groupdict(''), rule['component'], rule.get('value', '')
+    parts = found.groupdict('')
+    part = rule['component']
+    value = rule.get('value', '')
     parts[part] = {'add': parts[part] + value, 'replace': value, 'remove': ''}[rule['operator']]
     tag = parts['Tag']
     joint = '' if tag[:1] in {'', '@'} else '@' if tag.startswith('sha256:') else ':'

@@ -29,7 +29,8 @@ def tolerated_s(placement: Obj, member: Obj, now: datetime, *, placed: bool) -> 
 
     `placed` says whether the member holds it now.
     """
-    tolerations, ready = placement.get('clusterTolerations', ()), get_condition(member, 'Ready')
+    tolerations = placement.get('clusterTolerations', ())
+    ready = get_condition(member, 'Ready')
     if ready is None or deleting(member):
         return 0
     for taint in member['spec'].get('taints', ()):
@@ -46,7 +47,8 @@ def tolerated_s(placement: Obj, member: Obj, now: datetime, *, placed: bool) -> 
 def candidates(placement: Obj, members: Iterable[Obj]) -> dict[str, int]:
     """Static weights of the first affinity group that has enough of these members. Raises Unschedulable."""
     weighted = [(member, _weight(placement, member)) for member in members]
-    least, most_found = _spread(placement).get('minGroups') or 1, 0
+    least = _spread(placement).get('minGroups') or 1
+    most_found = 0
     for affinity in placement.get('clusterAffinities') or [placement.get('clusterAffinity', {})]:
         found = {name_of(member): weight for member, weight in weighted if weight and admits(affinity, member)}
         if len(found) >= least:

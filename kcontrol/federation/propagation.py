@@ -55,7 +55,9 @@ Records = dict[str, Obj]
 class Propagation:
     def __init__(self, hub: Hub, shared: InformerSet) -> None:
         """`shared` holds the caches of the other controllers."""
-        self._hub, self._c, self._shared = hub, hub.c, shared
+        self._hub = hub
+        self._c = hub.c
+        self._shared = shared
         self.queue: WorkQueue[str] = WorkQueue(hub.c.env, base_s=0.05, cap_s=RETRY_CAP_S)
         self.kinds: dict[str, Resource] = {}
         """The watched kinds, by qualified name."""
@@ -83,8 +85,10 @@ class Propagation:
         qualified, namespace, name = key.split('/', 2)
         if qualified not in self.kinds:
             return
-        c, ref = self._c, Ref(self.kinds[qualified], namespace, name)
-        template, records = filled(c.informer(ref.resource)).get(ref.key), self._hub.records()
+        c = self._c
+        ref = Ref(self.kinds[qualified], namespace, name)
+        template = filled(c.informer(ref.resource)).get(ref.key)
+        records = self._hub.records()
         binding = self._bindings.get(bindings.binding_of(ref).key) or {}
         if template is None or deleting(template) or policies.is_local(template):
             await self._withdraw(ref, template, binding)
@@ -167,7 +171,9 @@ class Propagation:
 
     def _dispatch(self, ref: Ref, template: Obj, policy: Obj | None, spec: Obj, records: Records) -> dict[str, str]:
         """Send the wanted copies to the members. Returns the reason for each member whose copy is not updated."""
-        shares, errors, options = bindings.running(spec), {}, spec_of(policy or {})
+        shares = bindings.running(spec)
+        errors = {}
+        options = spec_of(policy or {})
         frozen = policy is None and 'requiredIn' not in spec
         suspension = options.get('suspension', {})
         suspended = suspension.get('dispatchingOnClusters', {}).get('clusterNames', ())
@@ -254,7 +260,9 @@ class Propagation:
         return False
 
     async def _gather(self, ref: Ref, template: Obj, binding: Obj, scheduled: Verdict, errors: dict[str, str]) -> None:
-        c, items, found = self._c, [], []
+        c = self._c
+        items = []
+        found = []
         for name in sorted(bindings.running(binding['spec'])):
             item: Obj = {'clusterName': name, 'applied': False, 'health': 'Unknown'}
             error = errors.get(name)

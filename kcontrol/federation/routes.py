@@ -77,7 +77,8 @@ def _external(source: Source) -> Pieces | None:
         nodes = [(node, address) for node in source.nodes if (address := _address(node))]
         if not any(numbers) or not nodes:
             return None
-        local, hosts = spec.get('externalTrafficPolicy') == 'Local', {e.get('nodeName') for e in ready}
+        local = spec.get('externalTrafficPolicy') == 'Local'
+        hosts = {e.get('nodeName') for e in ready}
         addresses = [a for node, a in nodes if condition_is(node, 'Ready') and (not local or name_of(node) in hosts)]
     ports = [
         {'name': port.get('name', ''), 'protocol': port['protocol'], 'port': number}

@@ -62,7 +62,8 @@ class Service:
         self._kinds: WorkQueue[str] = WorkQueue(c.env, cap_s=RETRY_CAP_S)
 
     async def run(self) -> None:
-        c, propagation = self._c, self._propagation
+        c = self._c
+        propagation = self._propagation
         c.templates.has = propagation.is_template
         c.templates.known.clear()
         jobs = [(self._members, self._membership.reconcile), (self._kinds, self._follow_kinds)]
@@ -136,7 +137,8 @@ class Service:
 
     async def _follow_kinds(self, key: str) -> None:
         """Watch the kinds that policies name or that members hold, and report the faults of policies."""
-        c, served = self._c, await discover(self._c.client)
+        c = self._c
+        served = await discover(self._c.client)
         for name, record in self._hub.records().items():
             for known in kinds_in(record):
                 kind = served.find(known.api_version, known.kind) or known
@@ -178,5 +180,6 @@ def _standing(record: Obj | None) -> object:
     """The parts of a MemberCluster on which placement and imports depend."""
     if record is None:
         return None
-    leaving, mapped = record['metadata'].get('deletionTimestamp'), status_of(record).get('mappedCIDR')
+    leaving = record['metadata'].get('deletionTimestamp')
+    mapped = status_of(record).get('mappedCIDR')
     return record['spec'], labels_of(record), condition_is(record, 'Ready'), leaving, mapped

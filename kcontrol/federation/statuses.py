@@ -83,7 +83,8 @@ def _job(template: Obj, copies: Sequence[Obj], *, complete: bool) -> Obj:
 
     The API server lets neither a counter decrease nor the start time change.
     """
-    before, status = status_of(template), _sums(copies, 'active', 'ready')
+    before = status_of(template)
+    status = _sums(copies, 'active', 'ready')
     status |= {key: max(count, before.get(key, 0)) for key, count in _sums(copies, 'succeeded', 'failed').items()}
     if starts := _times(copies, 'startTime'):
         status['startTime'] = before.get('startTime') or min(starts)

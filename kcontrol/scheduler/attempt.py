@@ -32,7 +32,10 @@ class Attempt:
     """One attempt to find a node for a pod. It is valid until the cache changes."""
 
     def __init__(self, pod: PodInfo, profile: Profile, cache: Cache) -> None:
-        self.pod, self.profile, self.cache, self.table = pod, profile, cache, cache.table
+        self.pod = pod
+        self.profile = profile
+        self.cache = cache
+        self.table = cache.table
         self.obstacle = ''
         """Why no node fits, if that does not depend on the node."""
         self.error = ''
@@ -51,12 +54,14 @@ class Attempt:
         table = self.table
         if (kept := table.by_name.get(self.pod.nominated)) is not None and self.check(kept) is None:
             return 1 << kept.slot, start
-        left, doubtful = table.all, self._reserved()
+        left = table.all
+        doubtful = self._reserved()
         for one in self.filters.values():
             doubtful |= one.undecided
             for nodes in one.rejected.values():
                 left = without(left, nodes)
-        found, wanted = 0, sample_size(len(table.by_slot), self.profile.sample_percent)
+        found = 0
+        wanted = sample_size(len(table.by_slot), self.profile.sample_percent)
         while left and wanted:
             batch, start = take(left, start, wanted)
             left ^= batch
@@ -70,7 +75,8 @@ class Attempt:
         """The `nodes` that have the highest weighted sum of scores."""
         if not nodes & (nodes - 1):
             return nodes
-        groups, loads = {0: nodes}, self.table.loads(nodes)
+        groups = {0: nodes}
+        loads = self.table.loads(nodes)
         by_load = [0] * len(loads)
         for plugin in self.profile.scorers:
             weight = plugin.weight
@@ -78,7 +84,8 @@ class Attempt:
                 groups = refine(groups, {weight * score: group for score, group in scores.items()}, add)
             elif plugin.score_loads and len(loads) > 1 and (each := plugin.score_loads(self.pod, loads)):
                 by_load = [*map(add, by_load, each if weight == 1 else [weight * score for score in each])]
-        top, winners = -1, 0
+        top = -1
+        winners = 0
         ranked = sorted(range(len(loads)), key=by_load.__getitem__, reverse=True)
         for base, group in sorted(groups.items(), reverse=True):
             for i in ranked:
@@ -112,7 +119,8 @@ class Attempt:
 
     def rejections(self, plugin: str, nodes: NodeSet) -> dict[Rejection, NodeSet]:
         """The `nodes` that `plugin` rejects, in disjoint sets."""
-        one, found = self.filters[plugin], {}
+        one = self.filters[plugin]
+        found = {}
         for rejection, rejected in one.rejected.items():
             if both := nodes & rejected:
                 found[rejection] = both

@@ -33,7 +33,8 @@ class Cache:
         self.nominated: PodsByNode = {}
         """Pods that preempted others and wait for their room."""
         self.namespaces: dict[str, Labels] = {}
-        self.workloads, self.volumes = Workloads(), Volumes()
+        self.workloads = Workloads()
+        self.volumes = Volumes()
         self.devices = Devices(self._table, gates)
         self.tallies = Tallies(self._table, self.pods, self.namespaces)
         self._deadlines: OrderedDict[str, float] = OrderedDict()

@@ -128,7 +128,9 @@ class BindingsFirst(Pace):
 
 class Scheduler:
     def __init__(self, client: Client, env: Env, policy: Policy, metrics: Metrics | None, host: str) -> None:
-        self._client, self._env, self._profiles = client, env, policy.profiles
+        self._client = client
+        self._env = env
+        self._profiles = policy.profiles
         self.gates = client.release.gates
         """The cluster's gates. The scheduler restarts when they change."""
         self._metrics = metrics if metrics is not None else Metrics()
@@ -294,10 +296,8 @@ class Scheduler:
         try:
             claims = await self._reserver.reserve(pod, uses, partial(self._reporter.expect, pod))
             if self._reserver.is_late(claims):
-                text, recorder = (
-                    f'waiting for binding conditions for device on node {pod.node}',
-                    self._recorders[pod.scheduler],
-                )
+                text = f'waiting for binding conditions for device on node {pod.node}'
+                recorder = self._recorders[pod.scheduler]
                 recorder.event(pod.obj, 'Normal', 'BindingConditionsPending', text, action='Scheduling')
                 self._unwritten -= 1  # it is the driver's turn
                 try:

@@ -76,9 +76,12 @@ class Devices:
     """What the informers show, and the allocations that are being written."""
 
     def __init__(self, table: NodeTable, gates: Gates) -> None:
-        self.table, self.gates = table, gates
-        self.claims, self.classes = Store({'pod': _pod_of_extended}), Store({})
-        self.inventory, self.usage = Inventory(), Usage()
+        self.table = table
+        self.gates = gates
+        self.claims = Store({'pod': _pod_of_extended})
+        self.classes = Store({})
+        self.inventory = Inventory()
+        self.usage = Usage()
         self.load: Callable[[], object] | None = None
         """Set while the informers have not shown everything. A pod that needs them calls it, and waits."""
         self.expired: set[str] = set()
@@ -115,7 +118,8 @@ class Devices:
 
     def needs(self, pod: PodInfo, looks: float = math.inf) -> Needs | str | None:
         """What a pod needs of its node's devices, or why no node will do. None if it needs nothing."""
-        claims, backed = self.claims_of(pod), self.backed(pod)
+        claims = self.claims_of(pod)
+        backed = self.backed(pod)
         if claims is None:
             return 'waiting for the resource claims of the pod'
         if not self.gates.is_open('DRASchedulerFilterTimeout'):
@@ -127,7 +131,8 @@ class Devices:
 
     def memo(self, key: bytes) -> dict[Outcome, NodeSet]:
         if self._layout != self.table.layout:
-            self._layout, self._memos = self.table.layout, {}
+            self._layout = self.table.layout
+            self._memos = {}
         self._memos[key] = self._memos.pop(key, {})
         if len(self._memos) > MEMOS_MAX:
             del self._memos[next(iter(self._memos))]
@@ -201,9 +206,13 @@ class Needs:
     """The claims of one pod during one attempt. Raises ClassMissing."""
 
     def __init__(self, devices: Devices, pod: PodInfo, claims: list[Obj], backed: dict[str, str], looks: float) -> None:
-        self._devices, self._pod, self._backed, self._looks = devices, pod, backed, looks
+        self._devices = devices
+        self._pod = pod
+        self._backed = backed
+        self._looks = looks
         self.allocated = [claim for claim in claims if allocation_of(claim) is not None]
-        self._claims, self._open = claims, [claim for claim in claims if allocation_of(claim) is None]
+        self._claims = claims
+        self._open = [claim for claim in claims if allocation_of(claim) is None]
         self._requests = [each for claim in self._open for each in requests_of(claim, devices.classes.get)]
         self.leftovers = devices.claims.by_index('pod', f'{pod.namespace}/{pod.uid}') if backed else []
         """The claims that an earlier attempt has made for the pod's extended resources."""

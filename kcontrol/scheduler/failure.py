@@ -17,7 +17,8 @@ from kcontrol.scheduler.preemption import Budget, Candidate, ineligible, preempt
 from kcore.meta.objects import Obj, status_of
 
 NO_NODES = 'no nodes available to schedule pods'
-UNSCHEDULABLE, ERROR = 'Unschedulable', 'SchedulerError'
+UNSCHEDULABLE = 'Unschedulable'
+ERROR = 'SchedulerError'
 
 
 class Failure(NamedTuple):
@@ -41,12 +42,15 @@ class Failure(NamedTuple):
 
 def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) -> tuple[Failure, list[Refusal]]:
     """The failure of an attempt, and the refusals whose end could change it."""
-    pod, gates = attempt.pod, attempt.cache.gates
+    pod = attempt.pod
+    gates = attempt.cache.gates
     if attempt.error:
         return Failure(pod, attempt.error, reason=ERROR), []
     if not (refusals := attempt.refusals()):
         return Failure(pod, NO_NODES), []
-    message, notes, released = attempt.message(refusals), [], None
+    message = attempt.message(refusals)
+    notes = []
+    released = None
     if attempt.profile.deallocates and gates.is_open('DynamicResourceAllocation'):
         if attempt.obstacle and devices.NAME not in attempt.filters:  # upstream's plugin then misses its own state
             return Failure(pod, f'{message} not found'), refusals
@@ -72,7 +76,8 @@ def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) 
 
 def _release(attempt: Attempt, refusals: Sequence[Refusal]) -> tuple[str, Obj | None]:
     """A claim that no other pod uses and whose allocation is in the way, and the words for that."""
-    pod, cache = attempt.pod, attempt.cache
+    pod = attempt.pod
+    cache = attempt.cache
     needs = cache.devices.needs(pod) if pod.wants_devices else None
     if not isinstance(needs, Needs):
         return 'no new claims to deallocate', None

@@ -11,7 +11,9 @@ from kcontrol.scheduler.terms import Labels, Taint, parse_taints
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import in_integers
 
-ZONE, REGION, HOSTNAME = 'topology.kubernetes.io/zone', 'topology.kubernetes.io/region', 'kubernetes.io/hostname'
+ZONE = 'topology.kubernetes.io/zone'
+REGION = 'topology.kubernetes.io/region'
+HOSTNAME = 'kubernetes.io/hostname'
 
 
 @dataclass(slots=True)
@@ -79,7 +81,9 @@ class NodeInfo:
 
 def parse_node(obj: Obj) -> NodeInfo:
     """The view of `obj`, a node as the API server stores it, without pods."""
-    meta, spec, status = obj['metadata'], spec_of(obj), status_of(obj)
+    meta = obj['metadata']
+    spec = spec_of(obj)
+    status = status_of(obj)
     images = status.get('images') or ()
     return NodeInfo(
         name=meta['name'],

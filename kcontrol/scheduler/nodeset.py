@@ -39,7 +39,9 @@ def nth(nodes: NodeSet, n: int) -> int:
         if n < (count := lower.bit_count()):
             nodes = lower
         else:
-            nodes, n, slot = nodes >> half, n - count, slot + half
+            nodes = nodes >> half
+            n = n - count
+            slot = slot + half
     for _ in range(n):
         nodes &= nodes - 1
     return slot + (nodes & -nodes).bit_length() - 1
@@ -96,7 +98,8 @@ class Column:
 
     def change(self, nodes: NodeSet, old: int, new: int) -> None:
         """Give `new` to `nodes`, which all have `old`."""
-        planes, differing = self._planes, old ^ new
+        planes = self._planes
+        differing = old ^ new
         planes += [0] * (differing.bit_length() - len(planes))
         while differing:
             i = differing.bit_length() - 1
@@ -107,7 +110,9 @@ class Column:
 
     def below(self, bound: int, nodes: NodeSet) -> NodeSet:
         """The `nodes` whose number is less than `bound`, which is not negative."""
-        planes, less, tied = self._planes, 0, nodes
+        planes = self._planes
+        less = 0
+        tied = nodes
         i = len(planes)
         if bound >> i:
             return nodes
@@ -115,7 +120,9 @@ class Column:
             i -= 1
             ones = tied & planes[i]
             if bound >> i:
-                less, tied, bound = less | (tied ^ ones), ones, bound ^ (1 << i)
+                less = less | (tied ^ ones)
+                tied = ones
+                bound = bound ^ (1 << i)
             else:
                 tied ^= ones
         return less
@@ -131,7 +138,8 @@ class Column:
         number = 0
         for plane in reversed(self._planes):
             zeros = without(nodes, plane)
-            number, nodes = 2 * number + (not zeros), zeros or nodes
+            number = 2 * number + (not zeros)
+            nodes = zeros or nodes
         return number
 
     def groups(self, nodes: NodeSet) -> dict[int, NodeSet]:

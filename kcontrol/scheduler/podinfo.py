@@ -101,8 +101,11 @@ class PodInfo(NamedTuple):
 
 def parse_pod(obj: Obj) -> PodInfo:
     """The view of `obj`, a pod as the API server stores it."""
-    meta, spec, status = obj['metadata'], spec_of(obj), status_of(obj)
-    namespace, labels = meta.get('namespace', ''), meta.get('labels') or {}
+    meta = obj['metadata']
+    spec = spec_of(obj)
+    status = status_of(obj)
+    namespace = meta.get('namespace', '')
+    labels = meta.get('labels') or {}
     affinity = spec.get('affinity') or {}
     given = resources.held(obj)
     demand = resources.demand(obj, given)

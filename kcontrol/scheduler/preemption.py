@@ -37,7 +37,8 @@ class Budget:
 
 
 def parse_budget(obj: Obj) -> Budget:
-    spec, status = spec_of(obj), status_of(obj)
+    spec = spec_of(obj)
+    status = status_of(obj)
     selector = pod_selector(spec.get('selector'), ())
     return Budget(
         obj['metadata'].get('namespace', ''),
@@ -80,7 +81,8 @@ def preempt(
     attempt: Attempt, refusals: Iterable[Refusal], budgets: Sequence[Budget], rng: random.Random
 ) -> Candidate | list[Refusal]:
     """What to evict for the pod, or for each node why that does not help. The search begins at a random node."""
-    table, profile = attempt.table, attempt.profile
+    table = attempt.table
+    profile = attempt.profile
     hopeful = sum(refusal.nodes for refusal in refusals if not refusal.rejection.helpless)
     occupied = hopeful & table.with_pods_below(attempt.pod.priority)
     failed = [Refusal('', NOT_HELPFUL, table.all ^ hopeful), Refusal('', NO_VICTIMS, hopeful ^ occupied)]

@@ -47,7 +47,9 @@ class SchedulingQueue:
     """The pods that wait to be scheduled, each in exactly one place. `now` gives monotonic seconds."""
 
     def __init__(self, cache: Cache, now: Callable[[], float], backoff_s: tuple[float, float]) -> None:
-        self._cache, self._now, self._backoff_s = cache, now, backoff_s
+        self._cache = cache
+        self._now = now
+        self._backoff_s = backoff_s
         self._entries: dict[str, Entry] = {}
         self._active: list[tuple[int, int, str]] = []
         self._backoff: list[tuple[float, int, str]] = []
@@ -84,7 +86,8 @@ class SchedulingQueue:
             entry = self._entries[pod.uid] = Entry(pod)
             self._move(entry, Place.GATED if pod.gated else Place.ACTIVE)
             return
-        old, entry.pod = entry.pod, pod
+        old = entry.pod
+        entry.pod = pod
         if pod.gated:
             self._move(entry, Place.GATED)
         elif entry.place is Place.GATED:
@@ -121,7 +124,8 @@ class SchedulingQueue:
         """Park the pod in flight, which fits nowhere, unless a change during the attempt may help."""
         if uid not in self._in_flight:
             return
-        entry, (tried, changes) = self._entries[uid], self._in_flight[uid]
+        entry = self._entries[uid]
+        (tried, changes) = self._in_flight[uid]
         entry.hints = hints
         missed = _wants_changed(tried, entry.pod) or any(self._helps(entry, *change) for change in changes)
         self._move(entry, Place.BACKOFF if missed else Place.UNSCHEDULABLE)
@@ -129,7 +133,8 @@ class SchedulingQueue:
     def hold(self, uid: str, hints: Mapping[Happening, Hint]) -> None:
         """Put the pod in flight aside without counting the attempt, until it changes or a hint says so."""
         entry = self._entries[uid]
-        entry.attempts, entry.hints = entry.attempts - 1, (hints,)
+        entry.attempts = entry.attempts - 1
+        entry.hints = (hints,)
         self._move(entry, Place.GATED)
 
     def retry(self, pod: PodInfo) -> None:
@@ -170,7 +175,8 @@ class SchedulingQueue:
     def _move(self, entry: Entry, place: Place) -> None:
         self._leave(entry)
         self._turns += 1
-        entry.turn, entry.place = self._turns, place
+        entry.turn = self._turns
+        entry.place = place
         if entry.pod.gated:
             entry.hints = ()
         if place is Place.ACTIVE:

@@ -28,8 +28,12 @@ class Reporter:
         self, client: Client, env: Env, core: Core, recorders: Mapping[str, EventRecorder], reserver: Reserver
     ) -> None:
         """`recorders` has one for each profile."""
-        self._client, self._env, self._core, self._gates = client, env, core, core.cache.gates
-        self._recorders, self._reserver = recorders, reserver
+        self._client = client
+        self._env = env
+        self._core = core
+        self._gates = core.cache.gates
+        self._recorders = recorders
+        self._reserver = reserver
 
     async def report(self, failure: Failure) -> None:
         """Evict the victims, clear outranked nominations, and say in the pod's status and an Event why it waits."""
@@ -131,5 +135,6 @@ class Reporter:
             self._core.retry(pod)
             return
         log.info('pod preempted', object=victim.key, node=node, by=pod.key)
-        text, recorder = f'Preempted by pod {pod.uid} on node {node}', self._recorders[pod.scheduler]
+        text = f'Preempted by pod {pod.uid} on node {node}'
+        recorder = self._recorders[pod.scheduler]
         recorder.event(victim.obj, 'Normal', 'Preempted', text, action='Preempting', related=pod.obj)

@@ -58,7 +58,9 @@ class Refused(Exception):
 
 class Reserver:
     def __init__(self, client: Client, env: Env, core: Core) -> None:
-        self._client, self._env, self._core = client, env, core
+        self._client = client
+        self._env = env
+        self._core = core
         self.informer = Informer(client, RESOURCECLAIMS, transform=strip_managed_fields)
         self.informer.on_change(core.device_claim_changed)
         self.informer.on_change(self._wake)

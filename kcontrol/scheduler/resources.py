@@ -14,7 +14,10 @@ from kcore.meta.podresources import in_integers, pod_total
 
 Amounts = dict[str, int]
 
-CPU, MEMORY, EPHEMERAL, PODS = 'cpu', 'memory', 'ephemeral-storage', 'pods'
+CPU = 'cpu'
+MEMORY = 'memory'
+EPHEMERAL = 'ephemeral-storage'
+PODS = 'pods'
 DEFAULT_CPU_MILLI = 100
 """Assumed for scoring when a container asks for no cpu, so that many such pods do not pile up on one node."""
 DEFAULT_MEMORY = 200 * 1024 * 1024
@@ -98,7 +101,8 @@ def held(pod: Obj) -> dict[str, Amounts]:
     for s in statuses:
         for given in (s.get('allocatedResources'), (s.get('resources') or {}).get('requests')):
             if given and given != asked.get(s['name']):
-                known, more = found.setdefault(s['name'], {}), in_integers(given)
+                known = found.setdefault(s['name'], {})
+                more = in_integers(given)
                 known.update({k: max(known.get(k, 0), v) for k, v in more.items()})
     return found
 

@@ -62,7 +62,8 @@ class Index(Generic[K, V]):
 
     def distinct(self, key: K, nodes: NodeSet) -> int:
         """How many values of `key` occur among `nodes`."""
-        groups, having = self.by_value(key), self.having(key)
+        groups = self.by_value(key)
+        having = self.having(key)
         if len(groups) == having.bit_count():
             return (nodes & having).bit_count()
         return len([group for group in groups.values() if group & nodes])
@@ -71,7 +72,8 @@ class Index(Generic[K, V]):
         old = self._of.get(slot, _NOTHING)
         if old is new or old == new:
             return
-        self._of[slot], bit = new, 1 << slot
+        self._of[slot] = new
+        bit = 1 << slot
         for key, value in old.items() ^ new.items():
             _toggle(self._having, key, bit)
             _toggle(self._values.setdefault(key, {}), value, bit)
@@ -95,7 +97,8 @@ class Quantities:
         old = self._of.get(slot, _NOTHING)
         if old is new:
             return
-        self._of[slot], bit = new, 1 << slot
+        self._of[slot] = new
+        bit = 1 << slot
         for name in {**old, **new}:
             if (before := old.get(name, 0)) != (after := new.get(name, 0)):
                 column = self._columns.pop(name, None) or Column()
@@ -110,10 +113,12 @@ class Load:
     __slots__ = ('allocatable', 'evenness', 'free', 'key', 'nodes', 'requested', 'scored', 'used')
 
     def __init__(self, key: Hashable, node: NodeInfo) -> None:
-        self.key, self.nodes = key, 0
+        self.key = key
+        self.nodes = 0
         self.allocatable, self.used = total, used = node.allocatable, dict(node.used)
         self.free = {name: max(0, amount - used.get(name, 0)) for name, amount in total.items()}
-        cpu, memory = float(total.get(CPU, 0)), float(total.get(MEMORY, 0))
+        cpu = float(total.get(CPU, 0))
+        memory = float(total.get(MEMORY, 0))
         self.requested = float(used.get(CPU, 0)), cpu, float(used.get(MEMORY, 0)), memory
         """Use and capacity of cpu, then of memory. Floats are faster than large integers, and exact up to 64 TiB."""
         self.scored = float(node.scoring_cpu), cpu, float(node.scoring_memory), memory
@@ -139,14 +144,16 @@ class NodeTable:
         self.taints = Groups[tuple[Taint, ...]]()
         self.cordoned = Groups[bool]()
         self.features = Groups[frozenset[str]]()
-        self.allocatable, self.free = Quantities(), Quantities()
+        self.allocatable = Quantities()
+        self.free = Quantities()
         self._lowest_priority = Groups[int]()
         self._loads: dict[Hashable, Load] = {}
         self._load_by_slot: list[Load | None] = []
 
     def put(self, node: NodeInfo) -> None:
         """Add a node, or replace its namesake."""
-        old, self.by_name[node.name] = self.by_name.get(node.name), node
+        old = self.by_name.get(node.name)
+        self.by_name[node.name] = node
         if old is None:  # one step of a Fisher-Yates shuffle
             self.by_slot.append(node)
             slot = zlib.crc32(node.name.encode()) % len(self.by_slot)
@@ -198,7 +205,8 @@ class NodeTable:
         self._replaced.clear()
 
     def _move(self, node: NodeInfo, slot: int) -> None:
-        self.by_slot[slot], node.slot = node, slot
+        self.by_slot[slot] = node
+        node.slot = slot
         self._mark_replaced(slot)
 
     def _mark_replaced(self, slot: int) -> None:

@@ -45,7 +45,8 @@ class Domains:
     __slots__ = ('_behind', 'column', 'counts', 'eligible', 'key')
 
     def __init__(self, key: str, eligible: NodeSet) -> None:
-        self.key, self.eligible = key, eligible
+        self.key = key
+        self.eligible = eligible
         self.counts: dict[str, int] = {}
         """The number of pods for each value of the label, without zeros."""
         self.column = Column()
@@ -72,7 +73,8 @@ class Tally:
     def __init__(self, table: NodeTable) -> None:
         self.per_node: dict[str, int] = {}
         """The number of pods on each node, without zeros. It includes nodes that do not exist."""
-        self._table, self._layout = table, table.layout
+        self._table = table
+        self._layout = table.layout
         self._views: list[Domains] = []
 
     def add(self, name: str, amount: int) -> None:
@@ -85,7 +87,8 @@ class Tally:
         """The tally summed by the node label `key`. The node table must be refreshed first."""
         table = self._table
         if self._layout != table.layout:
-            self._layout, self._views = table.layout, []
+            self._layout = table.layout
+            self._views = []
         for view in self._views:
             if view.key == key and view.eligible == eligible:
                 break
@@ -110,7 +113,9 @@ class Tallies:
     """All tallies over the placed `pods`, which are keyed by uid."""
 
     def __init__(self, table: NodeTable, pods: Mapping[str, PodInfo], namespaces: Mapping[str, Labels]) -> None:
-        self._table, self._pods, self._namespaces = table, pods, namespaces
+        self._table = table
+        self._pods = pods
+        self._namespaces = namespaces
         self._labelled: dict[Label, set[str]] = {}
         self._recent: OrderedDict[Question, Tally] = OrderedDict()
         self._matching = SelectorIndex[Question, Tally]()

@@ -94,7 +94,8 @@ class Requirement(NamedTuple):
 
     def _compare(self, value: str) -> bool:
         try:
-            have, bound = int(value), int(self.values[0])
+            have = int(value)
+            bound = int(self.values[0])
         except (ValueError, IndexError):
             return False
         return have > bound if self.operator == 'Gt' else have < bound
@@ -278,7 +279,8 @@ def _selected(term: Obj, namespace: str, labels: Labels) -> PodSelector:
 
 def _with_label_keys(selector: Obj | None, labels: Labels, term: Obj) -> Obj | None:
     """Merge matchLabelKeys and mismatchLabelKeys: the pod's own value of each key becomes a requirement."""
-    same, other = term.get('matchLabelKeys') or (), term.get('mismatchLabelKeys') or ()
+    same = term.get('matchLabelKeys') or ()
+    other = term.get('mismatchLabelKeys') or ()
     if selector is None or not (same or other):
         return selector
     extra = [{'key': k, 'operator': 'In', 'values': [labels[k]]} for k in same if k in labels]

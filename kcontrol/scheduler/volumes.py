@@ -114,7 +114,8 @@ class Needs:
         """
         if isinstance(choice := self.on(node), str):
             return []
-        asked, found = Counter[str](), Counter[str]()
+        asked = Counter[str]()
+        found = Counter[str]()
         for volume, claim in choice.bind:
             asked[class_of(claim)] += int(asked_of(claim))
             found[class_of(claim)] += quantity.value(get_path(volume, 'spec.capacity.storage') or 0)

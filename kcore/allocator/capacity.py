@@ -35,7 +35,8 @@ def consumption(asked: Obj, device: Obj, *, fractions: bool) -> dict[str, str] |
 
 def _within(span: Obj, asked: str, *, fractions: bool) -> str | None:
     """The smallest amount of a range that is at least `asked`."""
-    least, step = span.get('min', 0), span.get('step', 0)
+    least = span.get('min', 0)
+    step = span.get('step', 0)
     if quantity.parse(asked) < quantity.parse(least):
         return str(least)
     if quantity.parse(step) > 0:

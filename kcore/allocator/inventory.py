@@ -65,7 +65,8 @@ class Pool:
     """The newest generation of a pool."""
 
     def __init__(self, identity: PoolId, slices: Iterable[Obj], rules: Iterable[Obj]) -> None:
-        specs, rules = [spec_of(one) for one in sorted(slices, key=name_of)], list(rules)
+        specs = [spec_of(one) for one in sorted(slices, key=name_of)]
+        rules = list(rules)
         newest = max(spec['pool'].get('generation', 0) for spec in specs)
         specs = [spec for spec in specs if spec['pool'].get('generation', 0) == newest]
         self.id = identity
@@ -86,7 +87,8 @@ class Pool:
 
     def on(self, node: str, labels: Mapping[str, str]) -> list[Device] | None:
         """The devices that a node can use, in the order in which they are tried. None if no slice is for the node."""
-        own, others = self._by_node.get(node, []), self._by_node.get(ANY_NODE, ())
+        own = self._by_node.get(node, [])
+        others = self._by_node.get(ANY_NODE, ())
         places = {id(self.devices[i].place): self.devices[i].place for i in others}
         reached = {key for key, place in places.items() if _reaches(place, node, labels)}
         found = sorted([*own, *(i for i in others if id(self.devices[i].place) in reached)]) if reached else own
@@ -169,7 +171,8 @@ class Inventory:
         for obj, sign in ((old, -1), (new, 1)):
             if obj is not None:
                 spec = spec_of(obj)
-                pool, node = (spec['driver'], spec['pool']['name']), spec.get('nodeName') or ANY_NODE
+                pool = (spec['driver'], spec['pool']['name'])
+                node = spec.get('nodeName') or ANY_NODE
                 self._pools.pop(pool, None)
                 self.size += sign * len(spec.get('devices') or ())
                 _count(self._by_node, node, pool, sign)
@@ -242,7 +245,8 @@ class Usage:
         for result in results:
             if result.get('adminAccess'):
                 continue
-            device, share = DeviceId.of(result), result.get('shareID') or ''
+            device = DeviceId.of(result)
+            share = result.get('shareID') or ''
             was_held = share in self._holders.get(device, ())
             _count(self._holders, device, share, sign)
             if was_held != (share in self._holders.get(device, ())):

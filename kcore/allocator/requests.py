@@ -20,7 +20,8 @@ EVALUATION_STEPS = 10
 class ClassMissing(Exception):
     def __init__(self, request: str, name: str) -> None:
         super().__init__(f'request {request}: device class {name} does not exist')
-        self.request, self.name = request, name
+        self.request = request
+        self.name = name
 
 
 class OutOfSteps(Exception):
@@ -31,7 +32,8 @@ class Effort:
     """A limit on steps of work, which unlike a timeout gives the same result on any machine."""
 
     def __init__(self, steps: float = math.inf) -> None:
-        self._steps, self.spent = steps, 0
+        self._steps = steps
+        self.spent = 0
 
     @property
     def left(self) -> float:

@@ -42,8 +42,11 @@ class Search:
     """One search. It charges `selecting` with the cost of selectors, and `looks` with each look at a device."""
 
     def __init__(self, offers: Sequence[Offer], usage: Usage, gates: Gates, selecting: Effort, looks: Effort) -> None:
-        self._offers, self._usage, self._gates = offers, usage, gates
-        self._selecting, self._looks = selecting, looks
+        self._offers = offers
+        self._usage = usage
+        self._gates = gates
+        self._selecting = selecting
+        self._looks = looks
         self._pools = {pool.id: pool for pool, _ in offers}
         self._strict = gates.is_open('devices of unfinished pools are skipped')
         self._picks: list[Pick] = []

@@ -94,7 +94,8 @@ class Checker:
 
     def _select(self, e: Expr, on: Type) -> Type:
         optional = on.name == OPTIONAL
-        on, found = on.of[0] if optional else on, DYN
+        on = on.of[0] if optional else on
+        found = DYN
         if on.fields is not None:
             found = on.fields(e.word) or self._wrong(e, f"undefined field '{e.word}'")
         elif on.name == 'map':
@@ -130,7 +131,8 @@ class Checker:
         if library not in self._libraries:
             return self._undeclared(e, e.word)
         first, condition, following, last = expand(e)
-        source, start = self._of(e.parts[0]), self._of(first)
+        source = self._of(e.parts[0])
+        start = self._of(first)
         over = self._types.resolved(source.type)
         if over.name in {'list', 'map'}:
             types = (INT, *over.of) if len(over.of) < len(e.bound) else over.of

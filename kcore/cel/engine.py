@@ -173,9 +173,11 @@ def _look_up(on: Any, key: Any, *, optional: bool) -> Any:
             raise NoOverload
         key, present, complaint = int(key), 0 <= key < len(on), 'index out of bounds'
     elif type(on) is Domains and type(key) is str:
-        present, complaint = True, ''
+        present = True
+        complaint = ''
     else:
-        present, complaint = isinstance(on, Mapping) and has_key(key, on), 'no such key'
+        present = isinstance(on, Mapping) and has_key(key, on)
+        complaint = 'no such key'
     if optional:
         return Maybe(on[key]) if present else NONE
     if not present:
@@ -222,11 +224,13 @@ def _bind(name: str, value: Step, result: Step) -> Step:
     """Compile `cel.bind`. An error in the value counts only if the result needs the value."""
 
     def run(f: _Frame) -> Any:
-        outer, error = f.names, None
+        outer = f.names
+        error = None
         try:
             bound = value(f)
         except EvalError as e:
-            bound, error = _ABSENT, e
+            bound = _ABSENT
+            error = e
         f.names = {**outer, name: bound}
         try:
             return result(f)
@@ -270,7 +274,8 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
     source, *filters, body = parts
 
     def run(f: _Frame) -> Any:
-        over, outer = source(f), f.names
+        over = source(f)
+        outer = f.names
         f.names = dict(outer)
         try:
             if e.word in {'optMap', 'optFlatMap'}:

@@ -30,7 +30,8 @@ class CompileError(ValueError):
 
 def located(source: str, offset: int, why: str) -> str:
     """An error in cel-go's form, with the line and a mark below it."""
-    line, column = source.count('\n', 0, offset), offset - (source.rfind('\n', 0, offset) + 1)
+    line = source.count('\n', 0, offset)
+    column = offset - (source.rfind('\n', 0, offset) + 1)
     shown = source.split('\n')[line].replace('\t', ' ')
     dots = ''.join('.' if c.isascii() else '\N{FULLWIDTH FULL STOP}' for c in shown[:column])
     mark = '^' if shown[column : column + 1].isascii() else '\N{FULLWIDTH CIRCUMFLEX ACCENT}'
@@ -50,7 +51,8 @@ class Tokens:
         self._source = source
         self._strict = strict
         self.nesting = 0
-        found, at = [], 0
+        found = []
+        at = 0
         while at < len(source):
             match = _TOKEN.match(source, at)
             if match is None:
@@ -73,7 +75,8 @@ class Tokens:
             raise self.error(offset, why)
 
     def advance(self) -> Token:
-        passed, self.next = self.next, next(self._rest)
+        passed = self.next
+        self.next = next(self._rest)
         return passed
 
     def before_number(self) -> bool:

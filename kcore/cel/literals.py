@@ -57,7 +57,8 @@ def malformed(node: Typed) -> Iterator[Mistake]:
 
 
 def _format(offset: int, template: str, items: Sequence[Typed]) -> Iterator[Mistake]:
-    at, used = offset, 0
+    at = offset
+    used = 0
     try:
         for used, clause in enumerate(clauses(template, len(items)), 1):
             for value in _printed(items[used - 1].parts[0], deep=clause['verb'] == 's'):

@@ -21,7 +21,9 @@ def expand(e: Expr) -> tuple[Expr, Expr, Expr, Expr]:
         return Expr('literal', e.offset, type_name(type(value)), value=value)
 
     *filters, body = e.parts[1:]
-    result, first, always = Expr('name', e.offset, RESULT), Expr('name', e.offset, e.bound[0]), constant(True)
+    result = Expr('name', e.offset, RESULT)
+    first = Expr('name', e.offset, e.bound[0])
+    always = constant(True)
     match e.word:
         case 'all':
             return always, call('@not_strictly_false', result), call('_&&_', result, body), result
@@ -31,7 +33,8 @@ def expand(e: Expr) -> tuple[Expr, Expr, Expr, Expr]:
             step = call('_?_:_', body, call('_+_', result, constant(1)), result)
             return constant(0), always, step, call('_==_', result, constant(1))
         case 'filter':
-            filters, body = [body], first
+            filters = [body]
+            body = first
     if 'Map' in e.word:
         start = Expr('map', e.offset)
         step = call('cel.@mapInsert', result, *((body,) if e.word == 'transformMapEntry' else (first, body)))

@@ -113,7 +113,8 @@ def _binary(t: Tokens, level: int) -> Expr:
         operand = _unary(t)
         t.nesting -= 1
         return operand
-    operands, signs = [_binary(t, level + 1)], []
+    operands = [_binary(t, level + 1)]
+    signs = []
     while sign := t.take(*_BINARY[level]):
         signs.append(sign)
         operands.append(_binary(t, level + 1))
@@ -215,7 +216,9 @@ def _sequence(t: Tokens, element: Callable[[Tokens], Expr], end: str) -> tuple[E
 
 def _items(t: Tokens, end: str, key: Callable[[Tokens], Expr] | None = None) -> tuple[Expr, ...]:
     def item(t: Tokens) -> Expr:
-        offset, optional, keys = t.next.offset, bool(t.take('?')), []
+        offset = t.next.offset
+        optional = bool(t.take('?'))
+        keys = []
         if key is not None:
             keys.append(key(t))
             t.need(':')

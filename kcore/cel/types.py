@@ -92,7 +92,8 @@ class Inference:
 
     def fit(self, pairs: Iterable[tuple[Type, Type]]) -> bool:
         """Whether each pair of types can be unified. The variables are bound only if all pairs can."""
-        settled, learnt = self._known, dict[str, Type]()
+        settled = self._known
+        learnt = dict[str, Type]()
         self._known = ChainMap(learnt, settled)
         fitting = all(self._fits(a, b) for a, b in pairs)
         self._known = settled

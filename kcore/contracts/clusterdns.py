@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 DOMAIN = 'cluster.local'
-NAMESPACE, SERVICE = 'kube-system', 'kube-dns'
+NAMESPACE = 'kube-system'
+SERVICE = 'kube-dns'
 PORT = 53
 CONFIGMAPS = ('coredns', 'coredns-custom')
 """The ConfigMaps in NAMESPACE with the name servers' settings. Every node may read them."""

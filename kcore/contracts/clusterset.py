@@ -14,7 +14,8 @@ import orjson
 from kcore.contracts.federation import GROUP
 
 DOMAIN = 'clusterset.local'
-SERVICE_LABEL, SOURCE_LABEL = 'multicluster.kubernetes.io/service-name', 'multicluster.kubernetes.io/source-cluster'
+SERVICE_LABEL = 'multicluster.kubernetes.io/service-name'
+SOURCE_LABEL = 'multicluster.kubernetes.io/source-cluster'
 CARRIER_ANNOTATION = 'kubeling.dev/clusterset-carrier'
 """The Node annotation with the IP:PORT at which its agent accepts links from other members."""
 EXPORTED_ANNOTATION = f'{GROUP}/exported'

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from kcore.meta.gvk import Resource
 
-GROUP, VERSION = 'federation.kubeling.dev', 'v1alpha1'
+GROUP = 'federation.kubeling.dev'
+VERSION = 'v1alpha1'
 NAMESPACE = 'kubeling-federation'
 """A cluster with this namespace is a hub. It holds a Secret for each member."""
 ACCOUNT = 'kubeling-federation'

@@ -13,7 +13,8 @@ CLUSTER_CIDR, SERVICE_CIDR = '10.244.0.0/16', '10.96.0.0/16'
 """The default ranges of pods and Services. A node has the first address of its podCIDR."""
 MACHINE_ANNOTATION = 'kubeling.dev/machine-address'
 """The annotation of a Node with a network of its own: the address of its agent on the machine's network."""
-_POD_CLIENTS, _COMPONENTS = '127.255.', '127.255.255.'
+_POD_CLIENTS = '127.255.'
+_COMPONENTS = '127.255.255.'
 _UNUSABLE = tuple(map(IPv4Network, ('0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
 _PUBLISHED = re.compile(r'(?:([\d.]+):)?(\d{1,5}):(\d{1,5})(?:/(tcp|udp))?', re.ASCII | re.IGNORECASE)
 

@@ -130,13 +130,15 @@ class RealAppendFile:
                     raise
                 self._reserved = end  # no reservation here, and no room: what is written must do without
             else:
-                self._size, self._zeroed = end, ahead
+                self._size = end
+                self._zeroed = ahead
                 return
         self._put(data)
         self._size = end
 
     def _put(self, data: bytes) -> None:
-        view, at = memoryview(data), self._size
+        view = memoryview(data)
+        at = self._size
         while view:
             written = os.pwrite(self._fd, view, at)
             at += written
@@ -261,7 +263,8 @@ class RealDisk:
         return self._doubt <= SLOW_CALLS
 
     def sync_now(self, call: Callable[..., T], *args: Any) -> T:
-        waited, began = _waited_s(), time.perf_counter()
+        waited = _waited_s()
+        began = time.perf_counter()
         try:
             return call(*args)
         finally:

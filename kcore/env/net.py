@@ -134,7 +134,8 @@ class RealServer:
 
 class _RealIncoming:
     def __init__(self, sock: socket.socket, threads: ThreadPoolExecutor) -> None:
-        self._socket, self._threads = sock, threads
+        self._socket = sock
+        self._threads = threads
 
     async def serve(self, factory: ProtocolFactory, tls: ssl.SSLContext, handshake_s: float) -> None:
         async with asyncio.timeout(handshake_s):

@@ -43,7 +43,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
     def __init__(self, context: ssl.SSLContext) -> None:
         super().__init__()
         self._loop = asyncio.get_running_loop()
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._tcp: asyncio.Transport
         self._app = asyncio.Protocol()
@@ -80,7 +81,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
     def start(self, app: asyncio.Protocol) -> None:
         while self._early is not None and not self._early.empty():
             self._incoming.write(self._early.get_nowait())
-        self._app, self._early = app, None
+        self._app = app
+        self._early = None
         app.connection_made(self)
         if self._write_paused:
             app.pause_writing()
@@ -110,7 +112,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             self._close_timer.cancel()
         if self._early is not None:
             self._early.put_nowait(b'')
-        app, self._app = self._app, asyncio.Protocol()
+        app = self._app
+        self._app = asyncio.Protocol()
         app.connection_lost(exc)
 
     def pause_writing(self) -> None:

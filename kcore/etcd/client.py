@@ -15,8 +15,10 @@ class Stream:
     """A streaming call. `async for` reads its responses until the server ends it without an error."""
 
     def __init__(self, method: Method, call: Call) -> None:
-        self._method, self.call = method, call
-        self.close_send, self.cancel = call.close_send, call.cancel
+        self._method = method
+        self.call = call
+        self.close_send = call.close_send
+        self.cancel = call.cancel
 
     def send(self, request: Any = None, /, **fields: Any) -> None:
         self.call.send(_encode(self._method, request, fields), last=not self._method.streams_requests)

@@ -19,7 +19,9 @@ DEPTH_MAX = 100
 """The deepest nesting of messages, as in the library's decoder."""
 PIECE_BYTES = 32 * 1024
 """A larger message is written in pieces."""
-_BYTES, _MESSAGE, _ENUM = FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_MESSAGE, FieldDescriptor.TYPE_ENUM
+_BYTES = FieldDescriptor.TYPE_BYTES
+_MESSAGE = FieldDescriptor.TYPE_MESSAGE
+_ENUM = FieldDescriptor.TYPE_ENUM
 _LONG = frozenset({FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64})
 _GO_TYPES = {
     _BYTES: '[]uint8',

@@ -27,10 +27,12 @@ def _add_field(message: Any, text: str) -> None:
     if kind.islower():
         field.type = _Field.Type.Value(f'TYPE_{kind.upper()}')
     elif kind in MESSAGES:
-        field.type, field.type_name = _Field.TYPE_MESSAGE, f'.{_PACKAGE}.{kind}'
+        field.type = _Field.TYPE_MESSAGE
+        field.type_name = f'.{_PACKAGE}.{kind}'
     else:
         scope = '' if kind in ENUMS else f'{message.name}.'
-        field.type, field.type_name = _Field.TYPE_ENUM, f'.{_PACKAGE}.{scope}{kind}'
+        field.type = _Field.TYPE_ENUM
+        field.type_name = f'.{_PACKAGE}.{scope}{kind}'
     if oneof:
         field.oneof_index = 0
         if not message.oneof_decl:

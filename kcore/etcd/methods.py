@@ -76,7 +76,8 @@ class Method(NamedTuple):
 
 def _method(name: str, stem: str, route: str) -> Method:
     path = f'/{_PACKAGES.get(name.partition("/")[0], "etcdserverpb")}.{name}'.encode()
-    request, response = CLASSES[stem + 'Request'], CLASSES[stem + 'Response']
+    request = CLASSES[stem + 'Request']
+    response = CLASSES[stem + 'Response']
     return Method(name, path, route, request, response, name in _BIDIRECTIONAL, name in _ANSWER_OFTEN)
 
 

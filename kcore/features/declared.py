@@ -30,7 +30,8 @@ def needed_to_update(old: Obj, new: Obj, gates: Gates) -> frozenset[str]:
     """The features that a pod's node needs to follow this change."""
     if not gates.is_open('NodeDeclaredFeatures'):
         return frozenset()
-    before, after = spec_of(old), spec_of(new)
+    before = spec_of(old)
+    after = spec_of(new)
     inits = zip(before.get('initContainers') or (), after.get('initContainers') or (), strict=False)
     changes = {
         POD_RESIZE: _is_resized(before, after),

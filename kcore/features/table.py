@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 RELEASES = {33: '1.33.1', 34: '1.34.3', 35: '1.35.6', 36: '1.36.3', 37: '1.37.1'}
 """The version that a cluster of each release reports."""
-OLDEST, NEWEST = min(RELEASES), max(RELEASES)
+OLDEST = min(RELEASES)
+NEWEST = max(RELEASES)
 
 
 class Gate(NamedTuple):

@@ -42,7 +42,8 @@ def _shown(value: object) -> str:
 
 def statusz(gates: Gates, started: datetime, now: datetime, others: Iterable[str]) -> Page:
     """others: the component's other paths."""
-    up_s, listed = max(0, int((now - started).total_seconds())), sorted([*others, *paths(gates)])
+    up_s = max(0, int((now - started).total_seconds()))
+    listed = sorted([*others, *paths(gates)])
     fields = {
         'startTime': format_time(started),
         'uptimeSeconds': up_s,

@@ -124,7 +124,8 @@ def _combine(how: Binary, left: Vector, right: Vector) -> Vector:
         return {key: value for key, value in left.items() if (key in right) == (how.op == 'and')}
     series = left
     if isinstance(how.left, float):
-        series, left = right, dict.fromkeys(right, how.left)
+        series = right
+        left = dict.fromkeys(right, how.left)
     elif isinstance(how.right, float):
         right = dict.fromkeys(left, how.right)
     both = left.keys() & right.keys()

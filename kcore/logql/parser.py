@@ -49,7 +49,8 @@ def _logs(t: Tokens) -> LogQuery:
 
 
 def _matcher(t: Tokens) -> Matcher:
-    name, op = t.take('name'), t.expect(*_MATCHES)
+    name = t.take('name')
+    op = t.expect(*_MATCHES)
     return Matcher(name, op, t.regex() if '~' in op else t.string())
 
 
@@ -83,7 +84,8 @@ def _label_filter(t: Tokens) -> Condition:
         return condition
     if t.peek(1) in _MATCHES and not re.match(r'[-0-9]', t.peek(2)):
         return _matcher(t)
-    name, op = t.take('name'), '==' if t.accept('=') else t.expect(*COMPARISONS)
+    name = t.take('name')
+    op = '==' if t.accept('=') else t.expect(*COMPARISONS)
     literal = t.accept('-') + t.take('number')
     for convert in (float, duration, size):
         with contextlib.suppress(ValueError):
@@ -192,7 +194,8 @@ def _range(t: Tokens, function: str) -> Range:
 
 
 def _aggregation(t: Tokens, function: str) -> Metric:
-    grouping, count = _grouping(t), 0
+    grouping = _grouping(t)
+    count = 0
     t.expect('(')
     if function in metrics.RANKINGS:
         if (count := int(_number(t))) < 1:

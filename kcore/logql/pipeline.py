@@ -33,7 +33,9 @@ class Matcher:
     """A label matcher: `name="value"`, or with `!=`, `=~` or `!~`. A missing label counts as empty."""
 
     def __init__(self, name: str, op: str, value: str) -> None:
-        self.name, self.op, self.value = name, op, value
+        self.name = name
+        self.op = op
+        self.value = value
         self._regex = regex(value) if '~' in op else None
 
     def __call__(self, labels: Labels) -> bool:
@@ -46,7 +48,9 @@ class LineFilter:
     """A line filter: `|= "a" or "b"`, or with `!=`, `|~` or `!~`."""
 
     def __init__(self, op: str, texts: Sequence[str]) -> None:
-        self.keeps, self.is_regex, self.texts = op[0] == '|', op[1] == '~', texts
+        self.keeps = op[0] == '|'
+        self.is_regex = op[1] == '~'
+        self.texts = texts
         self._tests = [
             regex(t).search if self.is_regex else operator.methodcaller('__contains__', t.encode()) for t in texts
         ]
@@ -164,7 +168,8 @@ def template(text: str) -> Callable[[bytes, Labels], str]:
         raise QueryError('templates support only {{.label}} and {{__line__}}')
 
     def fill(line: bytes, labels: Labels) -> str:
-        filled, values = parts.copy(), labels | {'__line__': line.decode(errors='replace')}
+        filled = parts.copy()
+        values = labels | {'__line__': line.decode(errors='replace')}
         filled[1::2] = [values.get(name, '') for name in parts[1::2]]
         if (length := sum(map(len, filled))) > FORMATTED_CHARS_MAX:
             raise QueryError(f'a template produces {length} characters, the limit is {FORMATTED_CHARS_MAX}')

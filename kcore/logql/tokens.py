@@ -32,8 +32,11 @@ class Tokens:
     def __init__(self, text: str) -> None:
         if len(text) > QUERY_CHARS_MAX:
             raise QueryError(f'the query has {len(text)} characters, the limit is {QUERY_CHARS_MAX}')
-        self._text, self._at, self._depth = text, 0, 0
-        self._regexes, self._budget = 0, Budget(PROGRAM_MAX)
+        self._text = text
+        self._at = 0
+        self._depth = 0
+        self._regexes = 0
+        self._budget = Budget(PROGRAM_MAX)
         self._tokens: list[re.Match[str]] = []
         for token in _TOKEN.finditer(text):
             if token.lastgroup:

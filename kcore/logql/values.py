@@ -38,7 +38,9 @@ def regex(pattern: str, *, within_lines: bool = False) -> Any:
     within_lines:  for text of many lines. No match spans two lines, and `^` and `$` match at each line.
     """
     options = re2.Options()
-    options.log_errors, options.max_mem, options.never_nl = False, 1 << 20, within_lines
+    options.log_errors = False
+    options.max_mem = 1 << 20
+    options.never_nl = within_lines
     try:
         return re2.compile(b'(?m)' * within_lines + pattern.encode(), options)
     except re2.error as e:

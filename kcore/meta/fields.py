@@ -262,7 +262,8 @@ def _cap(owned: list[Owned]) -> list[Owned]:
     for old in sorted(updates, key=lambda o: (o.time, o.manager.identity())):
         bucket = buckets.setdefault(old.manager.api_version, old)
         if bucket is not old and surplus > 0:
-            bucket.manager, bucket.time = replace(old.manager, name=ANCIENT, subresource=''), old.time
+            bucket.manager = replace(old.manager, name=ANCIENT, subresource='')
+            bucket.time = old.time
             bucket.gain(old.fields)
             owned.remove(old)
             surplus -= 1
@@ -271,7 +272,8 @@ def _cap(owned: list[Owned]) -> list[Owned]:
 
 def differ_only_in_time(new: Obj, old: Obj) -> bool:
     """Whether a write changes nothing but the times in managedFields. Source: apiserver fieldmanager/equality.go."""
-    entries, before = new['metadata'].get('managedFields'), old['metadata'].get('managedFields')
+    entries = new['metadata'].get('managedFields')
+    before = old['metadata'].get('managedFields')
     if not entries or not before or entries is before or len(entries) != len(before):
         return False
     if not equal(new | {'metadata': new['metadata'] | {'managedFields': before}}, old):
@@ -328,7 +330,8 @@ def apply(
         for other, changed, gone in losses:
             other.lose(changed)
             other.lose(gone)
-    mine.manager, mine.fields = who, wanted
+    mine.manager = who
+    mine.fields = wanted
     if not equal(merged, current):
         mine.time = format_time(now)
     metadata = {**(merged.get('metadata') or {}), 'managedFields': write_managed(owned)}

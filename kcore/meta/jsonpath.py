@@ -64,7 +64,8 @@ class _Search:
         """Apply the steps to a value. The results of a union come in the order of its members."""
         values = [start]
         for union in steps:
-            before, values = values, []
+            before = values
+            values = []
             for select in union:
                 for value in before:
                     values += (found := select(value, self))
@@ -139,7 +140,8 @@ def _children(value: Any) -> list[Any]:
 
 def _containers(value: Any, search: _Search) -> list[Any]:
     """The value and all that lie in it, as far as they have children, in the order of the document."""
-    found, stack = [], [value]
+    found = []
+    stack = [value]
     while stack:
         if children := _children(top := stack.pop()):
             search.visit(len(children))
@@ -236,7 +238,8 @@ def _operand(text: str) -> list[_Step]:
 
 
 def _compare(left: Any, sign: str, right: Any, search: _Search) -> bool:
-    types, is_equality = {type(left), type(right)}, sign in ('==', '!=')
+    types = {type(left), type(right)}
+    is_equality = sign in ('==', '!=')
     if types not in ({str}, {int}, {float}) and not (types == {bool} and is_equality):
         search.mismatch('incompatible types for comparison')
     return (is_equality or types == {str} or types <= {int, float}) and _OPERATORS[sign](left, right)

@@ -77,17 +77,20 @@ class Owned:
 
     @fields.setter
     def fields(self, fields: Obj) -> None:
-        self._fields, self._paths = fields, None
+        self._fields = fields
+        self._paths = None
 
     def gain(self, more: Tree) -> bool:
         """Add these fields to the owned ones, and return whether any of them is new."""
         before = self.fields or None
-        self._fields, self._paths = union(before, more), None
+        self._fields = union(before, more)
+        self._paths = None
         return self._fields is not before
 
     def lose(self, less: Tree) -> None:
         if less:
-            self._fields, self._paths = subtract(self.fields or None, less), None
+            self._fields = subtract(self.fields or None, less)
+            self._paths = None
 
 
 def read_managed(entries: Any) -> list[Owned]:

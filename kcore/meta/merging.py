@@ -39,7 +39,8 @@ def merge(live: Any, config: Any, schema: Node) -> Any:
 
 def _merge_list(live: list[Any], config: list[Any], node: Node) -> Iterator[Any]:
     """The configuration's items come in its order. Other live items keep their place among the shared ones."""
-    wanted, known = keyed(config, node), keyed(live, node)
+    wanted = keyed(config, node)
+    known = keyed(live, node)
     if len(wanted) < len(config):
         repeated = next(element for element, item in wanted.items() if isinstance(item, tuple))
         raise FieldsError(f'duplicate entries for key {show((repeated,))}')

@@ -105,11 +105,14 @@ def format(amount: Decimal | int, form: Format = 'DecimalSI') -> str:
     assert isinstance(exponent, int)
     number = int(''.join(map(str, digits)))
     while exponent % 3:
-        number, exponent = number * 10, exponent - 1
+        number = number * 10
+        exponent = exponent - 1
     if exponent < -9:
-        number, exponent = _ceil(_MATH.scaleb(abs(exact), 9)), -9
+        number = _ceil(_MATH.scaleb(abs(exact), 9))
+        exponent = -9
     if exponent > 18 and form != 'DecimalExponent':
-        number, exponent = number * 10 ** (exponent - 18), 18
+        number = number * 10 ** (exponent - 18)
+        exponent = 18
     suffix = _DECIMAL_BY_EXPONENT[exponent] if form != 'DecimalExponent' else f'e{exponent}' if exponent else ''
     return f'{"-" if sign else ""}{number}{suffix}'
 
@@ -120,7 +123,8 @@ def _format_binary(exact: Decimal) -> str:
     for candidate in _BINARY:
         if number % 1024:
             break
-        number, suffix = number // 1024, candidate
+        number = number // 1024
+        suffix = candidate
     return f'{"-" if exact < 0 else ""}{number}{suffix}'
 
 
@@ -142,10 +146,12 @@ def served(text: str) -> str:
 
     Raises QuantityError.
     """
-    made, found = _canonical(text), _SYNTAX.fullmatch(text)
+    made = _canonical(text)
+    found = _SYNTAX.fullmatch(text)
     assert found is not None
     whole, _, fraction = found[2].partition('.')
-    digits, suffix = (whole.lstrip('0') or '0') + fraction, found[3]
+    digits = (whole.lstrip('0') or '0') + fraction
+    suffix = found[3]
     if suffix in _BINARY:
         kept = not fraction and len(digits) + _BINARY[suffix] * 3 // 10 < 15 and int(digits) % 8 != 0
     else:

@@ -55,7 +55,8 @@ class ExtendedDevices:
 
     def usage(self, claim: Obj, by_class: Amounts) -> Amounts:
         """What the claim adds. The devices that its pod asks for in `resources` are counted with the pod."""
-        counted, used = self._counted_with_pod(claim), dict[str, Decimal]()
+        counted = self._counted_with_pod(claim)
+        used = dict[str, Decimal]()
         for name, count in by_class.items():
             for resource in filter(None, (CLASS_PREFIX + name, self._names.get(name))):
                 used[f'requests.{resource}'] = used.get(f'requests.{resource}', Decimal(0)) + count
@@ -102,7 +103,8 @@ def _devices(request: Obj) -> Amounts:
     """The most devices that a request can get, by class."""
     most: Amounts = {}
     for choice in request.get('firstAvailable') or (request['exactly'],):
-        name, count = choice['deviceClassName'], choice.get('count') or RESULTS_MAX
+        name = choice['deviceClassName']
+        count = choice.get('count') or RESULTS_MAX
         most[name] = max(most.get(name, Decimal(0)), Decimal(count))
     return most
 
@@ -122,7 +124,8 @@ def _service(obj: Obj) -> Amounts:
 
 def _claim(obj: Obj) -> Amounts:
     """A claim's quota usage. The size that it may have grown to counts, even if its spec asks for less again."""
-    spec, status = spec_of(obj), status_of(obj)
+    spec = spec_of(obj)
+    status = status_of(obj)
     asked = exactly((spec.get('resources') or {}).get('requests')).get('storage', Decimal(0))
     amount = max(asked, exactly(status.get('allocatedResources')).get('storage', Decimal(0)))
     used = {'requests.storage': amount}
@@ -184,7 +187,8 @@ def in_scope(quota: Obj, resource: str, obj: Obj) -> bool:
 
 def attributes_classes(claim: Obj) -> set[str]:
     """The VolumeAttributesClasses of a claim or volume: the requested, the current, and a modification's target."""
-    spec, status = spec_of(claim), status_of(claim)
+    spec = spec_of(claim)
+    status = status_of(claim)
     modifying = (status.get('modifyVolumeStatus') or {}).get('targetVolumeAttributesClassName')
     named = (spec.get('volumeAttributesClassName'), status.get('currentVolumeAttributesClassName'), modifying)
     return {n for n in named if n}

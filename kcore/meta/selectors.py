@@ -63,7 +63,8 @@ class Requirement:
 
 def _compare(value: str, op: str, bound: str) -> bool:
     try:
-        left, right = int(value), int(bound)
+        left = int(value)
+        right = int(bound)
     except ValueError:
         return False
     return left > right if op == 'gt' else left < right

@@ -67,7 +67,9 @@ def parse_time(text: str) -> datetime:
 
 def duration_ns(text: str, units: Mapping[str, int] = UNITS) -> int:
     """`1h30m`, `-1.5s`, `0` in nanoseconds, as Go's time.ParseDuration reads them. Raises ValueError."""
-    negative, at, total = text.startswith('-'), int(text.startswith(('+', '-'))), 0
+    negative = text.startswith('-')
+    at = int(text.startswith(('+', '-')))
+    total = 0
     if text[at:] == '0':
         return 0
     while (part := _PART.match(text, at)) and any(part.group(1, 2)):
@@ -96,7 +98,8 @@ def human_duration(seconds: float) -> str:
         return '<invalid>'
     if s < 2 * _MINUTE:
         return f'{max(s, 0)}s'
-    minutes, hours = s // _MINUTE, s // _HOUR
+    minutes = s // _MINUTE
+    hours = s // _HOUR
     if minutes < 10:
         return _pair(minutes, 'm', s % 60, 's')
     if minutes < 180:

@@ -99,7 +99,8 @@ def _unkeyed(item: Any, node: Node, some_keys: bool) -> str:
     missing = [key for key in node.keys if key not in item and key_default(node, key) is None]
     if not missing or (some_keys and len(missing) < len(node.keys)):
         return ''
-    what, listed = 'associative list with keys has an element that omits', '" "'.join(missing)
+    what = 'associative list with keys has an element that omits'
+    listed = '" "'.join(missing)
     if some_keys:
         return f"""{what} all key fields ["{listed}"] (and doesn't have default values for any key fields)"""
     return f"""{what} key field "{missing[0]}" (and doesn't have default value)"""

@@ -89,7 +89,8 @@ class NetworkConnector(aiohttp.BaseConnector):
 
     def __init__(self, net: Network, tls: Callable[[], ssl.SSLContext] | None = None, **options: Any) -> None:
         super().__init__(**options)
-        self._net, self._tls = net, tls
+        self._net = net
+        self._tls = tls
 
     async def _create_connection(self, req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
         return await connect(self._net, req, self._factory(), self._tls() if self._tls and req.is_ssl() else None)

@@ -69,7 +69,10 @@ class _Parser:
             self._parser.feed_data(self._plain_head)
 
     def on_message_begin(self) -> None:
-        self.is_in_head, self._path, self._headers, self._size = True, b'', [], 0
+        self.is_in_head = True
+        self._path = b''
+        self._headers = []
+        self._size = 0
 
     def on_url(self, part: bytes) -> None:
         self._path += part
@@ -82,7 +85,10 @@ class _Parser:
         self._headers.append((name.lower(), value))
 
     def on_headers_complete(self) -> None:
-        parser, headers, self._headers, self.is_in_head = self._parser, self._headers, [], False
+        parser = self._parser
+        headers = self._headers
+        self._headers = []
+        self.is_in_head = False
         if parser.should_upgrade():
             lines = b''.join(b'%b: %b\r\n' % header for header in headers if header[0] != b'upgrade')
             self._plain_head = b'%b %b HTTP/1.1\r\n%b\r\n' % (parser.get_method(), self._path, lines)
@@ -141,7 +147,8 @@ class Http1Connection(asyncio.Protocol, ABC):
 
     def _advance(self) -> None:
         """Pass the parser's events on, as far as the current exchange lets them."""
-        events, begun = self._parser.events, 0
+        events = self._parser.events
+        begun = 0
         while not self.transport.is_closing():
             current = self._current
             if current is not None and current.settle():
@@ -174,7 +181,8 @@ class Http1Connection(asyncio.Protocol, ABC):
 
     def _wait(self) -> None:
         """Refuse bad input once it is next, or choose what to wait for."""
-        current, events = self._current, self._parser.events
+        current = self._current
+        events = self._parser.events
         if self._refusal and not events and (current is None or not current.is_received):
             if current is None or not current.has_begun:
                 text = f'{self._refusal.value} {self._refusal.phrase}'.encode()
@@ -202,7 +210,9 @@ class Http1Exchange:
     """See `kcore.network.exchange`. Headers are not encoded in advance, and trailers are dropped."""
 
     def __init__(self, connection: Http1Connection, *, may_chunk: bool, keeps_alive: bool) -> None:
-        self._connection, self._is_chunked, self.keeps_alive = connection, may_chunk, keeps_alive
+        self._connection = connection
+        self._is_chunked = may_chunk
+        self.keeps_alive = keeps_alive
         self.receiver = IGNORED
         self.is_received = self.is_closed = self.is_answered = self.is_throttled = self.has_begun = False
         self.unsent = 0
@@ -231,7 +241,8 @@ class Http1Exchange:
     def end(self, data: bytes = b'', trailers: Block = ()) -> None:
         self.send(data)
         self._write(b'0\r\n\r\n' if self._is_chunked else b'')
-        self.is_answered, self.is_throttled = True, False
+        self.is_answered = True
+        self.is_throttled = False
         self._connection.advance_soon()
 
     def reset(self) -> None:
@@ -266,10 +277,15 @@ class Http1Exchange:
         receiver.on_lost()
 
     def _close(self) -> None:
-        self.is_closed, self.unsent, self.receiver, self.on_drained = True, 0, IGNORED, None
+        self.is_closed = True
+        self.unsent = 0
+        self.receiver = IGNORED
+        self.on_drained = None
 
     def _write(self, data: bytes) -> None:
-        connection, data, self._head = self._connection, self._head + data, b''
+        connection = self._connection
+        data = self._head + data
+        self._head = b''
         if data and not (self.is_closed or self.is_answered or connection.transport.is_closing()):
             connection.transport.write(data)
             if connection.is_full:

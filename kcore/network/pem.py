@@ -7,7 +7,9 @@ from collections.abc import Iterable, Iterator
 from itertools import dropwhile
 from typing import NamedTuple
 
-BEGIN, END, DASHES = '-----BEGIN ', '-----END ', '-----'
+BEGIN = '-----BEGIN '
+END = '-----END '
+DASHES = '-----'
 CERTIFICATE = 'CERTIFICATE'
 LINE_CHARS = 64
 
@@ -23,7 +25,8 @@ def blocks(text: str) -> Iterator[Block]:
     lines: list[str] = []
     for line in (line.rstrip(' \t\r') for line in text.split('\n')):
         if line.startswith(BEGIN) and line.endswith(DASHES):
-            kind, lines = line[len(BEGIN) : -len(DASHES)], []
+            kind = line[len(BEGIN) : -len(DASHES)]
+            lines = []
         elif kind is not None and line.startswith(END):
             if line == f'{END}{kind}{DASHES}' and (block := _decoded(kind, lines)) is not None:
                 yield block

@@ -41,7 +41,10 @@ class Route:
     ) -> None:
         """Raises InvalidURL. Needs a running loop."""
         assert session.connector is not None
-        self._session, self._connector, self._clock, self._server = session, session.connector, clock, server
+        self._session = session
+        self._connector = session.connector
+        self._clock = clock
+        self._server = server
         self._loop = asyncio.get_running_loop()
         self._model = session._request_class(
             'GET',
@@ -60,7 +63,8 @@ class Route:
         self, method: str, path: str, params: Mapping[str, str], headers: Mapping[str, str], body: bytes | None
     ) -> aiohttp.ClientResponse:
         """Like `ClientSession.request` without redirects. The caller reads or releases the body. Raises ClientError."""
-        method, url = method.upper(), _parse(self._server + path)
+        method = method.upper()
+        url = _parse(self._server + path)
         if params:
             url = url.extend_query(params)
         may_repeat = method in IDEMPOTENT

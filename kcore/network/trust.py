@@ -32,7 +32,8 @@ def foreign_client(
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     context.sslobject_class = _Connection
     if insecure:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     elif cadata or cafile:
         # Comments between certificates may be any text, but Python takes only ASCII.
         context.load_verify_locations(cafile, cadata=cadata.encode('ascii', 'ignore').decode() if cadata else None)

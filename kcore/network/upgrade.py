@@ -38,7 +38,8 @@ class Duplex(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._before: asyncio.BaseProtocol | None = None
         self._buffer = bytearray()
-        self._arrived, self._writable = asyncio.Event(), asyncio.Event()
+        self._arrived = asyncio.Event()
+        self._writable = asyncio.Event()
         self._writable.set()
         self._ended = False
         self.lost = asyncio.Event()
@@ -80,7 +81,8 @@ class Duplex(asyncio.Protocol):
 
     def adopt(self, transport: asyncio.Transport, before: asyncio.BaseProtocol) -> None:
         """Take over a transport from another protocol, which is still told when the connection ends."""
-        self._before, self._transport = before, transport
+        self._before = before
+        self._transport = transport
         transport.set_protocol(self)
         transport.resume_reading()
 
@@ -161,7 +163,8 @@ async def take_over(request: web.BaseRequest, headers: Headers) -> Duplex:
 
 def unchunked(raw: bytes) -> tuple[bytes, bool]:
     """Decode a chunked body so far, and tell whether it is complete. Malformed data ends it."""
-    found, rest = b'', raw
+    found = b''
+    rest = raw
     while b'\r\n' in rest:
         size, _, rest = rest.partition(b'\r\n')
         try:
@@ -170,7 +173,8 @@ def unchunked(raw: bytes) -> tuple[bytes, bool]:
             return found, True
         if length <= 0:
             return found, True
-        found, rest = found + rest[:length], rest[length:].removeprefix(b'\r\n')
+        found = found + rest[:length]
+        rest = rest[length:].removeprefix(b'\r\n')
     return found, False
 
 
@@ -254,7 +258,8 @@ async def join(a: Duplex, b: Duplex, *, split: Callable[[bytes], Iterable[bytes]
         except ConnectionError:
             return
 
-    forth, back = tasks.start_detached('tunnel forth', pump(a, b)), tasks.start_detached('tunnel back', pump(b, a))
+    forth = tasks.start_detached('tunnel forth', pump(a, b))
+    back = tasks.start_detached('tunnel back', pump(b, a))
     try:
         await asyncio.wait({forth, back}, return_when=asyncio.FIRST_COMPLETED)
     finally:

@@ -113,7 +113,8 @@ class SimDisk:
     def _tear(self, file: _File) -> None:
         """Tear a file, as if one sector of its unsynced part was never written."""
         at = self._rng.randrange(file.durable, len(file.data))
-        lo, hi = max(file.durable, at - at % SECTOR), min(len(file.data), at - at % SECTOR + SECTOR)
+        lo = max(file.durable, at - at % SECTOR)
+        hi = min(len(file.data), at - at % SECTOR + SECTOR)
         file.data[lo:hi] = bytes(hi - lo)
 
     def damage(self, path: Path, offset: int, bit: int = 0) -> None:

@@ -137,14 +137,16 @@ class LiveLoop(SimLoop):
 
     def _take_due(self) -> float:
         """Make the due timers ready. Returns the time until the next one."""
-        timers, now = self._timers, self.time()
+        timers = self._timers
+        now = self.time()
         while timers and (timers[0][0] <= now or timers[0][2].cancelled()):
             if not (handle := heappop(timers)[2]).cancelled():
                 self._ready.append(handle)
         return timers[0][0] - now if timers else math.inf
 
     def _work_on(self) -> None:
-        self._busy_turns, self._stuck_s = self._busy_turns + 1, 0.0
+        self._busy_turns = self._busy_turns + 1
+        self._stuck_s = 0.0
         if not self._busy_turns % POLL_TURNS:
             self._poll(0)
         if not self._busy_turns % CREEP_TURNS and not (self.modes['real'] or self.frozen):
@@ -173,7 +175,8 @@ class LiveLoop(SimLoop):
                 self._stuck_s = 0.0
                 raise Deadlock('every task waits, and the clock is frozen')
         elif (outside.has_jobs and not self.modes['forced']) or outside.may_react():
-            began, most_s = time.monotonic(), min(next_s, REACTION_S)
+            began = time.monotonic()
+            most_s = min(next_s, REACTION_S)
             self._poll(most_s)
             self.leap(min(next_s, _on_grid(min(time.monotonic() - began, most_s))))
         else:

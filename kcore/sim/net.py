@@ -86,7 +86,8 @@ class Switch:
 
     def listen(self, host: str, port: int, factory: ProtocolFactory) -> tuple[str, int]:
         if not port:
-            port, self._next_port = self._next_port, self._next_port + 1
+            port = self._next_port
+            self._next_port = self._next_port + 1
         if (host, port) in self._listeners:
             raise OSError(errno.EADDRINUSE, f'{os.strerror(errno.EADDRINUSE)}: {host}:{port}')
         self._listeners[host, port] = factory, copy_context()
@@ -129,7 +130,8 @@ class SimTransport(asyncio.Transport):
         super().__init__({'peername': (remote, 0), 'sockname': (local, 0)})
         self._context = context
         self._switch = switch
-        self.local, self.remote = local, remote
+        self.local = local
+        self.remote = remote
         self.protocol = protocol
         self._loop = asyncio.get_running_loop()
         self._out: deque[bytes | None] = deque()
@@ -214,7 +216,8 @@ class SimTransport(asyncio.Transport):
         if self.peer._lost:  # the peer has forgotten this connection and answers with a reset
             self._loop.call_soon(self.abort, context=self._context)
             return
-        segments, ended = [], False
+        segments = []
+        ended = False
         while self._out and not ended:
             segment = self._out.popleft()
             ended = segment is None

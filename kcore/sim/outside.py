@@ -90,7 +90,9 @@ class CountedSocket:
     """A connected socket that counts its bytes, for asyncio's transports."""
 
     def __init__(self, sock: socket.socket, outside: Outside, *, accepted: bool) -> None:
-        self._socket, self._sockets, self.accepted = sock, outside.sockets, accepted
+        self._socket = sock
+        self._sockets = outside.sockets
+        self.accepted = accepted
         self._outside = outside
         self.sent = self.received = 0
         self.sent_last = self.paired = False

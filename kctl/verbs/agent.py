@@ -84,7 +84,8 @@ def command(
         from knode.agent.discovery import Invitation, discover  # noqa: PLC0415
         from knode.agent.join import Credentials  # noqa: PLC0415
 
-    env, urls = Env.real(), tuple(url(s) for s in servers.split(',') if s)
+    env = Env.real()
+    urls = tuple(url(s) for s in servers.split(',') if s)
     secret = cache(lambda: join_token(token, token_file, env))
     if not (Layout.load(data_dir, env) or Layout(data_dir)).has_peers:
         if not urls:

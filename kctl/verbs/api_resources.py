@@ -28,7 +28,9 @@ from kubeling.text.columns import aligned
 @click.option('--no-headers', is_flag=True, help='Print no header line.')
 def command(session: Session, **options: Any) -> None:
     """Print the resources of the server."""
-    output, namespaced, api_group = options['output'], options['namespaced'], options['api_group']
+    output = options['output']
+    namespaced = options['namespaced']
+    api_group = options['api_group']
     if output not in ('', 'wide', 'name'):
         raise CommandError(f'--output {output} is not available')
     needed = {v for v in options['verbs'].split(',') if v}

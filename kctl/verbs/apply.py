@@ -51,13 +51,15 @@ def command(session: Session, **options: Any) -> None:
     writer = Writer(session, options, MANAGER)
     if options['server_side'] and writer.offline:
         raise CommandError("--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)")
-    found, applied = objects(session, options, read=False), []
+    found = objects(session, options, read=False)
+    applied = []
     if not found and not session.failures:
         raise CommandError('no objects passed to apply')
     for target, obj in found:
         with session.going_on(target.doing('applying')):
             if options['server_side']:
-                done, after = 'serverside-applied', _server_side(session, options, target, obj)
+                done = 'serverside-applied'
+                after = _server_side(session, options, target, obj)
             else:
                 done, after = _client_side(session, writer, target, annotated(obj))
             if writer.format.name in ('', 'name') or len(found) == 1:
@@ -75,7 +77,8 @@ def _server_side(session: Session, options: dict[str, Any], target: Target, obj:
 
     Source: kubectl pkg/cmd/apply/apply.go (migrateToSSAIfNecessary), client-go util/csaupgrade.
     """
-    manager, force = options['field_manager'] or SERVER_SIDE_MANAGER, str(options['force_conflicts']).lower()
+    manager = options['field_manager'] or SERVER_SIDE_MANAGER
+    force = str(options['force_conflicts']).lower()
     writer = Writer(session, options, manager)
     try:
         after = writer.patch(target.path, 'apply', obj, {}, force=force)

@@ -88,7 +88,8 @@ def restore(
         from kubeling.cluster.machines import launch  # noqa: PLC0415
         from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
-    env, data = Env.real(), data_dir.resolve()
+    env = Env.real()
+    data = data_dir.resolve()
     if check:
         return print(*restoring.describe(file, passphrase(passphrase_file, env, new=False)), sep='\n')
     wishes = restoring.Wishes(**given | {'leave': frozenset(given['leave'])})

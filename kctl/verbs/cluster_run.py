@@ -68,7 +68,8 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
     try:
         ctx = click.get_current_context()
         shape |= configfile.user_defaults(ctx, shape, Env.real())
-        source, trust = shape.pop('source'), shape.pop('trust')
+        source = shape.pop('source')
+        trust = shape.pop('trust')
         if source and ctx.get_parameter_source('nodes') is click.core.ParameterSource.DEFAULT:
             shape['nodes'] = None
         if logs:

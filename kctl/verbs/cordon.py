@@ -35,7 +35,8 @@ def uncordon(session: Session, **options: Any) -> None:
 
 
 def _set(session: Session, options: dict[str, Any], *, unschedulable: bool) -> None:
-    word, args = 'cordoned' if unschedulable else 'uncordoned', options['args']
+    word = 'cordoned' if unschedulable else 'uncordoned'
+    args = options['args']
     if args and options['selector']:
         raise CommandError('cannot specify both a node name and a --selector option')
     writer = writing.Writer(session, options)

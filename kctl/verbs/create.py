@@ -51,7 +51,8 @@ def command(session: Session, **options: Any) -> None:
 
     `create user alice --group dev` prints a kubeconfig with a certificate of its own.
     """
-    args, writer = options['args'], Writer(session, options, 'kctl-create')
+    args = options['args']
+    writer = Writer(session, options, 'kctl-create')
     if args[:1] == ('user',):
         _allow(('groups', 'lasts'))
         if len(args) != 2:
@@ -89,6 +90,7 @@ def _from_files(session: Session, writer: Writer, options: dict[str, Any]) -> No
         raise CommandError('no objects passed to create')
     for manifest in found:
         with session.going_on(manifest.doing('creating')):
-            resource, obj = resolve(session, manifest).resource, manifest.obj
+            resource = resolve(session, manifest).resource
+            obj = manifest.obj
             path = resource.path(obj['metadata'].get('namespace'))
             writer.report(writer.send('POST', path, annotated(obj) if options['save_config'] else obj), 'created')

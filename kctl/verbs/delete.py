@@ -55,7 +55,8 @@ def command(session: Session, **options: Any) -> None:
     """Delete objects: `delete pod x`, `delete -f file`, `delete pods -l app=x`."""
     if options['output'] not in ('', 'name'):
         raise CommandError(f"unexpected -o output mode: {options['output']}. We only support '-o name'")
-    deadline, body = seconds(options['timeout']), _options(options)
+    deadline = seconds(options['timeout'])
+    body = _options(options)
     targets = [target for target, _ in objects(session, options, read=False)]
     if session.flags.namespace and not options['all_namespaces'] and any(not t.namespace for t in targets):
         warn('Warning: deleting cluster-scoped resources, not scoped to the provided namespace')
@@ -109,7 +110,8 @@ def _uid(answer: Obj) -> str:
 
 
 def _await_gone(session: Session, deleted: Sequence[tuple[Target, str]], deadline: float) -> None:
-    clock, idle = Env.real().clock, threading.Event()
+    clock = Env.real().clock
+    idle = threading.Event()
     give_up = clock.monotonic() + deadline if deadline else None
     for target, uid in deleted:
         pause = POLL_S

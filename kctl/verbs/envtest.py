@@ -36,11 +36,13 @@ def command(parts: tuple[str, ...], kubernetes_version: str | None, folder: Path
     try:
         switch = switches.highest(parts)
         if kubernetes_version is not None:
-            release, source = f'1.{minor_of(kubernetes_version)}', ''
+            release = f'1.{minor_of(kubernetes_version)}'
+            source = ''
         elif asked := assets.asked(Path.cwd(), env):
             release, source = nearest.release(*asked, lambda text: warn(f'Warning: {text}.')), f' (from {asked[1]})'
         else:
-            release, source = DEFAULT.release, ''
+            release = DEFAULT.release
+            source = ''
         variables = assets.write(folder, release, switch, env)
     except BadSetting as e:
         raise CommandError(str(e)) from None

@@ -81,7 +81,8 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
         from kcore.env import Env  # noqa: PLC0415
         from kcore.network import http  # noqa: PLC0415
 
-    config, server = session.config, session.http.server
+    config = session.config
+    server = session.http.server
     async with http.session(Env.real(), headers=session.http.headers, raise_for_status=_check_upgrade) as web:
         try:
             connection = web.ws_connect(
@@ -116,7 +117,8 @@ async def _talk(ws: aiohttp.ClientWebSocketResponse, options: dict[str, Any]) ->
         async for message in ws:
             if not isinstance(message.data, bytes) or not message.data:
                 continue
-            channel, data = message.data[0], message.data[1:]
+            channel = message.data[0]
+            data = message.data[1:]
             if channel == STATUS:
                 return _exit_code(json.loads(data))
             if channel in (STDOUT, STDERR):

@@ -73,7 +73,8 @@ def _ports(obj: Obj, options: dict[str, Any]) -> list[Obj]:
     numbers = list(declared) if options['port'] is None else [options['port']]
     if not numbers and options['cluster_ip'] != 'None':
         raise CommandError("couldn't find port via --port flag or introspection")
-    target, ports = options['target_port'], []
+    target = options['target_port']
+    ports = []
     for n, number in enumerate(numbers, 1):
         protocols = [options['protocol']] if options['protocol'] else declared.get(number, ['TCP'])
         for protocol in protocols:

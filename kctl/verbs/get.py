@@ -76,7 +76,8 @@ class Getting:
     """One invocation of `kctl get`."""
 
     def __init__(self, session: Session, options: dict[str, Any]) -> None:
-        self.session, self.options = session, options
+        self.session = session
+        self.options = options
         self.format = printers.Format(
             options['output'], tables=True, headers=not options['no_headers'], managed=options['show_managed_fields']
         )
@@ -103,7 +104,8 @@ class Getting:
 
     def tables(self, chosen: Sequence[Chosen]) -> None:
         """Tables of several resources are separated by an empty line, their rows named `pod/x`."""
-        several, shown = len({each.known for each in chosen}) > 1, False
+        several = len({each.known for each in chosen}) > 1
+        shown = False
         for _, group in itertools.groupby(self._each(chosen), lambda pair: pair[0].known):
             pairs = list(group)
             tables = [_table(page) for _, page in pairs]
@@ -141,7 +143,8 @@ class Getting:
         if self.options['sort_by'] or self.options['subresource']:
             raise CommandError('--sort-by and --subresource cannot be used with a watch')
         [what] = chosen
-        printer, pages = self._printer(what, several=False), list(self._pages(what))
+        printer = self._printer(what, several=False)
+        pages = list(self._pages(what))
         for page in () if self.options['watch_only'] else pages:
             self._show([page] if self.as_table else _items(what, page), printer)
         seen = pages[0]['metadata'].get('resourceVersion')
@@ -151,7 +154,8 @@ class Getting:
         else:
             params |= {'labelSelector': what.labels, 'fieldSelector': what.fields}
         for line in self.session.http.lines(what.known.resource.path(what.namespace), params, **self.how):
-            kind, obj = (event := json.loads(line))['type'], event['object']
+            kind = (event := json.loads(line))['type']
+            obj = event['object']
             if kind == 'ERROR':
                 raise Refused(obj)
             if kind != 'BOOKMARK' and not (kind == 'ADDED' and obj['metadata'].get('resourceVersion') == seen):

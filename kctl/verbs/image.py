@@ -29,7 +29,8 @@ from kubeling.text.columns import aligned
 
 ARCHIVES = ('.tar', '.tgz', '.gz', '.zst', '.xz', '.bz2')
 MB = 1_000_000
-TERMINAL_PERIOD_S, LOG_PERIOD_S = 0.1, 2.0
+TERMINAL_PERIOD_S = 0.1
+LOG_PERIOD_S = 2.0
 NODES = click.option('--node', 'nodes', multiple=True, help='Only this node; may be repeated. Default: all nodes.')
 
 
@@ -210,11 +211,13 @@ def _load(platforms: Sequence[ArchivedImage], node: Node, report: Callable[[str]
         'sizes': [layer.size for layer in image.layers],
         'sent': missing,
     }
-    header, progress = json.dumps(upload).encode(), _Progress(f'{node.name}: {image.names[0]}')
+    header = json.dumps(upload).encode()
+    progress = _Progress(f'{node.name}: {image.names[0]}')
 
     def body() -> Iterator[bytes]:
         yield header
-        sent, total = 0, sum(layer.size for layer in layers)
+        sent = 0
+        total = sum(layer.size for layer in layers)
         for chunk in (chunk for layer in layers for chunk in layer.chunks()):
             yield chunk
             sent += len(chunk)
@@ -255,13 +258,17 @@ class _Progress:
     """Progress on standard error. A terminal gets one line that is overwritten, a log a line every few seconds."""
 
     def __init__(self, title: str) -> None:
-        self._title, self._clock, self._terminal = title, RealClock(), sys.stderr.isatty()
-        self._shown_s, self._text = self._clock.monotonic(), ''
+        self._title = title
+        self._clock = RealClock()
+        self._terminal = sys.stderr.isatty()
+        self._shown_s = self._clock.monotonic()
+        self._text = ''
 
     def show(self, text: str) -> None:
         now = self._clock.monotonic()
         if text != self._text and now - self._shown_s >= (TERMINAL_PERIOD_S if self._terminal else LOG_PERIOD_S):
-            self._shown_s, self._text = now, text
+            self._shown_s = now
+            self._text = text
             print(f'{self._title}: {text}', end='\x1b[K\r' if self._terminal else '\n', file=sys.stderr, flush=True)
 
     def follow(self, lines: Iterable[bytes]) -> None:

@@ -33,7 +33,8 @@ from kubeling.text import durations
 
 VERSION = '0.33.0'
 """The release of kind whose commands these are. Scripts compare it."""
-NAME_VARIABLE, DEFAULT_NAME = 'KIND_CLUSTER_NAME', 'kind'
+NAME_VARIABLE = 'KIND_CLUSTER_NAME'
+DEFAULT_NAME = 'kind'
 _QUIET = 'kctl.kind.quiet'
 
 
@@ -88,7 +89,8 @@ class _Command(Verb):
 class _Group(Commands):
     """kind takes its global flags at every level."""
 
-    command_class, group_class = _Command, type
+    command_class = _Command
+    group_class = type
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -158,7 +160,9 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     else:
         read = config.parse(files.read(Path(source)) if source else config.DEFAULT, source)
     name = name or os.environ.get(NAME_VARIABLE) or read.name or DEFAULT_NAME
-    data, target, defaults = clusters.data_of(name), kubeconfig.target(file), _user_defaults(env)
+    data = clusters.data_of(name)
+    target = kubeconfig.target(file)
+    defaults = _user_defaults(env)
     kubeconfig.check(target, data, env)
     planned = plan.plan(read, name, image, _warn)
     gates = [f'{gate}={str(state).lower()}' for gate, state in read.feature_gates.items()]

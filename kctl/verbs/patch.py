@@ -34,7 +34,8 @@ def command(session: Session, text: str | None, patch_file: str | None, kind: st
         raise CommandError('must specify --patch or --patch-file containing the contents of the patch')
     if kind not in ('json', 'merge', 'strategic'):
         raise CommandError(f'--type must be one of [json merge strategic], not "{kind}"')
-    patch, below = _parse(text or read(Path(patch_file or '')), patch_file or '--patch'), options['subresource']
+    patch = _parse(text or read(Path(patch_file or '')), patch_file or '--patch')
+    below = options['subresource']
     writer = writing.Writer(session, options, 'kctl-patch')
     for target, _ in objects(session, options, read=False):
         with session.going_on():

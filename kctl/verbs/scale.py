@@ -27,7 +27,8 @@ def command(session: Session, replicas: int, current_replicas: int, **options: A
     """Set a new size: `scale deployment hello --replicas=3`."""
     if replicas < 0:
         raise CommandError('The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0')
-    writer, change = writing.Writer(session, options), {'spec': {'replicas': replicas}}
+    writer = writing.Writer(session, options)
+    change = {'spec': {'replicas': replicas}}
     found = objects(session, options, read=not options['files'])
     if not found and not session.failures:
         raise CommandError('no objects passed to scale')

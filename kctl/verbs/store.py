@@ -74,7 +74,8 @@ def move(data_dir: Path, to: str) -> None:
 
     if to != BUILTIN and not to.startswith(external_store.SCHEME):
         raise ClusterError(f'--to must be "{BUILTIN}" or begin with {external_store.SCHEME}.')
-    env, url = Env.real(), '' if to == BUILTIN else external_store.normalized(to, '--to')
+    env = Env.real()
+    url = '' if to == BUILTIN else external_store.normalized(to, '--to')
     with exclusive(loaded(data_dir, env), env, click.echo):
         require_server(old := loaded(data_dir, env))
         if old.storage == url:

@@ -74,7 +74,8 @@ def _share(used: int, of: str | None) -> str:
 @click.option('--no-headers', is_flag=True, help='Print no header line.')
 def pod(session: Session, name: str, **options: Any) -> None:
     """CPU and memory of pods."""
-    wide, parts = options['all_namespaces'], options['containers']
+    wide = options['all_namespaces']
+    parts = options['containers']
     where = '' if wide else f'/namespaces/{session.namespace}'
     items = _ask(session, f'{METRICS}{where}/pods', name, options['selector'])
     if not items:

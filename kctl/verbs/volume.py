@@ -81,7 +81,8 @@ def save(session: Session, name: str, file: str, passphrase_file: Path | None) -
     with imports.quickly():
         from kubeling.cluster.archives.backup import single, volumes  # noqa: PLC0415
 
-    env, fleet = Env.real(), volumes.Fleet(session.http)
+    env = Env.real()
+    fleet = volumes.Fleet(session.http)
     volume = single.find(fleet, name, session.namespace)
     single.save(fleet, volume, Path(file), passphrase(passphrase_file, env, new=True), env)
     say(f'{volume} is saved in {file}.')
@@ -100,7 +101,8 @@ def restore(session: Session, name: str, file: Path, source: str | None, passphr
         from kubeling.cluster.archives.backup import single, volumes  # noqa: PLC0415
 
     fleet = volumes.Fleet(session.http)
-    volume, secret = single.find(fleet, name, session.namespace), passphrase(passphrase_file, Env.real(), new=False)
+    volume = single.find(fleet, name, session.namespace)
+    secret = passphrase(passphrase_file, Env.real(), new=False)
     notes = single.restore(session.http, fleet, volume, file, secret, source=source or '')
     say('\n'.join([f'{volume} is restored.', *notes]))
 
@@ -148,7 +150,8 @@ def _status(local: Obj, volume: Obj | None, has_content: bool) -> str:
 
 
 def _row(local: Obj, volume: Obj | None, has_content: bool) -> list[str]:
-    spec, status = local['spec'], status_of(local)
+    spec = local['spec']
+    status = status_of(local)
     return [
         name_of(local),
         (claim_key(volume) if volume else spec.get('owner')) or '-',
@@ -162,7 +165,8 @@ def _row(local: Obj, volume: Obj | None, has_content: bool) -> list[str]:
 
 
 def _hand_made_row(volume: Obj) -> list[str]:
-    phase, size = get_path(volume, 'status.phase'), get_path(volume, 'spec.capacity.storage')
+    phase = get_path(volume, 'status.phase')
+    size = get_path(volume, 'spec.capacity.storage')
     return [
         name_of(volume),
         claim_key(volume) or '-',

@@ -40,8 +40,11 @@ WEEK_S = 7 * 24 * 3600.0
 @writing.OUTPUT
 def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
     """Wait: `wait --for=condition=Available deploy/hello --timeout=60s`."""
-    conditions, forms = [predicate(text) for text in what], {text.lower() for text in what}
-    writer, clock, timeout = writing.Writer(session, options), Env.real().clock, seconds(options['timeout'])
+    conditions = [predicate(text) for text in what]
+    forms = {text.lower() for text in what}
+    writer = writing.Writer(session, options)
+    clock = Env.real().clock
+    timeout = seconds(options['timeout'])
     end = clock.monotonic() + (WEEK_S if timeout < 0 else timeout)
 
     def left() -> float:

@@ -33,12 +33,14 @@ class Frontend:
             'metadata': merge_patch(metadata, {'labels': LABELS}),
             'spec': {'type': 'LoadBalancer', 'allocateLoadBalancerNodePorts': False, 'ports': numbered, **spec},
         }
-        self._plan, key = plan, key_of(wanted)
+        self._plan = plan
+        key = key_of(wanted)
         self._service = found = plan.get(SERVICES, key) or {}
         self.refusal = ''
         """Why there will be no address without the user's help."""
         if found and not is_managed(found):
-            self._service, self.refusal = {}, f'Service {key} exists and does not belong to this controller'
+            self._service = {}
+            self.refusal = f'Service {key} exists and does not belong to this controller'
         elif (merged := merge_patch(found, wanted)) != found:
             plan.write(Write('update' if found else 'create', SERVICES, merged, cause))
         elif (assigned := get_condition(found, CONDITION)) and assigned['status'] == 'False':
@@ -52,7 +54,8 @@ class Frontend:
 
     def serve(self, port: int, site: Site) -> str:
         """Serve a site at this port. Returns why that is impossible, or an empty string."""
-        spec, port = spec_of(self._service), self.port(port)
+        spec = spec_of(self._service)
+        port = self.port(port)
         if not self.entries:
             return ''
         ranges = spec.get('loadBalancerSourceRanges') or annotations_of(self._service).get(RANGES, '').split(',')

@@ -31,7 +31,8 @@ class Annotations:
     """The annotations of one Ingress. Reading one consumes it, and those that are left get a warning."""
 
     def __init__(self, plan: Plan, ingress: Obj, *, redirects_to_tls: bool) -> None:
-        self._plan, self._ingress = plan, ingress
+        self._plan = plan
+        self._ingress = ingress
         self._left = {k.removeprefix(PREFIX): v for k, v in annotations_of(ingress).items() if k.startswith(PREFIX)}
         self.has_variables = any('$' in value for value in self._left.values())
         self.has_groups = any(re.search(r'\$\{?\d', value) for value in self._left.values())
@@ -115,7 +116,8 @@ class Annotations:
         from kingress.routing.passwords import basic_auth  # noqa: PLC0415 — slow to import and rarely needed
 
         own = namespace_of(self._ingress)
-        name, realm = self._left.pop('auth-secret', '').removeprefix(f'{own}/'), self._left.pop('auth-realm', '')
+        name = self._left.pop('auth-secret', '').removeprefix(f'{own}/')
+        realm = self._left.pop('auth-realm', '')
         if kind != 'basic' or self._left.pop('auth-secret-type', 'auth-file') != 'auth-file':
             raise ValueError('only basic with an auth-file is supported')
         if not name or '/' in name:

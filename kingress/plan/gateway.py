@@ -27,7 +27,9 @@ PROTOCOLS = 'HTTP', 'HTTPS'
 
 class Listener:
     def __init__(self, plan: Plan, gateway: Obj, spec: Obj) -> None:
-        self._plan, self._gateway, self.spec = plan, gateway, spec
+        self._plan = plan
+        self._gateway = gateway
+        self.spec = spec
         self.port: int = spec['port']
         self.host: bytes = spec.get('hostname', '').encode()
         self.tls: bool = spec['protocol'] == 'HTTPS'
@@ -137,7 +139,8 @@ class Listener:
 
 class Gateway:
     def __init__(self, plan: Plan, obj: Obj) -> None:
-        self._plan, self.obj = plan, obj
+        self._plan = plan
+        self.obj = obj
         self.listeners = [Listener(plan, obj, spec) for spec in obj['spec']['listeners']]
         self._frontend: Frontend | None = None
         self._asked: str | None = next((a.get('value') or None for a in spec_of(obj).get('addresses') or ()), None)
@@ -187,7 +190,8 @@ class Gateway:
 
     async def finish(self) -> None:
         """Serve the Gateway and compute its status. Call it after all routes are attached."""
-        obj, frontend = self.obj, self._frontend
+        obj = self.obj
+        frontend = self._frontend
         programmed = (
             await self._serve(frontend) if frontend else Verdict(False, 'Invalid', 'the Gateway is not accepted')
         )

@@ -59,7 +59,8 @@ def _select(plan: Plan) -> list[Obj]:
     own = sorted(name for name in served if served[name])
     served[''] = any(served[name_of(c)] and annotations_of(c).get(DEFAULT_MARK) == 'true' for c in classes)
     served.setdefault(NGINX, bool(own))
-    key, ours = key_of({'metadata': SERVICE}), []
+    key = key_of({'metadata': SERVICE})
+    ours = []
     address = _status_entries(plan.entries(plan.get(SERVICES, key) or {}))
     for ingress in plan.oldest_first(INGRESSES):
         name = class_of(ingress)
@@ -98,14 +99,17 @@ class _Table:
     """
 
     def __init__(self, plan: Plan, frontend: Frontend) -> None:
-        self._plan, self._frontend, self._tls = plan, frontend, Certificates(plan)
+        self._plan = plan
+        self._frontend = frontend
+        self._tls = Certificates(plan)
         self.hosts: dict[bytes, Paths] = defaultdict(Paths)
         self._owners: dict[tuple[bytes, str, bytes], Obj] = {}
         self._with_regex: set[tuple[str, bytes]] = set()
         self._closed_by: dict[tuple[str, bytes], Obj] = {}
 
     async def fill(self, ingresses: list[Obj]) -> Contexts:
-        plan, served = self._plan, []
+        plan = self._plan
+        served = []
         for ingress in ingresses:
             await plan.pause()
             with plan.alone(ingress):
@@ -128,7 +132,9 @@ class _Table:
         return contexts
 
     def _survey(self, ingress: Obj, notes: Annotations) -> None:
-        namespace, paths, hosts = namespace_of(ingress), _paths_of(ingress), hosts_of(ingress)
+        namespace = namespace_of(ingress)
+        paths = _paths_of(ingress)
+        hosts = hosts_of(ingress)
         self._with_regex |= {(namespace, host) for host, entry in paths if notes.is_regex(entry.get('path') or '/')}
         if notes.closes_hosts:
             self._closed_by |= {(namespace, host): ingress for host in hosts}
@@ -151,13 +157,18 @@ class _Table:
         before (`/admin` for the prefix `/admin/`), and a pattern adds the other cases and endings without RE2.
         Source: kubernetes/ingress-nginx, docs/user-guide/ingress-path-matching.md.
         """
-        plan, text, kind = self._plan, entry.get('path') or '/', KINDS[entry['pathType']]
-        path, regex, expression = decoded(text), notes.is_regex(text), b'(?i)' + text.encode()
+        plan = self._plan
+        text = entry.get('path') or '/'
+        kind = KINDS[entry['pathType']]
+        path = decoded(text)
+        regex = notes.is_regex(text)
+        expression = b'(?i)' + text.encode()
         special = regex and not SPECIAL.isdisjoint(text)
         key = (host, 'pattern', expression) if special and kind != 'exact' else (host, kind, path)
         if (owner := self._owners.setdefault(key, ingress)) is not ingress:
             plan.warn(ingress, 'Conflict', f'Ingress {key_of(owner)} already serves {host.decode()}{text[:200]}')
-        rule, pattern = CLOSED, outline(text.encode()) if special else None
+        rule = CLOSED
+        pattern = outline(text.encode()) if special else None
         with plan.alone(ingress):
             try:
                 if pattern:
@@ -196,7 +207,8 @@ class _Table:
         """Build the rule for `entry`, which is a path with its backend, or only a backend."""
         if self._is_closed(ingress, host):
             return CLOSED
-        ref, chain = entry['backend'], [*notes.filters]
+        ref = entry['backend']
+        chain = [*notes.filters]
         if notes.rewriting and 'pathType' in entry and notes.rewrites(entry.get('path') or '/'):
             chain.append(notes.rewriting)
         if notes.always_to_tls or (notes.to_tls and not self._tls.secure.isdisjoint(patterns(host, deep=False))):
@@ -204,7 +216,8 @@ class _Table:
         try:
             if 'service' not in ref:
                 raise Unusable('InvalidKind', 'only Services can be backends')
-            name, port = ref['service']['name'], ref['service']['port']
+            name = ref['service']['name']
+            port = ref['service']['port']
             port = port.get('number') or port['name']
             if notes.has_variables:
                 values = namespace_of(ingress), name_of(ingress), name, str(port), entry.get('path') or '/'

@@ -50,7 +50,8 @@ class Unusable(ValueError):
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
-        self.reason, self.verdict = reason, Verdict(False, reason, message)
+        self.reason = reason
+        self.verdict = Verdict(False, reason, message)
 
 
 class Write(NamedTuple):
@@ -164,7 +165,8 @@ class Plan:
             tcp = [p for p in spec_of(service).get('ports') or () if p.get('protocol', 'TCP') == 'TCP']
             self._ports[key] = {p['port']: p for p in tcp} | {p['name']: p for p in tcp if 'name' in p}
         found = self._ports[key].get(port, {})
-        wire, number = WIRES.get(found.get('appProtocol', '').lower(), Wire()), found.get('port', port)
+        wire = WIRES.get(found.get('appProtocol', '').lower(), Wire())
+        number = found.get('port', port)
         if spec_of(service).get('type') == 'ExternalName' and isinstance(number, int):
             name = service['spec']['externalName']
             self._check_external(service)
@@ -204,7 +206,8 @@ class Plan:
     def referenced(self, source: Obj, ref: Obj, kind: str) -> str:
         """The key of a core object that a Gateway or route refers to. Raises Unusable without a ReferenceGrant."""
         own = namespace_of(source)
-        namespace, name = ref.get('namespace') or own, ref['name']
+        namespace = ref.get('namespace') or own
+        name = ref['name']
         if namespace != own and self._granted(namespace, source['kind'], own).isdisjoint({(kind, name), (kind, None)}):
             text = f'no ReferenceGrant in namespace {namespace} lets {source["kind"]}s of {own} use {kind} {name}'
             raise Unusable('RefNotPermitted', text)

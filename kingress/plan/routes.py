@@ -55,7 +55,8 @@ async def _plan_route(
     """
     old = status_of(route).get('parents') or []
     before = [entry for entry in old if entry['controllerName'] == CONTROLLER]
-    ours, rules = [], None
+    ours = []
+    rules = None
     attached: dict[Listener, bool] = {}
     policies: set[tuple[str, str]] = set()
     for ref in spec_of(route).get('parentRefs') or ():
@@ -107,7 +108,8 @@ def _attach(route: Obj, rules: Rules, ref: Obj, gateway: Gateway, attached: dict
         accepted = Verdict(False, 'NotAllowedByListeners', "no listener's allowedRoutes admit this kind and namespace")
     elif not any(attached[one] for one in allowing):
         accepted = Verdict(False, 'NoMatchingListenerHostname', 'no listener matches a host name of the route')
-    verdicts, mistakes = {'Accepted': accepted, 'ResolvedRefs': rules.resolved}, '; '.join(rules.invalid.values())
+    verdicts = {'Accepted': accepted, 'ResolvedRefs': rules.resolved}
+    mistakes = '; '.join(rules.invalid.values())
     if accepted.holds and rules.all_invalid:
         verdicts['Accepted'] = Verdict(False, 'UnsupportedValue', mistakes)
     elif accepted.holds and mistakes:

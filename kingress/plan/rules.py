@@ -42,7 +42,8 @@ class Rules:
     """
 
     def __init__(self, plan: Plan, route: Obj) -> None:
-        self._plan, self._route = plan, route
+        self._plan = plan
+        self._route = route
         self._grpc = route['kind'] == 'GRPCRoute'
         self.entries: list[Entry] = []
         self.resolved = Verdict()
@@ -61,10 +62,12 @@ class Rules:
         if count > MATCHES_MAX:
             self._refuse(f'the rules have {count} matches, the limit is {MATCHES_MAX}')
         for number, spec in enumerate(rules):
-            built, needs_prefix = self._invalid_rule, False
+            built = self._invalid_rule
+            needs_prefix = False
             with self._checking(number):
                 if not self.all_invalid:
-                    built, needs_prefix = self._rule(spec), _replaces_prefix(spec)
+                    built = self._rule(spec)
+                    needs_prefix = _replaces_prefix(spec)
             for match in spec.get('matches') or [{}]:
                 await self._plan.pause()
                 with self._checking(number):
@@ -88,7 +91,8 @@ class Rules:
         return self.entries
 
     def _refuse(self, why: str) -> None:
-        self.invalid[-1], self.all_invalid = why, True
+        self.invalid[-1] = why
+        self.all_invalid = True
 
     @contextmanager
     def _checking(self, number: int) -> Iterator[None]:
@@ -125,7 +129,8 @@ class Rules:
         return 'pattern', outline(expression.encode())._replace(matches=self._matcher(expression))
 
     def _path(self, match: Obj) -> tuple[PathKind, bytes | Pattern]:
-        kind, value = match.get('type'), match.get('value', '/')
+        kind = match.get('type')
+        value = match.get('value', '/')
         if kind == 'RegularExpression':
             return self._whole(value)
         if not value.startswith('/'):
@@ -133,7 +138,8 @@ class Rules:
         return 'exact' if kind == 'Exact' else 'prefix', decoded(f'/{value}')
 
     def _grpc_path(self, match: Obj) -> tuple[PathKind, bytes | Pattern]:
-        service, method = match.get('service', ''), match.get('method', '')
+        service = match.get('service', '')
+        method = match.get('method', '')
         if match.get('type') == 'RegularExpression':
             return self._whole(f'/(?:{service or "[^/]+"})/(?:{method or "[^/]+"})')
         return ('exact', f'/{service}/{method}'.encode()) if service and method else ('prefix', f'/{service}'.encode())
@@ -158,7 +164,8 @@ class Rules:
         )
 
     def _comparison(self, read: Callable[[Request, bytes], bytes | None], name: str, spec: Obj) -> Condition:
-        key, wanted = name.encode(), spec['value'].encode()
+        key = name.encode()
+        wanted = spec['value'].encode()
         if spec.get('type') != 'RegularExpression':
             return lambda request: read(request, key) == wanted
         fits = self._matcher(spec['value'])

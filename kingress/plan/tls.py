@@ -45,7 +45,9 @@ class Certificates:
         return chosen
 
     async def _offer(self, ingress: Obj, routed: set[tuple[str, bytes]]) -> None:
-        plan, namespace, hosts = self._plan, namespace_of(ingress), hosts_of(ingress)
+        plan = self._plan
+        namespace = namespace_of(ingress)
+        hosts = hosts_of(ingress)
         listed: Contexts = {}
         covered: Contexts = {}
         rest: Contexts = {}

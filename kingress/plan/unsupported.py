@@ -56,7 +56,8 @@ def refuse_policies(plan: Plan, gateways: Mapping[str, Collection[str]]) -> None
         with plan.alone(policy):
             old = status_of(policy).get('ancestors') or []
             new = [entry for entry in old if entry['controllerName'] != CONTROLLER]
-            before, ours = [entry for entry in old if entry not in new], []
+            before = [entry for entry in old if entry not in new]
+            ours = []
             for namespace, name in map(split_key, sorted(gateways.get(key_of(policy), ()))[: ANCESTORS_MAX - len(new)]):
                 ref = {'group': GROUP, 'kind': 'Gateway', 'name': name, 'namespace': namespace}
                 known = next((entry['conditions'] for entry in before if entry['ancestorRef'] == ref), None)

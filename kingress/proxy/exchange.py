@@ -70,7 +70,9 @@ class Exchange:
     _address: Address
 
     def __init__(self, session: Session, down: Downstream, request: Request) -> None:
-        self._session, self._down, self._request = session, down, request
+        self._session = session
+        self._down = down
+        self._request = request
         self._rule = _UNROUTED
         self._up: Upstream | None = None
         self._task: asyncio.Task[None] | None = None
@@ -84,7 +86,8 @@ class Exchange:
         self._reused = self._responding = self._done = self._client_full = False
 
     def start(self) -> None:
-        request, session = self._request, self._session
+        request = self._request
+        session = self._session
         try:
             if request.method not in _FORWARDED:
                 _check_method(request.method)
@@ -105,7 +108,9 @@ class Exchange:
         self.follow(rule)
 
     def follow(self, rule: Rule) -> None:
-        self._rule, backends, limits = rule, rule.backends, rule.limits
+        self._rule = rule
+        backends = rule.backends
+        limits = rule.limits
         if len(backends) > 1:
             self._backend = self._session.door.rng.choices(backends, [backend.weight for backend in backends])[0]
         else:
@@ -150,7 +155,8 @@ class Exchange:
             self.on_response(response)
 
     def _try_next(self) -> None:
-        backend, pool = self._backend, self._session.door.pool
+        backend = self._backend
+        pool = self._session.door.pool
         address = pool.choose(backend, self._request.affinity, self._tried)
         if address is None or len(self._tried) >= ENDPOINTS_TRIED_MAX:
             self.fail(self._failure[0], f'the backend {self._failure[1]}')
@@ -183,7 +189,8 @@ class Exchange:
 
     def _begin(self, up: Upstream) -> None:
         """Send the request to the backend. One that is complete by now keeps its body, so that it can be sent again."""
-        request, self._up = self._request, up
+        request = self._request
+        self._up = up
         if self._client_full:
             up.throttle(True)
         if request.ended:
@@ -191,7 +198,8 @@ class Exchange:
         else:
             self._down.throttle(False)
             up.begin(request)
-            self._passed, request.body = len(request.body), b''
+            self._passed = len(request.body)
+            request.body = b''
 
     def on_request_body(self) -> None:
         request = self._request
@@ -205,7 +213,8 @@ class Exchange:
             self._down.throttle(not request.ended)
         else:
             self._up.send(request)
-            self._passed, request.body = self._passed + len(request.body), b''
+            self._passed = self._passed + len(request.body)
+            request.body = b''
 
     def _refused_size(self) -> bool:
         limit = self._rule.limits.body_bytes
@@ -214,11 +223,14 @@ class Exchange:
         return self._done
 
     def on_response(self, response: Response) -> None:
-        up, down, self._quiet_s = self._up, self._down, 0
+        up = self._up
+        down = self._down
+        self._quiet_s = 0
         if response.ended:
             if self._client_full and up is not None:
                 up.throttle(False)
-            self._up, self._done = None, True
+            self._up = None
+            self._done = True
             if self._timer or self._mirrors:
                 self.cancel()
         if self._responding:
@@ -248,7 +260,8 @@ class Exchange:
         self._down.throttle(full)
 
     def on_client_full(self, full: bool) -> None:
-        self._client_full, self._quiet_s = full, 0
+        self._client_full = full
+        self._quiet_s = 0
         if self._up is not None:
             self._up.throttle(full)
 
@@ -256,11 +269,17 @@ class Exchange:
         self._quiet_s += 1
         limits = self._rule.limits
         if self._client_full:
-            limit, status, text = float(IDLE_S), 408, 'the client read nothing'
+            limit = float(IDLE_S)
+            status = 408
+            text = 'the client read nothing'
         elif self._request.ended or self._responding or self._backend.wire.http2:  # a gRPC stream may stay open
-            limit, status, text = limits.read_s, 504, 'the backend sent nothing'
+            limit = limits.read_s
+            status = 504
+            text = 'the backend sent nothing'
         else:
-            limit, status, text = limits.send_s, 408, 'the request body made no progress'
+            limit = limits.send_s
+            status = 408
+            text = 'the request body made no progress'
         if 0 < limit < self._quiet_s:
             self.fail(status, f'{text} for {limit:g} s')
 
@@ -276,7 +295,9 @@ class Exchange:
 
     def cancel(self) -> None:
         """Stop all work for this request."""
-        up, self._up, self._done = self._up, None, True
+        up = self._up
+        self._up = None
+        self._done = True
         if up is not None:
             up.abort()
         for pending in (self._task, self._timer):
@@ -298,9 +319,14 @@ class _Mirror:
     """The client of a copy of a request. It discards the response."""
 
     def __init__(self, session: Session, original: Request, backend: Backend) -> None:
-        self._door, self._request = session.door, copy.copy(original)
-        self._request.upgrade, self._request.after = b'', ()
-        self._copied, self._lag, self._throttled, self._open = len(original.body), 0, False, True
+        self._door = session.door
+        self._request = copy.copy(original)
+        self._request.upgrade = b''
+        self._request.after = ()
+        self._copied = len(original.body)
+        self._lag = 0
+        self._throttled = False
+        self._open = True
         self._door.mirrors += 1
         self._exchange = Exchange(session, self, self._request)
         self._exchange.follow(Rule((backend,), MIRROR_LIMITS))
@@ -313,7 +339,8 @@ class _Mirror:
         if self._lag > MIRROR_BYTES_MAX:
             self.abort()
         self._request.body += new
-        self._request.ended, self._request.trailers = original.ended, original.trailers
+        self._request.ended = original.ended
+        self._request.trailers = original.trailers
         self._exchange.on_request_body()
 
     def begin(self, message: Response) -> None:

@@ -40,7 +40,8 @@ class Outbox:
         self._waiting.append(connection)
 
     def _flush(self) -> None:
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for connection in waiting:
             connection.flush()
 
@@ -49,7 +50,8 @@ class Http1(asyncio.Protocol):
     transport: asyncio.Transport
 
     def __init__(self, outbox: Outbox) -> None:
-        self._outbox, self._unwritten = outbox, b''
+        self._outbox = outbox
+        self._unwritten = b''
         self._reading = True
         self.rest = b''
         """The bytes received after a whole message: further requests, or the start of another protocol."""
@@ -68,7 +70,8 @@ class Http1(asyncio.Protocol):
             self._unwritten = data
 
     def flush(self) -> None:
-        data, self._unwritten = self._unwritten, b''
+        data = self._unwritten
+        self._unwritten = b''
         if data and not self.transport.is_closing():
             self.transport.write(data)
 
@@ -79,7 +82,8 @@ def tunnel(first: object, second: object) -> None:
     assert isinstance(second, Http1)
     first.flush()
     second.flush()
-    up, down = _Tunnel(first), _Tunnel(second)
+    up = _Tunnel(first)
+    down = _Tunnel(second)
     up.attach(down)
     down.attach(up)
     for own, other in ((first, second), (second, first)):
@@ -92,7 +96,8 @@ class _Tunnel(End):
 
     def __init__(self, own: Http1) -> None:
         super().__init__()
-        self._own, self.transport = own, own.transport
+        self._own = own
+        self.transport = own.transport
         own.transport.set_protocol(self)
         own._read(True)
 

@@ -29,12 +29,18 @@ class Http1Backend(Http1):
         self.transport = cast('asyncio.Transport', transport)
 
     def begin(self, request: Request) -> None:
-        self._request, self._response, self._sent, self._chunked = request, None, request.ended, False
-        body, framing = request.body, b''
+        self._request = request
+        self._response = None
+        self._sent = request.ended
+        self._chunked = False
+        body = request.body
+        framing = b''
         if request.length != UNKNOWN:
             framing = b'Content-Length: %d\r\n' % request.length
         elif not request.ended or request.trailers:
-            framing, body, self._chunked = CHUNKED, chunk(request), True
+            framing = CHUNKED
+            body = chunk(request)
+            self._chunked = True
         elif body or request.method in _WITH_BODY:
             framing = b'Content-Length: %d\r\n' % len(body)
         if request.upgrade:
@@ -55,7 +61,9 @@ class Http1Backend(Http1):
         self.transport.abort()
 
     def data_received(self, data: bytes) -> None:
-        caller, parser, response = self.caller, self._parser, self._response
+        caller = self.caller
+        parser = self._parser
+        response = self._response
         if caller is None:
             self.abort()
             return
@@ -71,9 +79,11 @@ class Http1Backend(Http1):
         if not response.ended:
             self._response = response
         elif parser.keep_alive and self._sent and not self._full and not parser.rest.strip(b'\r\n'):
-            self.caller, self.idle[self] = None, 0
+            self.caller = None
+            self.idle[self] = 0
         elif response.upgrade:
-            self.caller, self.rest = None, parser.rest
+            self.caller = None
+            self.rest = parser.rest
         else:
             self.abort()
         caller.on_response(response)
@@ -95,7 +105,8 @@ class Http1Backend(Http1):
     def connection_lost(self, exc: Exception | None) -> None:
         self.idle.pop(self, None)
         self._parser.close()
-        caller, self.caller = self.caller, None
+        caller = self.caller
+        self.caller = None
         if caller is None:
             return
         if self._response is not None and self._parser.until_close and exc is None:

@@ -19,7 +19,8 @@ _BODILESS = frozenset({101, 204, 304})
 class Http1Client(Http1):
     def __init__(self, session: Session, transport: asyncio.Transport) -> None:
         super().__init__(session.door.pool.outbox)
-        self._session, self.transport = session, transport
+        self._session = session
+        self.transport = transport
         self._parser = RequestParser()
         self._exchange: Exchange | None = None
         self._request = Request()
@@ -74,7 +75,8 @@ class Http1Client(Http1):
     def _advance(self) -> None:
         """Go on to the next request if the previous one is answered and the client reads."""
         if self._exchange is None and not self._full and not self._over:
-            data, self.rest = self.rest, b''
+            data = self.rest
+            self.rest = b''
             self._read(True)
             self._on_head(data)
 
@@ -82,8 +84,12 @@ class Http1Client(Http1):
         self._write(b'HTTP/1.1 100 Continue\r\n\r\n')
 
     def begin(self, response: Response) -> None:
-        request, status, body, framing = self._request, response.status, response.body, b''
-        self._chunked, self._silent = False, status in _BODILESS or request.method == b'HEAD'
+        request = self._request
+        status = response.status
+        body = response.body
+        framing = b''
+        self._chunked = False
+        self._silent = status in _BODILESS or request.method == b'HEAD'
         if self._silent:
             body = b''
         if response.length != UNKNOWN:
@@ -91,11 +97,15 @@ class Http1Client(Http1):
         elif request.is_http10:
             self._last = True
         elif not self._silent:
-            framing, body, self._chunked = CHUNKED, chunk(response), True
+            framing = CHUNKED
+            body = chunk(response)
+            self._chunked = True
         if status == 101:
-            framing, self._tunnel = b'Connection: Upgrade\r\nUpgrade: %b\r\n' % response.upgrade, True
+            framing = b'Connection: Upgrade\r\nUpgrade: %b\r\n' % response.upgrade
+            self._tunnel = True
         elif self._last or not request.ended or not self._parser.keep_alive:
-            framing, self._last = framing + b'Connection: close\r\n', True
+            framing = framing + b'Connection: close\r\n'
+            self._last = True
         elif request.is_http10:
             framing += b'Connection: keep-alive\r\n'
         line = _STATUS_LINES.get(status) or b'HTTP/1.1 %d \r\n' % status
@@ -110,7 +120,8 @@ class Http1Client(Http1):
             self._answered()
 
     def _answered(self) -> None:
-        self._exchange, self._left_s = None, IDLE_S
+        self._exchange = None
+        self._left_s = IDLE_S
         if self._tunnel:
             self._over = True
         elif self._last:

@@ -18,7 +18,8 @@ Grown = dict['Passage', None]
 
 def split(fields: Iterable[Header], apart: Container[bytes]) -> tuple[bytes, dict[bytes, bytes]]:
     """The lines of the headers that are passed on, and the joined values of the others. Raises StreamViolation."""
-    kept, special = [], {}
+    kept = []
+    special = {}
     for field in fields:
         name, value = field
         if value.strip() != value:
@@ -47,7 +48,9 @@ class Passage(ABC):
     """The receiver of a stream, and one side of an exchange."""
 
     def __init__(self, stream: Stream, grown: Grown, incoming: Message) -> None:
-        self._stream, self._grown, self.incoming = stream, grown, incoming
+        self._stream = stream
+        self._grown = grown
+        self.incoming = incoming
         self._unsent = 0
         """The bytes that waited for the peer at the last look."""
         self._ended = self.is_over = False
@@ -102,7 +105,8 @@ class Passage(ABC):
             self._on_sent()
 
     def _on_drained(self) -> None:
-        self._unsent, self._stream.on_drained = 0, None
+        self._unsent = 0
+        self._stream.on_drained = None
         self._on_full(False)
         if self._ended:
             self._on_sent()
@@ -117,5 +121,6 @@ class Passage(ABC):
         self._stream.throttle(on=on)
 
     def abort(self, code: Code = Code.CANCEL) -> None:
-        self.is_over, self._stream.receiver = True, IGNORED
+        self.is_over = True
+        self._stream.receiver = IGNORED
         self._stream.reset(code)

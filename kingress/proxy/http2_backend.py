@@ -20,7 +20,8 @@ STREAMS_MAX = 100
 STREAM_ID_MAX = 1 << 30
 LIMITS = Limits(streams=1_000, credits=CREDITS)
 """A backend opens no streams. The number only decides for how many cancelled ones late frames are tolerated."""
-_STATUS, _LENGTH = re.compile(rb'[1-9]\d\d').fullmatch, re.compile(rb'\d{1,18}').fullmatch
+_STATUS = re.compile(rb'[1-9]\d\d').fullmatch
+_LENGTH = re.compile(rb'\d{1,18}').fullmatch
 
 
 class BackendStream(Passage):
@@ -28,7 +29,9 @@ class BackendStream(Passage):
 
     def __init__(self, stream: Stream, grown: Grown, caller: Caller, scheme: bytes) -> None:
         super().__init__(stream, grown, Response())
-        self._caller, self._scheme, self._method = caller, scheme, b''
+        self._caller = caller
+        self._scheme = scheme
+        self._method = b''
         self._has_head = self.unprocessed = False
         self._due = UNKNOWN
         """The missing bytes of the response's body."""
@@ -54,13 +57,15 @@ class BackendStream(Passage):
             return
         if not found or found[0][0] != b':status' or not _STATUS(found[0][1]):
             raise StreamViolation('the status is invalid')
-        response, status = self.incoming, int(found[0][1])
+        response = self.incoming
+        status = int(found[0][1])
         if status >= 200:
             response.headers, special = split(_checked(found[1:]), HOP_BY_HOP)
             if len(response.headers) > HEAD_BYTES_MAX or not _LENGTH(special.get(b'content-length', b'0')):
                 raise StreamViolation('the headers are too large, or the Content-Length is invalid')
             response.status, response.length = status, int(special.get(b'content-length', UNKNOWN))
-            self._has_head, self._grown[self] = True, None
+            self._has_head = True
+            self._grown[self] = None
             self._due = 0 if self._method == b'HEAD' or status in {204, 304} else response.length
         if end:
             self._stream.receive_end()
@@ -107,7 +112,8 @@ class Http2Backend(Connection):
         super().__init__(LIMITS)
         self._scheme = b'https' if tls else b'http'
         self._grown: Grown = {}
-        self._highest, self._streams_max = -1, STREAMS_MAX
+        self._highest = -1
+        self._streams_max = STREAMS_MAX
         self.idle_s = 0
 
     @property
@@ -116,7 +122,8 @@ class Http2Backend(Connection):
 
     def open(self, caller: Caller) -> BackendStream:
         """A new stream. Its request must begin before the next one is opened."""
-        self._highest, self.idle_s = self._highest + 2, 0
+        self._highest = self._highest + 2
+        self.idle_s = 0
         stream = self.streams[self._highest] = Stream(self._output, self._highest, None, is_received=False)
         return BackendStream(stream, self._grown, caller, self._scheme)
 

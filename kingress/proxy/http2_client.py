@@ -35,7 +35,8 @@ def _request(head: Head) -> Request:
             request.headers += lines_of([(b'cookie', special[b'cookie'])])
         if b'expect' in special:
             request.expects_continue = special[b'expect'].lower() == b'100-continue'
-        request.id, request.wants_trailers = special.get(b'x-request-id', b''), b'te' in special
+        request.id = special.get(b'x-request-id', b'')
+        request.wants_trailers = b'te' in special
     if not request.authority:
         raise StreamViolation('the authority is missing')
     return request
@@ -69,7 +70,8 @@ class ClientStream(Passage):
         self._begin([(b':status', b'%d' % response.status)], response)
 
     def _on_sent(self) -> None:
-        self.is_over, self._exchange = True, None
+        self.is_over = True
+        self._exchange = None
         if not self._stream.is_closed:
             self.abort(Code.NO_ERROR)
 
@@ -98,7 +100,8 @@ class Http2Client(ServerConnection):
 
     def on_request(self, stream: Stream, head: Head) -> None:
         request = _request(head)
-        request.ended, self._idle_s = stream.is_received, 0
+        request.ended = stream.is_received
+        self._idle_s = 0
         self.grown[ClientStream(self, stream, request)] = None
 
     def _parse(self) -> None:

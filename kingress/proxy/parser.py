@@ -58,11 +58,13 @@ class _Chunks:
     """Reads one chunked body, with a parser of its own that reports the data and the trailers."""
 
     def __init__(self, held_back: Collection[bytes]) -> None:
-        self._held_back, self._unparsed = held_back, 0
+        self._held_back = held_back
+        self._unparsed = 0
         self._pieces: list[bytes] = []
         trailers: list[Header] = []
         ends: list[None] = []
-        self._trailers, self._ends = trailers, ends
+        self._trailers = trailers
+        self._ends = ends
         callbacks = SimpleNamespace(
             on_body=self._pieces.append,
             on_header=lambda name, value: trailers.append((name, value)),
@@ -128,7 +130,8 @@ class Parser:
         """Whether llhttp has stopped at a switch of protocols."""
         self._held = bytearray()
         """The start of a head."""
-        self._awaited, self._held_max = _LINE_END, 0
+        self._awaited = _LINE_END
+        self._held_max = 0
         self._is_reusable = True
 
     def on_message_complete(self) -> None:
@@ -164,14 +167,17 @@ class Parser:
         """
         if len(head) - start > HEAD_BYTES_MAX + 2:
             raise too_large()
-        self._ends, self._due, self._chunks = 0, 0, None
+        self._ends = 0
+        self._due = 0
+        self._chunks = None
         try:
             self._llhttp.feed_data(head)
         except HttpParserUpgrade:
             self._switches = True
         except HttpParserError as e:
             raise Malformed(str(e)) from None
-        parts, special = self._special.split(head[start - 1 : -2]), {}
+        parts = self._special.split(head[start - 1 : -2])
+        special = {}
         message.headers = b''.join(parts[::3])[1:]
         for at in range(1, len(parts), 3):
             name = parts[at].lower()
@@ -210,9 +216,11 @@ class Parser:
     def _hold(self, data: bytes, start: int) -> None:
         """Keep an incomplete head. start: where its header lines begin; 0 if it has no valid first line."""
         if start:
-            self._awaited, self._held_max = self._head_end, start + HEAD_BYTES_MAX + 1
+            self._awaited = self._head_end
+            self._held_max = start + HEAD_BYTES_MAX + 1
         else:
-            self._awaited, self._held_max = _LINE_END, LINE_BYTES_MAX - 1
+            self._awaited = _LINE_END
+            self._held_max = LINE_BYTES_MAX - 1
             if b'\n' in data or len(data) > self._held_max:
                 raise Malformed('the first line is invalid')
         if len(data) > self._held_max:
@@ -265,11 +273,14 @@ class RequestParser(Parser):
         if end < 4:
             self._hold(data, start)
             return None
-        request, head = Request(), data[:end]
-        request.method, request.target = method, target
+        request = Request()
+        head = data[:end]
+        request.method = method
+        request.target = target
         if method not in METHODS or not target.isascii():  # both are allowed, but llhttp refuses them
             substitute = b'POST %b HTTP/1.%b\r\n' % (target.translate(_ASCII), minor)
-            head, start = substitute + head[start:], len(substitute)
+            head = substitute + head[start:]
+            start = len(substitute)
         special = self._head(request, head, start)
         request.authority, request.id = special.get(b'host', b'').rstrip(), special.get(b'x-request-id', b'')
         if minor == b'0':
@@ -290,13 +301,15 @@ class RequestParser(Parser):
 
     def _after_upgrade(self, request: Request, protocol: bytes) -> None:
         """Go on after the head of a request with `Upgrade`, where httptools stops even if a body follows."""
-        self._llhttp, self._switches = HttpRequestParser(self), False
+        self._llhttp = HttpRequestParser(self)
+        self._switches = False
         if self._due:
             self._ends, closing = 0, b'' if self.keep_alive else b'Connection: close\r\n'
             self._llhttp.feed_data(b'POST / HTTP/1.1\r\n%bContent-Length: %d\r\n\r\n' % (closing, self._due))
         # After a switch to h2c the client could send requests to the backend past all rules.
         elif protocol and self._chunks is None and b'h2' not in protocol.lower():
-            request.upgrade, self.keep_alive = protocol, False
+            request.upgrade = protocol
+            self.keep_alive = False
 
 
 class ResponseParser(Parser):
@@ -351,12 +364,16 @@ class ResponseParser(Parser):
             if not self._switches:  # as in Go's httputil.ReverseProxy
                 raise Malformed('a switch of protocols without Connection: upgrade')
         if status == 101 or request.method == b'HEAD':  # llhttp expects a body after HEAD, and faulty backends send one
-            response.ended, self.rest, self.keep_alive = True, data, False
+            response.ended = True
+            self.rest = data
+            self.keep_alive = False
         elif self._ends:
-            response.ended, self.rest = True, data
+            response.ended = True
+            self.rest = data
         else:
             if response.length == UNKNOWN and self._chunks is None:
-                self._due, self.until_close = sys.maxsize, True
+                self._due = sys.maxsize
+                self.until_close = True
             self.body(response, data)
         return response
 

@@ -29,7 +29,8 @@ Lookup = Callable[[str, str], Sequence[Address]]
 def _client_context(http2: bool) -> ssl.SSLContext:
     """The TLS context for backends. As in ingress-nginx, their certificates are not verified."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     context.set_alpn_protocols(['h2' if http2 else 'http/1.1'])
     return context
 
@@ -45,7 +46,8 @@ class _Connections:
 
 class Pool:
     def __init__(self, lookup: Lookup, dial: Dial) -> None:
-        self._lookup, self._dial = lookup, dial
+        self._lookup = lookup
+        self._dial = dial
         self._connections: dict[tuple[Address, Wire], _Connections] = {}
         self.outbox = Outbox()
         self._turns: dict[tuple[str, str], int] = {}
@@ -104,7 +106,8 @@ class Pool:
         if isinstance(connection, Http2Backend):
             known.shared.append(connection)
             return connection.open(caller)
-        connection.caller, connection.idle = caller, known.idle
+        connection.caller = caller
+        connection.idle = known.idle
         return connection
 
     def tick(self) -> None:

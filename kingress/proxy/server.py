@@ -27,7 +27,8 @@ from kingress.routing.table import Address, Site
 
 log = structlog.get_logger('kingress.proxy')
 
-BACKLOG, ACCEPTED_AT_ONCE = 4096, 256
+BACKLOG = 4096
+ACCEPTED_AT_ONCE = 256
 CONNECTIONS_MAX = 20_000
 """The most clients of one process, if it has two descriptors for each. Further ones wait in the backlog."""
 HANDSHAKE_S = 20.0
@@ -42,8 +43,12 @@ class _Greeter(asyncio.Protocol):
     _transport: asyncio.Transport | None = None
 
     def __init__(self, door: Door, sock: socket.socket, client: str, tls: ssl.SSLContext | None) -> None:
-        self._door, self._client, self._port = door, client, sock.getsockname()[1]
-        self._first, self._left_s, self._draining = b'', IDLE_S, False
+        self._door = door
+        self._client = client
+        self._port = sock.getsockname()[1]
+        self._first = b''
+        self._left_s = IDLE_S
+        self._draining = False
         door.connections.add(self)
         self._task = start_detached('handshake', self._open(sock, tls))
 
@@ -64,7 +69,8 @@ class _Greeter(asyncio.Protocol):
         transport = self._transport
         if transport is None or PREFACE.startswith(self._first):
             return
-        tls, client = transport.get_extra_info('ssl_object'), self._client.encode()
+        tls = transport.get_extra_info('ssl_object')
+        client = self._client.encode()
         scheme = b'https' if tls else b'http'
         forwarded = lines_of(
             [
@@ -116,7 +122,9 @@ class Server:
     """The proxy's listening sockets. Several processes share a port through SO_REUSEPORT."""
 
     def __init__(self, pool: Pool, rng: Random, connections_max: int = CONNECTIONS_MAX) -> None:
-        self._pool, self._rng, self._connections_max = pool, rng, connections_max
+        self._pool = pool
+        self._rng = rng
+        self._connections_max = connections_max
         self._loop = asyncio.get_running_loop()
         self._open: dict[Address, tuple[socket.socket, Door, ssl.SSLContext]] = {}
         self._doors: list[Door] = []
@@ -149,7 +157,8 @@ class Server:
         sock.setblocking(False)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        door, tls = Door(site, self._pool, self._rng), server_context()
+        door = Door(site, self._pool, self._rng)
+        tls = server_context()
         tls.sni_callback = partial(_choose_certificate, door)
         self._open[address] = sock, door, tls
         self._doors.append(door)

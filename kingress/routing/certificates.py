@@ -32,7 +32,8 @@ def load(pair: Pair) -> ssl.SSLContext:
     """The TLS context for a certificate chain and its key. Raises ValueError."""
     if context := _loaded.get(pair):
         return context
-    context, descriptor = server_context(), linux.memory_file('certificate')
+    context = server_context()
+    descriptor = linux.memory_file('certificate')
     try:
         os.write(descriptor, b'\n'.join(pair))
         context.load_cert_chain(f'/proc/self/fd/{descriptor}', password='')  # without one OpenSSL would prompt
@@ -55,7 +56,8 @@ def names(chain: bytes) -> list[str]:
 
 
 def self_signed(common_name: str, hosts: Sequence[str]) -> Pair:
-    key, name = new_key(), subject(common_name, ())
+    key = new_key()
+    name = subject(common_name, ())
     period = datetime(2020, 1, 1, tzinfo=UTC), datetime(2099, 1, 1, tzinfo=UTC)
     builder = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), *period)
     certificate = builder.add_extension(alternative_names(hosts), critical=False).sign(key, hashes.SHA256())

@@ -96,7 +96,8 @@ def substitution(text: str) -> Filter:
     variables.check_count(whole := paths.url(text))
     absolute = whole.startswith((b'http://', b'https://', b'$scheme'))
     first, mark, second = whole.partition(b'?')
-    path, query = variables.template(first, 'url' if absolute else 'path'), variables.template(second, 'query')
+    path = variables.template(first, 'url' if absolute else 'path')
+    query = variables.template(second, 'query')
 
     def target(request: Request) -> bytes:
         new = path(request) if absolute else b'/' + path(request).removeprefix(b'/')
@@ -148,9 +149,11 @@ def redirect(status: int, scheme: str, port: int, host: str = '', target: NewTar
 
     def respond(request: Request) -> Response:
         origin = request.origin
-        protocol, number = scheme or origin.scheme, port or origin.port
+        protocol = scheme or origin.scheme
+        number = port or origin.port
         number = number if host else origin.served(number)
-        start, suffix = f'{protocol}://'.encode(), b'' if number == USUAL_PORTS[protocol] else b':%d' % number
+        start = f'{protocol}://'.encode()
+        suffix = b'' if number == USUAL_PORTS[protocol] else b':%d' % number
         location = start + (name or request.host) + suffix + (target(request) if target else request.target)
         return answer(status, headers=[(b'location', location)])
 
@@ -196,7 +199,8 @@ def _fits(parts: Sequence[bytes], origin: bytes) -> bool:
 
 
 def _any_origin(origins: Sequence[str]) -> Callable[[bytes], bool]:
-    exact, wild = {one.encode() for one in origins}, [one.encode().split(b'*') for one in origins if '*' in one]
+    exact = {one.encode() for one in origins}
+    wild = [one.encode().split(b'*') for one in origins if '*' in one]
     return lambda origin: origin in exact or (len(origin) <= ORIGIN_BYTES_MAX and any(_fits(w, origin) for w in wild))
 
 

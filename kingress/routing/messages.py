@@ -21,7 +21,8 @@ METHODS = frozenset(b'GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE PATCH'.spli
 STEPS_MAX = 5_000_000
 """The work of finding one request's rule. A step is one instruction of RE2 for one byte, about 6 ns."""
 _LINES = re.compile(rb'([^:]++):[\t ]*+([^\r]*+)\r\n').findall
-_COLON, _CRLF = b': '.join, b'\r\n'.join
+_COLON = b': '.join
+_CRLF = b'\r\n'.join
 
 
 class Origin(NamedTuple):
@@ -52,8 +53,11 @@ class Message:
 
     def values(self, name: bytes) -> list[bytes]:
         """The values of the headers with this name, which is in lower case."""
-        lines, key = self.headers, b'\n%b:' % name
-        lower, values, at = b'\n' + lines.lower(), [], 0
+        lines = self.headers
+        key = b'\n%b:' % name
+        lower = b'\n' + lines.lower()
+        values = []
+        at = 0
         while at := lower.find(key, at) + 1:
             values.append(lines[at + len(name) : lines.index(b'\r', at)].lstrip(b'\t '))
         return values

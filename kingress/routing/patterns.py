@@ -11,7 +11,10 @@ import re2
 from kcore.regexes import Budget, within
 from kingress.routing.messages import Request
 
-PATTERN_BYTES_MAX, PROGRAM_MAX, CAPTURING_PROGRAM_MAX, GROUPS_MAX = 4096, 2000, 500, 32
+PATTERN_BYTES_MAX = 4096
+PROGRAM_MAX = 2000
+CAPTURING_PROGRAM_MAX = 500
+GROUPS_MAX = 32
 MEMORY_BYTES = 1 << 19
 """The memory limit of one expression. RE2 would let the cache of its automaton grow to 8 MiB."""
 CALL_STEPS = 500
@@ -22,8 +25,11 @@ _TOKENS = re.compile(rb'\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\^?\w{1,9}:\]|\\.|[^\
 def regex(pattern: bytes, *, capture: bool = False) -> Any:
     """Compile a pattern with RE2. A match takes at worst text × instructions × groups steps. Raises ValueError."""
     options = re2.Options()
-    options.log_errors, options.dot_nl, options.encoding = False, True, re2.Options.Encoding.LATIN1
-    options.never_capture, options.max_mem = not capture, MEMORY_BYTES
+    options.log_errors = False
+    options.dot_nl = True
+    options.encoding = re2.Options.Encoding.LATIN1
+    options.never_capture = not capture
+    options.max_mem = MEMORY_BYTES
     try:
         within(len(pattern), PATTERN_BYTES_MAX, 'bytes')
         within(Budget(PROGRAM_MAX).admit(pattern, options.encoding), GROUPS_MAX, 'groups')
@@ -40,7 +46,8 @@ Matcher = Callable[[bytes, Request], Any]
 
 def metered(compiled: Any, *, whole: bool) -> Matcher:
     """A matcher that charges the request for the worst case of each match."""
-    match, size = compiled.fullmatch if whole else compiled.match, compiled.programsize
+    match = compiled.fullmatch if whole else compiled.match
+    size = compiled.programsize
 
     def matches(text: bytes, request: Request) -> Any:
         request.spend(CALL_STEPS + size * len(text))
@@ -67,7 +74,8 @@ def any_case(start: bytes) -> Pattern:
 
 def outline(expression: bytes) -> Pattern:
     """A pattern that covers at least the paths that an expression matches, even if that cannot be compiled."""
-    depth, start = 0, _START(expression)
+    depth = 0
+    start = _START(expression)
     for token in _TOKENS(expression) if b'|' in expression else ():
         depth += (token == b'(') - (token == b')')
         if token == b'|' and depth <= 0:

@@ -87,7 +87,9 @@ class Paths:
         """The patterns, by the text with which their paths begin."""
         self._lengths: list[int] = []
         self._start_lengths: list[int] = []
-        self._count, self._starts, self._ordered = 0, False, False
+        self._count = 0
+        self._starts = False
+        self._ordered = False
 
     def add(self, kind: PathKind, path: bytes | Pattern, rule: Rule) -> None:
         self._count += 1
@@ -104,7 +106,8 @@ class Paths:
     def _order(self) -> None:
         """Sort the rules for look-ups. One look-up serves all prefixes of the same length."""
         self._lengths = sorted(set(map(len, self._prefixes)), reverse=True)
-        self._start_lengths, self._ordered = sorted(set(map(len, self._patterns))), True
+        self._start_lengths = sorted(set(map(len, self._patterns)))
+        self._ordered = True
         for candidates in self._patterns.values():
             candidates.sort()
 
@@ -119,7 +122,8 @@ class Paths:
                     return rule
         if not self._ordered:
             self._order()
-        prefixes, size = self._prefixes, len(path)
+        prefixes = self._prefixes
+        size = len(path)
         for length in self._lengths:
             if length <= size:
                 boundary = length == size or path[length] == _SLASH
@@ -131,7 +135,8 @@ class Paths:
 
     def _match(self, path: bytes, request: Request | None, shortest: int) -> Rule | None:
         """Find the best rule among the patterns. Only those with the path's start are tried."""
-        lower, payer = path.lower(), request or Request()
+        lower = path.lower()
+        payer = request or Request()
         fitting = [found for n in self._start_lengths if n <= len(path) and (found := self._patterns.get(lower[:n]))]
         for (negated, _), matches, rule in heapq.merge(*fitting):
             if -negated < shortest:
@@ -188,7 +193,8 @@ class Site:
         for paths in hosts:
             if rule := paths.find(path, request):
                 if request is not None:
-                    request.origin, request.prefix = self.origin, rule.prefix
+                    request.origin = self.origin
+                    request.prefix = rule.prefix
                 return rule
         return None
 

@@ -88,7 +88,8 @@ def template(text: bytes, place: Place = 'url') -> Text:
     parts: list[tuple[bytes, Text]] = []
     at = 0
     for found in _VARIABLE.finditer(text):
-        before, at = text[at : found.start()], found.end()
+        before = text[at : found.start()]
+        at = found.end()
         place = 'query' if b'?' in before else place
         parts.append((before, _inserted(found[1] or found[2], place)))
     return lambda request: b''.join(before + read(request) for before, read in parts) + text[at:]

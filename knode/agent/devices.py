@@ -39,7 +39,10 @@ class DeclaredDevices:
         """has_files: false for a simulated machine, on which every path exists. Raises BadSetting."""
         groups = load(config.devices, client.env)
         claims.declared = {id_of(one.driver, one.pool, one.name): one for one in devices_of(groups, config.name)}
-        self._name, self._node, self._claims, self._workers = config.name, node, claims, workers
+        self._name = config.name
+        self._node = node
+        self._claims = claims
+        self._workers = workers
         self._has_files = has_files and any(device.files for device in claims.declared.values())
         self._publisher = Publisher(
             client,

@@ -64,7 +64,8 @@ async def discover(invitation: Invitation, env: Env) -> Discovery:
         raise JoinError('a token looks like abcdef.0123456789abcdef[:…]; `kctl token create` prints one')
     where = ', '.join(invitation.servers)
     data, their_time = await cluster_info(invitation.servers, env)
-    content, ahead = data.get('kubeconfig', ''), env.clock.wall() - their_time
+    content = data.get('kubeconfig', '')
+    ahead = env.clock.wall() - their_time
     authority = authority_of(content)
     if not vouched(content, data.get(f'{SIGNATURE}{token.id}', ''), token.bearer):
         raise JoinError(_rejection(token, where, authority, their_time))

@@ -47,7 +47,8 @@ class Credentials:
 
     def __init__(self, env: Env, data_dir: Path, name: str, address: str) -> None:
         self._env = env
-        self._name, self._address = name, address
+        self._name = name
+        self._address = address
         self._pki = data_dir / 'pki'
         self.kubeconfig = data_dir / 'kubeconfig'
 
@@ -97,7 +98,8 @@ class Credentials:
             await self._obtain(client, 'client', user, NODE_CLIENT_SIGNER, ())
 
     async def _serving_certificate(self) -> None:
-        user, config = NODE_USER + self._name, kubeconfig.load(self.kubeconfig, self._env)
+        user = NODE_USER + self._name
+        config = kubeconfig.load(self.kubeconfig, self._env)
         async with Client(config, self._env, user_agent=f'knode/{self._name}') as client:
             await self._obtain(client, 'serving', user, NODE_SERVING_SIGNER, (self._name, self._address))
 

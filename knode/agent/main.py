@@ -89,7 +89,8 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     if 'registry' in config.image_sources and not config.cgroup_root:
         await delegation.take(env, config.data_dir.absolute())
     metrics = KubeletMetrics()
-    access, observe = kubeconfig.load(config.kubeconfig, env), RequestMetrics(metrics.registry).observe
+    access = kubeconfig.load(config.kubeconfig, env)
+    observe = RequestMetrics(metrics.registry).observe
     with closing(Handover(config.data_dir)) as handover:
         if config.take_over:
             handover.take()
@@ -146,7 +147,9 @@ def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
 
 def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) -> Platform:
     drivers = make_drivers(env, _control_groups(config, env), networks)
-    machine, logs, root = describe(config, env), LogDirectory(config.data_dir / 'log'), None
+    machine = describe(config, env)
+    logs = LogDirectory(config.data_dir / 'log')
+    root = None
     if config.pod_network == 'private' and isinstance(driver := drivers[DEFAULT], ProcessDriver):
         from knode.runtime.node_root import NodeRoot  # noqa: PLC0415 — only this mode needs it
 
@@ -172,8 +175,11 @@ class Agent:
         *, platform: Platform | None = None,
     ) -> None:  # fmt: skip
         self._client = client = client.of_component(catchup.component(catchup.NODE, config.name))
-        self._config, self._env, self._handover = config, env, handover
-        self._metrics, self._release = metrics, client.release
+        self._config = config
+        self._env = env
+        self._handover = handover
+        self._metrics = metrics
+        self._release = client.release
         self._events = events = EventRecorder(
             client, env, 'kubelet', config.name, pace=Pace(config.event_qps, config.event_burst)
         )
@@ -243,7 +249,8 @@ class Agent:
         self, client: Client, platform: Platform
     ) -> tuple[Claims, dict[str, Callable[[], Awaitable[object]]]]:
         """The pods' claims, and the tasks of a node that has devices or may have slices left. Raises BadSetting."""
-        config, disk = self._config, self._env.disk
+        config = self._config
+        disk = self._env.disk
         claims = Claims(self._workers.states, self._csi.plugins if self._csi else None)
         if not (config.devices or disk.exists(config.data_dir / HAD_DEVICES)):
             return claims, {}
@@ -269,14 +276,17 @@ class Agent:
 
     async def _run_pods(self, ready: Callable[[], None]) -> None:
         """Run the pods until a new agent asks to take over."""
-        config, keeper, server = self._config, self._keeper, self._server
+        config = self._config
+        keeper = self._keeper
+        server = self._server
         try:
             for driver in self._drivers.values():
                 await driver.prepare()
             if config.pod_network == 'private' and (why := self._drivers[DEFAULT].capabilities.refusals.get('network')):
                 raise BadSetting(f'--pod-network private needs network namespaces and packet rules, but {why}')
             await self._images.prepare(self._drivers[DEFAULT].capabilities.refusals.get('images', ''))
-            can, private = self._drivers[DEFAULT].capabilities, config.pod_network == 'private'
+            can = self._drivers[DEFAULT].capabilities
+            private = config.pod_network == 'private'
             rows = table(can, self._images.refusal, self._env.disk, private=private)
             keeper.annotations[CAPABILITIES] = encoded(rows)
             images = ImageHandlers(self._images, self._images_in_use).routes() if self._images.registry else ()
@@ -346,7 +356,8 @@ class Agent:
             from knode.pods.static.components import ComponentPods  # noqa: PLC0415 — few agents have them
 
             components = ComponentPods(self._env, folder, self._config.name, self._keeper.address, self._mirrors)
-            self._server.find_component, tasks['component pods'] = components.find, components.run
+            self._server.find_component = components.find
+            tasks['component pods'] = components.run
         if self._csi is not None:
             tasks |= {'csi plugins': self._csi.plugins.run, 'csi volumes': self._csi.run}
         if (path := self._config.pod_manifest_path) is None:

@@ -33,7 +33,8 @@ from knode.node.errors import NetworkError
 from knode.pods.volumes import etc
 
 Tasks = dict[str, Callable[[], Awaitable[object]]]
-ADDRESS_INDEX, NAMED_INDEX = 'cluster-ip', 'named-address'
+ADDRESS_INDEX = 'cluster-ip'
+NAMED_INDEX = 'named-address'
 RESOLVER = Path('/etc/resolv.conf')
 KEY = f'{NAMESPACE}/{SERVICE}'
 
@@ -53,7 +54,10 @@ class NameService:
         nodes: Informer | None,
     ) -> None:
         """services, slices, nodes: mirrors of `known`. networks: the pods' own networks; None if no pod has one."""
-        self._config, self._env, self._networks, self._listeners = config, client.env, networks, listeners
+        self._config = config
+        self._env = client.env
+        self._networks = networks
+        self._listeners = listeners
         watch = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)
         self.namespaces = namespaces = known.mirror(watch)
         self._informers = services, slices, namespaces

@@ -91,14 +91,20 @@ class ServiceNetwork:
         listeners: Listeners, workers: Workers,
     ) -> None:  # fmt: skip
         """networks: the pods' own networks; None if no pod has one."""
-        self._networks, self._listeners = networks, listeners
-        self._config, self._env, self._keeper, self._pool = config, env, keeper, pool
+        self._networks = networks
+        self._listeners = listeners
+        self._config = config
+        self._env = env
+        self._keeper = keeper
+        self._pool = pool
         self._published = tuple(map(Published.parse, config.publish))
         self._known = known = Known(client, config.data_dir, restores=not listeners.shared)
         indexers = {SERVICE_INDEX: service_of, NAMED_INDEX: named_addresses}
         slices = Informer(client, ENDPOINTSLICES, transform=strip_managed_fields)
-        self._slices, self._services = known.mirror(slices, indexers), known.mirror(services)
-        services, known_pods = self._services, known.mirror(pods)
+        self._slices = known.mirror(slices, indexers)
+        self._services = known.mirror(services)
+        services = self._services
+        known_pods = known.mirror(pods)
         self._events = EventRecorder(client, env, 'kube-proxy', config.name)
         self._tasks: Tasks = {'watch endpoint slices': slices.run, 'saved services': known.run}
         self._links: list[Mesh | ClusterSet] = []

@@ -32,7 +32,8 @@ def phases_of(config: NodeConfig) -> dict[int, float]:
     """The shutdown's seconds by minimum pod priority; empty if the pods keep running without the agent."""
     if phases := shutdown_phases(config.shutdown_grace_period_by_pod_priority):
         return phases
-    whole, critical = config.shutdown_grace_period_s, config.shutdown_grace_period_critical_pods_s
+    whole = config.shutdown_grace_period_s
+    critical = config.shutdown_grace_period_critical_pods_s
     if not whole:
         return {}
     return {0: whole - critical, SYSTEM_CRITICAL_PRIORITY: critical} if critical else {0: whole}

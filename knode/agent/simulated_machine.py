@@ -53,7 +53,9 @@ class SimulatedMachine:
     """A simulated machine. It keeps its pods' records when its agent ends, as a disk would."""
 
     def __init__(self, config: NodeConfig, env: Env, programs: Mapping[str, Program], saved: Saved) -> None:
-        self._config, self._env, self._programs = config, env, programs
+        self._config = config
+        self._env = env
+        self._programs = programs
         self._checkpoints = _Checkpoints(env, config.data_dir, saved.checkpoints)
         self._driver = SimulatedDriver(env, programs)
         self._driver.load(saved.pods, self._checkpoints.root)

@@ -29,7 +29,10 @@ _NO_PROCESS = ContainerSpec(id='', name='', attempt=0, argv=(), env={}, cwd='', 
 class Container:
     def __init__(self, pod: Obj, spec: Obj, kind: Kind, env: Env, changed: Callable[[], None]) -> None:
         """The container continues from the state in the pod's status."""
-        self._spec, self._kind, self._env, self._changed = spec, kind, env, changed
+        self._spec = spec
+        self._kind = kind
+        self._env = env
+        self._changed = changed
         self._script = scripts.for_start(annotations_of(pod), spec['name'], kind)
         self._attempt: Attempt | None = None
         self._previous: tuple[Record, ...] = ()
@@ -54,7 +57,8 @@ class Container:
 
         An invalid script leaves the running attempt as it is, and fails the next start.
         """
-        before, self._spec = self._script, spec
+        before = self._script
+        self._spec = spec
         self._script = scripts.for_start(annotations, spec['name'], self._kind)
         if self._script != before and 'start-error' not in self._script and self._attempt:
             self._attempt.rescript(self._script)

@@ -48,7 +48,9 @@ class Site:
 class Life:
     def __init__(self, site: Site, pod: Obj) -> None:
         """The pod continues from the state in its status."""
-        self.pod, self._site, known = pod, site, status_of(pod)
+        self.pod = pod
+        self._site = site
+        known = status_of(pod)
         self._address: str = known.get('podIP', '')
         self._sandbox = SANDBOX if self._address else ''
         self._start_time: str = known.get('startTime') or format_time(site.env.clock.wall())
@@ -73,7 +75,8 @@ class Life:
         self._verdict = replace(verdict, refused=True)
 
     def update(self, pod: Obj) -> None:
-        before, self.pod = self.pod, pod
+        before = self.pod
+        self.pod = pod
         if is_pod_finished(pod) and not self._ended:
             self._verdict = Verdict(pod['status'].get('reason', ''), pod['status'].get('message', ''))
         elif _inputs(before) == _inputs(pod):
@@ -185,7 +188,8 @@ class Life:
             self._site.statuses.resume(self.pod, now)
         elif now != self._reported or done:
             self._site.statuses.push(self.pod, now, finished=done)
-        self._reported, self._done = now, done
+        self._reported = now
+        self._done = done
 
 
 def _inputs(pod: Obj) -> tuple[object, ...]:

@@ -40,7 +40,10 @@ class _Lease(NamedTuple):
 
 class Nodes:
     def __init__(self, config: FleetConfig, client: Client, nodes: Informer) -> None:
-        self._config, self._client, self._nodes, self._env = config, client, nodes, client.env
+        self._config = config
+        self._client = client
+        self._nodes = nodes
+        self._env = client.env
         self._queue: WorkQueue[str] = WorkQueue(self._env, base_s=0.2, cap_s=10.0)
         client.progress.track('nodes', self._queue.has_work)
         self._names = frozenset(config.names())
@@ -98,7 +101,8 @@ class Nodes:
         return await self._client.patch(NODES, name, patch) if patch else node
 
     async def _report(self, node: Obj) -> None:
-        name, now = name_of(node), self._env.clock.wall()
+        name = name_of(node)
+        now = self._env.clock.wall()
         if not is_simulated(node):
             log.warning('node is not simulated, because a real node has its name', node=name)
             return
@@ -115,7 +119,8 @@ class Nodes:
         self._queue.add_after(name, self._leases[name].due - now.timestamp() + 0.01)
 
     async def _renew(self, node: Obj, duration_s: int) -> None:
-        name, now = name_of(node), format_micro(self._env.clock.wall())
+        name = name_of(node)
+        now = format_micro(self._env.clock.wall())
         lease = {
             'metadata': {
                 'name': name,

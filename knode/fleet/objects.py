@@ -31,7 +31,8 @@ def new_node(name: str, config: FleetConfig, gates: Gates, now: datetime) -> Obj
 
 def settings_patch(node: Obj, config: FleetConfig) -> Obj | None:
     """The patch that gives a Node of an earlier start the current labels and taint; None if it has them."""
-    wanted, taints = _labels(name_of(node), config), spec_of(node).get('taints') or []
+    wanted = _labels(name_of(node), config)
+    taints = spec_of(node).get('taints') or []
     if wanted.items() <= labels_of(node).items() and (TAINT in taints) == config.taint:
         return None
     others = [taint for taint in taints if taint['key'] != SIMULATED]
@@ -69,7 +70,8 @@ def _labels(name: str, config: FleetConfig) -> dict[str, str]:
 
 
 def _status(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
-    name, state = name_of(node), state_of(node)
+    name = name_of(node)
+    state = state_of(node)
     problem = f'the annotation {STATE} is NotReady' if state == 'NotReady' else ''
     if state not in STATES:
         problem = f'the annotation {STATE} must be one of {", ".join(STATES)}, not {state[:63]!r}'

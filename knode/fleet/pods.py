@@ -21,7 +21,8 @@ BY_NODE = 'node'
 
 class _Node:
     def __init__(self, obj: Obj, env: Env, statuses: Statuses, gates: Gates) -> None:
-        self.obj, number = obj, node_number(name_of(obj))
+        self.obj = obj
+        number = node_number(name_of(obj))
         self._site = Site(env, statuses, address(number, 1), AddressPool(), gates)
         self._site.addresses.set_cidr(f'{address(number, 0)}/24')
         self._lives: dict[str, Life] = {}
@@ -60,7 +61,10 @@ def _was_admitted(pod: Obj) -> bool:
 
 class Pods:
     def __init__(self, env: Env, nodes: Informer, pods: Informer, statuses: Statuses, gates: Gates) -> None:
-        self._env, self._statuses, self._pods, self._gates = env, statuses, pods.store, gates
+        self._env = env
+        self._statuses = statuses
+        self._pods = pods.store
+        self._gates = gates
         self._nodes: dict[str, _Node] = {}
         pods.store.add_indexer(BY_NODE, lambda pod: (pod['spec']['nodeName'],))
         pods.on_change(self._on_pod)

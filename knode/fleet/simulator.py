@@ -41,8 +41,10 @@ async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
 async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
     """Run until cancelled. `ready` means that every node is registered, with its status and lease."""
     client = client.of_component(catchup.component(catchup.SIMULATOR, config.number))
-    informers, own = InformerSet(client, transform=strip_managed_fields), f'{SIMULATOR}={config.number}'
-    nodes, pods = informers.get(NODES, label_selector=own), informers.get(PODS, field_selector=own)
+    informers = InformerSet(client, transform=strip_managed_fields)
+    own = f'{SIMULATOR}={config.number}'
+    nodes = informers.get(NODES, label_selector=own)
+    pods = informers.get(PODS, field_selector=own)
     statuses = Statuses(client, client.env)
     async with asyncio.TaskGroup() as group:
         informers.start(group)

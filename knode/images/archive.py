@@ -98,7 +98,9 @@ def _members(file: IO[bytes], stack: ExitStack) -> dict[str, Member]:
     file.seek(0)
     stream = LayerStream(file, limits.bytes_max(os.fstat(file.fileno()).st_size))
     plain = stack.enter_context(TemporaryFile()) if stream.compressed else file  # noqa: SIM115
-    reader, members, links = tar.TarReader(stream), dict[str, Member](), dict[str, str]()
+    reader = tar.TarReader(stream)
+    members = dict[str, Member]()
+    links = dict[str, str]()
     for count, entry in enumerate(reader):
         if count == ENTRIES_MAX:
             raise ImageError(f'the archive has more than {ENTRIES_MAX} entries')

@@ -72,8 +72,12 @@ class ImageCollector:
         metrics: Counters,
         warn: Callable[[str, str], None],
     ) -> None:
-        self._env, self._store, self._policy = env, store, policy
-        self._in_use, self._metrics, self._warn = in_use, metrics, warn
+        self._env = env
+        self._store = store
+        self._policy = policy
+        self._in_use = in_use
+        self._metrics = metrics
+        self._warn = warn
         self._failed = False
         """The previous collection failed."""
         self.disk: Callable[[Path], tuple[int, int]] = _disk
@@ -120,7 +124,8 @@ class ImageCollector:
 
         Raises ImageGcFailed at the end if some could not be removed.
         """
-        freed, errors = 0, []
+        freed = 0
+        errors = []
         try:
             freed += await self._store.sweep() if wanted else 0
         except (OSError, ImageError) as e:

@@ -39,7 +39,9 @@ Capabilities = tuple[int, ...] | None
 
 class Environments:
     def __init__(self, env: Env, root: Path, shared: Path) -> None:
-        self._env, self._root, self._shared = env, root, shared
+        self._env = env
+        self._root = root
+        self._shared = shared
         self._node = _short_hash(os.fsencode(root))
         self._broken: set[str] = set()
         """Environments whose removal failed part-way."""
@@ -66,8 +68,10 @@ class Environments:
     async def build(self, reference: str, capabilities: Capabilities = None) -> Image:
         """Build the environment, or wait for the node that is building it. Raises ImageError."""
         requirements = _requirements(reference)
-        name, disk = self._name(requirements), self._env.disk
-        home, link = self._shared / name, self._root / name
+        name = self._name(requirements)
+        disk = self._env.disk
+        home = self._shared / name
+        link = self._root / name
         try:
             disk.mkdir(self._root)
             disk.mkdir(self._shared)
@@ -89,7 +93,9 @@ class Environments:
 
     async def remove(self, name: str) -> int:
         """Remove an environment that no container of this node uses. Returns the bytes freed. Raises OSError."""
-        disk, home, link = self._env.disk, self._shared / name, self._root / name
+        disk = self._env.disk
+        home = self._shared / name
+        link = self._root / name
         self._broken.add(name)
         (link if link.is_symlink() else link / READY).unlink(missing_ok=True)  # before another container can find it
         freed = await disk.offload(_remove, link) if disk.exists(link) else 0

@@ -56,7 +56,9 @@ class Upload(BaseModel):
 class ImageHandlers:
     def __init__(self, store: ImageStore, in_use: InUse) -> None:
         assert store.registry is not None
-        self._store, self._registry, self._in_use = store, store.registry, in_use
+        self._store = store
+        self._registry = store.registry
+        self._in_use = in_use
 
     def routes(self) -> list[web.RouteDef]:
         return [
@@ -73,7 +75,8 @@ class ImageHandlers:
         return web.json_response({'items': items})
 
     async def _remove(self, request: web.Request) -> web.Response:
-        name, dry_run = request.query.get('image', ''), 'dryRun' in request.query
+        name = request.query.get('image', '')
+        dry_run = 'dryRun' in request.query
         image, key = self._lookup(name)
         if key in image.tags and len(image.tags) > 1:
             if not dry_run:
@@ -114,18 +117,21 @@ class ImageHandlers:
     async def _missing(self, request: web.Request) -> web.Response:
         config = manifests.config(await _read(request, request.content_length or 0))
         manifests.check_runnable(config, len(config.diff_ids))
-        installer, chain = await self._registry.installer(), manifests.chain_ids(config.diff_ids)
+        installer = await self._registry.installer()
+        chain = manifests.chain_ids(config.diff_ids)
         await installer.store.verify(chain)
         return web.json_response({'missing': installer.missing(chain)})
 
     async def _load(self, request: web.Request) -> web.StreamResponse:
         upload = Upload.model_validate_json(await _read(request, int(request.query.get('header', 0))))
-        text, references = upload.config.encode(), [parse(name) for name in upload.names]
+        text = upload.config.encode()
+        references = [parse(name) for name in upload.names]
         config = manifests.config(text)
         manifests.check_runnable(config, len(upload.sizes))
         chain = manifests.chain_ids(config.diff_ids)
         image = StoredImage(manifests.digest_of(text), config, chain, len(text) + sum(upload.sizes), loaded=True)
-        installer, progress = await self._registry.installer(), Progress()
+        installer = await self._registry.installer()
+        progress = Progress()
         async with installer.store.draft() as directory:
             for index, size in enumerate(upload.sizes):
                 if index in upload.sent:

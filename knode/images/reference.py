@@ -16,7 +16,8 @@ NAME_CHARS_MAX = 255
 _PART = r'[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*'
 _HOST_PART = r'(?:[a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9])'
 _HOST = rf'(?:{_HOST_PART}(?:\.{_HOST_PART})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?'
-REPOSITORY, TAG = re.compile(rf'{_PART}(?:/{_PART})*'), re.compile(r'\w[\w.-]{0,127}', re.ASCII)
+REPOSITORY = re.compile(rf'{_PART}(?:/{_PART})*')
+TAG = re.compile(r'\w[\w.-]{0,127}', re.ASCII)
 _REFERENCE = re.compile(
     rf'(?P<host>{_HOST})/(?P<repository>{REPOSITORY.pattern})(?::(?P<tag>{TAG.pattern}))?'
     r'(?:@(?P<digest>sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}))?',
@@ -74,7 +75,8 @@ def _split(text: str) -> tuple[str, str]:
     """Split a reference into host and the rest. A first part without dot or port is a user of Docker Hub."""
     first, slash, rest = text.partition('/')
     if not slash or (not any(c in first for c in '.:') and first != 'localhost' and first == first.lower()):
-        first, rest = DOCKER_HUB, text
+        first = DOCKER_HUB
+        rest = text
     if first == 'index.docker.io':
         first = DOCKER_HUB
     if first == DOCKER_HUB and '/' not in rest:

@@ -110,7 +110,9 @@ class ImageStore:
         at_once:  limit of concurrent pulls from registries; 0 for no limit.
         shared:   the directory that holds the images, if it is not `root`.
         """
-        self._env, self._sources, self.directory = env, sources, shared or root
+        self._env = env
+        self._sources = sources
+        self.directory = shared or root
         self.environments = Environments(env, root, self.directory / 'environments')
         self.registry = registry
         self.arrivals = Arrivals(self._offer)
@@ -238,7 +240,8 @@ class ImageStore:
         stand_in = catalogue.stand_in(pull.reference) if may_stand_in else None
         if stand_in is not None and (why := await self.registry.why_not(reference)):
             log.warning('using a stand-in', image=pull.reference, why=why)
-            pull.began_s, pull.notice = pull.asked_s, why
+            pull.began_s = pull.asked_s
+            pull.notice = why
             return stand_in
         async with self._turns:
             pull.began_s = self._env.clock.monotonic()

@@ -20,8 +20,10 @@ from typing import Any, BinaryIO
 
 from knode.localvolumes import trees
 
-LENGTH, EXTENT = struct.Struct('>I'), struct.Struct('>QI')
-EXTENT_BYTES_MAX, ENTRY_BYTES_MAX = 1 << 20, 16 << 20
+LENGTH = struct.Struct('>I')
+EXTENT = struct.Struct('>QI')
+EXTENT_BYTES_MAX = 1 << 20
+ENTRY_BYTES_MAX = 16 << 20
 DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 BLOCK_BYTES = 4096
 
@@ -40,7 +42,8 @@ def pack(
     linked: dict[tuple[int, int], str] = {}
     room = 0
     for entry in trees.walk(root):
-        s, path = entry.stat, entry.path
+        s = entry.stat
+        path = entry.path
         head: dict[str, Any] = {'path': path}
         if stat.S_ISREG(s.st_mode):
             if s.st_nlink > 1 and (first := linked.setdefault((s.st_dev, s.st_ino), path)) != path:
@@ -99,7 +102,9 @@ def unpack(
     room: the most bytes that it may take, with a block for each entry and directory.
     """
     os.mkdir(root, 0o700)
-    disowned, path, left = 0, '', _Room(room)
+    disowned = 0
+    path = ''
+    left = _Room(room)
     try:
         while path != '.':
             (length,) = LENGTH.unpack(_read(source, LENGTH.size))
@@ -130,11 +135,13 @@ def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO, left: _
     if stat.S_ISREG(mode):
         with trees.opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as fd:
             while (extent := EXTENT.unpack(_read(source, EXTENT.size)))[1]:
-                at, data = extent[0], memoryview(_read(source, extent[1]))
+                at = extent[0]
+                data = memoryview(_read(source, extent[1]))
                 left.take(_blocks(*extent))
                 while data:  # a short write is followed by the error that explains it
                     written = os.pwrite(fd, data, at)
-                    at, data = at + written, data[written:]
+                    at = at + written
+                    data = data[written:]
             os.ftruncate(fd, head['size'])
     elif stat.S_ISLNK(mode):
         os.symlink(head['target'], new)

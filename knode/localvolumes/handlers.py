@@ -32,7 +32,8 @@ log = structlog.get_logger('knode.storage')
 
 FRAME = struct.Struct('>cI')
 """The header of a response frame: its kind and length."""
-DATA, RESULT = b'D', b'R'
+DATA = b'D'
+RESULT = b'R'
 VOLUME = b'V'
 BEAT_S = 5.0
 NAME = '[a-z0-9][-a-z0-9.]*'

@@ -35,7 +35,8 @@ log = structlog.get_logger('knode.storage')
 
 WORKERS = 4
 """The operations on volumes that a node runs at once. Further ones wait."""
-RETRY_BASE_S, RETRY_CAP_S = 0.25, 30.0
+RETRY_BASE_S = 0.25
+RETRY_CAP_S = 30.0
 ABANDONED_S = 1.0
 """The period of the search for pods whose pauser is gone."""
 PAUSE_FACTOR = 50
@@ -47,8 +48,11 @@ class VolumeKeeper:
         self, config: NodeConfig, client: Client, announce: Callable[[Obj, Obj], None], root: NodeRoot | None = None
     ) -> None:
         """announce: takes labels and annotations for the Node."""
-        self._announce, self._root = announce, root
-        self._config, self._client, self._env = config, client, client.env
+        self._announce = announce
+        self._root = root
+        self._config = config
+        self._client = client
+        self._env = client.env
         self.store = Store(config.volume_store)
         self.routes = VolumeHandlers(self.store, self._env, pause_max_s=config.volume_pause_max_s).routes()
         self._id = ''
@@ -88,8 +92,11 @@ class VolumeKeeper:
             self._queue.add(name_of(new))
 
     def _next_call(self, volume: Obj) -> Call | None:
-        name, spec, status = name_of(volume), volume['spec'], status_of(volume)
-        home, phase = self.store.home(name), status.get('phase')
+        name = name_of(volume)
+        spec = volume['spec']
+        status = status_of(volume)
+        home = self.store.home(name)
+        phase = status.get('phase')
         if spec['store'] != self._id or phase == 'Deleted':
             return None
         if spec.get('deleted'):
@@ -143,7 +150,8 @@ class VolumeKeeper:
 
     async def _perform(self, call: Call) -> Obj:
         """Make a call. A directory to recycle lies in the node's own root, unless it is one of the store."""
-        root, path = self._root, str(call[1])
+        root = self._root
+        path = str(call[1])
         if call[0] != 'recycle' or root is None or path.startswith(f'{self.store.root}/'):
             return (await perform(call))[0]
         keep = [*self._kept(), *map(str, root.mount_points())]

@@ -22,7 +22,8 @@ from knode.localvolumes import ahead, archive, quota, trees
 from knode.runtime.shim import kernel
 from knode.runtime.shim.contract import UNOWNED
 
-DATA, DRAFT = 'data', 'draft'
+DATA = 'data'
+DRAFT = 'draft'
 AHEAD = 'ahead'
 COPY_ATTEMPTS = 3
 """A copy is repeated if its source changed meanwhile. The last one is kept, and reported as torn."""
@@ -41,7 +42,9 @@ def create(home: str, size: int, source: str, agent: int | None = None) -> Statu
     """
     with contextlib.suppress(FileExistsError):
         os.mkdir(home, 0o700)
-    data, draft, torn = f'{home}/{DATA}', f'{home}/{DRAFT}', False
+    data = f'{home}/{DATA}'
+    draft = f'{home}/{DRAFT}'
+    torn = False
     with _locked(home, fcntl.LOCK_EX) as fd:
         if not os.path.exists(data):
             remove(draft)

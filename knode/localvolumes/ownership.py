@@ -31,7 +31,9 @@ async def settle(config: NodeConfig, env: Env) -> None:
     best = await env.disk.offload(userns.available)
     if best is None or best is Ids.ROOT:
         return
-    store, node, layers = config.volume_store, config.data_dir.absolute(), config.layer_store
+    store = config.volume_store
+    node = config.data_dir.absolute()
+    layers = config.layer_store
     # Earlier releases left no record, but the layers of each kind in a directory of its own.
     unrecorded = next((kind for kind in KINDS if (layers / f'layers-{kind}').is_dir()), best)
     wanted = stored = recorded(store) or unrecorded

@@ -94,7 +94,8 @@ def copy(root: str, target: str, content: Callable[[Entry, str], None] | None = 
     """Copy a tree with owners, modes, times, extended attributes, hard links and holes, but no sockets or devices."""
     linked: dict[int, str] = {}
     for entry in walk(root):
-        mode, new = entry.stat.st_mode, os.path.normpath(f'{target}/{entry.path}')
+        mode = entry.stat.st_mode
+        new = os.path.normpath(f'{target}/{entry.path}')
         os.makedirs(new if stat.S_ISDIR(mode) else os.path.dirname(new), exist_ok=True)
         if stat.S_ISREG(mode):
             if entry.stat.st_nlink > 1 and linked.setdefault(entry.stat.st_ino, new) != new:
@@ -129,7 +130,8 @@ def extents(fd: int, size: int, bytes_max: int) -> Iterator[tuple[int, int]]:
 
 
 def attributes_of(entry: Entry) -> Attributes:
-    s, extended = entry.stat, {}
+    s = entry.stat
+    extended = {}
     with _ignoring(errno.ENOTSUP):
         for name in () if stat.S_ISLNK(s.st_mode) else os.listxattr(entry.pinned):
             with _ignoring(errno.EPERM, errno.EACCES, errno.ENODATA):

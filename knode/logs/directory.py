@@ -43,7 +43,9 @@ class LogDirectory:
 
     def add(self, pod: Obj, container_id: str, log: Path) -> None:
         """Link the log of a container that has started, and drop the links of its deleted logs. Raises OSError."""
-        meta, container, link = pod['metadata'], log.parent.name, log.parent.parent
+        meta = pod['metadata']
+        container = log.parent.name
+        link = log.parent.parent
         if not link.is_symlink():
             return
         files.create(log)

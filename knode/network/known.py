@@ -24,7 +24,8 @@ from kcore.tasks import start
 
 log = structlog.get_logger('knode.known')
 
-FILE, VERSION = 'services.json', 1
+FILE = 'services.json'
+VERSION = 1
 PATIENCE_S = 1.0
 """The API has this long to answer before the saved objects are used."""
 PAUSE_S, BYTES_PER_S = 1.0, 256 * 1024
@@ -87,7 +88,10 @@ class _Mirror(Informer):
 class Known:
     def __init__(self, client: Client, data_dir: Path, *, restores: bool) -> None:
         """restores: whether to load the file. Not while the previous agent still serves, since that one knows more."""
-        self._client, self._disk, self._path, self._restores = client, client.env.disk, data_dir / FILE, restores
+        self._client = client
+        self._disk = client.env.disk
+        self._path = data_dir / FILE
+        self._restores = restores
         self._mirrors: dict[str, _Mirror] = {}
         self._changed = asyncio.Event()
 

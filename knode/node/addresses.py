@@ -53,7 +53,8 @@ class AddressPool:
         """Set the podCIDR. Addresses that are already assigned stay. Raises ValueError."""
         network = ipaddress.IPv4Network(cidr)
         if network != self._network:
-            self._network, self._next = network, 0
+            self._network = network
+            self._next = 0
             self.node = str(network[1]) if self.private and network.subnet_of(self.private) else ''
             self._changed.set()
             self._changed = asyncio.Event()
@@ -89,8 +90,10 @@ class AddressPool:
         if self._network is None or self.trouble:
             raise NoAddress(self.trouble)
         # .0 names the network, .1 is the node's own place in it and the last one is broadcast.
-        first, count = int(self._network.network_address) + 2, self._network.num_addresses - 3
-        recorded, others = self._reserved.pop(uid, ''), set(self._reserved.values())
+        first = int(self._network.network_address) + 2
+        count = self._network.num_addresses - 3
+        recorded = self._reserved.pop(uid, '')
+        others = set(self._reserved.values())
         if recorded and recorded not in self._taken and 0 <= int(ipaddress.ip_address(recorded)) - first < count:
             self.adopt(uid, recorded)
             return recorded

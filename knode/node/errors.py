@@ -38,7 +38,8 @@ class RegistryRefused(ImageError):
     def __init__(self, message: str, *, status: int = 0, retry_after_s: float = 0.0) -> None:
         """status: the HTTP status; 0 for a malformed answer. retry_after_s: the pause that the registry asks for."""
         super().__init__(message)
-        self.status, self.retry_after_s = status, retry_after_s
+        self.status = status
+        self.retry_after_s = retry_after_s
 
     def within(self, what: str) -> RegistryRefused:
         """The same error with `what` before its message."""

@@ -75,8 +75,13 @@ class NodeKeeper:
 
         details: returns the status fields of other parts: images and runtime features.
         """
-        self._config, self._client, self._env, self._pool = config, client, env, pool
-        self._emit, self._details, self._machine = emit, details, machine or describe(config, env)
+        self._config = config
+        self._client = client
+        self._env = env
+        self._pool = pool
+        self._emit = emit
+        self._details = details
+        self._machine = machine or describe(config, env)
         self._release = release or Release()
         self.address = config.listen.rpartition(':')[0]
         self.port = 0
@@ -188,7 +193,8 @@ class NodeKeeper:
                 continue
 
     async def _register(self) -> None:
-        name, taints = self._config.name, [taint_of(text) for text in self._config.register_with_taints]
+        name = self._config.name
+        taints = [taint_of(text) for text in self._config.register_with_taints]
         wanted: dict[str, Any] = {
             'apiVersion': 'v1',
             'kind': 'Node',
@@ -223,7 +229,8 @@ class NodeKeeper:
 
     def _announce(self, before: dict[str, Any], status: dict[str, Any]) -> None:
         """Emit events for what a new status changes. before: the node's status in the API."""
-        boot_id, known = status['nodeInfo']['bootID'], (before.get('nodeInfo') or {}).get('bootID')
+        boot_id = status['nodeInfo']['bootID']
+        known = (before.get('nodeInfo') or {}).get('bootID')
         if self._sent_at == float('-inf') and known not in {None, '', boot_id}:
             self._emit('Warning', 'Rebooted', f'Node {self._config.name} has been rebooted, boot id: {boot_id}')
         for reason in transitions(before.get('conditions') or (), status['conditions']):
@@ -265,7 +272,8 @@ class NodeKeeper:
             self._node = None
             raise
         self._announce(status_of(node), status)
-        self._sent, self._sent_at = (essence, _essence(status_of(self._node))), now
+        self._sent = (essence, _essence(status_of(self._node)))
+        self._sent_at = now
         self.registered.set()
         if any(c['message'] == SHUTTING_DOWN for c in status['conditions']):
             self._reported.set()

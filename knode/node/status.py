@@ -162,7 +162,8 @@ def transitions(before: Iterable[Mapping[str, Any]], now: Iterable[Mapping[str, 
     """The event reasons for the conditions that have changed. A new node that is not yet Ready is no change."""
     old = {c['type']: c['status'] for c in before}
     for c in now:
-        kind, holds = c['type'], c['status'] == 'True'
+        kind = c['type']
+        holds = c['status'] == 'True'
         if old.get(kind) == c['status'] or (kind == 'Ready' and kind not in old and not holds):
             continue
         if kind == 'Ready':

@@ -201,7 +201,8 @@ def victims(pod: Obj, others: Iterable[Obj], shortages: Iterable[Shortage]) -> l
 def _may_preempt(pod: Obj, other: Obj) -> bool:
     if is_critical(pod) and not is_critical(other):
         return True
-    mine, theirs = pod['spec'].get('priority'), other['spec'].get('priority')
+    mine = pod['spec'].get('priority')
+    theirs = other['spec'].get('priority')
     return mine is not None and theirs is not None and mine > theirs
 
 
@@ -218,7 +219,8 @@ def _less(needs: Mapping[str, int], pods: Iterable[Obj]) -> dict[str, int]:
 
 def _nearest(pods: Iterable[Obj], needs: Mapping[str, int]) -> list[Obj]:
     """Choose victims greedily: next is the pod that leaves the least lacking, and the smallest of equal ones."""
-    left, chosen = list(pods), []
+    left = list(pods)
+    chosen = []
 
     def key(index: int) -> tuple[float, int, int]:
         held = _held(left[index])

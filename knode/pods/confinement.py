@@ -39,7 +39,8 @@ RESTART_PATIENCE_S = 2.0
 
 class Confinement:
     def __init__(self, host: Host, state: PodState) -> None:
-        self._host, self._state = host, state
+        self._host = host
+        self._state = state
         self._exempt = is_static(state.pod) or host.default_driver.capabilities.simulated
         """Whether the pod is exempt: the administrator writes static pods, and a simulated machine runs nothing."""
 
@@ -79,7 +80,8 @@ class Confinement:
             return
         if is_machine_program(reference):
             raise self._refusal(f'image "{reference}" is a program of the machine', 'Use a container image')
-        can, spec = state.driver.capabilities, state.pod['spec']
+        can = state.driver.capabilities
+        spec = state.pod['spec']
         if can.simulated:
             return
         status = 'Run it on a node that has namespaces (`kctl cluster status` shows how to get them)'
@@ -94,9 +96,11 @@ class Confinement:
 
         Raises ImageError if it may not pull.
         """
-        reference, registry = container['image'], self._host.images.registry
+        reference = container['image']
+        registry = self._host.images.registry
         if reference.startswith(SCHEME):
-            wishes, can = security.merged(self._state.pod, container), self._host.default_driver.capabilities
+            wishes = security.merged(self._state.pod, container)
+            can = self._host.default_driver.capabilities
             if can.change_user and (user := wishes.get('runAsUser')) not in {None, os.geteuid()}:
                 raise ImageError(
                     f'pip would run as root, but the container runs as user {user}; '
@@ -112,7 +116,8 @@ class Confinement:
 
     def image(self, image: Image) -> Image:
         """The image as this pod may use it: a stand-in may lose access to the machine's files. Raises NodeError."""
-        state, can = self._state, self._state.driver.capabilities
+        state = self._state
+        can = self._state.driver.capabilities
         own_users = state.pod['spec'].get('hostUsers') is False and not is_machine_program(image.reference)
         if image.layers or can.simulated or not (state.confined or self._programs_refused or own_users):
             return image
@@ -131,7 +136,8 @@ class Confinement:
             raise RunError(os_text(e)) from e
 
     def _refusal(self, problem: str, remedy: str) -> ContainerConfigError:
-        namespace, level = self._state.pod['metadata']['namespace'], self._state.checkpoint.level
+        namespace = self._state.pod['metadata']['namespace']
+        level = self._state.checkpoint.level
         if not level:
             return ContainerConfigError(
                 f'{problem}, and this node has not read the Pod Security level of namespace "{namespace}" yet; '

@@ -77,7 +77,8 @@ def _quoted(number: int, line: str, lines: Iterator[tuple[int, str]]) -> str:
 async def read_files(state: PodState, container: Obj, disk: Disk) -> dict[tuple[str, str], EnvFile]:
     """The files that a container's variables refer to, by volume and path. Raises ContainerConfigError."""
     refs = (ref for entry in container.get('env') or () if (ref := (entry.get('valueFrom') or {}).get('fileKeyRef')))
-    files, room = {}, BYTES_MAX
+    files = {}
+    room = BYTES_MAX
     for volume, path in dict.fromkeys((ref['volumeName'], ref['path']) for ref in refs):
         if not any(v['name'] == volume and 'emptyDir' in v for v in state.pod['spec'].get('volumes') or ()):
             raise ContainerConfigError(f'cannot find the volume "{volume}" referenced by FileKeyRef')

@@ -54,7 +54,8 @@ class Sources:
 
 def references(container: Obj) -> tuple[set[str], set[str]]:
     """Names of the ConfigMaps and Secrets that the environment needs."""
-    maps, secrets = set(), set()
+    maps = set()
+    secrets = set()
     for source in container.get('envFrom') or ():
         if ref := source.get('configMapRef'):
             maps.add(ref['name'])
@@ -157,7 +158,8 @@ def _from_file(ref: Obj, file: EnvFile) -> str | None:
 
 def field_value(pod: Obj, path: str, facts: Downward) -> str:
     """The downward API's value of a field path. Raises ContainerConfigError for an unsupported one."""
-    meta, spec = pod['metadata'], pod['spec']
+    meta = pod['metadata']
+    spec = pod['spec']
     if found := _SUBSCRIPT.fullmatch(path):
         return str((meta.get(found[1]) or {}).get(found[2], ''))
     if path in {'metadata.labels', 'metadata.annotations'}:
@@ -217,9 +219,11 @@ def service_variables(services: Iterable[Obj], namespace: str, *, links: bool) -
     Without `links`, only the API's.
     """
     for service in services:
-        meta, spec = service['metadata'], service['spec']
+        meta = service['metadata']
+        spec = service['spec']
         master = meta['name'] == 'kubernetes' and meta['namespace'] == 'default'
-        ip, ports = spec.get('clusterIP'), spec.get('ports') or []
+        ip = spec.get('clusterIP')
+        ports = spec.get('ports') or []
         if ip in {None, '', 'None'} or not ports or not (master or (links and meta['namespace'] == namespace)):
             continue
         prefix = meta['name'].upper().replace('-', '_')

@@ -49,7 +49,8 @@ async def run_hook(
             await _exec(state, hook['exec'].get('command') or [], record, where)
         elif 'httpGet' in hook:
             get = hook['httpGet']
-            host, port = get.get('host') or state.address, port_number(container, get['port'])
+            host = get.get('host') or state.address
+            port = port_number(container, get['port'])
             ok, text = await http_get(toward(state, env, node), get, host, port, HTTP_HOOK_TIMEOUT_S, gates=gates)
             if not ok:
                 raise HookFailed(f'HTTP lifecycle hook ({get.get("path") or ""}) {where} - error: {text}')

@@ -30,7 +30,9 @@ NOT_YET = Checks(started=False, ready=False)
 
 class Lifecycle:
     def __init__(self, host: Host, state: PodState, wake: Callable[[], None]) -> None:
-        self._host, self._state, self._wake = host, state, wake
+        self._host = host
+        self._state = state
+        self._wake = wake
         self.group: asyncio.TaskGroup | None = None
         self._starting: dict[str, asyncio.Task[None]] = {}
         """Running postStart hooks by container id."""
@@ -102,7 +104,8 @@ class Lifecycle:
 
     def stop(self, action: Stop) -> None:
         """Stop a container. A repeated call has an effect only if it shortens the grace period."""
-        record, deadline = action.record, self._deadline(action)
+        record = action.record
+        deadline = self._deadline(action)
         if action.held:
             self._hold(action, deadline)
             return
@@ -128,14 +131,16 @@ class Lifecycle:
         record = action.record
         if record.id in self._held or record.id in self._stops:
             return
-        found, self._held[record.id] = self._announced(action), None
+        found = self._announced(action)
+        self._held[record.id] = None
         if found is not None and (found[0].get('lifecycle') or {}).get('preStop'):
             assert self.group is not None
             hook = start(self.group, f'preStop {record.name}', self._pre_stop(found, record, deadline))
             self._held[record.id] = hook
 
     async def _stop_gracefully(self, action: Stop, found: tuple[Obj, Kind] | None, deadline: float) -> None:
-        record, handle = action.record, self._state.handle
+        record = action.record
+        handle = self._state.handle
         if handle is None:
             return
         try:

@@ -57,8 +57,12 @@ class PodManager:
         refusal: Callable[[Obj], Verdict | None],
     ) -> None:
         """refusal: returns why the node, in its present condition, does not admit a pod."""
-        self._host, self._informer, self._statuses, self._mirrors = host, informer, statuses, mirrors
-        self._workers, self._refusal = workers, refusal
+        self._host = host
+        self._informer = informer
+        self._statuses = statuses
+        self._mirrors = mirrors
+        self._workers = workers
+        self._refusal = refusal
         self.static = StaticPods(workers, mirrors, self._admit)
         self._salvage = Salvage(host)
         self._closing = False
@@ -133,7 +137,8 @@ class PodManager:
         phases: the most seconds that pods get, by their minimum priority. The least important pods go first. A pod
         below all of them goes with the first.
         """
-        self._closing, self.static.following = True, False
+        self._closing = True
+        self.static.following = False
         living = [w for w in self._workers.values() if not w.state.removed and not w.state.ended]
         limits = sorted(phases)
         for index, least in enumerate(limits):
@@ -200,7 +205,8 @@ class PodManager:
 
     def _resize(self, worker: PodWorker) -> None:
         """Grant the pod's requested resize, or record why it is not granted."""
-        state, resizer = worker.state, worker.resizer
+        state = worker.state
+        resizer = worker.resizer
         if not resizer.is_asked:
             return
         pending = objection(state.wanted, self._holders(but=state), self._host.allocatable, self._host.node())

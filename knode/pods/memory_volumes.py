@@ -30,7 +30,8 @@ class Memory:
 
     def __init__(self, root: Path | None = None, *, declined: bool = False) -> None:
         """declined: keep no volumes in memory, even where a sandbox could hold them."""
-        self._root, self.declined = root, declined
+        self._root = root
+        self.declined = declined
 
     @classmethod
     def open(cls, parent: str, data_dir: Path) -> Memory:

@@ -140,9 +140,11 @@ def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wake
     name = container['name']
     r = view.latest(name)
     if r is None or is_outdated(view, r) or resized(view.spec, container, r):  # it may have failed for its size
-        due, backoff_s = 0.0, next_backoff(None)
+        due = 0.0
+        backoff_s = next_backoff(None)
     else:
-        due, backoff_s = resume_at(r), next_backoff(r, view.backoff_cap_s)
+        due = resume_at(r)
+        backoff_s = next_backoff(r, view.backoff_cap_s)
     if due > view.now + view.backoff_cap_s + 1:  # the clock was ahead when it ended, or is behind now
         due = 0.0
     wait = view.waits.get(name)

@@ -65,7 +65,10 @@ class _Wish(NamedTuple):
 class Pulls:
     def __init__(self, host: Host, state: PodState, pulled: Callable[[str], None], confinement: Confinement) -> None:
         """pulled: called with a container's name when a pull that it waits for has ended."""
-        self._host, self._state, self._pulled, self._confinement = host, state, pulled, confinement
+        self._host = host
+        self._state = state
+        self._pulled = pulled
+        self._confinement = confinement
         self._failed: dict[tuple[str, str], tuple[Backoff, float, str]] = {}
         """Failed pulls: the back-off, its end in wall seconds, and the error."""
         self._under_way: dict[tuple[str, str], Pull] = {}
@@ -90,7 +93,8 @@ class Pulls:
 
     async def images(self, action: Start) -> tuple[Image, dict[str, Image]] | Wait:
         """The container's image and those of its volumes by name, or why the container has to wait."""
-        pod, c = self._state.pod, action.container
+        pod = self._state.pod
+        c = action.container
         mounted = {m['name'] for m in c.get('volumeMounts') or ()}
         volumes = {
             v['name']: v['image'] for v in pod['spec'].get('volumes') or () if 'image' in v and v['name'] in mounted
@@ -106,7 +110,8 @@ class Pulls:
 
     async def _get(self, wish: _Wish) -> Image | Wait:
         """The image, or why it is missing. Its arrival then ends the wait and the back-off."""
-        arrivals, reference = self._host.images.arrivals, wish.source['image']
+        arrivals = self._host.images.arrivals
+        reference = wish.source['image']
         if wish.key not in self._under_way:
             offer = arrivals.offer(reference)
             if offer != self._offered.get(wish.user):
@@ -119,7 +124,10 @@ class Pulls:
         return found
 
     async def _try(self, wish: _Wish) -> Image | Wait:
-        key, say, reference, policy = wish.key, wish.say, wish.source['image'], wish.source.get('imagePullPolicy')
+        key = wish.key
+        say = wish.say
+        reference = wish.source['image']
+        policy = wish.source.get('imagePullPolicy')
         if wish.is_volume and (damage := await self._host.images.verify(reference)):
             say('Warning', 'ImageDamaged', damage)
         now = self._host.env.clock.wall().timestamp()
@@ -148,7 +156,9 @@ class Pulls:
 
     async def _present(self, wish: _Wish) -> Image | None:
         """The node's image, if the pod may use it without a pull. Raises ImageError."""
-        reference, store, stand_in = wish.source['image'], self._host.images, not wish.is_volume
+        reference = wish.source['image']
+        store = self._host.images
+        stand_in = not wish.is_volume
         if wish.is_volume and is_machine_program(reference):
             raise InvalidImageName(f'"{reference}" is a program of the machine; a volume needs a container image')
         if wish.source.get('imagePullPolicy') == 'Always' and store.is_pulled(reference, stand_in=stand_in):
@@ -184,13 +194,16 @@ class Pulls:
         return Wait('ImagePullBackOff', f'{message}: ErrImagePull: {why}', until)
 
     def _start(self, wish: _Wish, now: float) -> Wait:
-        pod, key, capabilities = self._state.pod, wish.key, self._confinement.pull_rights(wish.source)
+        pod = self._state.pod
+        key = wish.key
+        capabilities = self._confinement.pull_rights(wish.source)
         wish.say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
         names = tuple(ref['name'] for ref in pod['spec'].get('imagePullSecrets') or () if ref.get('name'))
         secrets = Secrets(pod['metadata']['namespace'] if names else '', names, partial(self._keyring, pod))
         pull = self._host.images.pull(key[1], secrets, stand_in=not wish.is_volume, capabilities=capabilities)
         pull.task.add_done_callback(lambda _: self._wake(wish))
-        self._under_way[key], self._report_at[key] = pull, FIRST_REPORT_S
+        self._under_way[key] = pull
+        self._report_at[key] = FIRST_REPORT_S
         return Wait(CREATING, '', now + FIRST_REPORT_S)
 
     def _wake(self, wish: _Wish) -> None:
@@ -261,7 +274,8 @@ class Pulls:
 
     async def _secrets(self, pod: Obj) -> tuple[list[Mapping[str, Any]], list[str]]:
         """The existing pull secrets, and the names of the missing ones."""
-        found, missing = list[Mapping[str, Any]](), list[str]()
+        found = list[Mapping[str, Any]]()
+        missing = list[str]()
         for name in [ref['name'] for ref in pod['spec'].get('imagePullSecrets') or () if ref.get('name')]:
             try:
                 secret = await self._host.objects.read(SECRETS, name, pod['metadata']['namespace'])

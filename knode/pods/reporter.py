@@ -19,7 +19,10 @@ from knode.pods.status import TERMINAL, Place, status
 class Reporter:
     def __init__(self, host: Host, state: PodState, freed: Callable[[], None]) -> None:
         """freed:  called when the pod has ended."""
-        self._host, self._env, self._state, self._freed = host, host.env, state, freed
+        self._host = host
+        self._env = host.env
+        self._state = state
+        self._freed = freed
         self.begun = asyncio.Event()
         """Set when this worker's first status has been queued for the API."""
         self._seen_at = None if state.handle else self._env.clock.monotonic()
@@ -35,7 +38,8 @@ class Reporter:
 
     def report(self, view: View, *, done: bool) -> None:
         """Compute the pod's status and report it. done: the pod had to end, and nothing of it runs any more."""
-        state, now = self._state, status(view, self._place(view))
+        state = self._state
+        now = status(view, self._place(view))
         if self._seen_at is not None and now['phase'] != 'Pending':
             self._host.metrics.pod_runs(self._env.clock.monotonic() - self._seen_at)
             self._seen_at = None
@@ -69,7 +73,8 @@ class Reporter:
     def _place(self, view: View) -> Place:
         self._collect_messages(view)
         start_time = self._state.checkpoint.start_time or format_time(self._env.clock.wall())
-        host, state = self._host, self._state
+        host = self._host
+        state = self._state
         return Place(state.address, host.host_ip, start_time, self._messages, state.reported, host.gates)
 
     def _collect_messages(self, view: View) -> None:

@@ -36,7 +36,9 @@ class Resizer:
     """Handles the in-place resizes of one pod."""
 
     def __init__(self, host: Host, state: PodState, wake: Callable[[], None]) -> None:
-        self._host, self._state, self._wake = host, state, wake
+        self._host = host
+        self._state = state
+        self._wake = wake
         self.pending: Pending | None = None
         """Why the latest resize has not been granted."""
         self.error = ''
@@ -58,7 +60,8 @@ class Resizer:
     @property
     def rank(self) -> tuple[bool, int, bool, float]:
         """The order of waiting resizes: those that request no more, then by priority, QoS class and waiting time."""
-        pod, asked = self._state.pod, requests(self._state.wanted)
+        pod = self._state.pod
+        asked = requests(self._state.wanted)
         grows = any(asked.get(name, 0) > requests(pod).get(name, 0) for name in COMPUTE)
         return grows, -priority(pod), qos_class(pod['spec']) != 'Guaranteed', self._pending_since
 
@@ -71,7 +74,9 @@ class Resizer:
         self._wake()
 
     def grant(self) -> None:
-        self.pending, self.error, self._under_way = None, '', True
+        self.pending = None
+        self.error = ''
+        self._under_way = True
         self._state.take(self._state.wanted)
         self.generation = generation_of(self._state.pod)
         self._emit('Normal', 'Started', self._state.pod, self.generation)
@@ -92,7 +97,8 @@ class Resizer:
 
     async def apply(self, actions: Sequence[Resize]) -> None:
         """Apply the granted limits to running containers, unless they use more memory. Raises ShimError, OSError."""
-        state, pod = self._state, self._state.pod
+        state = self._state
+        pod = self._state.pod
         if (handle := state.handle) is None:
             return
         running = [r for r in state.driver.observe(handle) if r.running]

@@ -13,7 +13,8 @@ from kcore.meta.podresources import in_integers, pod_total
 from knode.runtime.driver import Limits
 
 COMPUTE = ('cpu', 'memory')
-GUARANTEED_SCORE, BEST_EFFORT_SCORE = -997, 1000
+GUARANTEED_SCORE = -997
+BEST_EFFORT_SCORE = 1000
 NODE_CRITICAL = 'system-node-critical'
 SYSTEM_CRITICAL_PRIORITY = 2_000_000_000
 NO_CORE_DUMPS = {'RLIMIT_CORE': (0, 0)}
@@ -66,7 +67,8 @@ def qos_class(spec: Obj) -> str:
     """
     containers = [*(spec.get('containers') or ()), *(spec.get('initContainers') or ())]
     parts = [spec] if spec.get('resources') else containers
-    asked, guaranteed = False, True
+    asked = False
+    guaranteed = True
     for c in parts:
         resources = c.get('resources') or {}
         limits, wants = (_positive(resources.get(k)) for k in ('limits', 'requests'))

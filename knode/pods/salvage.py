@@ -58,8 +58,11 @@ class Salvage:
 
     def rebuild(self, pod: Obj) -> Checkpoint:
         """Build a new checkpoint for a pod whose directory is waiting."""
-        uid, status, handle = uid_of(pod), status_of(pod), None
-        shim, address = self._shims.pop(uid), status.get('podIP', '')
+        uid = uid_of(pod)
+        status = status_of(pod)
+        handle = None
+        shim = self._shims.pop(uid)
+        address = status.get('podIP', '')
         if self._host.addresses.has(address) and not pod['spec'].get('hostNetwork'):
             address = ''
         if shim is not None:

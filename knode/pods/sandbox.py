@@ -22,7 +22,11 @@ class Sandboxes:
     def __init__(
         self, host: Host, state: PodState, volumes: Volumes, pulls: Pulls, changed: Callable[[], None]
     ) -> None:
-        self._host, self._state, self._volumes, self._pulls, self._changed = host, state, volumes, pulls, changed
+        self._host = host
+        self._state = state
+        self._volumes = volumes
+        self._pulls = pulls
+        self._changed = changed
 
     async def open(self) -> None:
         """Open the pod's sandbox. A failure emits an event and raises a NodeError."""
@@ -46,7 +50,8 @@ class Sandboxes:
         await self._host.checkpoints.save(state.checkpoint)
 
     async def _open(self) -> None:
-        host, state = self._host, self._state
+        host = self._host
+        state = self._state
         spec = state.pod['spec']
         address = host.host_ip if spec.get('hostNetwork') else host.addresses.take(state.uid)
         if not address:
@@ -84,8 +89,10 @@ class Sandboxes:
 
     def _described(self, memory: Mapping[str, int]) -> Sandbox:
         state = self._state
-        pod, can = state.pod, state.driver.capabilities
-        meta, own_network = pod['metadata'], isolation.wants_own_network(pod, self._host.pod_network)
+        pod = state.pod
+        can = state.driver.capabilities
+        meta = pod['metadata']
+        own_network = isolation.wants_own_network(pod, self._host.pod_network)
         if own_network and (why := can.refusals.get('network')):
             self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
         return Sandbox(

@@ -62,7 +62,8 @@ def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
 
 def user(pod: Obj, c: Obj, security: Obj, can: Capabilities) -> tuple[int | None, int | None, tuple[int, ...]]:
     """The uid, gid and supplementary groups to run as; None: the agent's. Raises if the agent may not use them."""
-    uid, gid = security.get('runAsUser'), security.get('runAsGroup')
+    uid = security.get('runAsUser')
+    gid = security.get('runAsGroup')
     extra = groups(security)
     effective = os.geteuid() if uid is None else uid
     _verify_non_root(pod, c, security, str(os.geteuid()))
@@ -83,7 +84,8 @@ def image_user(pod: Obj, c: Obj, security: Obj, of_image: str) -> str:
     name, _, group = of_image.partition(':')
     _verify_non_root(pod, c, security, name or '0')
     if security.get('runAsUser') is not None:
-        name, group = security['runAsUser'], ''
+        name = security['runAsUser']
+        group = ''
     return f'{name}:{group if security.get("runAsGroup") is None else security["runAsGroup"]}'
 
 

@@ -68,9 +68,11 @@ def suspects(spec: Obj, running: Mapping[str, Record], used: Mapping[str, int]) 
     running:  by container name.
     used:     bytes by container id.
     """
-    found, spec = [], actuated(spec, running.values())
+    found = []
+    spec = actuated(spec, running.values())
     for c, _ in containers_of(spec):
-        most, record = limit(c, 'memory'), running.get(c['name'])
+        most = limit(c, 'memory')
+        record = running.get(c['name'])
         if most and record is not None and used.get(record.id, 0) > most:
             found.append((record, most))
     whole = limit(spec, 'memory')
@@ -118,7 +120,8 @@ def pod_status(view: View) -> dict[str, Any]:
 
 def _total(spec: Obj, side: Side, names: Iterable[str] | None = None) -> dict[str, str]:
     """A pod's requests or limits. As upstream, a sum is written like the first of its terms."""
-    total, written = pod_total(spec, side, exactly), dict(spec.get('overhead') or {})
+    total = pod_total(spec, side, exactly)
+    written = dict(spec.get('overhead') or {})
     for part in reversed((spec, *spec['containers'], *(spec.get('initContainers') or ()))) if total else ():
         written |= (part.get('resources') or {}).get(side) or {}
     wanted = total if names is None else filter(total.__contains__, names)

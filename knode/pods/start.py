@@ -24,12 +24,16 @@ RETRY_S = 5.0
 
 class Starter:
     def __init__(self, host: Host, state: PodState, pulls: Pulls, confinement: Confinement) -> None:
-        self._host, self._state, self._pulls, self._confinement = host, state, pulls, confinement
+        self._host = host
+        self._state = state
+        self._pulls = pulls
+        self._confinement = confinement
         self._steps = steps(host)
 
     async def start(self, action: Start) -> Record | None:
         """Start a container and return the attempt, which may have failed; None if it waits (see `PodState.waits`)."""
-        state, name = self._state, action.container['name']
+        state = self._state
+        name = action.container['name']
         try:
             self._confinement.check(action.container['image'])
             if damage := await self._host.images.verify(action.container['image']):
@@ -65,7 +69,8 @@ class Starter:
         return record
 
     async def _describe(self, action: Start, container: Container) -> tuple[ContainerSpec, list[Note]]:
-        state, name = self._state, action.container['name']
+        state = self._state
+        name = action.container['name']
         spec = ContainerSpec(
             id=self._host.env.new_uid().replace('-', '') + self._host.env.new_uid().replace('-', ''),
             name=name,
@@ -110,5 +115,6 @@ class Starter:
         self._state.waits[name] = Wait(reason, message, self._now() + RETRY_S)
 
     def _emit(self, action: Start, level: str, reason: str, message: str) -> None:
-        name, where = action.container['name'], WHERE[action.kind]
+        name = action.container['name']
+        where = WHERE[action.kind]
         self._host.emit(self._state.pod, level, reason, message, container=name, where=where)

@@ -12,7 +12,9 @@ from knode.pods.workers import Workers
 
 class StaticPods:
     def __init__(self, workers: Workers, mirrors: Mirrors, admit: Callable[[Obj], None]) -> None:
-        self._workers, self._mirrors, self._admit = workers, mirrors, admit
+        self._workers = workers
+        self._mirrors = mirrors
+        self._admit = admit
         self._wanted: dict[str, Obj] | None = None
         """The pods in the manifests, by uid; None until the manifests have been read."""
         self.following = False

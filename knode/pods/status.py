@@ -273,7 +273,8 @@ def _conditions(
     found |= _resizes(view)
     if can_restart_all(view.spec):
         found['AllContainersRestarting'] = _restarting(view, now_phase)
-    result, generation = [], _generation(view, place)
+    result = []
+    generation = _generation(view, place)
     for kind, (good, reason, message) in found.items():
         value = 'True' if good else 'False'
         before = previous.pop(kind, None)

@@ -62,7 +62,10 @@ class Statuses:
     def __init__(
         self, client: Client, env: Env, metrics: KubeletMetrics | None = None, events: EventRecorder | None = None
     ) -> None:
-        self._client, self._env, self._metrics, self._events = client, env, metrics, events
+        self._client = client
+        self._env = env
+        self._metrics = metrics
+        self._events = events
         self._queue: WorkQueue[str] = WorkQueue(env, cap_s=10.0)
         self._pending: dict[str, _Pending] = {}
         self._reported: dict[str, _Reported] = {}
@@ -99,7 +102,8 @@ class Statuses:
             self._pending.pop(old['metadata']['uid'], None)
             self._refused.pop(old['metadata']['uid'], None)
             self._progress.set()
-        reported, pending = self._reported.get(uid), self._pending.get(uid)
+        reported = self._reported.get(uid)
+        pending = self._pending.get(uid)
         if new is None:
             return
         if pending is not None:

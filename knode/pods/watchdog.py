@@ -43,7 +43,8 @@ class _Watched:
 
 class Watchdog:
     def __init__(self, env: Env, states: Callable[[], Iterable[PodState]]) -> None:
-        self._env, self._states = env, states
+        self._env = env
+        self._states = states
 
     async def run(self) -> NoReturn:
         while True:

@@ -26,7 +26,9 @@ UNKNOWN = {
 def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
     """The latest attempt of each container according to the pod's status. All of them count as ended."""
     for s in (s for key in LISTS for s in status_of(pod).get(key) or () if s.get('containerID')):
-        state, name, attempt = s.get('state') or {}, s['name'], s.get('restartCount', 0)
+        state = s.get('state') or {}
+        name = s['name']
+        attempt = s.get('restartCount', 0)
         if 'running' in state:
             end = state['running'] | UNKNOWN
         else:

@@ -45,7 +45,8 @@ log = structlog.get_logger('knode.worker')
 class PodWorker:
     def __init__(self, host: Host, checkpoint: Checkpoint, freed: Callable[[], None]) -> None:
         """freed:  called when the pod has ended, so that what it held can be given to another."""
-        self._host, self._env = host, host.env
+        self._host = host
+        self._env = host.env
         driver = host.drivers.get(checkpoint.handle.driver) if checkpoint.handle else None
         self.state = state = PodState(
             checkpoint,
@@ -296,7 +297,8 @@ class PodWorker:
 
     def view(self) -> View:
         state = self.state
-        records, unstarted = state.records(), set(self._lifecycle.hooked())
+        records = state.records()
+        unstarted = set(self._lifecycle.hooked())
         for name, attempts in records.items():
             if attempts[-1].running:
                 state.waits.pop(name, None)

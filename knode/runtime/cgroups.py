@@ -28,8 +28,10 @@ log = structlog.get_logger('knode.cgroups')
 CONTROLLERS = ('cpu', 'cpuacct', 'memory', 'pids')
 CPU_PERIOD_US = 100_000
 CPU_QUOTA_US_MIN = 1_000
-CPU_SHARES_MIN, CPU_SHARES_MAX = 2, 262_144
-PROCS, HANDED_DOWN = 'cgroup.procs', 'cgroup.subtree_control'
+CPU_SHARES_MIN = 2
+CPU_SHARES_MAX = 262_144
+PROCS = 'cgroup.procs'
+HANDED_DOWN = 'cgroup.subtree_control'
 MEMORY_LIMIT = {True: 'memory.max', False: 'memory.limit_in_bytes'}
 NO_SWAP = {True: 'memory.swap.max', False: 'memory.swappiness'}
 """The file that turns swap off, by `unified`. At 0, a container over its limit is killed (the kubelet's NoSwap)."""
@@ -125,7 +127,8 @@ def quota_us(milli_cpu: int) -> int:
 
 def files(limits: Limits, *, unified: bool) -> dict[str, dict[str, str]]:
     """The values to write for these limits, by controller and file name."""
-    cpu_shares, quota = shares(limits.cpu_request_milli), quota_us(limits.cpu_milli)
+    cpu_shares = shares(limits.cpu_request_milli)
+    quota = quota_us(limits.cpu_milli)
     if unified:
         weight = 1 + (cpu_shares - CPU_SHARES_MIN) * 9999 // (CPU_SHARES_MAX - CPU_SHARES_MIN)
         found = {
@@ -151,7 +154,9 @@ class Cgroups:
     """
 
     def __init__(self, env: Env, hierarchies: Hierarchies) -> None:
-        self._env, self._unified, self.automatic = env, hierarchies.unified, hierarchies.automatic
+        self._env = env
+        self._unified = hierarchies.unified
+        self.automatic = hierarchies.automatic
         self._roots = {c: p for c, p in hierarchies.roots.items() if self._usable(c, p)}
         if hierarchies.roots:
             log.info('control groups', unified=self._unified, controllers=sorted(self._roots))
@@ -253,10 +258,12 @@ class Cgroups:
         try:
             if self._unified:  # cpu.stat needs no controller
                 cpu_ns = _table(read('cpu.stat'))['usage_usec'] * 1000
-                used, cold = int(read('memory.current')), 'inactive_file'
+                used = int(read('memory.current'))
+                cold = 'inactive_file'
             else:
                 cpu_ns = int(read('cpuacct.usage'))
-                used, cold = int(read('memory.usage_in_bytes')), 'total_inactive_file'
+                used = int(read('memory.usage_in_bytes'))
+                cold = 'total_inactive_file'
             return Stats(cpu_ns, max(0, used - _table(read('memory.stat')).get(cold, 0)), int(read('pids.current')))
         except (OSError, ValueError, KeyError):  # a controller is missing, or it has just ended
             return None

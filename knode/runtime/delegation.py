@@ -30,7 +30,8 @@ MOUNT = Path('/sys/fs/cgroup')
 LEAF = 'kubeling-agent'
 UNIT_VARIABLE = 'KUBELING_DELEGATED_UNIT'
 """Set by a unit to the path of its own group, if the agent may make groups inside it."""
-WAIT_S, POLL_S = 10.0, 0.005
+WAIT_S = 10.0
+POLL_S = 0.005
 MANAGER = ('org.freedesktop.systemd1', '/org/freedesktop/systemd1', 'org.freedesktop.systemd1.Manager')
 DROP_IN = '/etc/systemd/system/user@.service.d'
 

@@ -37,7 +37,8 @@ def of_pod(root: Path, containers: Iterable[str], volumes: Iterable[str]) -> tup
     inodes = 0
     for name in containers:
         for size, count in (usage(root / 'containers' / name), usage(root / 'logs' / name, skip=(BACKLOG_SUFFIX,))):
-            disk[name], inodes = disk.get(name, 0) + size, inodes + count
+            disk[name] = disk.get(name, 0) + size
+            inodes = inodes + count
     kept: dict[str, int] = {}
     for name in volumes:
         kept[name], count = usage(root / 'volumes' / name)

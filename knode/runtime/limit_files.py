@@ -156,7 +156,8 @@ def _write(directory: str, files: Mapping[str, str], flags: int = 0) -> None:
     for name, text in files.items():
         fd = os.open(f'{directory}/{name}', os.O_RDWR | os.O_CLOEXEC | flags, 0o644)
         try:
-            old, new = os.read(fd, 4096), f'{text}\n'.encode()
+            old = os.read(fd, 4096)
+            new = f'{text}\n'.encode()
             if old != new:
                 os.pwrite(fd, new.ljust(len(old), b'\n'), 0)  # no reader may see digits of the old value
                 if len(new) < len(old):

@@ -18,7 +18,8 @@ class Limiter:
 
     def prepare(self, handle: Handle, spec: ContainerSpec, *, own_mounts: bool) -> tuple[Facts, dict[str, Any]]:
         """Make a container's groups and files. Returns its facts, and the fields that its start request gets."""
-        groups, entries = self.groups, list[str]()
+        groups = self.groups
+        entries = list[str]()
         if (not groups.automatic or (spec.root and spec.limits != Limits())) and groups.admits(handle.pid):
             entries = groups.make(handle.uid, spec.id, spec.limits)
         view = {}

@@ -19,7 +19,8 @@ from knode.runtime.zygote import Zygote
 class Networked:
     def __init__(self, env: Env, networks: PodNetworks | None) -> None:
         """networks: None if no pod of this node has its own network."""
-        self._networks, self._zygote = networks, Zygote(env)
+        self._networks = networks
+        self._zygote = Zygote(env)
         self._router = 0
 
     async def refusal(self) -> str:

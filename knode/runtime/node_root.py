@@ -112,8 +112,11 @@ class NodeRoot:
         self.used = asyncio.Event()
         """Set when the directory exists."""
         self._mounts = [nodemounts.parse(text) for text in config.node_mounts]
-        self._config, self._env, self._ask = config, env, ask
-        self._machine_id, self._logs = machine_id, logs
+        self._config = config
+        self._env = env
+        self._ask = ask
+        self._machine_id = machine_id
+        self._logs = logs
         self._furnishing = asyncio.Lock()
         self._furnished = False
         self._failed: dict[str, str] = {}
@@ -178,14 +181,16 @@ class NodeRoot:
                     log.warning('mount failed', source=source, target=target, err=why)
                     self._failed[target] = f'the mount of {source} at {target} has failed: {why}'
             self.close()
-            self.namespace, self._furnished = namespace, True
+            self.namespace = namespace
+            self._furnished = True
             self.used.set()
 
     def close(self) -> None:
         """Let go of the namespace. It lasts while a pod uses it."""
         if self.namespace >= 0:
             os.close(self.namespace)
-        self.namespace, self._furnished = -1, False
+        self.namespace = -1
+        self._furnished = False
 
     @contextlib.asynccontextmanager
     async def _errand(self, errand: dict[str, Any]) -> AsyncIterator[dict[str, Any]]:

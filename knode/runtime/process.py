@@ -55,7 +55,9 @@ class _Pod:
     """What is known of one sandbox."""
 
     def __init__(self, handle: Handle, changed: Callable[[], None], cgroups: Cgroups) -> None:
-        self.handle, self.changed, self.cgroups = handle, changed, cgroups
+        self.handle = handle
+        self.changed = changed
+        self.cgroups = cgroups
         self.records: dict[str, Record] = {}
         self.connection: ShimConnection | None = None
         self.protocol = 1
@@ -94,7 +96,8 @@ class ProcessDriver:
     name = 'process'
 
     def __init__(self, env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None) -> None:
-        self._env, self._cgroups = env, cgroups or Cgroups(env, Hierarchies(False))
+        self._env = env
+        self._cgroups = cgroups or Cgroups(env, Hierarchies(False))
         self.capabilities = Capabilities(change_user=os.geteuid() == 0, controllers=self._cgroups.controllers)
         self._limiter = Limiter(self._cgroups)
         self._zygote = Zygote(env)
@@ -148,7 +151,8 @@ class ProcessDriver:
 
     def _restore(self, sandbox: Sandbox) -> None:
         """Rewrite the records of earlier attempts if the pod's directory was removed."""
-        pod, path = self._pods.get(sandbox.uid), Path(sandbox.directory) / STATE_FILE
+        pod = self._pods.get(sandbox.uid)
+        path = Path(sandbox.directory) / STATE_FILE
         if pod is not None and not self._env.disk.exists(path):
             last = {'version': 1, 'pid': pod.handle.pid, 'start_ticks': pod.handle.start_ticks}
             state = last | {'containers': [r.to_json() for r in pod.records.values()]}
@@ -235,7 +239,8 @@ class ProcessDriver:
             return {'adopts': UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED} if spec.root else {}
         if spec.root:
             return {'one_id': True} if self._zygote.ids is Ids.SINGLE else {'one_id': False, 'adopts': UNOWNED}
-        uid, gid = os.geteuid() if spec.uid is None else spec.uid, os.getegid() if spec.gid is None else spec.gid
+        uid = os.geteuid() if spec.uid is None else spec.uid
+        gid = os.getegid() if spec.gid is None else spec.gid
         return {'one_id': True, 'uid': uid, 'gid': gid}
 
     async def stop(self, handle: Handle, container_id: str, *, grace_s: float) -> None:

@@ -89,7 +89,8 @@ class ShimConnection(asyncio.Protocol):
 
     def attend(self, on_event: Callable[[Event], None], on_lost: Callable[[], None]) -> None:
         """Register the callbacks for the shim's events and for the loss of the connection."""
-        self._on_event, self._on_lost = on_event, on_lost
+        self._on_event = on_event
+        self._on_lost = on_lost
         if not self.alive:
             on_lost()
 

@@ -65,7 +65,8 @@ class SimulatedDriver:
 
     def __init__(self, env: Env, programs: Mapping[str, scripts.Program] | None = None) -> None:
         """programs: the behaviour of containers, by image."""
-        self._env, self._programs = env, {} if programs is None else programs
+        self._env = env
+        self._programs = {} if programs is None else programs
         self._pods: dict[str, _Pod] = {}
         self._serial = 0
 
@@ -89,7 +90,8 @@ class SimulatedDriver:
     def load(self, saved: Iterable[SavedPod], root: Path) -> None:
         """Take over saved pods, whose directories are in `root` now. They continue when they are recovered."""
         for sandbox, handle, alive, states in saved:
-            old, new = sandbox.directory, str(root / sandbox.uid)
+            old = sandbox.directory
+            new = str(root / sandbox.uid)
             pod = self._pods[handle.uid] = _Pod(replace(sandbox, directory=new), handle, None, alive=alive)
             self._serial = max(self._serial, handle.pid)
             for state in states:
@@ -107,7 +109,8 @@ class SimulatedDriver:
 
     async def recover(self, handle: Handle, changed: Callable[[], None]) -> bool:
         if pod := self._pods.get(handle.uid):
-            loaded, pod.changed = pod.changed is None, changed
+            loaded = pod.changed is None
+            pod.changed = changed
             for attempt in pod.attempts.values() if loaded else ():
                 attempt.begin(pod.sandbox, self._program(attempt.state.spec).function)
         return self.alive(handle)

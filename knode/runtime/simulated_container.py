@@ -44,7 +44,9 @@ def launched(record: Record, script: Mapping[str, Any], now_ns: int, pid: int = 
 
 class Attempt:
     def __init__(self, state: State, clock: Clock, changed: Callable[[], None]) -> None:
-        self.state, self._clock, self._changed = state, clock, changed
+        self.state = state
+        self._clock = clock
+        self._changed = changed
         self.task: asyncio.Task[None] | None = None
         self._container: scripts.Container | None = None
         self._timers: list[asyncio.TimerHandle] = []
@@ -61,7 +63,9 @@ class Attempt:
 
     def begin(self, sandbox: Sandbox, function: Callable[[scripts.Container], Any] | None) -> None:
         """Start, or continue from a snapshot. A function always starts from its beginning."""
-        spec, record, loop = self.state.spec, self.state.record, asyncio.get_running_loop()
+        spec = self.state.spec
+        record = self.state.record
+        loop = asyncio.get_running_loop()
         if record.started_ns and (text := self.setting('logs')) and not os.path.exists(record.log):
             self._log(text, at_ns=record.started_ns)
         self.arm()
@@ -111,7 +115,8 @@ class Attempt:
 
     def stop(self, grace_s: float, *, kill: bool = False) -> None:
         """Stop the container. A repeated call can only bring the end forward."""
-        state, wanted = self.state, self.setting('stop-for')
+        state = self.state
+        wanted = self.setting('stop-for')
         in_time = not kill and self._container is None and wanted <= grace_s
         after_s, number = (wanted, signal.SIGTERM) if in_time else (grace_s, signal.SIGKILL)
         end = self._now() + int(after_s * NS), int(number)
@@ -143,7 +148,8 @@ class Attempt:
             self._timers.pop().cancel()
         if not self.state.record.running:
             return
-        later, now = asyncio.get_running_loop().call_later, self._now()
+        later = asyncio.get_running_loop().call_later
+        now = self._now()
         age_s = (now - self.state.record.started_ns) / NS
         self._warm = self.setting('ready-after') <= max(age_s, 0)
         if not self._warm:
@@ -166,7 +172,8 @@ class Attempt:
         """Append text to the container's log, in the CRI format."""
         if not (at_ns or self.state.record.running):
             return
-        path, moment = Path(self.state.record.log), datetime.fromtimestamp((at_ns or self._now()) / NS, UTC)
+        path = Path(self.state.record.log)
+        moment = datetime.fromtimestamp((at_ns or self._now()) / NS, UTC)
         head = f'{moment:%Y-%m-%dT%H:%M:%S.%f}000Z {stream} F '
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open('a', encoding='utf-8') as file:

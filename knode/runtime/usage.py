@@ -63,7 +63,9 @@ def _sum(roots: list[int]) -> Stats:
         for member in _family(pid):
             found = of_process(member)
             if found is not None:
-                cpu, memory, count = cpu + found.cpu_ns, memory + found.rss_bytes, count + 1
+                cpu = cpu + found.cpu_ns
+                memory = memory + found.rss_bytes
+                count = count + 1
     return Stats(cpu, memory, count)
 
 

@@ -143,7 +143,9 @@ class Zygote:
                 await self._end()
 
     async def _end(self) -> None:
-        control, process, reaper = self._control, self._process, self._reaper
+        control = self._control
+        process = self._process
+        reaper = self._reaper
         self._control = self._process = self._reaper = None
         if control is not None:
             control.close()

@@ -67,7 +67,8 @@ class _Answers(Generic[T]):
 
 class Access:
     def __init__(self, config: NodeConfig, env: Env, client: Client) -> None:
-        self._config, self._client = config, client
+        self._config = config
+        self._client = client
         self._tokens: _Answers[User] = _Answers(env)
         self._verdicts: _Answers[bool] = _Answers(env)
 
@@ -79,7 +80,8 @@ class Access:
             user = subject(request.transport) or await self._bearer(request)
             if user is None:
                 return web.Response(status=401, text='Unauthorized\n')
-            wanted, verb = subresources(request.path), VERBS.get(request.method, 'get')
+            wanted = subresources(request.path)
+            verb = VERBS.get(request.method, 'get')
             if 'Upgrade' in request.headers:  # a WebSocket for exec begins with GET
                 verb = 'create'
             if await self._allowed(user, verb, wanted):

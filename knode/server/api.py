@@ -71,8 +71,14 @@ class NodeServer:
         node: NodeNetwork | None = None,
         release: Release | None = None,
     ) -> None:
-        self._node, self._release, self._started = node, release or Release(), env.clock.wall()
-        self._config, self._env, self._workers, self._stats, self._access = config, env, workers, stats, access
+        self._node = node
+        self._release = release or Release()
+        self._started = env.clock.wall()
+        self._config = config
+        self._env = env
+        self._workers = workers
+        self._stats = stats
+        self._access = access
         self._traffic = Traffic(env.clock, stats.registry)
         self._servers = contextlib.AsyncExitStack()
         self.port = 0
@@ -178,7 +184,8 @@ class NodeServer:
     async def _checkpoint(self, request: web.Request) -> web.Response:
         """Answer a checkpoint request as a runtime does that cannot checkpoint containers."""
         where = request.match_info
-        worker, container = self._workers.find(where['namespace'], where['pod']), where['container']
+        worker = self._workers.find(where['namespace'], where['pod'])
+        container = where['container']
         if worker is None:
             raise NotFoundError('pod does not exist')
         if container not in {c['name'] for c, _ in containers_of(worker.state.pod['spec'])}:

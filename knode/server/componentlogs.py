@@ -19,7 +19,8 @@ _TIME = re.compile(rb'"ts": "(\d{4}-\d\d-\d\dT[\d:.]+Z)"')
 
 async def read_log(runs: Runs, run: Run, options: LogOptions, ended: Callable[[], bool]) -> AsyncGenerator[bytes]:
     """The text of the latest or the previous run. As with a container, it begins in the run's newest file."""
-    formatter, stamp = Formatter(options), run.started.encode()
+    formatter = Formatter(options)
+    stamp = run.started.encode()
     blocks = _blocks(runs, run, options.tail_lines, ended if options.follow else lambda: True)
     async with contextlib.aclosing(blocks):
         async for block in blocks:
@@ -36,7 +37,8 @@ async def read_log(runs: Runs, run: Run, options: LogOptions, ended: Callable[[]
 
 async def _blocks(runs: Runs, run: Run, tail: int | None, ended: Callable[[], bool]) -> AsyncGenerator[bytes]:
     """Blocks of whole lines. The previous run ends where the latest begins, which may be in the rotated file."""
-    is_latest, border = run is runs.latest, runs.latest.log_inode
+    is_latest = run is runs.latest
+    border = runs.latest.log_inode
     path = runs.log if is_latest or _inode(runs.log) == border else f'{runs.log}.1'
     try:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -49,7 +51,8 @@ async def _blocks(runs: Runs, run: Run, tail: int | None, ended: Callable[[], bo
         end = found.st_size if is_latest else min(found.st_size, runs.latest.log_offset)
         at = min(end, run.log_offset) if found.st_ino == run.log_inode else 0
         at = at if tail is None else _tail(fd, at, end, tail)
-        over, rotated = not is_latest or ended(), False
+        over = not is_latest or ended()
+        rotated = False
         while True:
             while block := os.pread(fd, min(READ_BYTES, end - at), at):
                 lines = block[: block.rfind(b'\n') + 1] or block
@@ -75,7 +78,8 @@ def _tail(fd: int, start: int, end: int, lines: int) -> int:
     with mmap.mmap(fd, end, access=mmap.ACCESS_READ) as text:
         at = end - 1
         while lines and at >= 0:
-            at, lines = text.rfind(b'\n', start, at), lines - 1
+            at = text.rfind(b'\n', start, at)
+            lines = lines - 1
     return max(start, at + 1)
 
 

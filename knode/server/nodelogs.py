@@ -34,7 +34,9 @@ _TIME = re.compile(rb'(?:^|"ts": ")(\d{4}-\d\d-\d\dT[\d:.]+Z)')
 
 class NodeLogs:
     def __init__(self, env: Env, workers: Workers) -> None:
-        self._env, self._workers, self._log = env, workers, DESCRIPTOR.get()
+        self._env = env
+        self._workers = workers
+        self._log = DESCRIPTOR.get()
 
     def add_routes(self, router: web.UrlDispatcher) -> None:
         router.add_get('/logs', self._get)
@@ -51,7 +53,8 @@ class NodeLogs:
         return files
 
     async def _get(self, request: web.Request) -> web.Response:
-        files, name = self._files(), request.match_info.get('name', '').strip('/')
+        files = self._files()
+        name = request.match_info.get('name', '').strip('/')
         if 'query' in request.query:
             wanted = request.query['query'].strip(' /')
             if not wanted:

@@ -23,12 +23,16 @@ from knode.pods.stats.exposition import AgentMetrics, CadvisorMetrics, Counts, R
 from knode.pods.stats.summary import summary, with_disks
 from knode.pods.workers import Workers
 
-AGENT, CADVISOR = '/metrics', '/metrics/cadvisor'
+AGENT = '/metrics'
+CADVISOR = '/metrics/cadvisor'
 
 
 class StatsHandlers:
     def __init__(self, config: NodeConfig, env: Env, workers: Workers, collector: Collector, host: Host) -> None:
-        self._config, self._env, self._workers, self._collector = config, env, workers, collector
+        self._config = config
+        self._env = env
+        self._workers = workers
+        self._collector = collector
         cores = float(quantity.parse(config.cpu)) if config.cpu else float(os.cpu_count() or 1)
 
         def latest() -> Any:

@@ -58,12 +58,14 @@ def _answer(path: str) -> tuple[str, bytes]:
         return '400 Bad Request', b'bad request\n'
     if path == PROBE_PATH:
         return '200 OK', b'ok\n'
-    who, where = os.environ.get('HOSTNAME', 'nobody'), os.environ.get('POD_IP', '127.0.0.1')
+    who = os.environ.get('HOSTNAME', 'nobody')
+    where = os.environ.get('POD_IP', '127.0.0.1')
     return '200 OK', f'Hello from {who} at {where}\n'.encode()
 
 
 def main() -> int:
-    host, port = os.environ.get('POD_IP', '127.0.0.1'), int(os.environ.get('PORT', '8080'))
+    host = os.environ.get('POD_IP', '127.0.0.1')
+    port = int(os.environ.get('PORT', '8080'))
     end_at(signal.SIGTERM, saying='goodbye\n')
     with socket.create_server((host, port), backlog=128) as server:
         print(f'listening on http://{host}:{port}', flush=True)

@@ -226,7 +226,8 @@ class Calls:
                 await self._run(Op.WRITE, (Action.NOTHING,), -session)
                 self._session = session
             finally:
-                opening, self._opening = self._opening, None
+                opening = self._opening
+                self._opening = None
                 opening.set_result(None)
         else:
             await self._opening
@@ -269,7 +270,8 @@ class Calls:
             self._connector.wake()
         call.tries += 1
         if call.op == Op.WRITE:
-            action, arguments = call.arguments[0], call.arguments[1:]
+            action = call.arguments[0]
+            arguments = call.arguments[1:]
             if call.sequence < 0:  # opens a session: harmless to repeat, so never a retry
                 command = Command(action, client=-call.sequence).encode()
             else:

@@ -114,7 +114,8 @@ class Connector:
         attempt = self._env.rng.randrange(len(self.endpoints)) if self._follow else 0
         skipped = False
         while True:
-            target, self._hint = self._hint, None
+            target = self._hint
+            self._hint = None
             if target is None:
                 target = self.endpoints[attempt % len(self.endpoints)]
                 attempt += 1
@@ -137,7 +138,9 @@ class Connector:
             if self._hint is not None:
                 link.close()
                 continue
-            self.link, self.endpoint, skipped = link, target, False
+            self.link = link
+            self.endpoint = target
+            skipped = False
             backoff.reset()
             self._problem = ''
             try:
@@ -191,7 +194,8 @@ class Connector:
             if not (local and link.answered and not self._hooks.waiting()):
                 await self._check_silence(link, local=local)
             if link.up and loop.time() >= check_at:
-                check_at, self._avoided = loop.time() + LEADER_CHECK_S, None
+                check_at = loop.time() + LEADER_CHECK_S
+                self._avoided = None
                 if await self._moved(link):
                     link.close()
             if local and link.up and link.answered and not self._hooks.waiting():
@@ -209,7 +213,8 @@ class Connector:
         self.resting = False
         self._woken.set()
         if self.link is not None:
-            self.link.received_at, self.link.answered = asyncio.get_running_loop().time(), False
+            self.link.received_at = asyncio.get_running_loop().time()
+            self.link.answered = False
 
     async def _check_silence(self, link: ClientLink, *, local: bool) -> None:
         now = asyncio.get_running_loop().time
@@ -225,7 +230,8 @@ class Connector:
         if link.up and ((successor and not link.answered) or now() - link.received_at > self.silence_s):
             self.silence_s = min(2 * self.silence_s, SILENCE_MAX_S)
             log.info('connection given up', endpoint=str(self.endpoint), err='no answer')
-            self._avoided, self._hint = self.endpoint, successor
+            self._avoided = self.endpoint
+            self._hint = successor
             link.close()
 
     async def _look_around(self) -> tuple[str, int] | None:
@@ -250,7 +256,8 @@ class Connector:
 
         A member without a leader is cut off from the others, and its watches would stay silent.
         """
-        alone, self._leaderless = self._leaderless, False
+        alone = self._leaderless
+        self._leaderless = False
         try:
             self._hint = await self._leader_elsewhere(link)
         except (OSError, TimeoutError, StoreError):

@@ -39,7 +39,8 @@ class ClientLink(asyncio.Protocol):
         self._transport.write(Hello(Role.CLIENT, 0, 0).encode())
 
     def data_received(self, data: bytes) -> None:
-        self.received_at, self.answered = self._loop.time(), True
+        self.received_at = self._loop.time()
+        self.answered = True
         try:
             for payload in self._reader.feed(data):
                 if self.ready.done():
@@ -51,7 +52,8 @@ class ClientLink(asyncio.Protocol):
             self.close()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        transport, self._transport = self._transport, None
+        transport = self._transport
+        self._transport = None
         if not self.ready.done():
             failure = ConnectionError(self.error or str(exc or 'connection closed before the hello'))
             failure.__cause__ = lost(transport, exc)
@@ -75,6 +77,7 @@ class ClientLink(asyncio.Protocol):
             self._transport.abort()
 
     def _flush(self) -> None:
-        out, self._out = self._out, []
+        out = self._out
+        self._out = []
         if self._transport is not None:
             self._transport.write(out[0] if len(out) == 1 else b''.join(out))

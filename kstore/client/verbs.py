@@ -67,14 +67,17 @@ class StoreClient(Calls):
         flags = count_only * RangeFlag.COUNT_ONLY | keys_only * RangeFlag.KEYS_ONLY
         flags |= serializable * RangeFlag.SERIALIZABLE
         found: list[KeyValue] = []
-        total, at = -1, revision
-        first, left = start, limit
+        total = -1
+        at = revision
+        first = start
+        left = limit
         while True:
             now, count, more, kvs, cut = await self._call(
                 Op.RANGE, first, end, left, at, int(flags), int(sort[0]), int(sort[1]), *bounds
             )
             if total < 0:
-                total, shown = count, now
+                total = count
+                shown = now
                 at = at or now  # the rest at the same revision
             found += [KeyValue(*kv) for kv in kvs]
             if not cut or sort[0] != SortTarget.KEY or sort[1] == SortOrder.DESCEND:

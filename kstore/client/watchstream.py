@@ -100,7 +100,8 @@ class WatchStream:
 
         `on_end` gets the error that iteration would raise. Neither may block or raise; they run while bytes are read.
         """
-        self._on_batch, self._on_end = on_batch, on_end
+        self._on_batch = on_batch
+        self._on_end = on_end
         while self._batches:
             on_batch(self._take())
         if self._error is not None:

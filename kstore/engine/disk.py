@@ -97,7 +97,8 @@ class LmdbBackend:
         self._env.reader_check()
 
     def _fail(self, why: str) -> NoReturn:
-        first, self._damage = not self._damage, self._damage or why
+        first = not self._damage
+        self._damage = self._damage or why
         error = Corrupt(f'{self._directory / DATA}: {why}')
         if first:
             self.on_damage(error)
@@ -204,7 +205,9 @@ class LmdbBackend:
         share = max(SLICE_RECORDS, -(-sum(layer.records for layer in layers) // SLICES))
         budget = min(share, SLICE_RECORDS_MAX)
         for layer, table in product(layers, Table):
-            keys, values, at = layer.keys[table], layer.values[table], 0
+            keys = layer.keys[table]
+            values = layer.values[table]
+            at = 0
             while part := keys[at : at + budget]:  # sorted: neighbours share pages
                 digests[table] += rows.change(txn, self._tables[table], zip(part, map(values.get, part), strict=True))
                 at += len(part)
@@ -260,7 +263,8 @@ class LmdbBackend:
     def _no_room(self, growth: int) -> bool:
         """Whether the disk, or the limit on a file's size, may have no room for `growth` more bytes."""
         wanted = growth + ROOM_BYTES
-        disk, limit = os.statvfs(self._directory), resource.getrlimit(resource.RLIMIT_FSIZE)[0]
+        disk = os.statvfs(self._directory)
+        limit = resource.getrlimit(resource.RLIMIT_FSIZE)[0]
         size = (self._directory / DATA).stat().st_size
         return disk.f_bavail * disk.f_frsize < wanted or (limit != resource.RLIM_INFINITY and size + wanted > limit)
 

@@ -132,11 +132,13 @@ def _rewrite(
     directory: Path, applied: int, scan: Callable[[Table], Records], written: Callable[[], None] = lambda: None
 ) -> None:
     """Replace the file by one with these records. Raises OSError."""
-    file, draft = directory / DATA, directory / DRAFT
+    file = directory / DATA
+    draft = directory / DRAFT
     room = 4 * (file.stat().st_size if file.exists() else 0) + (1 << 20)
     try:
         with lmdb.open(str(draft), map_size=room, max_dbs=len(NAMES), sync=False, mode=0o700) as env:
-            dbs, digests = [env.open_db(name) for name in NAMES], [0] * len(Table)
+            dbs = [env.open_db(name) for name in NAMES]
+            digests = [0] * len(Table)
             for table in Table:
                 for batch in _batches(scan(table)):
                     with env.begin(write=True) as txn:
@@ -154,13 +156,15 @@ def _rewrite(
 
 
 def _batches(records: Records) -> Iterator[list[tuple[bytes, bytes]]]:
-    batch, size = [], 0
+    batch = []
+    size = 0
     for key, value in records:
         batch.append((key, value))
         size += len(key) + len(value)
         if size >= LAYER_BYTES_MAX:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
     if batch:
         yield batch
 

@@ -157,7 +157,8 @@ class Layer:
         return self._merge(base, table, low, high) if low < high else base
 
     def _merge(self, base: Visits, table: int, at: int, high: int) -> Visits:
-        keys, values = self.keys[table], self.values[table]
+        keys = self.keys[table]
+        values = self.values[table]
         for record in base:
             while at < high and keys[at] <= record[0]:
                 yield keys[at], values[keys[at]]
@@ -174,7 +175,8 @@ class Layer:
         twin = Layer()
         twin.values = [dict(v) for v in self.values]
         twin.keys = [list(k) for k in self.keys]
-        twin.records, twin.bytes = self.records, self.bytes
+        twin.records = self.records
+        twin.bytes = self.bytes
         return twin
 
 

@@ -41,7 +41,8 @@ class LongKeys:
 
     def set(self, table: int, key: bytes, value: bytes | None) -> None:
         """Put a row, or delete it if `value` is None."""
-        place, name = (int(table), key), PREFIX + hashlib.sha256(bytes([table]) + key).digest()
+        place = (int(table), key)
+        name = PREFIX + hashlib.sha256(bytes([table]) + key).digest()
         self._unsaved[name] = None if value is None else pack((*place, value))
         if place not in self.values:
             self._new.append(place)
@@ -54,7 +55,8 @@ class LongKeys:
 
     def take_unsaved(self) -> list[tuple[bytes, bytes | None]]:
         """The changes of `Table.META` since the last call, in order."""
-        unsaved, self._unsaved = self._unsaved, {}
+        unsaved = self._unsaved
+        self._unsaved = {}
         return sorted(unsaved.items())
 
     def scan(self, table: int, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
@@ -70,7 +72,8 @@ class LongKeys:
         return twin
 
     def _ordered(self) -> list[_Place]:
-        new, self._new = self._new, []
+        new = self._new
+        self._new = []
         if len(new) > INSERTS_MAX:
             self._sorted = sorted(self._sorted + new)
         else:

@@ -56,7 +56,8 @@ class Summary(NamedTuple):
 
 def change(txn: lmdb.Transaction, db: lmdb._Database, records: Iterable[tuple[bytes, bytes | None]]) -> int:
     """Put each record, or delete it if its value is None. Returns what that adds to the table's digest."""
-    added, trailer = 0, _CRC.pack
+    added = 0
+    trailer = _CRC.pack
     with txn.cursor(db) as cursor:
         for key, value in records:
             if value is None:
@@ -105,7 +106,9 @@ class Rows:
         """The verified records with start <= key < end, in ascending order."""
         if start:
             self.get(table, start)  # verifies the place where the scan begins
-        whole, digest, previous = not start and end is None, 0, b''
+        whole = not start and end is None
+        digest = 0
+        previous = b''
         try:
             with self.txn.cursor(self._dbs[table]) as cursor:
                 for key, row in cursor.iternext() if cursor.set_range(start) else ():

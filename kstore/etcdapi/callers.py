@@ -39,7 +39,9 @@ class Callers:
     """Issues and verifies tokens, which have the form `signature.claims.auth revision`."""
 
     def __init__(self, config: StoreConfig, fsm: StoreFsm, clock: Clock, uses: Uses) -> None:
-        self._config, self._fsm, self._clock = config, fsm, clock
+        self._config = config
+        self._fsm = fsm
+        self._clock = clock
         self._used: OrderedDict[bytes, _Use] = OrderedDict()
         self._uses = uses
         self._kept: Counter[bytes] = Counter()
@@ -93,11 +95,13 @@ class Callers:
 
     def verify(self, token: bytes) -> Caller:
         """The caller of a token, whose time to live begins again. Raises Denied."""
-        secret, ttl_s = self._fsm.auth.accounts.secret, self._config.auth_token_ttl_s
+        secret = self._fsm.auth.accounts.secret
+        ttl_s = self._config.auth_token_ttl_s
         now = self._clock.monotonic()
         use = self._used.get(token)
         if use is not None and use.secret == secret and now - use.at < ttl_s:
-            caller, noted_at = use.caller, use.noted_at
+            caller = use.caller
+            noted_at = use.noted_at
         else:
             signature, _, signed = token.partition(b'.')
             if not secret or not hmac.compare_digest(signature, self._signature(signed)):

@@ -53,7 +53,8 @@ async def move_leader(member: Member, target: int) -> None:
 
 class Cluster:
     def __init__(self, door: Door) -> None:
-        self._door, self._member = door, door.member
+        self._door = door
+        self._member = door.member
 
     def handlers(self) -> dict[str, Handler]:
         return {
@@ -69,11 +70,13 @@ class Cluster:
         return pb.MemberListResponse(**self._answer(self._members().values()))
 
     async def _add(self, call: Call, request: pb.MemberAddRequest) -> pb.MemberAddResponse:
-        urls, members = _checked(request.peerURLs), await self._admit(call)
+        urls = _checked(request.peerURLs)
+        members = await self._admit(call)
         _check_unused(urls, members.values())
         if request.isLearner and any(member.isLearner for member in members.values()):
             raise errors.TOO_MANY_LEARNERS()
-        new, used = 0, {0, *members, *self._member.fsm.members()}
+        new = 0
+        used = {0, *members, *self._member.fsm.members()}
         while new in used:
             new = self._door.env.rng.getrandbits(31)
         await self._door.write(call, Action.DESCRIBE, new, {'peer_urls': urls, 'voter': not request.isLearner})
@@ -90,7 +93,8 @@ class Cluster:
         return pb.MemberPromoteResponse(**self._answer(members.values()))
 
     async def _update(self, call: Call, request: pb.MemberUpdateRequest) -> pb.MemberUpdateResponse:
-        urls, members = _checked(request.peerURLs), await self._admit(call, request.ID)
+        urls = _checked(request.peerURLs)
+        members = await self._admit(call, request.ID)
         _check_unused(urls, (member for member in members.values() if member.ID != request.ID))
         await self._door.write(call, Action.DESCRIBE, request.ID, {'peer_urls': urls})
         await self._admin('update', request.ID, address_of(urls[0]))
@@ -98,7 +102,8 @@ class Cluster:
         return pb.MemberUpdateResponse(**self._answer(members.values()))
 
     async def _remove(self, call: Call, request: pb.MemberRemoveRequest) -> pb.MemberRemoveResponse:
-        members, node = await self._admit(call, request.ID), self._member.node
+        members = await self._admit(call, request.ID)
+        node = self._member.node
         others = [voter for voter in node.status().conf.voters if voter != request.ID]
         if not others:
             raise errors.MEMBER_NOT_ENOUGH_STARTED()
@@ -121,8 +126,10 @@ class Cluster:
         return members
 
     def _members(self) -> dict[int, pb.Member]:
-        member, status = self._member, self._member.status()
-        profiles, own = member.fsm.profiles(), member.profile
+        member = self._member
+        status = self._member.status()
+        profiles = member.fsm.profiles()
+        own = member.profile
         scheme = own['scheme'] if own else 'https' if member.config.tls_cert else 'http'
         found = {}
         for number, address in member.members.items():

@@ -34,7 +34,9 @@ SESSION_TTL_S = 60
 
 class Concurrency:
     def __init__(self, door: Door, watchers: Watchers) -> None:
-        self._door, self._member, self._watchers = door, door.member, watchers
+        self._door = door
+        self._member = door.member
+        self._watchers = watchers
 
     def handlers(self) -> dict[str, Handler]:
         return {
@@ -90,7 +92,8 @@ class Concurrency:
 
     async def observe(self, call: Call, request: pb.LeaderRequest) -> None:
         """Send the present leader, each value that it proclaims, and then the same for its successor."""
-        prefix, caller = request.name + b'/', self._door.caller(call)
+        prefix = request.name + b'/'
+        caller = self._door.caller(call)
         await self._door.up_to_date()
         while True:
             await call.drain()
@@ -101,7 +104,8 @@ class Concurrency:
                 with self._tap(prefix, prefix_end(prefix), revision) as tap:
                     if (event := await tap.next()) is None:
                         continue
-                kv, revision = event.kv, event.kv.mod_revision
+                kv = event.kv
+                revision = event.kv.mod_revision
             call.send(self._leader_response(kv, revision))
             with self._tap(kv.key, None, revision) as tap:
                 while (event := await tap.next()) and event.type == pb.Event.PUT:
@@ -198,7 +202,8 @@ class _Tap:
     async def next(self) -> pb.Event | None:
         """The next event; None once a compaction has overtaken the watch."""
         while not (self._events or self.watcher.compacted):
-            callback, self._on_writable = self._on_writable, None
+            callback = self._on_writable
+            self._on_writable = None
             if callback is not None:
                 callback()
             self._changed.clear()

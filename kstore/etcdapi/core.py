@@ -33,8 +33,10 @@ For a method with a stream of requests, `handler(call)` returns the function tha
 
 class Door:
     def __init__(self, member: Member, env: Env) -> None:
-        self.member, self.env = member, env
-        self.cluster_id, self.member_id = cluster_id(member.config.cluster), member.config.id
+        self.member = member
+        self.env = env
+        self.cluster_id = cluster_id(member.config.cluster)
+        self.member_id = member.config.id
         uses = Uses(member, env.clock, partial(self.write, None), self.start)
         self.callers = Callers(member.config, member.fsm, env.clock, uses)
         self.caller = self.callers.of
@@ -50,7 +52,8 @@ class Door:
 
     def header(self, revision: int = 0) -> pb.ResponseHeader:
         """The header of a response at a revision; by default at the current one."""
-        revision, term = revision or self.member.store.revision, self.member.node.term
+        revision = revision or self.member.store.revision
+        term = self.member.node.term
         return pb.ResponseHeader(
             cluster_id=self.cluster_id, member_id=self.member_id, revision=revision, raft_term=term
         )

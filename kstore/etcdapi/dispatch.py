@@ -38,7 +38,9 @@ _OF_CORRUPT = ('Maintenance/', 'Cluster/', 'Auth/Authenticate')
 
 class Dispatcher:
     def __init__(self, door: Door, handlers: Mapping[str, Handler]) -> None:
-        self._door, self._member, self._node = door, door.member, door.member.node
+        self._door = door
+        self._member = door.member
+        self._node = door.member.node
         self._routes = {METHODS[name].path: (METHODS[name], handler) for name, handler in handlers.items()}
         self._write_bytes_max = door.member.config.max_request_bytes - ENVELOPE_BYTES
         self._led: dict[Call, None] = {}
@@ -71,7 +73,8 @@ class Dispatcher:
     def _bind_when_caught_up(self, method: Method, handler: Handler, call: Call) -> None:
         """Keep the call's messages until this member knows the accounts for which its token was issued."""
         early: list[bytes] = []
-        size, half_closed = 0, False
+        size = 0
+        half_closed = False
 
         def keep(message: bytes) -> None:
             nonlocal size
@@ -94,7 +97,9 @@ class Dispatcher:
             if half_closed:
                 call.on_half_close()
 
-        call.streams_requests, call.on_message, call.on_half_close = method.streams_requests, keep, half_close
+        call.streams_requests = method.streams_requests
+        call.on_message = keep
+        call.on_half_close = half_close
         self._member.barrier.read(partial(call.run, resume))
 
     def _bind(self, method: Method, handler: Handler, call: Call) -> None:
@@ -142,7 +147,8 @@ class Dispatcher:
     def _leader_changed(self, leader: int, term: int) -> None:
         if leader and self._leaderless is not None:
             self._leaderless.cancel()
-            self._leaderless, self._admits_led = None, True
+            self._leaderless = None
+            self._admits_led = True
         elif not leader and self._leaderless is None:
             self._leaderless = asyncio.get_running_loop().call_later(LEADERLESS_S, self._end_led)
 

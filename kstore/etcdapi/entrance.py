@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 
 class Entrance:
     def __init__(self, member: Member, env: Env) -> None:
-        self._member, self._env = member, env
+        self._member = member
+        self._env = env
         self._front: Front | None = None
 
     def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:

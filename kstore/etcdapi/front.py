@@ -42,7 +42,9 @@ _CORS = (
 
 class Front:
     def __init__(self, member: Member, env: Env) -> None:
-        self._member, self._env, self.config = member, env, member.config
+        self._member = member
+        self._env = env
+        self.config = member.config
         most = self.config.max_request_bytes + GRPC_OVERHEAD_BYTES
         self.server = Server(self._serve_call, failures.status_of, errors.REQUEST_TOO_MANY_REQUESTS, most)
         self.server.ping_interval_s = self.config.grpc_keepalive_interval_s
@@ -100,7 +102,8 @@ class Front:
 
     def _guard(self, client: Client, head: Head, origin: bytes | None) -> Page | None:
         """Refuse a request that a web page may have sent without its user's knowledge."""
-        hosts, origins = self.config.host_whitelist, self.config.cors
+        hosts = self.config.host_whitelist
+        origins = self.config.cors
         if hosts and '*' not in hosts and client.transport.get_extra_info('sslcontext') is None:
             host = head.authority.decode(errors='replace')
             host = host[1:].partition(']')[0] if host.startswith('[') else host.partition(':')[0]
@@ -157,7 +160,8 @@ class _Http2(GrpcConnection):
 class _Http1(Http1Connection):
     def __init__(self, front: Front, *, has_api: bool) -> None:
         super().__init__()
-        self._front, self._has_api = front, has_api
+        self._front = front
+        self._has_api = has_api
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)

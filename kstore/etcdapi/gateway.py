@@ -48,7 +48,8 @@ class JsonCall(Call):
         super().__init__(
             client, exchange, {name.removeprefix(b'grpc-metadata-'): value for name, value in head.headers}
         )
-        self._method, self._headers = method, headers
+        self._method = method
+        self._headers = headers
         self._has_begun = self._is_in_string = False
         self._scanned = self._depth = self._tokens = 0
         self._converting = 0
@@ -135,7 +136,8 @@ class JsonCall(Call):
         if self._converting:
             return
         if error is not None and (self._method.streams_responses or not self._has_begun):
-            status, text = _STATUS.get(error.code, 500), str(error).encode(errors='replace').decode()
+            status = _STATUS.get(error.code, 500)
+            text = str(error).encode(errors='replace').decode()
             body: dict[str, Any] = {'error': text, 'code': error.code, 'message': text}
             if self._method.streams_responses:
                 phrase = HTTPStatus(status).phrase

@@ -30,8 +30,10 @@ class KeyValues:
     """Range, Put, DeleteRange, Txn and Compact."""
 
     def __init__(self, door: Door) -> None:
-        self._door, self._store = door, door.member.store
-        self._reader, self._results = Reader(door), Allowance()
+        self._door = door
+        self._store = door.member.store
+        self._reader = Reader(door)
+        self._results = Allowance()
 
     def handlers(self) -> dict[str, Handler]:
         return {
@@ -123,7 +125,8 @@ class KeyValues:
         self, call: Call, action: Action, arguments: Sequence[Any], respond: Respond, *, size: int, guard: bytes | None
     ) -> None:
         """Replicate a command once there is room for its result, unless the call has closed by then."""
-        proposer, caller = self._door.proposer, self._door.caller(call)
+        proposer = self._door.proposer
+        caller = self._door.caller(call)
 
         def answered(packed: bytes) -> None:
             respond(packed)

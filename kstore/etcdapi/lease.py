@@ -21,7 +21,9 @@ from kstore.wire import Op
 
 class Leases:
     def __init__(self, door: Door) -> None:
-        self._door, self._member, self._auth = door, door.member, door.member.fsm.auth
+        self._door = door
+        self._member = door.member
+        self._auth = door.member.fsm.auth
 
     def handlers(self) -> dict[str, Handler]:
         return {
@@ -88,7 +90,8 @@ class _Renewals:
     """One stream of keep-alives. They go to the leader together, and are answered in their order."""
 
     def __init__(self, door: Door, call: Call) -> None:
-        self._door, self._call = door, call
+        self._door = door
+        self._call = call
         self._slots: deque[list[bytes]] = deque()
         """For each unanswered request its header, and then also the rest of its response."""
         self._is_last = False

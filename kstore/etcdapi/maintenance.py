@@ -38,7 +38,8 @@ _ALARMS = {'NOSPACE': 1, 'CORRUPT': 2}
 
 class Maintenance:
     def __init__(self, door: Door) -> None:
-        self._door, self._member = door, door.member
+        self._door = door
+        self._member = door.member
         self._readers = 0
 
     def handlers(self) -> dict[str, Handler]:
@@ -82,7 +83,8 @@ class Maintenance:
             found = [alarm for alarm in active if request.alarm in (0, alarm[1])]
         else:
             await self._admit(call)
-            alarm, raised = (request.memberID, request.alarm), request.action == pb.AlarmRequest.ACTIVATE
+            alarm = (request.memberID, request.alarm)
+            raised = request.action == pb.AlarmRequest.ACTIVATE
             name = next((name for name, number in _ALARMS.items() if number == request.alarm), '')
             found = [alarm] if name and (raised or alarm in active) else []
             if found and (raised or (request.memberID, name) in self._member.fsm.alarms):
@@ -125,7 +127,8 @@ class Maintenance:
         """Send the database, and then its SHA-256. A first pass finds its size and root, so no file is needed."""
         await self._admit(call)
         with self._contents() as contents:
-            layout, digest = Writer(), hashlib.sha256()
+            layout = Writer()
+            digest = hashlib.sha256()
             for _ in _chunks(layout.body(rows.buckets(contents))):
                 await asyncio.sleep(0)
             remaining = layout.size_bytes
@@ -147,9 +150,12 @@ class Maintenance:
         store = self._member.store
         store.check_revision(request.revision)
         with self._contents() as contents, store.holding(store.compacted):
-            revision, compacted = max(request.revision, 0) or contents.revision, contents.compacted
+            revision = max(request.revision, 0) or contents.revision
+            compacted = contents.compacted
             is_empty = await paced(self._is_empty(revision))  # etcd then counts all that the compaction has left
-            crc, current_at, unpaused = crc32c(0, b'key'), compacted if is_empty else revision, 0
+            crc = crc32c(0, b'key')
+            current_at = compacted if is_empty else revision
+            unpaused = 0
             for version in contents.versions:
                 if version.kv.mod_revision > revision:
                     break

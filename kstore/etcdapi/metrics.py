@@ -32,7 +32,10 @@ class MemberCollector:
     """Reads the figures at scrape time: serving a request costs nothing extra."""
 
     def __init__(self, member: Member, server: Server, dispatcher: Dispatcher | None, *, prefixes: bool) -> None:
-        self._member, self._server, self._dispatcher, self._prefixes = member, server, dispatcher, prefixes
+        self._member = member
+        self._server = server
+        self._dispatcher = dispatcher
+        self._prefixes = prefixes
 
     def collect(self) -> Iterable[Metric]:
         status = self._member.status()

@@ -10,7 +10,8 @@ from kcore.network.grpc.calls import Call, Client
 from kcore.network.grpc.status import Code, GrpcError
 from kcore.network.http2.fields import Field, Head
 
-TEXT, JSON = b'text/plain; charset=utf-8', b'application/json'
+TEXT = b'text/plain; charset=utf-8'
+JSON = b'application/json'
 
 
 class Page(NamedTuple):
@@ -37,7 +38,8 @@ class PageCall(Call):
 
     def __init__(self, client: Client, exchange: Exchange, head: Head, headers: Sequence[Field]) -> None:
         super().__init__(client, exchange, {})
-        self._has_body, self._headers = head.method != b'HEAD', headers
+        self._has_body = head.method != b'HEAD'
+        self._headers = headers
 
     def answer(self, page: Page) -> None:
         if not self.is_closed:

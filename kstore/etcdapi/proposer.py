@@ -46,7 +46,9 @@ class Proposer:
     """Sends the commands of one member's door to the leader."""
 
     def __init__(self, member: Member, env: Env) -> None:
-        self._member, self._now, self._rng = member, env.clock.monotonic, env.rng
+        self._member = member
+        self._now = env.clock.monotonic
+        self._rng = env.rng
         self._session = self._new_session()
         self._held = self._held_bytes = 0
 
@@ -68,7 +70,8 @@ class Proposer:
         session = self._session
         acked = next(iter(session.unanswered), session.sequence + 1)
         if session.sequence - acked >= WINDOW:
-            session, acked = self._new_session(), 1
+            session = self._new_session()
+            acked = 1
             self._session = session
         sequence = session.sequence + 1
         command = Command(action, arguments, session.id, sequence, acked, caller=caller).encode()
@@ -121,7 +124,8 @@ class Proposer:
     def _opened(self, session: _Session, result: bytes) -> None:
         """Release the held writes. If the session could not be opened, those that have time left try again."""
         session.known = result[0] == OK
-        held, session.held = session.held, []
+        held = session.held
+        session.held = []
         self._held -= len(held)
         self._held_bytes -= sum(len(write.command) for write in held)
         for write in held:

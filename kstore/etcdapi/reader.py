@@ -86,7 +86,9 @@ class Reply:
 
 class Reader:
     def __init__(self, door: Door) -> None:
-        self._door, self._member, self._store = door, door.member, door.member.store
+        self._door = door
+        self._member = door.member
+        self._store = door.member.store
         self.long_reads = asyncio.Semaphore(LONG_READS_MAX)
 
     def range(self, call: Call, request: pb.RangeRequest) -> None:

@@ -16,8 +16,10 @@ from kstore.mvcc.operations import TXN_OPS_MAX
 
 _PUT, _DELETE, _RANGE, _TXN = map(int, (Do.PUT, Do.DELETE, Do.RANGE, Do.TXN))
 _PREV_KV, _IGNORE_VALUE, _IGNORE_LEASE = map(int, (PutFlag.PREV_KV, PutFlag.IGNORE_VALUE, PutFlag.IGNORE_LEASE))
-_COUNT_ONLY, _KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)
-_TARGETS, _ORDERS = frozenset(SortTarget), frozenset(SortOrder)
+_COUNT_ONLY = int(RangeFlag.COUNT_ONLY)
+_KEYS_ONLY = int(RangeFlag.KEYS_ONLY)
+_TARGETS = frozenset(SortTarget)
+_ORDERS = frozenset(SortOrder)
 _OPERANDS = dict(enumerate(('version', 'create_revision', 'mod_revision', 'value', 'lease')))
 """The field of a compare that holds the operand, by target. Targets and relations have etcd's numbers in the store."""
 _PLAIN = RangeQuery(b'')[1:]
@@ -50,7 +52,10 @@ def query(request: pb.RangeRequest) -> RangeQuery:
 
 
 def put(request: pb.PutRequest) -> tuple[Any, ...]:
-    key, value, lease, flags = request.key, request.value, request.lease, request.prev_kv * _PREV_KV
+    key = request.key
+    value = request.value
+    lease = request.lease
+    flags = request.prev_kv * _PREV_KV
     if not key:
         raise errors.EMPTY_KEY()
     if request.ignore_value:

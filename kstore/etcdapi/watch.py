@@ -26,7 +26,10 @@ class WatchStream:
     """One call of Watch, with any number of watchers."""
 
     def __init__(self, door: Door, watchers: Watchers, call: Call) -> None:
-        self._door, self._member, self._hub, self._call = door, door.member, door.member.hub, call
+        self._door = door
+        self._member = door.member
+        self._hub = door.member.hub
+        self._call = call
         self._all = watchers
         self._watchers: dict[int, Watcher] = {}
         self._next_id = 0
@@ -55,7 +58,8 @@ class WatchStream:
 
     def _release(self, held: list[pb.WatchRequest]) -> None:
         if held is self._held and not self._call.is_closed:
-            self._held, self._held_bytes = [], 0
+            self._held = []
+            self._held_bytes = 0
             for request in held:
                 self._serve(request)
 
@@ -74,14 +78,17 @@ class WatchStream:
     # -- watchers ------------------------------------------------------------------------------------------------
 
     def _create(self, request: pb.WatchCreateRequest) -> None:
-        key, end, watch_id = request.key or b'\0', request.range_end or None, request.watch_id
+        key = request.key or b'\0'
+        end = request.range_end or None
+        watch_id = request.watch_id
         if reason := self._refusal(request, key, end):
             self._send(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
             return
         if not watch_id:
             while self._next_id in self._watchers:
                 self._next_id += 1
-            watch_id, self._next_id = self._next_id, self._next_id + 1
+            watch_id = self._next_id
+            self._next_id = self._next_id + 1
         flags = request.prev_kv * WatchFlag.PREV_KV + sum(_FILTERS.get(one, 0) for one in set(request.filters))
         now = self._hub.published
         self._send(now, watch_id=watch_id, created=True)
@@ -120,7 +127,8 @@ class WatchStream:
     def _settled(self, watch_id: int) -> None:
         if compacted := self._watchers[watch_id].compacted:
             response = pb.WatchResponse(header=self._door.header(), watch_id=watch_id, canceled=True)
-            response.header.revision, response.compact_revision = 0, compacted
+            response.header.revision = 0
+            response.compact_revision = compacted
             self._call.send(response.SerializeToString())
             self._remove(watch_id)
         else:

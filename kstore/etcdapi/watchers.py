@@ -39,8 +39,11 @@ class Batch:
     """The events of whole revisions, as watch responses that lack only the watch id."""
 
     def __init__(self, door: Door, events: list[bytes], revision: int) -> None:
-        self._door, self._events, self._revision = door, events, revision
-        self.count, self.size = len(events), sum(map(len, events))
+        self._door = door
+        self._events = events
+        self._revision = revision
+        self.count = len(events)
+        self.size = sum(map(len, events))
 
     @cached_property
     def responses(self) -> list[bytes]:
@@ -77,7 +80,8 @@ def _bundles(groups: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
         more = sum(map(len, group))
         if bundle and size + more > FRAGMENT_BYTES:
             yield bundle
-            bundle, size = [], 0
+            bundle = []
+            size = 0
         bundle += group
         size += more
     yield bundle
@@ -129,7 +133,10 @@ class Watcher:
     """One watch. It must be closed."""
 
     def __init__(self, watchers: Watchers, outlet: Outlet, scope: Scope, start: int, watch_id: int = 0) -> None:
-        self._watchers, self.outlet, self.scope, self.start = watchers, outlet, scope, start
+        self._watchers = watchers
+        self.outlet = outlet
+        self.scope = scope
+        self.start = start
         self._id_field: bytes = pb.WatchResponse(watch_id=watch_id).SerializeToString()
         self.accepts_fragments = False
         self.is_quiet = True
@@ -169,7 +176,8 @@ class Group:
     """The watchers of one scope and one outlet. Flush it wherever its feed is settled."""
 
     def __init__(self, all_watchers: Watchers, outlet: Outlet, scope: Scope) -> None:
-        self._all, self._outlet = all_watchers, outlet
+        self._all = all_watchers
+        self._outlet = outlet
         self._batches: list[tuple[Batch, int]] = []
         self.watchers: dict[Watcher, None] = {}
         self.feed = all_watchers.hub.join(scope, self)
@@ -186,9 +194,11 @@ class Group:
 
     def flush(self) -> None:
         """Send what was delivered."""
-        batches, self._batches = self._batches, []
+        batches = self._batches
+        self._batches = []
         messages: list[bytes] = []
-        size, writable = 0, self._outlet.writable
+        size = 0
+        writable = self._outlet.writable
         for batch, first in batches:
             for watcher in tuple(self.watchers):
                 if watcher.behind:
@@ -200,7 +210,9 @@ class Group:
                 size += batch.size
                 if size >= GATHER_BYTES:
                     self._outlet.send_all(messages)
-                    messages, size, writable = [], 0, self._outlet.writable
+                    messages = []
+                    size = 0
+                    writable = self._outlet.writable
         self._outlet.send_all(messages)
 
 
@@ -212,7 +224,9 @@ class Watchers:
     """All watchers of a door. Serves those that are behind, a slice of history in each event-loop iteration."""
 
     def __init__(self, door: Door) -> None:
-        self._door, self._store, self.hub = door, door.member.store, door.member.hub
+        self._door = door
+        self._store = door.member.store
+        self.hub = door.member.hub
         self._encoding = _Protobuf(door)
         self._all: dict[Watcher, None] = {}
         self._groups: dict[tuple[Outlet, Scope], Group] = {}
@@ -313,7 +327,8 @@ class Watchers:
 
     def _serve(self, watcher: Watcher, slices: dict[tuple[Scope, int], tuple[Batch | None, int]]) -> int:
         """Send one slice of history if the client reads, and return the cost. `slices` has those read just before."""
-        place, cost = (watcher.scope, watcher.behind), 1
+        place = (watcher.scope, watcher.behind)
+        cost = 1
         if watcher.outlet.writable and watcher.behind <= self.hub.published:
             found = slices.get(place)
             if found is None:

@@ -24,8 +24,12 @@ DEPTH_MAX = 32
 
 Row = tuple[bytes, bytes]
 
-_MAGIC, _VERSION = 0xED0CDAED, 2
-_BRANCH, _LEAF, _META, _FREELIST = 1, 2, 4, 16
+_MAGIC = 0xED0CDAED
+_VERSION = 2
+_BRANCH = 1
+_LEAF = 2
+_META = 4
+_FREELIST = 16
 _IS_BUCKET = 1
 _FIRST_PAGE = 3  # after the two meta pages and the list of free pages
 _HEADER = Struct('<QHHI')  # page number, kind, elements, overflow pages
@@ -121,7 +125,9 @@ class Writer:
         return self._page(rows, depth, flags)
 
     def _page(self, rows: list[Row], depth: int, flags: int) -> bytes:
-        table, data, distance = [], [], len(rows) * _ELEMENT_BYTES
+        table = []
+        data = []
+        distance = len(rows) * _ELEMENT_BYTES
         for key, value in rows:
             if depth:
                 table.append(_BRANCH_ELEMENT.pack(distance, len(key), int.from_bytes(value, 'little')))
@@ -152,7 +158,8 @@ class _Level:
         """The rows of a full page, if there is one. Two stay: bbolt panics on a branch with a single child."""
         if len(self.rows) < 4 or self._bytes - _size(self.rows[-1]) <= PAGE_BYTES:
             return []
-        page, self.rows = self.rows[:-2], self.rows[-2:]
+        page = self.rows[:-2]
+        self.rows = self.rows[-2:]
         self._bytes = _HEADER.size + sum(map(_size, self.rows))
         return page
 
@@ -178,7 +185,9 @@ class Reader:
             raise Corrupt('its first page is damaged')
         second = self._meta(first.page_bytes)
         meta = second if second is not None and second.transaction > first.transaction else first
-        self._page_bytes, self._pages, self._root = first.page_bytes, meta.pages, meta.root
+        self._page_bytes = first.page_bytes
+        self._pages = meta.pages
+        self._root = meta.root
         if self._pages * self._page_bytes > self._size:
             raise Corrupt('it is cut short')
 

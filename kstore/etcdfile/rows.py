@@ -122,7 +122,8 @@ def _versions(reader: Reader) -> Iterator[Version]:
     for place, value in reader.rows(b'key'):
         if not value:  # `etcdutl snapshot restore --bump-revision` marks its revision so
             continue
-        (revision, sub), kv = _revision(place), _decode(pb.KeyValue, value)
+        (revision, sub) = _revision(place)
+        kv = _decode(pb.KeyValue, value)
         deleted = len(place) > _REVISION.size
         sound = deleted or (0 < kv.create_revision <= kv.mod_revision == revision and 0 < kv.version < REVISION_MAX)
         if not sound or not kv.key or (revision, sub) <= previous:
@@ -139,7 +140,8 @@ def _lease(data: bytes) -> tuple[int, int, int]:
         fields = protobuf.by_number(data)
     except protobuf.ProtobufError:
         fields = {}
-    lease, ttl_s = fields.get(1), fields.get(2)
+    lease = fields.get(1)
+    ttl_s = fields.get(2)
     if not (isinstance(lease, int) and isinstance(ttl_s, int) and lease and 0 < ttl_s <= TTL_S_MAX):
         raise Corrupt('it has a malformed lease')
     return lease - (lease >> 63 << 64), ttl_s, ttl_s
@@ -147,7 +149,8 @@ def _lease(data: bytes) -> tuple[int, int, int]:
 
 def _accounts(reader: Reader) -> Accounts:
     flags = {name: value[:8] for name, value in reader.rows(b'auth') if name in (b'authEnabled', b'authRevision')}
-    users, roles = {}, {}
+    users = {}
+    roles = {}
     for name, value in reader.rows(b'authUsers'):
         user = _decode(pb.User, value)
         users[_name(name)] = User(None if user.options.no_password else user.password, tuple(user.roles))

@@ -66,7 +66,8 @@ class ReadBarrier:
         if self.in_round or not self.waiting:
             return
         self.in_round = True
-        batch, self.waiting = self.waiting, []
+        batch = self.waiting
+        self.waiting = []
 
         def done(result: Any) -> None:
             self.in_round = False

@@ -60,7 +60,8 @@ class Outbox:
 
     def flush(self) -> None:
         """Write all answers, and the events of the EVENT_WRITES connections that have waited longest."""
-        answered, self._answered = self._answered, {}
+        answered = self._answered
+        self._answered = {}
         for connection in answered:
             connection.flush()
         for _ in range(min(len(self._notified), EVENT_WRITES)):
@@ -134,7 +135,8 @@ class Connection(asyncio.Protocol):
 
         `clients`: whether gRPC and HTTP are served. `peers`: whether the other side may be a member.
         """
-        self._for_clients, self._for_peers = clients, peers
+        self._for_clients = clients
+        self._for_peers = peers
         self._dispatch = dispatch
         self._handler = handler
         self._reader = FrameReader(HELLO_BYTES_MAX)
@@ -205,7 +207,8 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if isinstance(exc, ssl.SSLError):
             log.warning('connection refused', client=self.name, err=str(exc))
-        self._transport, self.writable = None, False
+        self._transport = None
+        self.writable = False
         self._out.clear()
         self._deferred.clear()
         if self._timer is not None:
@@ -265,7 +268,9 @@ class Connection(asyncio.Protocol):
 
     def flush(self) -> None:
         """Write what is queued."""
-        out, self._out, self._out_bytes = self._out, [], 0
+        out = self._out
+        self._out = []
+        self._out_bytes = 0
         if self._transport is not None and out:
             self._transport.write(out[0] if len(out) == 1 else b''.join(out))
             if self._stuck and self.writable and self._transport.get_write_buffer_size() > WRITE_BUFFER_BYTES:
@@ -310,7 +315,8 @@ class Connection(asyncio.Protocol):
 
     def hold(self) -> bytes | None:
         """Keep a peer's frames back until `release`, and return its secret. None if that was done before."""
-        secret, self._secret = self._secret, None
+        secret = self._secret
+        self._secret = None
         if secret is not None:
             self._receive = self._held.append
             if self._transport is not None:

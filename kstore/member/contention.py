@@ -111,7 +111,8 @@ class Contention:
     def _proved(self, line: _Line, arrived: int, error: StoreError | None) -> None:
         line.in_round = False
         if error is not None:  # no leader here any more
-            held, line.held = line.held, deque()
+            held = line.held
+            line.held = deque()
             self._count -= len(held)
             for ticket in held:
                 self._tickets.retry(ticket, uncertain=False)

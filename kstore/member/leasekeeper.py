@@ -73,7 +73,8 @@ class LeaseKeeper:
         """Start or stop the lease clocks after a change of leader."""
         if leader != member or self._leading != term:
             self._leases.demote()
-            self._term, self._leading = 0, term if leader == member else 0
+            self._term = 0
+            self._leading = term if leader == member else 0
             self._proved_until, self._revocable_from = 0.0, self._clock.monotonic() + PROOF_S
             if self._leading:
                 self._start_clocks(term)
@@ -98,7 +99,8 @@ class LeaseKeeper:
 
     def serve(self, ticket: Ticket) -> None:
         """Serve a KEEPALIVE or LEASE_TTL request at the leader."""
-        asked, term = self._clock.monotonic(), self._term
+        asked = self._clock.monotonic()
+        term = self._term
         if ticket.op == Op.KEEPALIVE and asked < self._proved_until and self._surely_lives(ticket.body, asked):
             self._renew(ticket)
             return

@@ -103,7 +103,8 @@ class Router:
         found = self._forwarded.pop(number, None)
         if found is None:
             return
-        ticket, code = found[1], result[0] if result else 0
+        ticket = found[1]
+        code = result[0] if result else 0
         if code == NotLeader.code or (ticket.uncertain and code in _NOT_TRIED):
             self._tickets.retry(ticket, uncertain=False)
         else:
@@ -131,7 +132,8 @@ class Router:
         """Retry waiting requests and fail overdue ones. Also called at each change of leader."""
         now = self._clock.monotonic()
         self._leave_former_leaders()
-        waiting, self._tickets.waiting = self._tickets.waiting, []
+        waiting = self._tickets.waiting
+        self._tickets.waiting = []
         for ticket in waiting:
             if ticket.deadline > now:
                 self._route(ticket)

@@ -91,7 +91,8 @@ class Space:
             return
         if self.disk_full:
             raise NoSpace('the disk is full: no puts until there is room; deletes and compaction work')
-        used, quota = self.used_bytes >> 20, self.quota_bytes >> 20
+        used = self.used_bytes >> 20
+        quota = self.quota_bytes >> 20
         remedy = 'raise the quota, or delete keys and compact' if self.began_over else 'delete keys'
         raise NoSpace(f'the state uses {used} MiB of its quota of {quota} MiB: {remedy}; puts are refused meanwhile')
 

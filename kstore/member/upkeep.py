@@ -43,7 +43,8 @@ class Flusher:
         self._interval_s = interval_s
         self.linger_s = LINGER_INTERVALS * interval_s
         self._busy_at = clock.monotonic()
-        self._unflushed, self._flush_now = asyncio.Event(), asyncio.Event()
+        self._unflushed = asyncio.Event()
+        self._flush_now = asyncio.Event()
         self._worthwhile = asyncio.Event()
         """Clear only while few changes wait for more."""
         self._worthwhile.set()
@@ -117,7 +118,8 @@ class Flusher:
                 self._space.flushed(self._fsm.engine.backend.used_bytes)
 
     async def _defrag_now(self) -> None:
-        waiting, self._defrags = self._defrags, []
+        waiting = self._defrags
+        self._defrags = []
         backend = self._fsm.engine.backend
         before = backend.size_bytes
         try:
@@ -132,12 +134,14 @@ class Flusher:
 
 async def compact_history(config: StoreConfig, store: Store, node: Node, space: Space, clock: Clock) -> NoReturn:
     """Propose compactions by age and by count, while this member leads."""
-    age, count = config.compact_age_s, config.compact_count
+    age = config.compact_age_s
+    count = config.compact_count
     samples: deque[tuple[float, int]] = deque()
     previous = 0
     while True:
         await asyncio.sleep(min(COMPACT_CHECK_S, age / COMPACT_SAMPLES or COMPACT_CHECK_S))
-        now, revision = clock.monotonic(), store.revision
+        now = clock.monotonic()
+        revision = store.revision
         target = 0
         if age:
             samples.append((now, revision))

@@ -95,7 +95,8 @@ async def count(store: Store, prefix: bytes, depth: int) -> list[Use]:
 
 
 def _cut(found: list[Use], most: int) -> list[Use]:
-    named, rest = found[:most], found[most:]
+    named = found[:most]
+    rest = found[most:]
     if rest:
         named.append(Use(REST, sum(u.keys for u in rest), sum(u.bytes for u in rest)))
     return named

@@ -60,7 +60,8 @@ class Hasher:
     """Computes checksums for operators and, at the leader, for followers."""
 
     def __init__(self, fsm: StoreFsm, tickets: Tickets) -> None:
-        self._store, self._auth = fsm.store, fsm.auth
+        self._store = fsm.store
+        self._auth = fsm.auth
         self._tickets = tickets
         self._running = 0
 
@@ -93,7 +94,8 @@ class Verifier:
 
     def __init__(self, fsm: StoreFsm, node: Node, router: Router, interval_s: float, advice: str) -> None:
         """An `interval_s` of 0 turns comparisons off. `advice` says how to repair this member."""
-        self._store, self._auth = fsm.store, fsm.auth
+        self._store = fsm.store
+        self._auth = fsm.auth
         self._node = node
         self._router = router
         self._interval_s = interval_s

@@ -27,7 +27,8 @@ INT_MAX = (1 << 63) - 1
 _PUT, _DELETE, _RANGE, _TXN = map(int, Do)  # a look-up in an enum takes 0.1 µs, and `&` on a flag ten times that
 PREV_KV, IGNORE_VALUE, IGNORE_LEASE = map(int, PutFlag)
 _VALUE = int(Target.VALUE)
-_TARGETS, _RELATIONS = frozenset(Target), frozenset(Relation)
+_TARGETS = frozenset(Target)
+_RELATIONS = frozenset(Relation)
 _DUPLICATE = 'duplicate key given in txn request'
 
 
@@ -181,7 +182,8 @@ def _check_duplicates(operations: Sequence[Operation], level: int) -> tuple[set[
     Like etcd, this overlooks deletes that have no upper bound, and those in a later nested transaction.
     """
     puts: set[bytes] = set()
-    deletes, nested = [], []
+    deletes = []
+    nested = []
     for op in operations:
         if type(op) is Put:
             if op.key in puts:
@@ -207,7 +209,9 @@ def _check_duplicates(operations: Sequence[Operation], level: int) -> tuple[set[
 
 def _add_nested(nested: list[Txn], puts: set[bytes], deletes: list[Delete]) -> None:
     """Add the writes of nested transactions to those of their branch. Raises BadRequest."""
-    own, deleted, seen = list(puts), Ranges(), 0
+    own = list(puts)
+    deleted = Ranges()
+    seen = 0
 
     def check(keys: Iterable[bytes]) -> None:
         nonlocal seen
@@ -219,7 +223,8 @@ def _add_nested(nested: list[Txn], puts: set[bytes], deletes: list[Delete]) -> N
             raise BadRequest(_DUPLICATE)
 
     for inner in nested:
-        then, otherwise = _check_duplicates(inner.success, LEVEL), _check_duplicates(inner.failure, LEVEL)
+        then = _check_duplicates(inner.success, LEVEL)
+        otherwise = _check_duplicates(inner.failure, LEVEL)
         keys = then[0] | otherwise[0]
         if not keys.isdisjoint(puts):
             raise BadRequest(_DUPLICATE)

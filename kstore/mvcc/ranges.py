@@ -17,7 +17,8 @@ class Ranges:
         """Starts and ends in turn, ascending. The last range may lack its end."""
 
     def add(self, key: bytes, end: bytes | None) -> None:
-        cuts, stop = self._cuts, end or key + b'\0'
+        cuts = self._cuts
+        stop = end or key + b'\0'
         low = bisect_left(cuts, key)
         start = [] if low % 2 else [key]
         if stop == NO_END:

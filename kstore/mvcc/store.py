@@ -261,14 +261,17 @@ class Store:
         """`raw` is the packed place of the key's newest version."""
         engine = self.engine
         if raw is None:
-            create, version, before = revision, 1, NOWHERE
+            create = revision
+            version = 1
+            before = NOWHERE
             dead = engine.get(_DEAD, key)
             if dead is not None:
                 before = dead[8:20]
                 engine.delete(_DEAD, key)
         else:
             create, _, _, version, old_lease = PLACE.unpack(raw)
-            version, before = version + 1, raw[8:20]
+            version = version + 1
+            before = raw[8:20]
             if old_lease and old_lease != lease:
                 self._detach(key, old_lease)
         if lease and self.leases.attach(key, lease):

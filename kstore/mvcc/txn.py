@@ -264,7 +264,8 @@ def swap(store: Store, compares: Any, success: Any, failure: Any, level: int = L
 
 
 def _put(store: Store, op: Put, revision: int, changes: list[Change], first: int) -> bytes:
-    value, lease = op.value, op.lease
+    value = op.value
+    lease = op.lease
     previous = _NIL
     if op.flags:
         if op.flags & PREV_KV:

@@ -47,7 +47,9 @@ PREPARE_PASSES = 3
 _SCAN_RECORDS = 20
 """The cost of starting to read history, in records read."""
 _NIL = b'\xc0'
-_PREV_KV, _NO_PUT, _NO_DELETE = int(WatchFlag.PREV_KV), int(WatchFlag.NO_PUT), int(WatchFlag.NO_DELETE)
+_PREV_KV = int(WatchFlag.PREV_KV)
+_NO_PUT = int(WatchFlag.NO_PUT)
+_NO_DELETE = int(WatchFlag.NO_DELETE)
 
 
 @dataclass(slots=True)
@@ -151,7 +153,8 @@ def encode_frames(head: bytes, events: Iterable[bytes], revision: int) -> bytes:
     for event in events:
         if size + len(event) > FRAGMENT_BYTES and fragment:
             fragments.append(pack_array(fragment))
-            fragment, size = [], 0
+            fragment = []
+            size = 0
         fragment.append(event)
         size += len(event)
     fragments.append(pack_array(fragment))
@@ -215,7 +218,8 @@ class Hub:
         self.history_records = HISTORY_RECORDS
         self.history_cost = 0
         """Grows by `history_records` with each full slice, so that callers can bound the work of an iteration."""
-        self.rest_per_listener_s, self.rest_s_max = REST_PER_LISTENER_S, REST_S_MAX
+        self.rest_per_listener_s = REST_PER_LISTENER_S
+        self.rest_s_max = REST_S_MAX
         self.watches = 0
         """Open watches of all connections."""
         self.events = 0
@@ -238,7 +242,8 @@ class Hub:
             if scope.end is None:
                 self._exact.setdefault(scope.key, []).append(feed)
             else:
-                self._ranges[feed], self._stale = scope.end, True
+                self._ranges[feed] = scope.end
+                self._stale = True
         feed.listeners[listener] = None
         if scope.flags & WatchFlag.PROGRESS:
             self._reporting[feed] = None
@@ -259,7 +264,8 @@ class Hub:
     def feeds_of(self, key: bytes) -> Sequence[Feed]:
         if self._stale:
             self._rebuild()
-        found, tree = [*self._exact.get(key, ())], self._tree
+        found = [*self._exact.get(key, ())]
+        tree = self._tree
         piece = bisect_right(self._cuts, key)
         node = piece and len(self._cuts) + piece - 1
         while node:
@@ -330,7 +336,8 @@ class Hub:
         """
         for feed in tuple(self._feeds.values()):
             self._send(feed)
-        served, self.published = self.published, self._store.revision
+        served = self.published
+        self.published = self._store.revision
         self.on_unreported()
         self.on_restart(served)
         return served
@@ -346,7 +353,9 @@ class Hub:
     def _send(self, feed: Feed) -> None:
         if not feed.pending:
             return
-        events, feed.pending, feed.pending_bytes = feed.pending, [], 0
+        events = feed.pending
+        feed.pending = []
+        feed.pending_bytes = 0
         self._deliver(feed, feed.scope.encoding.batch(feed.id, events, self.published), len(events))
 
     def _deliver(self, feed: Feed, frames: Any, events: int) -> None:
@@ -412,7 +421,8 @@ class Hub:
                     self._tree[low].append(feed)
                 if high & 1:
                     self._tree[high - 1].append(feed)
-                low, high = (low + 1) >> 1, high >> 1
+                low = (low + 1) >> 1
+                high = high >> 1
 
 
 def feed_head(feed: int) -> bytes:

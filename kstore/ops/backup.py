@@ -119,7 +119,11 @@ def _etcd_summary(path: Path, contents: Contents, keys: int, versions: int) -> S
 
 
 def _summarize(path: Path, data: bytes) -> Summary:
-    reader, crc, complete, index, revision = wire.FrameReader(), 0, False, -1, 0
+    reader = wire.FrameReader()
+    crc = 0
+    complete = False
+    index = -1
+    revision = 0
     counts = dict.fromkeys(Table, 0)
     for at in range(0, len(data), READ_BYTES):
         for payload in reader.feed(data[at : at + READ_BYTES]):
@@ -235,7 +239,8 @@ async def _recover(data_dir: Path, member: int, address: str, env: Env, bump: in
         engine.put(Table.MEMBERS, member.to_bytes(8, 'big'), address.encode())
         _bump(fsm, bump)
         await fsm.flush()
-        index, revision = fsm.applied_index, fsm.store.revision
+        index = fsm.applied_index
+        revision = fsm.store.revision
         keys = sum(1 for _ in engine.scan(Table.KEYS))
         size = engine.backend.size_bytes
         leases = len(fsm.store.leases)

@@ -36,7 +36,8 @@ __all__ = ['OFFLINE', 'LogCorrupt', 'add_verbs', 'each']
 
 async def each(args: argparse.Namespace) -> tuple[list[dict[str, Any]], int]:
     """Every endpoint's own status, with an `endpoint` field; exit code 1 when one does not answer."""
-    found, code = [], 0
+    found = []
+    code = 0
     for host, port in args.endpoints:
         try:
             async with StoreClient([(host, port)], Env.real(), tls=args.tls, deadline_s=args.timeout) as one:
@@ -150,7 +151,8 @@ async def snapshot_status(args: argparse.Namespace, out: Output) -> int:
 
 async def snapshot_restore(args: argparse.Namespace, out: Output) -> int:
     """Make a data directory for a member with the store's own flags, or for one with etcd's."""
-    env, named = Env.real(), {name: value for name in _ETCD_FLAGS if (value := getattr(args, name)) is not None}
+    env = Env.real()
+    named = {name: value for name in _ETCD_FLAGS if (value := getattr(args, name)) is not None}
     restore = partial(backup.restore, args.file, env=env, bump=args.bump_revision, check_hash=not args.skip_hash_check)
     if named and args.members:
         raise UsageError('--members does not go together with --name and the --initial-* flags')
@@ -161,7 +163,8 @@ async def snapshot_restore(args: argparse.Namespace, out: Output) -> int:
     elif args.data_dir is None:
         raise UsageError('snapshot restore wants --data-dir')
     else:
-        data_dir, found = args.data_dir, await restore(args.data_dir, args.members or (1,))
+        data_dir = args.data_dir
+        found = await restore(args.data_dir, args.members or (1,))
     gitignore.write(env.disk, data_dir)  # it was empty, so all its files are ours
     used_bytes = backup.used_bytes(data_dir)
     out.object({'data_dir': show(bytes(data_dir)), **found._asdict(), 'used_bytes': used_bytes})

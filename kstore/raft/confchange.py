@@ -113,8 +113,10 @@ def members(conf: ConfState) -> set[int]:
 
 def check(conf: ConfState) -> None:
     """Raises ValueError when `conf` contradicts itself."""
-    voters, outgoing = set(conf.voters), set(conf.outgoing)
-    learners, waiting = set(conf.learners), set(conf.learners_next)
+    voters = set(conf.voters)
+    outgoing = set(conf.outgoing)
+    learners = set(conf.learners)
+    waiting = set(conf.learners_next)
     if not waiting <= outgoing:
         raise ValueError('a learner-to-be is not an outgoing voter')
     if learners & (voters | outgoing) or waiting & voters:
@@ -124,7 +126,9 @@ def check(conf: ConfState) -> None:
 
 
 def _apply_all(conf: ConfState, changes: Iterable[tuple[int, int]]) -> ConfState:
-    voters, learners, waiting = set(conf.voters), set(conf.learners), set(conf.learners_next)
+    voters = set(conf.voters)
+    learners = set(conf.learners)
+    waiting = set(conf.learners_next)
     for op, member in changes:
         if member == NO_ONE:
             continue  # a change that its proposer took back

@@ -27,7 +27,9 @@ class Heartbeats:
     """The timing of one leader's heartbeats."""
 
     def __init__(self, core: RaftCore, leading: Leading) -> None:
-        self._core, self._leading, self._config = core, leading, core.config
+        self._core = core
+        self._leading = leading
+        self._config = core.config
         self.ticks_left = core.config.heartbeat_ticks
         self.resting = False
         self._busy = self._busy_max = BUSY_ELECTIONS_MAX * core.config.election_ticks
@@ -50,10 +52,12 @@ class Heartbeats:
 
     def plan(self) -> None:
         """Choose the pause after the heartbeat that is sent now."""
-        config, followers = self._config, self._leading.progress.values()
+        config = self._config
+        followers = self._leading.progress.values()
         self.resting = self._may_rest()
         if self.resting:
-            self.ticks_left, self._unchecked = config.rest_ticks, 2 * config.election_ticks
+            self.ticks_left = config.rest_ticks
+            self._unchecked = 2 * config.election_ticks
         elif config.thrifty and all(pr.match == self._core.log.last for pr in followers):
             self.ticks_left = config.election_ticks // 3
         else:
@@ -85,7 +89,8 @@ class Heartbeats:
         """Send a heartbeat with the next tick, and do not rest for some election timeouts."""
         self._busy = self._busy_max
         if self.resting:
-            self.resting, self.ticks_left = False, 1
+            self.resting = False
+            self.ticks_left = 1
 
 
 def wake(core: RaftCore) -> None:

@@ -149,7 +149,8 @@ class RaftLog:
         """Entries that were not yet given out for writing."""
         if self.handed == self.last:
             return ()
-        lo, self.handed = self.handed - self.offset, self.last
+        lo = self.handed - self.offset
+        self.handed = self.last
         return tuple(self._entries[lo:])
 
     def written(self, epoch: int, last: int) -> bool:
@@ -176,13 +177,15 @@ class RaftLog:
             term = self.term(index)
             self.bytes -= _size(self._entries[: index - self.offset])
             del self._entries[: index - self.offset]
-            self.offset, self.offset_term = index, term
+            self.offset = index
+            self.offset_term = term
 
     def restore(self, meta: SnapshotMeta) -> None:
         """Start over behind a snapshot; it counts as applied, and as stable once its write is confirmed."""
         self._entries.clear()
         self.bytes = 0
-        self.offset, self.offset_term = meta.index, meta.term
+        self.offset = meta.index
+        self.offset_term = meta.term
         self.committed = self.applied = self.stable = self.handed = self.last = meta.index
         self.epoch += 1
 

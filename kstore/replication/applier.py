@@ -80,6 +80,7 @@ class Applier:
                 trace.mark(phase, now)
 
     def fail_waiters(self, error: Exception) -> None:
-        waiters, self.waiters = self.waiters, deque()
+        waiters = self.waiters
+        self.waiters = deque()
         for _, done, _ in waiters:
             done(error)

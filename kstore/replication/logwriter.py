@@ -92,7 +92,8 @@ class LogWriter:
         while True:
             await self._work.wait()
             self._work.clear()
-            received, cut = self._received(), self._cut
+            received = self._received()
+            cut = self._cut
             batch, count = self._take()
             self._in_task = count
             if received is not None:
@@ -154,7 +155,8 @@ class LogWriter:
 
     def hand_over_if_slow(self, core: RaftCore) -> None:
         """Give up leadership when one write outlasts an election timeout while another member's disk keeps up."""
-        since, config = self._writing_since, self._config
+        since = self._writing_since
+        config = self._config
         if since is not None and core.leading is not None:
             waited_s = self._now() - since
             if waited_s > config.election_ticks * config.tick_s and (target := core.leading.ahead()) != NO_ONE:

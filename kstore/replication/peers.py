@@ -31,7 +31,9 @@ DIAL_TIMEOUT_S = 2.0
 REDIAL_S_MAX = 0.5
 """Longest pause between two attempts to reach a peer."""
 
-_RAFT, _FORWARD, _ANSWER = int(Peer.RAFT), int(Peer.FORWARD), int(Peer.ANSWER)
+_RAFT = int(Peer.RAFT)
+_FORWARD = int(Peer.FORWARD)
+_ANSWER = int(Peer.ANSWER)
 
 
 class PeerLink(asyncio.Protocol):
@@ -128,7 +130,8 @@ class PeerLink(asyncio.Protocol):
 
     def flush(self) -> None:
         """Send what has gathered."""
-        data, self._gathered_bytes = b'', 0
+        data = b''
+        self._gathered_bytes = 0
         if self._messages:
             data = frame(pack((_RAFT, self._messages)))
             self._messages = []

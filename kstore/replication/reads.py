@@ -58,7 +58,8 @@ class Reads:
         except NotLeader:
             return False
         self._token, self._asked_at = token, self._now
-        self._round, self._waiting = self._waiting, []
+        self._round = self._waiting
+        self._waiting = []
         return True
 
     def confirmed(self, token: bytes, index: int) -> None:
@@ -95,7 +96,9 @@ class Reads:
     def fail_all(self, error: Exception) -> None:
         """Fail all waiting reads, because this member stops."""
         readers = self._waiting + self._round + [r for _, rs in self._confirmed for r in rs]
-        self._waiting, self._round, self._count = [], [], 0
+        self._waiting = []
+        self._round = []
+        self._count = 0
         self._confirmed.clear()
         for _, done in readers:
             done(error)

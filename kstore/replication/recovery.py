@@ -42,7 +42,8 @@ async def _finish_install(found: Recovered, wal: Wal, files: SnapshotFiles, fsm:
     complete = await files.disk.offload(files.completed)
     if complete is not None:
         meta, chunks = complete
-        begin, last = found.snapshot.index, found.snapshot.index + len(found.entries)
+        begin = found.snapshot.index
+        last = found.snapshot.index + len(found.entries)
         in_log = begin < meta.index <= last and found.entries[meta.index - begin - 1].term == meta.term
         if begin <= meta.index and not in_log:
             if fsm.durable_index < meta.index:

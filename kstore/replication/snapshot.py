@@ -107,7 +107,9 @@ class Receiver:
         stream = (m.frm, m.term, m.snapshot)
         if stream != self._stream and m.index == 0:
             await self._disk.offload(self._files.clear)
-            self._stream, self._next, self._done = stream, 0, False
+            self._stream = stream
+            self._next = 0
+            self._done = False
         became_complete = False
         sound = m.index < CHUNKS_MAX and len(m.context) <= CHUNK_BYTES_MAX
         if sound and stream == self._stream and m.index == self._next and not self._done:
@@ -145,7 +147,9 @@ class Sender:
 
     async def run(self, chunks: AsyncIterator[bytes]) -> bool:
         """Send the chunks, and return whether the follower has received all of them."""
-        silences, sent, ended = 0, 0, False
+        silences = 0
+        sent = 0
+        ended = False
         ahead = await anext(chunks, b'')
         while not (ended and self._wanted >= sent):
             while not ended and len(self._window) < WINDOW:

@@ -70,7 +70,10 @@ _CHECKS = struct.Struct('<II')
 _HEADER_BYTES = _FRONT.size + _CHECKS.size
 _PADDING = [bytes(n) for n in range(8)]
 
-_HEAD, _BATCH, _MARK, _PIECES = 0, 1, 2, 3
+_HEAD = 0
+_BATCH = 1
+_MARK = 2
+_PIECES = 3
 _END = -1
 """The last field of a payload; packed, it is 0xff."""
 _ZEROS = bytes(SECTOR // 4)
@@ -83,7 +86,8 @@ class WalCorrupt(LogCorrupt):
 
     def __init__(self, path: Path, offset: int, why: str) -> None:
         super().__init__(f'{path}: {why} at byte {offset}, so entries that this member acknowledged may be lost')
-        self.path, self.offset = path, offset
+        self.path = path
+        self.offset = offset
 
 
 class DiskFull(Exception):
@@ -193,7 +197,8 @@ class Wal:
         if not number or (self._number and number != self._number + 1):
             raise WalCorrupt(path, 0, f'a segment is missing before it (found {self._number} last)')
         data = self._disk.read(path)
-        end, last = 0, 0
+        end = 0
+        last = 0
         for offset, payload in _frames(data):
             record = _decode(path, offset, payload)
             if (record.kind == _HEAD) != (offset == 0):
@@ -241,7 +246,8 @@ class Wal:
 
     def take(self) -> Batch:
         """All that was appended since the last call, for `write`."""
-        payloads, self._pending = self._pending, []
+        payloads = self._pending
+        self._pending = []
         return Batch(payloads, self._hard_state, self._begin, self._last)
 
     def give_back(self, batch: Batch) -> None:
@@ -278,7 +284,8 @@ class Wal:
 
     def _reserve_next(self, batch: Batch) -> None:
         """Make room for the next segment in time, and begin it when this one is full; a full disk puts both off."""
-        file, number = self._file, self._number + 1
+        file = self._file
+        number = self._number + 1
         assert file is not None
         try:
             if self._spare is None:
@@ -333,7 +340,8 @@ class Wal:
     def _start_segment(self, file: AppendFile, number: int, after: Batch) -> None:
         file.append(_frame(_encode(_HEAD, VERSION, number, after.hard_state, after.begin), 0))
         file.sync()
-        self._file, self._number = file, number
+        self._file = file
+        self._number = number
 
     def _path(self, number: int) -> Path:
         return self._directory / f'{number:016d}.wal'
@@ -350,7 +358,8 @@ def _fold(records: Sequence[_Record], fresh: SnapshotMeta) -> tuple[HardState, S
 
     The newest beginning is found first: segments before it may be gone, so that entries up to it need not be whole.
     """
-    hard_state, begin = HardState(0, NO_ONE, 0), fresh
+    hard_state = HardState(0, NO_ONE, 0)
+    begin = fresh
     for r in records:
         if r.kind == _HEAD:
             hard_state = r.body[0]
@@ -381,7 +390,8 @@ def _split(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
     for at, e in enumerate(entries):
         if size and size + len(e.data) > BATCH_BYTES:
             yield entries[start:at]
-            start, size = at, 0
+            start = at
+            size = 0
         size += len(e.data)
     yield entries[start:]
 

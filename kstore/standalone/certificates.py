@@ -39,7 +39,8 @@ def for_peers(flags: EtcdFlags, env: Env) -> tuple[ssl.SSLContext | None, Client
         return identity.server(), identity.client
     pair = _self_signed(flags.directory / 'fixtures' / 'peer', flags.listen_peer_urls, env)
     unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    unverified.check_hostname = False
+    unverified.verify_mode = ssl.CERT_NONE
     return _identity(env, pair, None).server(), lambda: unverified
 
 
@@ -60,16 +61,19 @@ def _self_signed(directory: Path, urls: Iterable[str], env: Env) -> tuple[Path, 
         except ValueError:
             return x509.DNSName(host)
 
-    cert_file, key_file = directory / 'cert.pem', directory / 'private.key'
+    cert_file = directory / 'cert.pem'
+    key_file = directory / 'private.key'
     if not env.disk.exists(cert_file):
-        key, begin = ec.generate_private_key(ec.SECP256R1()), env.clock.wall() - timedelta(days=1)
+        key = ec.generate_private_key(ec.SECP256R1())
+        begin = env.clock.wall() - timedelta(days=1)
         name = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATION_NAME, 'kstore')])
         hosts = x509.SubjectAlternativeName([alternative_name(split_address(address_of(url))[0]) for url in urls])
         builder = x509.CertificateBuilder(
             name, name, key.public_key(), x509.random_serial_number(), begin, begin + timedelta(days=VALID_DAYS)
         )
         certificate = builder.add_extension(hosts, critical=False).sign(key, hashes.SHA256())
-        pem, plain = serialization.Encoding.PEM, serialization.NoEncryption()
+        pem = serialization.Encoding.PEM
+        plain = serialization.NoEncryption()
         env.disk.mkdir(directory)
         env.disk.replace(key_file, key.private_bytes(pem, serialization.PrivateFormat.PKCS8, plain))
         env.disk.replace(cert_file, certificate.public_bytes(pem))

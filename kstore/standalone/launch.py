@@ -73,7 +73,8 @@ async def run(flags: EtcdFlags, env: Env, ready: process.Ready) -> None:
 
 
 async def _run(flags: EtcdFlags, env: Env, ready: process.Ready) -> None:
-    client_tls, (peer_tls, dialling) = certificates.for_clients(flags, env), certificates.for_peers(flags, env)
+    client_tls = certificates.for_clients(flags, env)
+    (peer_tls, dialling) = certificates.for_peers(flags, env)
     me = await _identify(flags, env, dialling)
     config = StoreConfig(
         id=me.id,
@@ -110,7 +111,8 @@ async def _run(flags: EtcdFlags, env: Env, ready: process.Ready) -> None:
 
 async def _identify(flags: EtcdFlags, env: Env, tls: ClientTls) -> Identity:
     """Read the member's identity from its directory, or give an empty directory one."""
-    directory, disk = flags.directory, env.disk
+    directory = flags.directory
+    disk = env.disk
     gitignore.make_directory(disk, directory)
     with datadir.hold(directory):
         me = identity.load(directory, disk)

@@ -57,7 +57,8 @@ async def _settle(member: Member, own: dict[str, Any], peer_urls: list[str]) -> 
 
 async def wait_for_removal(member: Member, env: Env, tls: ClientTls) -> NoReturn:
     """Raises Removed. A leader stops sending to a member that it removes, so that member has to ask."""
-    me, cluster = member.config.id, member.config.cluster
+    me = member.config.id
+    cluster = member.config.cluster
     while True:
         await asyncio.sleep(REMOVED_CHECK_S)
         if member.node.hears_leader:

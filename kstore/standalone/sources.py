@@ -90,7 +90,8 @@ def _name(text: str) -> str:
 
 def _flags(argv: Sequence[str]) -> dict[str, tuple[str, str]]:
     """Each flag's name, with the label for messages and the value."""
-    found, words = {}, list(argv)
+    found = {}
+    words = list(argv)
     while words:
         label, equals, value = words.pop(0).partition('=')
         if not label.startswith('-'):

@@ -26,7 +26,9 @@ ROOT = 'root'
 READ, WRITE, READ_WRITE = range(3)
 PREFIX, END = b'auth/', b'auth0'
 """The range of the rows in `Table.META`."""
-_SETTINGS, _USER, _ROLE = b'auth/settings', b'auth/user/', b'auth/role/'
+_SETTINGS = b'auth/settings'
+_USER = b'auth/user/'
+_ROLE = b'auth/role/'
 
 USER_EMPTY = 'user name is empty'
 USER_NOT_FOUND = 'user name not found'
@@ -126,7 +128,9 @@ class Auth:
 
     def check_command(self, command: Command) -> None:
         """Check a client's write as it is applied. Raises what parsing its arguments raises, too."""
-        caller, action, arguments = command.caller, command.action, command.arguments
+        caller = command.caller
+        action = command.action
+        arguments = command.arguments
         if action == Action.NOTHING or self._is_root(caller) or action == Action.GRANT:
             return
         if action == Action.PUT:
@@ -225,7 +229,8 @@ class Auth:
 
     def _disable(self) -> None:
         if self.enabled:
-            self.accounts.enabled, self.accounts.secret = False, b''
+            self.accounts.enabled = False
+            self.accounts.secret = b''
             self._commit()
 
     def _offer_secret(self, secret: bytes) -> None:

@@ -35,8 +35,10 @@ SNAPSHOT_CHUNK_BYTES = 512 * 1024
 SNAPSHOT_MAGIC = 'kstore-snapshot'
 SNAPSHOT_VERSIONS = range(1, LEVEL + 1)
 """A snapshot's version is the level of its store."""
-_LEVEL, _ALARMS = b'level', b'alarms'
-_PROFILE, _PROFILES_END = b'member/', b'member0'
+_LEVEL = b'level'
+_ALARMS = b'alarms'
+_PROFILE = b'member/'
+_PROFILES_END = b'member0'
 _REPLICATED = (b'revision', b'compacted', b'swept', _LEVEL, _ALARMS, _PROFILE, auth.PREFIX)
 """How the rows of `Table.META` begin that belong in a snapshot."""
 _OF_LEVEL_1 = int(Action.UPGRADE)
@@ -352,7 +354,8 @@ def _frames(view: EngineView, level: int, index: int, chunk_bytes: int) -> Itera
             size += len(key) + len(value)
             if size >= chunk_bytes:
                 yield wire.frame(pack([int(table), batch]))
-                batch, size = [], 0
+                batch = []
+                size = 0
         if batch:
             yield wire.frame(pack([int(table), batch]))
 
@@ -362,7 +365,10 @@ async def load_snapshot(engine: Engine, chunks: AsyncIterable[bytes], index: int
 
     Raises ValueError (ProtocolError, Corrupt as its cause) when the chunks are no whole snapshot.
     """
-    reader, crc, header, complete = wire.FrameReader(), 0, False, False
+    reader = wire.FrameReader()
+    crc = 0
+    header = False
+    complete = False
     try:
         async for chunk in chunks:
             for payload in reader.feed(chunk):
@@ -378,7 +384,8 @@ async def load_snapshot(engine: Engine, chunks: AsyncIterable[bytes], index: int
                 elif value[0] == -1:
                     complete = value[1] == crc
                 else:
-                    table, batch = Table(value[0]), value[1]
+                    table = Table(value[0])
+                    batch = value[1]
                     for key, record in zip(batch[::2], batch[1::2], strict=True):
                         engine.put(table, key, record)
                 crc = zlib.crc32(wire.frame(payload), crc)

@@ -76,7 +76,9 @@ class Sessions:
         that one are refused. Members of 0.2.0 would run them, perhaps for the second time.
         Raises SessionExpired, Overloaded.
         """
-        client, sequence, acked = command.client, command.sequence, command.acked
+        client = command.client
+        sequence = command.sequence
+        acked = command.acked
         session = self._sessions.get(client)
         if session is None:
             if command.retry:

@@ -75,7 +75,8 @@ def copy(scope: Scope) -> Copy:
     sources = tuple(_inline(scope, heredocs[word]) if word in heredocs else _source(scope, word) for word in words)
     if instruction.flag('checksum') and [type(source) for source in sources] != [Download]:
         raise BuildError('--checksum needs a single source, which is a URL')
-    destination, chmod = scope.word(last), _short(scope.word(instruction.flag('chmod')))
+    destination = scope.word(last)
+    chmod = _short(scope.word(instruction.flag('chmod')))
     modes.changed(0, chmod)
     slash = '/' * (posixpath.basename(destination) in {'', '.'})
     return Copy(sources, scope.path(destination).rstrip(slash) + slash, scope.word(instruction.flag('chown')), chmod)
@@ -96,7 +97,8 @@ def _inline(scope: Scope, heredoc: Heredoc) -> Inline:
 
 def _source(scope: Scope, word: str) -> Files | Download:
     instruction = scope.instruction
-    source, is_add = scope.word(word), instruction.name == 'ADD'
+    source = scope.word(word)
+    is_add = instruction.name == 'ADD'
     if _GIT.match(source):
         raise BuildError('a Git repository as a source is not supported; clone it with RUN')
     if _URL.match(source):
@@ -117,14 +119,16 @@ def _source(scope: Scope, word: str) -> Files | Download:
 
 def run(scope: Scope) -> Run:
     """Raises BuildError."""
-    instruction, config = scope.instruction, scope.stage.config
+    instruction = scope.instruction
+    config = scope.stage.config
     if 'device' in instruction.flags:
         raise BuildError('RUN --device is not supported')
     if (security := instruction.flag('security', 'sandbox')) != 'sandbox':
         raise BuildError(f'RUN --security={security} is not supported')
     if (network := instruction.flag('network', 'default')) not in {'default', 'host', 'none'}:
         raise BuildError('--network must be default, host or none')
-    arguments, script = instruction.arguments, None
+    arguments = instruction.arguments
+    script = None
     if instruction.heredocs:
         first = instruction.heredocs[0]
         if arguments != (first.word,):
@@ -135,7 +139,8 @@ def run(scope: Scope) -> Run:
         else:
             arguments = (first.text,)
     mounts = tuple(_mount(scope, text) for text in instruction.flags.get('mount', ()))
-    argv, user = tuple(scope.command(arguments)), config.get('User', '')
+    argv = tuple(scope.command(arguments))
+    user = config.get('User', '')
     platform = str(Platform.named_in(scope.stage.document))
     return Run(argv, dict(scope.stage.variables), user, scope.path('.'), mounts, network == 'none', script, platform)
 

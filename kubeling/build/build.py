@@ -88,7 +88,8 @@ def available_ids() -> Ids:
 @contextmanager
 def builder(env: Env, options: Options, progress: Progress) -> Iterator[Builder]:
     """A builder with the cache, which is trimmed when the block ends, also by SIGTERM. Raises BuildError."""
-    most_bytes, best = caches.size_bytes(), available_ids()
+    most_bytes = caches.size_bytes()
+    best = available_ids()
     if (chosen := os.environ.get(IDS_VARIABLE) or best) not in {best, Ids.SINGLE}:
         raise BuildError(f'{IDS_VARIABLE} must be {" or ".join(dict.fromkeys((best, Ids.SINGLE)))} on this machine')
     with at(0), caches.opened(env) as cache, ExitStack() as stack:
@@ -147,7 +148,8 @@ class Builder:
         return Image(images.encode(document), state.layers)
 
     def _build_stage(self, stage: Stage, *, is_target: bool, anew: bool) -> State:
-        state, number = self._begin(stage), 0
+        state = self._begin(stage)
+        number = 0
         count = sum(step.action is not None for step in stage.steps)
         for step in stage.steps:
             if step.action is None:
@@ -231,7 +233,8 @@ class Builder:
     def _begin(self, stage: Stage) -> State:
         if not isinstance(base := stage.base, Image):
             return self._done[base] if base else State()
-        history, created = base.document.get('history'), str(base.document.get('created') or _EPOCH)
+        history = base.document.get('history')
+        created = str(base.document.get('created') or _EPOCH)
         if not isinstance(history, list) or not history:  # readers expect an entry for each layer, or none at all
             history = [{'created': created} for _ in base.layers]
         key = key_of([layer.diff_id for layer in base.layers])
@@ -270,7 +273,8 @@ class Builder:
         return self._after(replace(state, key=key_of(key, layer), created=result['created']), step, layer)
 
     def _in_draft(self, below: Sequence[Layer], work: Work, *, keep: bool) -> tuple[Layer | None, bool, list[str]]:
-        stack, draft = self._trees.stack(below), self.cache.draft()
+        stack = self._trees.stack(below)
+        draft = self.cache.draft()
         links, stale, warnings = work(stack, draft)
         layer = self._trees.commit(draft, below, links, warnings, keep=keep)
         return layer, stale, warnings

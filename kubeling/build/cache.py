@@ -29,11 +29,13 @@ from kcore.statefile import Damaged, read_state, seal
 from knode.node.linux import host
 from kubeling.build.errors import BuildError, DamagedCache
 
-DIRECTORY_VARIABLE, SIZE_VARIABLE = 'KUBELING_BUILD_CACHE', 'KUBELING_BUILD_CACHE_MB'
+DIRECTORY_VARIABLE = 'KUBELING_BUILD_CACHE'
+SIZE_VARIABLE = 'KUBELING_BUILD_CACHE_MB'
 SIZE_MB = 10_000
 ENTRIES_MAX = 5_000
 """Bounds the time that each build spends on looking for entries to remove."""
-MB, BLOCK_BYTES = 1_000_000, 4096
+MB = 1_000_000
+BLOCK_BYTES = 4096
 FACTS = 'entry.json'
 """The file in which a directory of the cache has its size."""
 
@@ -74,7 +76,9 @@ class Cache:
     """Methods raise OSError."""
 
     def __init__(self, env: Env, root: Path, lock: int) -> None:
-        self.env, self.root, self._lock = env, root, lock
+        self.env = env
+        self.root = root
+        self._lock = lock
         self.drafts = root / 'drafts' / env.new_uid()[:8]
         """This build's own directory. It is made by the first `draft`."""
         self._verified: set[str] = set()
@@ -153,12 +157,15 @@ class Cache:
             waiting()
             fcntl.flock(self._lock, fcntl.LOCK_EX)
         entries = sorted(self._entries())
-        total, count = sum(size for _, size, _ in entries), len(entries)
-        unwanted, freed = [path for path in self.drafts.parent.iterdir() if path != self.drafts], 0
+        total = sum(size for _, size, _ in entries)
+        count = len(entries)
+        unwanted = [path for path in self.drafts.parent.iterdir() if path != self.drafts]
+        freed = 0
         for used_ns, size, path in entries:
             if (total - freed <= most_bytes and count <= ENTRIES_MAX) or used_ns >= kept_since_ns:
                 break
-            freed, count = freed + size, count - 1
+            freed = freed + size
+            count = count - 1
             unwanted.append(Path(path))
         for number, entry in enumerate(sorted(unwanted, key=Path.is_dir)):  # files first, for a full disk
             if entry.is_dir():

@@ -22,7 +22,9 @@ _REAL_TIME_SIGNAL = re.compile(r'RTMIN(?:\+\d\d?)?|RTMAX(?:-\d\d?)?|[1-9]\d?')
 
 def apply(scope: Scope, *, has_command: bool) -> None:
     """Change the stage's configuration. has_command: an earlier CMD belongs to this stage. Raises BuildError."""
-    instruction, config, arguments = scope.instruction, scope.stage.config, scope.instruction.arguments
+    instruction = scope.instruction
+    config = scope.stage.config
+    arguments = scope.instruction.arguments
     match instruction.name:
         case 'ENV':
             set_environment(scope.stage.config, values := _pairs(scope))

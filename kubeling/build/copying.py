@@ -52,7 +52,8 @@ class Copier:
     """Make it before the chroot, and use it afterwards. Methods raise BuildError, LayerError and OSError."""
 
     def __init__(self, step: Copy, owners: Owners) -> None:
-        self._step, self._owners = step, owners
+        self._step = step
+        self._owners = owners
         self._first_names: dict[tuple[int, int], str] = {}
         """Where each file with several names was copied to."""
         self.stale = False
@@ -108,7 +109,8 @@ class Copier:
         if not self._step.sources:
             self._make_directories(destination)
         for pick in picks:
-            top, target = pick.items[0], os.path.realpath(destination)
+            top = pick.items[0]
+            target = os.path.realpath(destination)
             self._first_names.clear()
             if stat.S_ISDIR(top.stat.st_mode):
                 self._copy_directory(pick, target)
@@ -222,7 +224,8 @@ class Copier:
             except (LayerError, OSError, *self._damage):
                 return False
             self._make_directories(target)
-            chosen, root = self._owner, os.open('/', os.O_PATH)
+            chosen = self._owner
+            root = os.open('/', os.O_PATH)
 
             def chown(path: bytes, uid: int, gid: int) -> bool:
                 return self._own(os.fsdecode(path), chosen or (uid, gid), target)

@@ -23,7 +23,8 @@ FLAGS = {
     'VOLUME': (), 'WORKDIR': (),
 }  # fmt: skip
 """Every instruction, with its flags."""
-SWITCHES, REPEATABLE = ('link', 'parents', 'unpack', 'keep-git-dir'), ('mount', 'exclude', 'device')
+SWITCHES = ('link', 'parents', 'unpack', 'keep-git-dir')
+REPEATABLE = ('mount', 'exclude', 'device')
 COMMENT_HINT = 'A comment needs a line of its own: after an instruction, # is part of its arguments.'
 _DIRECTIVE = re.compile(r'\s*#\s*(syntax|escape|check)\s*=\s*(\S.*)', re.IGNORECASE)
 _FRONTEND = re.compile(r'(?:.*/)?docker/dockerfile(?:-upstream)?(?:[:@].*)?')
@@ -95,7 +96,9 @@ def parse(text: str) -> list[Instruction]:
     if '\0' in text:
         raise BuildError('the file has a NUL byte', text.count('\n', 0, text.index('\0')) + 1)
     lines = text.split('\n')
-    escape, numbered, found = _escape(lines), enumerate(lines, 1), []
+    escape = _escape(lines)
+    numbered = enumerate(lines, 1)
+    found = []
     for number, line in numbered:
         if not _is_blank(line):
             with at(number):
@@ -110,7 +113,8 @@ def _escape(lines: list[str]) -> str:
     for number, line in enumerate(lines, 1):
         if not (found := _DIRECTIVE.fullmatch(line)):
             break
-        name, value = found[1].lower(), found[2].strip()
+        name = found[1].lower()
+        value = found[2].strip()
         if name in directives:
             raise BuildError(f'the directive {name} is given twice', number)
         if name == 'escape' and value not in {'\\', '`'}:
@@ -180,7 +184,9 @@ def _words(text: str, escape: str) -> Iterator[re.Match[str]]:
 
 
 def _unquoted(word: str, escape: str) -> str:
-    parts, quote, chars = [], '', iter(word)
+    parts = []
+    quote = ''
+    chars = iter(word)
     for char in chars:
         if char == quote or (not quote and char in '\'"'):
             quote = '' if quote else char
@@ -282,7 +288,8 @@ def _heredocs(instruction: Instruction, following: Lines) -> Iterator[Heredoc]:
     name = _first_word(instruction.arguments[0])[0].upper() if instruction.name == 'ONBUILD' else instruction.name
     if name not in {'ADD', 'COPY', 'RUN'} or instruction.is_json or '<<' not in instruction.text:
         return
-    words, end = [], 0
+    words = []
+    end = 0
     while word := _SHELL_WORD.match(instruction.text, end):
         words.append(word[1])
         end = word.end()

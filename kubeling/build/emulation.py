@@ -27,9 +27,12 @@ from knode.runtime.shim.tracing import Tracee
 from kubeling.build.errors import BuildError
 from kubeling.build.owners import ROOT, Owner, note, noted
 
-_NO_FOLLOW, _EFFECTIVE_ACCESS, _TEMPORARY = 0x100, 0x200, 0o20000000
+_NO_FOLLOW = 0x100
+_EFFECTIVE_ACCESS = 0x200
+_TEMPORARY = 0o20000000
 _OWN_DESCRIPTOR = re.compile(r'/(?:proc/self|proc/thread-self|dev)/(fd/\d+)(?:/+|$)')
-_PATH_BYTES_MAX, _GROUPS_MAX = 4096, 65536
+_PATH_BYTES_MAX = 4096
+_GROUPS_MAX = 65536
 
 
 class Place(NamedTuple):
@@ -41,7 +44,10 @@ class Place(NamedTuple):
     follow: bool = True
 
 
-_PATH, _LINK, _DESCRIPTOR, _AT = Place(path=0), Place(path=0, follow=False), Place(0), Place(0, 1)
+_PATH = Place(path=0)
+_LINK = Place(path=0, follow=False)
+_DESCRIPTOR = Place(0)
+_AT = Place(0, 1)
 STATS = {'stat': _PATH, 'lstat': _LINK, 'fstat': _DESCRIPTOR, 'newfstatat': Place(0, 1, 3), 'statx': Place(0, 1, 2)}
 CHOWNS = {'chown': _PATH, 'lchown': _LINK, 'fchown': _DESCRIPTOR, 'fchownat': Place(0, 1, 4)}
 ACCESSES = {'access': _PATH, 'faccessat': _AT, 'faccessat2': Place(0, 1, 3)}
@@ -74,7 +80,8 @@ Such a call must not block, because all others wait for it."""
 class Thread(Tracee):
     def __init__(self, tid: int) -> None:
         super().__init__(tid)
-        self.ids, self.groups = Credentials.of(0, 0), tuple[int, ...]()
+        self.ids = Credentials.of(0, 0)
+        self.groups = tuple[int, ...]()
         self.raised = False
         """Whether it has set its capabilities since it changed its user, as setpriv does to change its group."""
         self.afterwards: Callable[[int], None]
@@ -118,9 +125,11 @@ class File(NamedTuple):
 def _locate(t: Thread, place: Place, arguments: Sequence[int]) -> File:
     path = t.text(arguments[place.path]) if place.path >= 0 and arguments[place.path] else ''
     if own := _OWN_DESCRIPTOR.match(path):
-        start, path = own[1], path[own.end() :]
+        start = own[1]
+        path = path[own.end() :]
     elif path.startswith('/'):
-        start, path = 'root', path.lstrip('/')
+        start = 'root'
+        path = path.lstrip('/')
     elif place.directory < 0 or (fd := arguments[place.directory] & UNCHANGED) == kernel.AT_FDCWD & UNCHANGED:
         start = 'cwd'
     else:
@@ -173,7 +182,8 @@ class Emulation:
                 uid, gid = self._owner(program)
                 uids = uids._replace(effective=uid) if mode & stat.S_ISUID else uids
                 gids = gids._replace(effective=gid) if mode & stat.S_ISGID else gids
-        t.ids, t.raised = Credentials(uids, gids).after_exec(), False
+        t.ids = Credentials(uids, gids).after_exec()
+        t.raised = False
 
     # --- owners
 
@@ -221,7 +231,8 @@ class Emulation:
         return lambda _: kernel.write_memory(t.tid, arguments[at] + offset, struct.pack('II', *owner))
 
     def _chown(self, t: Thread, call: str, arguments: Sequence[int]) -> Answer:
-        file, at = _locate(t, CHOWNS[call], arguments), 2 if call == 'fchownat' else 1
+        file = _locate(t, CHOWNS[call], arguments)
+        at = 2 if call == 'fchownat' else 1
         try:
             fd = file.open()
         except OSError as e:
@@ -245,7 +256,8 @@ class Emulation:
         place = ACCESSES[call]
         if not (wanted := arguments[place.path + 1] & 7) or not (t.ids.uids.real or t.ids.uids.effective):
             return None
-        file, effective = _locate(t, place, arguments), place.flags >= 0 and arguments[place.flags] & _EFFECTIVE_ACCESS
+        file = _locate(t, place, arguments)
+        effective = place.flags >= 0 and arguments[place.flags] & _EFFECTIVE_ACCESS
         return None if self._allows(t, str(file), wanted, effective=bool(effective)) else -errno.EACCES
 
     def _create(self, t: Thread, call: str, arguments: Sequence[int]) -> Answer:
@@ -255,8 +267,11 @@ class Emulation:
             and not (flags := struct.unpack('Q', kernel.read_memory(t.tid, arguments[2], 8))[0]) & CREATING
         ):
             return None
-        file, opens = _locate(t, CREATIONS[call], arguments), call.startswith(('open', 'creat'))
-        path, uid, gid = str(file), t.ids.uids.effective, t.ids.gids.effective
+        file = _locate(t, CREATIONS[call], arguments)
+        opens = call.startswith(('open', 'creat'))
+        path = str(file)
+        uid = t.ids.uids.effective
+        gid = t.ids.gids.effective
         parent = path if flags & _TEMPORARY else os.path.dirname(path.rstrip('/'))
         has_parent = os.path.isdir(parent)
         if has_parent and os.stat(parent).st_mode & stat.S_ISGID:

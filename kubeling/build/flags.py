@@ -152,7 +152,8 @@ def _named_context(name: str, source: str) -> Context | Path | str:
 
 def _secret(text: str) -> tuple[str, bytes]:
     given = fields(text)
-    name, kind = given.get('id', ''), given.get('type', '')
+    name = given.get('id', '')
+    kind = given.get('type', '')
     if not name or given.keys() - {'id', 'type', 'source', 'env'} or kind not in {'', 'file', 'env'}:
         raise BuildError('--secret needs id=ID, and src=FILE or env=NAME')
     source = given.get('env') or given.get('source') or name

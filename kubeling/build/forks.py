@@ -41,7 +41,9 @@ def forked(work: Callable[[], Any], namespaces: int = 0) -> Any:
 def _fork(
     work: Callable[[], Any], enter: Callable[[], None], namespaces: int, output: Callable[[bytes], None] | None
 ) -> Any:
-    result, parent, pipe = linux.memory_file('result'), kernel.open_process(os.getpid()), os.pipe() if output else ()
+    result = linux.memory_file('result')
+    parent = kernel.open_process(os.getpid())
+    pipe = os.pipe() if output else ()
     if (pid := kernel.fork_into(namespaces) if namespaces else os.fork()) == 0:
         _be_child(work, enter, result, parent, pipe)
     try:

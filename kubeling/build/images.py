@@ -106,7 +106,9 @@ def _best(found: Sequence[ArchivedImage], platform: Platform) -> ArchivedImage:
 
 def store(cache: Cache, chunks: Iterable[bytes]) -> tuple[str, int]:
     """Add a blob, and return its digest and its size."""
-    path, summed, size = cache.draft() / 'blob', hashlib.sha256(), 0
+    path = cache.draft() / 'blob'
+    summed = hashlib.sha256()
+    size = 0
     with path.open('wb') as file:
         for chunk in chunks:
             summed.update(chunk)

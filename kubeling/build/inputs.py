@@ -52,7 +52,11 @@ class Inputs:
 
     def __init__(self, cache: Cache, ids: Ids, registries: Registries, progress: Progress, stack: ExitStack) -> None:
         """stack: closes the directories that are opened here."""
-        self._cache, self._ids, self._registries, self._progress, self._stack = cache, ids, registries, progress, stack
+        self._cache = cache
+        self._ids = ids
+        self._registries = registries
+        self._progress = progress
+        self._stack = stack
         self._contexts: dict[Context, tuple[Source, Digests]] = {}
 
     @cached_property

@@ -71,7 +71,8 @@ class Trees:
     """Methods raise BuildError and OSError."""
 
     def __init__(self, cache: Cache, ids: Ids) -> None:
-        self._cache, self._real = cache, ids is not Ids.SINGLE
+        self._cache = cache
+        self._real = ids is not Ids.SINGLE
         self.directory = cache.root / f'trees-{ids}'
 
     def stack(self, layers: Sequence[Layer]) -> Stack:
@@ -109,7 +110,8 @@ class Trees:
 
     def source(self, layers: Sequence[Layer]) -> Source:
         """The files of a stage, for reading."""
-        stack, empty = self.stack(layers), str(self._cache.draft())
+        stack = self.stack(layers)
+        empty = str(self._cache.draft())
         mount = {'source': empty, 'sub_path': '', 'layers': stack.directories}
         return Source(next(mounts.separate([mount])) if layers else os.open(empty, os.O_PATH), owners=stack.owners)
 
@@ -138,8 +140,10 @@ class Trees:
             below.owners.set(os.fsdecode(path), (uid, gid))
             return True
 
-        blob, entries_max = self._cache.blob(layer.digest), limits.entries_max(layer.size)
-        blobs, applier = os.open(blob.parent, os.O_PATH), Applier(True, entries_max, *(() if self._real else (chown,)))
+        blob = self._cache.blob(layer.digest)
+        entries_max = limits.entries_max(layer.size)
+        blobs = os.open(blob.parent, os.O_PATH)
+        applier = Applier(True, entries_max, *(() if self._real else (chown,)))
         with blob.open('rb') as packed:
             stream = LayerStream(packed, limits.bytes_max(layer.size))
             below.enter(draft)

@@ -10,8 +10,13 @@ from kubeling.build.actions import fields, is_true
 from kubeling.build.errors import BuildError
 
 STANDARD_OUTPUT = '-'
-ARCHIVE, LAYOUT, FILES, FILES_ARCHIVE = 'archive', 'layout', 'files', 'files archive'
-PUSH, LOAD, CACHE = 'push', 'load', 'cache'
+ARCHIVE = 'archive'
+LAYOUT = 'layout'
+FILES = 'files'
+FILES_ARCHIVE = 'files archive'
+PUSH = 'push'
+LOAD = 'load'
+CACHE = 'cache'
 TYPES = ('oci', 'docker', 'local', 'tar', 'image', 'registry', 'cacheonly')
 _READ = ('type', 'dest', 'name', 'push', 'tar', 'rewrite-timestamp', 'registry.insecure', 'push-by-digest')
 _WITHOUT_EFFECT = (

@@ -24,7 +24,8 @@ _WILDCARD = re.compile(r'(?:\\.|[^*?[\\])*+[*?[]', re.DOTALL)
 def compiled(expression: str) -> Any:
     """An expression in which a dot also matches a line break. Raises BuildError."""
     options = re2.Options()
-    options.log_errors, options.dot_nl = False, True
+    options.log_errors = False
+    options.dot_nl = True
     try:
         return re2.compile(expression.encode(errors='replace').decode(), options)
     except re2.error:
@@ -50,7 +51,8 @@ def _test(expression: str) -> Callable[[str], bool]:
 
 
 def _expression(pattern: str) -> str:
-    parts, expression = _PART.findall(pattern), []
+    parts = _PART.findall(pattern)
+    expression = []
     for n, part in enumerate(parts, 1):
         if part.startswith('**'):
             expression.append('.*' if n == len(parts) or (n == 1 and part == '**') else '(?:.*/)?')

@@ -64,7 +64,8 @@ def plan(instructions: Sequence[Instruction], request: Request, find: Find) -> l
 
 class _Planner:
     def __init__(self, instructions: Sequence[Instruction], request: Request, find: Find) -> None:
-        self._request, self._find = request, find
+        self._request = request
+        self._find = find
         self._budget = Budget()
         self._steps = 0
         self._preamble: list[Instruction] = []
@@ -172,7 +173,8 @@ class _Planner:
         stage.history_bytes += _HISTORY_ENTRY_BYTES + len(images.encode(instruction.text))
 
     def _begin(self, index: int) -> Stage:
-        first, own_name = self._blocks[index][0], self._names[index]
+        first = self._blocks[index][0]
+        own_name = self._names[index]
         name = expand(first.arguments[0], self._globals, self._budget, first.escape)
         platform = expand(first.flag('platform'), self._globals, self._budget, first.escape)
         if not name:
@@ -190,7 +192,8 @@ class _Planner:
         return stage
 
     def _step(self, scope: actions.Scope, *, has_command: bool) -> Step:
-        instruction, config = scope.instruction, scope.stage.config
+        instruction = scope.instruction
+        config = scope.stage.config
         step = partial(Step, instruction.line, instruction.text)
         if instruction.name in {'COPY', 'ADD'}:
             return step(actions.copy(scope))

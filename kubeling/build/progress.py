@@ -13,7 +13,9 @@ from contextlib import contextmanager
 
 from kcore.env import Clock
 
-TITLE_CHARS, LINE_BYTES_MAX, TAIL_LINES = 160, 1 << 16, 30
+TITLE_CHARS = 160
+LINE_BYTES_MAX = 1 << 16
+TAIL_LINES = 30
 SECRET_LINE_BYTES_MIN = 8
 """Shorter lines of a secret with several lines, such as a brace, are not masked."""
 NOTE_PERIOD_S = 2.0
@@ -23,12 +25,14 @@ class Progress:
     """Lines on standard error. A quiet build shows only the last lines of a step that fails."""
 
     def __init__(self, clock: Clock, *, quiet: bool, secrets: Iterable[bytes] = ()) -> None:
-        self._clock, self._quiet = clock, quiet
+        self._clock = clock
+        self._quiet = quiet
         self._tail = deque[str](maxlen=TAIL_LINES)
         self.last_output = deque[str](maxlen=TAIL_LINES)
         """The last lines that the current step's command has written."""
         self._warned: set[str] = set()
-        self._rest, self._noted_s = b'', 0.0
+        self._rest = b''
+        self._noted_s = 0.0
         masked = set[bytes]()
         for lines in ([line.strip() for line in secret.strip().splitlines()] for secret in secrets):
             masked.update(line for line in lines if len(lines) == 1 or len(line) >= SECRET_LINE_BYTES_MIN)

@@ -88,7 +88,8 @@ class Remote:
 
     async def _from_first(self, name: Reference, ask: Callable[[Repository], Awaitable[T]], failure: str) -> T:
         """The answer of the first of the mirrors and the registry that gives one. failure: begins the error."""
-        refused, unreachable = '', ''
+        refused = ''
+        unreachable = ''
         async with self._web() as web:
             for endpoint in self._endpoints(name):
                 for repository in await self._repositories(web, endpoint, name):
@@ -213,7 +214,9 @@ class Remote:
         headers = {'User-Agent': USER_AGENT, 'Accept-Encoding': 'identity'}
         if known.get('etag'):  # a time tells nothing: a roll-back puts an older file in the place of a newer one
             headers['If-None-Match'] = known['etag']
-        path, summed, size = self.cache.draft() / 'blob', hashlib.sha256(), 0
+        path = self.cache.draft() / 'blob'
+        summed = hashlib.sha256()
+        size = 0
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=SILENCE_S)
         try:
             proxy = None if (found := proxy_of(URL(url))) is None or found.scheme in SOCKS else found

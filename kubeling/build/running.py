@@ -36,7 +36,8 @@ from kubeling.build.steps import Mount, Run
 HOSTNAME = 'kubeling-build'
 CAPABILITIES = [0, 1, 3, 4, 5, 6, 7, 8, 10, 18, 27, 29, 31]
 """Docker's default without NET_RAW, because the network is the machine's."""
-_SET_INTERFACE_FLAGS, _UP = 0x8914, 1
+_SET_INTERFACE_FLAGS = 0x8914
+_UP = 1
 
 Spec = dict[str, Any]
 
@@ -158,7 +159,8 @@ def _be_first(spec: Spec, owners: Owners, *, offline: bool) -> tuple[list[Any], 
     close_inherited()
     kernel.hide_abstract_sockets()  # they come with the machine's network: X11, D-Bus
     host.write_file('/proc/self/comm', HOSTNAME)  # a command may stop all processes named python
-    (attached, attach), (problems, problem) = os.pipe(), os.pipe()
+    (attached, attach) = os.pipe()
+    (problems, problem) = os.pipe()
     if (starter := os.fork()) == 0:
         os.close(attach)
         _start(spec, attached, problem, traced=not owners.real)
@@ -173,7 +175,8 @@ def _be_first(spec: Spec, owners: Owners, *, offline: bool) -> tuple[list[Any], 
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         follower = tracer.Tracer(calls := Emulation(owners.links), starter)
         os.close(attach)
-        status, links = follower.follow(), calls.links()
+        status = follower.follow()
+        links = calls.links()
     if status:
         raise BuildError(host.read_all(problems).decode(errors='replace') or 'the command was killed')
     return stubs, links

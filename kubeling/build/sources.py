@@ -59,7 +59,9 @@ def signature(found: os.stat_result) -> list[int]:
 class Source:
     def __init__(self, root: int, ignored: Sequence[str] = (), owners: Owners | None = None) -> None:
         """root: a descriptor of the directory. owners: those of a stage; the files of a context belong to root."""
-        self._root, self._ignored, self._owners = root, Patterns(ignored), owners
+        self._root = root
+        self._ignored = Patterns(ignored)
+        self._owners = owners
         self._prefix = f'/proc/self/fd/{root}/'
 
     def open(self, item: Item) -> IO[bytes]:
@@ -71,7 +73,8 @@ class Source:
 
     def pick(self, files: Files) -> list[Pick]:
         """The files that fit. A wildcard may find none. Raises BuildError, OSError."""
-        excluded, pattern = Patterns(files.exclude), _clean(files.pattern)
+        excluded = Patterns(files.exclude)
+        pattern = _clean(files.pattern)
         several = files.wildcards and has_wildcard(pattern)
         try:
             if files.parents:
@@ -109,7 +112,9 @@ class Source:
 
     def resolve(self, path: str) -> str:
         """The path without links, `.` for the root; empty if it does not exist or is ignored."""
-        done, waiting, links = list[str](), path.split('/')[::-1], 0
+        done = list[str]()
+        waiting = path.split('/')[::-1]
+        links = 0
         while waiting:
             if (name := waiting.pop()) in {'', '.', '..'}:
                 del done[len(done) - (name == '..') :]
@@ -193,10 +198,13 @@ class Source:
         """
         if not top:
             return []
-        items, pending, waiting = list[Item](), list[Item](), [(top, '', os.lstat(self._prefix + top))]
+        items = list[Item]()
+        pending = list[Item]()
+        waiting = [(top, '', os.lstat(self._prefix + top))]
         while waiting:
             path, name, found = waiting.pop()
-            item, skipped = self._item(path, name, found), bool(name) and unwanted(name)
+            item = self._item(path, name, found)
+            skipped = bool(name) and unwanted(name)
             pending = [parent for parent in pending if not parent.name or name.startswith(f'{parent.name}/')]
             pending.append(item)
             is_directory = stat.S_ISDIR(found.st_mode)
@@ -251,7 +259,8 @@ class Digests:
             yield pick.name, pick.unpack
             first_names: dict[tuple[int, int], str] = {}
             for item in pick.items:
-                content, first_name = item.link, item.name
+                content = item.link
+                first_name = item.name
                 if stat.S_ISREG(item.stat.st_mode):
                     content = self._of_file(pick.source, item)
                     if item.stat.st_nlink > 1:

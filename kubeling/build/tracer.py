@@ -32,7 +32,9 @@ def install_filter() -> None:
 class Tracer:
     def __init__(self, calls: Emulation, first: int) -> None:
         """Attach to the child `first`. Raises BuildError."""
-        self._calls, self._threads, self._first = calls, calls.threads, first
+        self._calls = calls
+        self._threads = calls.threads
+        self._first = first
         self._unannounced: set[int] = set()
         """New threads that have stopped before their parents reported them."""
         self._awaited = 0
@@ -101,7 +103,9 @@ class Tracer:
 
     def _adopt(self, tid: int, parent: Thread) -> None:
         self._threads[tid] = child = Thread(tid)
-        child.ids, child.groups, child.raised = parent.ids, parent.groups, parent.raised
+        child.ids = parent.ids
+        child.groups = parent.groups
+        child.raised = parent.raised
         if tid in self._unannounced:
             self._unannounced.remove(tid)
             with suppress(ProcessLookupError):

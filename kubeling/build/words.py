@@ -36,12 +36,17 @@ def expand(text: str, variables: Mapping[str, str], budget: Budget, escape: str 
 class _Scanner:
     def __init__(self, text: str, variables: Mapping[str, str], budget: Budget, escape: str, quotes: bool) -> None:
         self._budget = budget
-        self._text, self._variables, self._escape, self._quotes = text, variables, escape, quotes
+        self._text = text
+        self._variables = variables
+        self._escape = escape
+        self._quotes = quotes
         self._at = self._depth = 0
 
     def until(self, end: str, *, raw: bool = False) -> str:
         """The text up to the character `end`, or all the rest if that is empty. raw: escapes stay, for a pattern."""
-        parts, size, quoted = [], 0, end == '"'
+        parts = []
+        size = 0
+        quoted = end == '"'
         if (depth := self._depth) == DEPTH_MAX:
             raise BuildError(f'variables are nested more than {DEPTH_MAX} deep')
         self._depth += 1
@@ -75,7 +80,8 @@ class _Scanner:
         return text
 
     def _single_quoted(self) -> str:
-        start, end = self._at, self._text.find("'", self._at)
+        start = self._at
+        end = self._text.find("'", self._at)
         if end < 0:
             raise BuildError("a closing ' is missing")
         self._at = end + 1
@@ -86,7 +92,8 @@ class _Scanner:
             name = self._match(_NAME)
             return self._variables.get(name, '') if name else '$'
         self._at += 1
-        name, operator = self._match(_NAME), self._match(_OPERATOR)
+        name = self._match(_NAME)
+        operator = self._match(_OPERATOR)
         if not name or not operator:
             raise BuildError('bad substitution' if self._at < len(self._text) else 'a closing } is missing')
         value = self._variables.get(name, '')
@@ -97,7 +104,8 @@ class _Scanner:
             return _replace(value, pattern, self.until('}', raw=True), self._budget, every=operator == '//')
         if operator[0] in '#%':
             return _trim(value, self._pattern('}', value), operator)
-        word, is_set = self.until('}'), bool(value) if operator[0] == ':' else name in self._variables
+        word = self.until('}')
+        is_set = bool(value) if operator[0] == ':' else name in self._variables
         if operator[-1] == '+':
             return word if is_set else ''
         if operator[-1] == '?' and not is_set:
@@ -129,7 +137,8 @@ def _trim(value: str, pattern: str, operator: str) -> str:
 
 
 def _replace(value: str, pattern: str, replacement: str, budget: Budget, *, every: bool) -> str:
-    parts, at = [], 0
+    parts = []
+    at = 0
     for count, found in enumerate(compiled(''.join(_parts(pattern, greedy=True))).finditer(_valid(value))):
         if count and (not every or found.end() == at):
             break

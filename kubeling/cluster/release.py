@@ -95,7 +95,8 @@ def _check_apis(choice: Choice) -> None:
 
 def leave(layout: Layout, wish: Wish, env: Env, *, new: bool) -> None:
     """Leave the wish for the API servers that start next, or withdraw that of a failed start. Raises ClusterError."""
-    choice, file = checked(layout, wish, env, new=new), layout.release_file
+    choice = checked(layout, wish, env, new=new)
+    file = layout.release_file
     env.disk.mkdir(file.parent)
     if new and choice is not None:
         write_state(env.disk, file, asdict(choice), sync=False)

@@ -98,7 +98,9 @@ class Access(Assertions):
     @asynccontextmanager
     async def isolated(self) -> AsyncIterator[str]:
         """Use a new namespace during the block. Afterwards it is deleted, and faults and new images are undone."""
-        before, programs, name = self._namespace, dict(self._programs), f'test-{next(self._serials)}'
+        before = self._namespace
+        programs = dict(self._programs)
+        name = f'test-{next(self._serials)}'
         await self.apply({'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': name}})
         self.namespace = name
         self._journal.clear()
@@ -131,7 +133,8 @@ class Access(Assertions):
         options:          for the function, for `kopf.operator`, or for `subprocess.Popen`.
         """
         site = self._world.site
-        token, kubeconfig = site.token(ADMIN), self.kubeconfig
+        token = site.token(ADMIN)
+        kubeconfig = self.kubeconfig
         if service_account:
             namespace, _, name = service_account.rpartition('/')
             token = await self._token_of(namespace or self._namespace, name)

@@ -72,7 +72,8 @@ class Assertions(Objects):
         condition:  `Ready`, `Ready=False`, a phase, `exists`, `deleted`, `{.json.path}=VALUE`, or a function.
         """
         __tracebackhide__ = True
-        seen, limit_s = Expectation(), seconds(within)
+        seen = Expectation()
+        limit_s = seconds(within)
         if not await self.clock.wait(self._until(seen, target, condition, (selector, namespace), every=True), limit_s):
             cause = await self._diagnose(seen)
             raise AssertionError(f'{_title(target, condition)} was not met within {limit_s:g}s\n{seen}{cause}')
@@ -92,7 +93,9 @@ class Assertions(Objects):
     ) -> None:
         """Let the time pass, and fail as soon as the condition holds. The arguments are those of `eventually`."""
         __tracebackhide__ = True
-        seen, limit_s, began = Expectation(), seconds(within), self.clock.monotonic()
+        seen = Expectation()
+        limit_s = seconds(within)
+        began = self.clock.monotonic()
         with self.clock.thawed():
             if await self.clock.wait(self._until(seen, target, condition, (selector, namespace), every=False), limit_s):
                 after_s = self.clock.monotonic() - began
@@ -176,13 +179,17 @@ class Assertions(Objects):
         """
         __tracebackhide__ = True
         counts: Counter[str] = Counter()
-        quiet_s, within_s, concerns = seconds(quiet), seconds(within), await self._concerning(target, namespace)
-        writes, began = self._journal.writes, self.clock.monotonic()
+        quiet_s = seconds(quiet)
+        within_s = seconds(within)
+        concerns = await self._concerning(target, namespace)
+        writes = self._journal.writes
+        began = self.clock.monotonic()
         read = len(writes)
 
         def written() -> bool:
             nonlocal read
-            new, read = [write.object for write in writes[read:] if concerns(write)], len(writes)
+            new = [write.object for write in writes[read:] if concerns(write)]
+            read = len(writes)
             counts.update(new)
             return bool(new)
 
@@ -206,11 +213,9 @@ class Assertions(Objects):
     @contextmanager
     def record(self, **selection: Unpack[Filter]) -> Iterator[Calls]:
         """Yields a list that holds the block's matching `calls` once the block has ended."""
-        found, first, matches = (
-            Calls((), self._names.requests_by_the_end),
-            len(self._journal.calls),
-            match_of(selection),
-        )
+        found = Calls((), self._names.requests_by_the_end)
+        first = len(self._journal.calls)
+        matches = match_of(selection)
         self._names.requests(matches)
         try:
             yield found

@@ -93,7 +93,8 @@ class Clock:
     @awaited
     async def advance(self, duration: Duration) -> None:
         """Let time pass, with all that is due on the way. In real time the control plane leaps ahead in one step."""
-        loop, span_s = live_loop('advance()'), seconds(duration)
+        loop = live_loop('advance()')
+        span_s = seconds(duration)
         await loop.idle()
         if self.virtual:
             with self.forced():
@@ -144,7 +145,8 @@ class Clock:
     def raise_failure(self) -> None:
         """Raise the pending failure, if any. Each one is raised once."""
         if self.failure.done():
-            error, self.failure = self.failure.result(), self._loop.create_future()
+            error = self.failure.result()
+            self.failure = self._loop.create_future()
             raise error
 
     async def wait(self, work: Coroutine[Any, Any, object], limit_s: float) -> bool:

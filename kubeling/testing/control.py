@@ -38,7 +38,8 @@ class Api(Machine):
         super().__init__(world, 'api', API[0])
         with as_usage():
             self.server = ApiServer(world.site.api_config(), self.env, store.connect(self.env))
-        world.gates, world.built_in = self.server.gates, frozenset(kind.resource for kind in self.server.catalog)
+        world.gates = self.server.gates
+        world.built_in = frozenset(kind.resource for kind in self.server.catalog)
         self.agents: Mapping[str, str] = {}
         """The addresses of agents on the real network, by user agent."""
         self.may_work = asyncio.Event()
@@ -132,7 +133,8 @@ class Manager(Machine):
         """The components of this manager that `caught_up` waits for."""
 
     async def _serve(self) -> None:
-        world, env = self._world, self.env
+        world = self._world
+        env = self.env
         async with (
             world.client(env, world.site.token(MANAGER), 'kubeling-controller-manager') as client,
             world.client(env, world.site.token(SCHEDULER), 'kubeling-scheduler') as scheduler,

@@ -109,13 +109,15 @@ class Cluster(Access):
             shape = shaped(shape, Path(from_file), trust=trust, nodes=nodes, pod_network=pod_network)
         if snapshot is not None and shape != Shape(kubernetes=kubernetes):
             raise UsageError('a snapshot brings its own options; it takes only seed, allow_unmatched and kubernetes')
-        self._shape, self._origin = snapshot.shape.moved_to(kubernetes) if snapshot else shape, snapshot
+        self._shape = snapshot.shape.moved_to(kubernetes) if snapshot else shape
+        self._origin = snapshot
         self.seed = SEEDS.draw() if seed is None else seed
         self._ledger = Ledger([allow_unmatched] if isinstance(allow_unmatched, str) else allow_unmatched)
         self.faults = ApiFaults(lambda: self._parts.api.server, lambda m: self._names.requests(m, only_slips=True))
         self._namespace = snapshot.namespace if snapshot else 'default'
         self._programs = dict(snapshot.programs) if snapshot else {}
-        self._cleanup, self._outer = AsyncExitStack(), ExitStack()
+        self._cleanup = AsyncExitStack()
+        self._outer = ExitStack()
         self._serials = itertools.count(1)
         self._boots = False
         """Start from an empty store instead of a template."""
@@ -186,7 +188,8 @@ class Cluster(Access):
         self._outer.__exit__(kind, error, traceback)
 
     def _choose_time(self) -> Shape:
-        shape, loop = self._shape, asyncio.get_running_loop()
+        shape = self._shape
+        loop = asyncio.get_running_loop()
         if shape.time == 'virtual' and live_loop('time="virtual"').modes['real']:
             raise UsageError('a cluster in real time runs on this event loop, so time cannot be virtual')
         virtual = isinstance(loop, LiveLoop) and not loop.modes['real'] and shape.pods == 'simulated'
@@ -225,7 +228,8 @@ class Cluster(Access):
 
     async def _take_identity(self) -> None:
         """Give kube-system a uid other than the template's, because tools tell clusters apart by it."""
-        api, key = self._parts.api, '/registry/namespaces/kube-system'
+        api = self._parts.api
+        key = '/registry/namespaces/kube-system'
         entry = api.server.cache.peek(key)
         assert entry is not None
 
@@ -278,7 +282,8 @@ def _template(shape: Shape) -> Snapshot:
     """A booted cluster. It is built on a loop of its own, so that a test does not depend on being the first."""
 
     async def boot() -> Snapshot:
-        cluster, start = Cluster(seed=0), shape.start or EPOCH
+        cluster = Cluster(seed=0)
+        start = shape.start or EPOCH
         cluster._shape = replace(shape, start=start - BOOT, patch_time=False)
         cluster._boots = cluster._is_template = True
         async with cluster:

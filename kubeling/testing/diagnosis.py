@@ -14,7 +14,8 @@ from kcore.meta.objects import Obj, condition_is, name_of, namespace_of, status_
 from kubeling.testing.clock import Clock
 from kubeling.text import explanations
 
-OBJECTS_SHOWN, LINES_SHOWN = 3, 8
+OBJECTS_SHOWN = 3
+LINES_SHOWN = 8
 ANSWER_S = 5.0
 """The time for all requests together. The store or a node may be down."""
 Subject = tuple[Resource, str | None, str]
@@ -23,7 +24,8 @@ Subject = tuple[Resource, str | None, str]
 
 class Diagnosis:
     def __init__(self, cache: Cache, read: Callable[..., Awaitable[bytes]]) -> None:
-        self._cache, self._read = cache, read
+        self._cache = cache
+        self._read = read
         self._sections: list[str] = []
 
     async def of(self, subjects: Sequence[Subject], clock: Clock) -> str:

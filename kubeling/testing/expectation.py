@@ -18,7 +18,8 @@ from kubeling.testing.clock import called
 from kubeling.testing.errors import UsageError, as_usage
 
 Condition = str | Callable[..., Any]
-EXISTS, DELETED = ('exists', 'create'), ('deleted', 'delete')
+EXISTS = ('exists', 'create')
+DELETED = ('deleted', 'delete')
 NOT_YET = (AssertionError, LookupError, NotFound)
 """A condition function that raises one of these counts as false."""
 OBJECTS_SHOWN = 3
@@ -71,9 +72,11 @@ class Expectation:
 
     async def call(self, function: Callable[..., Any], *args: Any) -> Any:
         try:
-            result, self._error = await called(function, *args), None
+            result = await called(function, *args)
+            self._error = None
         except NOT_YET as e:
-            result, self._error = False, e
+            result = False
+            self._error = e
         self.checks += 1
         if isinstance(self._error, KeyError) and self.missing_keys is not None:
             self.missing_keys += map(str, self._error.args[:1])

@@ -17,7 +17,8 @@ class Fault:
     """An added rule. As a context manager, it is removed at the end of the block."""
 
     def __init__(self, engine: Faults, rule: Rule) -> None:
-        self._engine, self._rule = engine, rule
+        self._engine = engine
+        self._rule = rule
 
     @property
     def injected(self) -> int:
@@ -37,7 +38,8 @@ class ApiFaults:
     """Rules apply to every client, the built-in controllers included, but not to helpers such as `cluster.get`."""
 
     def __init__(self, server: Callable[[], ApiServer], check: Callable[[Match], None] = lambda _: None) -> None:
-        self._server, self._check = server, check
+        self._server = server
+        self._check = check
         self._added: list[Fault] = []
 
     def add(

@@ -30,7 +30,9 @@ def _divert(_: Any, method: str, event: MutableMapping[str, Any]) -> MutableMapp
     if (source := SOURCE.get()) is None:
         return event
     if _LOGGER.isEnabledFor(level := _LEVELS.get(method, logging.ERROR)):
-        (name, clock), text, error = source, event.pop('event'), event.pop('exc_info', None)
+        (name, clock) = source
+        text = event.pop('event')
+        error = event.pop('exc_info', None)
         facts = ' '.join(f'{k}={v}' for k, v in {**structlog.contextvars.get_contextvars(), **event}.items())
         _LOGGER.log(level, '%s %s: %s %s', f'{clock.wall():%H:%M:%S}', name, text, facts, exc_info=error or None)
     raise structlog.DropEvent

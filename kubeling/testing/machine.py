@@ -31,7 +31,9 @@ class Machine:
     """A component that can fail. Faults take effect at once, and `heal` ends all of them."""
 
     def __init__(self, world: World, name: str, address: str) -> None:
-        self._world, self.name, self.address = world, name, address
+        self._world = world
+        self.name = name
+        self.address = address
         self.env = world.env(address)
         self._net = cast('Network', self.env.net)
         self._host = f'{name} {id(self)}'

@@ -24,8 +24,10 @@ class Block:
     """A context manager that knows whether it was entered, and names the right statement if it gets a wrong one."""
 
     def __init__(self, manager: Any, name: str) -> None:
-        self._manager, self._name = manager, name
-        self.is_async, self.is_used = hasattr(manager, '__aenter__'), False
+        self._manager = manager
+        self._name = name
+        self.is_async = hasattr(manager, '__aenter__')
+        self.is_used = False
 
     def __enter__(self) -> Any:
         self._use(fits=not self.is_async)
@@ -104,7 +106,10 @@ class Ledger:
 
     def close(self, failure: BaseException | None) -> None:
         """Raise the first mistake, and forget all. If the test has failed already, add unused calls to its error."""
-        calls, names, self._calls, self._names = self._calls, self._names, [], {}
+        calls = self._calls
+        names = self._names
+        self._calls = []
+        self._names = {}
         errors: list[Exception] = [call.abandon().with_traceback(call.site) for call in calls if not call.is_used]
         if failure is None:
             for name, problem, site in list(names.values()):

@@ -38,13 +38,17 @@ NAMES_SHOWN = 12
 
 class Names:
     def __init__(self, journal: Journal, ledger: Ledger, server: Callable[[], ApiServer]) -> None:
-        self._journal, self._seen, self._ledger, self._server = journal, journal.seen, ledger, server
+        self._journal = journal
+        self._seen = journal.seen
+        self._ledger = ledger
+        self._server = server
 
     # --- objects
 
     def absence(self, resource: Resource, name: str, namespace: str | None, selector: str) -> str:
         """Say that no such object has ever existed, or return an empty text."""
-        selects, of_kind = parse_label_selector(selector).matches, self._seen.objects[resource.qualified]
+        selects = parse_label_selector(selector).matches
+        of_kind = self._seen.objects[resource.qualified]
         here = [seen for seen in of_kind if namespace in {None, seen.namespace}]
         if any(name in {'', seen.name} and selects(dict(seen.labels)) for seen in here):
             return ''
@@ -80,10 +84,12 @@ class Names:
             self._state(resource, wanted[1], condition=True, phase=False)
 
     def _state(self, resource: Resource, word: str, *, condition: bool, phase: bool) -> None:
-        key, seen = resource.qualified, self._seen
+        key = resource.qualified
+        seen = self._seen
         if key in seen.custom:
             schema = self._schema(resource)
-            conditions, phases = schema.values(CONDITION_TYPE), schema.values(PHASE)
+            conditions = schema.values(CONDITION_TYPE)
+            phases = schema.values(PHASE)
             if not (conditions or phases):
                 conditions = phases = vocabulary.CONVENTIONAL.split()
         else:
@@ -100,7 +106,8 @@ class Names:
         self._of_kind(resource, word, problem)
 
     def _field(self, resource: Resource, path: str, steps: Steps) -> None:
-        schema, seen = self._schema(resource), self._seen.fields[resource.qualified]
+        schema = self._schema(resource)
+        seen = self._seen.fields[resource.qualified]
 
         def problem() -> str:
             if schema.find(steps) is not None or steps in seen:
@@ -120,7 +127,8 @@ class Names:
 
     def key(self, resource: Resource, key: str) -> None:
         """Check a key for which a condition's function raised KeyError every time."""
-        schema, seen = self._schema(resource), self._seen
+        schema = self._schema(resource)
+        seen = self._seen
 
         def problem() -> str:
             known = {*schema.all_fields(), *(step for steps in seen.fields[resource.qualified] for step in steps)}
@@ -151,7 +159,9 @@ class Names:
         self.requests_by_the_end(match, only_slips=only_slips)
 
     def requests_by_the_end(self, match: Match, *, only_slips: bool = False) -> None:
-        seen, calls, check = self._seen, self._journal.calls, partial(self._pattern, only_slips=only_slips)
+        seen = self._seen
+        calls = self._journal.calls
+        check = partial(self._pattern, only_slips=only_slips)
         for pattern in match.resources:
             check('resource', pattern, lambda: {*self._resources(), *(call.resource for call in calls)})
         check('namespace', match.namespace, lambda: self._named('namespaces'))
@@ -172,7 +182,8 @@ class Names:
 
     def _pattern(self, argument: str, pattern: str, known: Callable[[], set[str]], *, only_slips: bool = False) -> None:
         def problem() -> str:
-            names, whole = known(), f'*{pattern}*' if argument == 'user_agent' else pattern
+            names = known()
+            whole = f'*{pattern}*' if argument == 'user_agent' else pattern
             if any(fnmatchcase(name, whole) for name in names):
                 return ''
             if only_slips and not any(_is_slip(_last_word(pattern), _last_word(name)) for name in names):
@@ -186,7 +197,8 @@ class Names:
         """An unused image is a mistake only if a pod ran an image with a similar name and without a script."""
 
         def problem() -> str:
-            unused, images = program_of({}, name), sorted(self._seen.images)
+            unused = program_of({}, name)
+            images = sorted(self._seen.images)
             if any(program_of({name: Program()}, image) is not unused for image in images):
                 return ''
             similar = (image for image in images if program_of(programs, image) is unused and _alike(name, image))

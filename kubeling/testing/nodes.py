@@ -33,7 +33,8 @@ class SavedNode:
 
 class Node(Machine):
     def __init__(self, world: World, name: str, saved: SavedNode) -> None:
-        self._config, self._saved = world.site.node_config(name), saved
+        self._config = world.site.node_config(name)
+        self._saved = saved
         super().__init__(world, name, split_address(self._config.listen)[0])
 
     def save(self, cache: Cache) -> SavedNode:

@@ -95,7 +95,8 @@ class Objects:
             raise UsageError(
                 f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"; apply its CRD first'
             )
-        resource, meta = known.resource, obj.get('metadata') or {}
+        resource = known.resource
+        meta = obj.get('metadata') or {}
         obj['metadata'] = meta = {k: v for k, v in meta.items() if k != 'managedFields'}
         if resource.namespaced:
             meta['namespace'] = meta.get('namespace') or namespace
@@ -189,7 +190,8 @@ class Objects:
         return await self._locate(target, namespace)
 
     async def _locate(self, target: str, namespace: str | None) -> tuple[Resource, str, str | None]:
-        (kind, _, name), catalog = target.partition('/'), await self._catalog()
+        (kind, _, name) = target.partition('/')
+        catalog = await self._catalog()
         if target.endswith('/'):
             raise UsageError(f'{target!r} has an empty name; write {kind!r} for all objects of the kind')
         with as_usage():

@@ -45,7 +45,8 @@ def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]
         return _program([os.fspath(word) for word in operator], offers['kubeconfig'], **options)
     if not callable(operator):
         raise UsageError(f'run() takes a function, a coroutine, a kopf module or a command as a list, not {operator!r}')
-    stop, signature = threading.Event(), inspect.signature(operator)
+    stop = threading.Event()
+    signature = inspect.signature(operator)
     needed = {name for name, parameter in signature.parameters.items() if parameter.default is parameter.empty}
     arguments = {name: value for name, value in offers.items() if name in needed}
     arguments |= {'stop': stop, **options} if 'stop' in needed else options
@@ -71,7 +72,8 @@ async def running(main: Coroutine[Any, Any, object], clock: Clock) -> AsyncItera
         if not task.cancelled() and (error := task.exception()):
             clock.fail(error)
 
-    context, host = copy_context(), f'operator {id(main)}'
+    context = copy_context()
+    host = f'operator {id(main)}'
     context.run(HOST.set, host)
     task = context.run(tasks.start_detached, 'operator', main)
     task.add_done_callback(ended)

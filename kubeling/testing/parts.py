@@ -51,7 +51,9 @@ class Machines(dict[str, M]):
 
 class Parts:
     def __init__(self, world: World, saved: Snapshot | None) -> None:
-        self._world, self._is_copy, shape = world, saved is not None, world.shape
+        self._world = world
+        self._is_copy = saved is not None
+        shape = world.shape
         self.stores: Machines[Store] = Machines(
             (f'store-{n}', _store(world, n, saved.stores[f'store-{n}'] if saved else None))
             for n in range(1, shape.stores + 1)
@@ -115,7 +117,8 @@ class Parts:
                 raise ClusterFailed(f'{what} was not ready after {START_S:g}s')
 
     def _is_usable(self) -> bool:
-        cache, wants = self.api.server.cache, self.manager.config.wants
+        cache = self.api.server.cache
+        wants = self.manager.config.wants
         nodes = [entry.obj for name in self.nodes if (entry := cache.peek(f'/registry/nodes/{name}'))]
         taints = [taint['key'] for node in nodes for taint in node['spec'].get('taints') or ()]
         networked = wants('nodeipam')
@@ -133,7 +136,8 @@ class Parts:
         return all(self.api.server.cache.peek(f'/registry/{key}') for key in wanted)
 
     def save(self, namespace: str, seen: Seen) -> Snapshot:
-        world, nowhere = self._world, Env.sim(0)
+        world = self._world
+        nowhere = Env.sim(0)
         cache = Cache(MemoryStorage(urlsplit(''), nowhere), nowhere)
         cache.copy_from(self.api.server.cache)
         return Snapshot(

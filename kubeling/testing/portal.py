@@ -82,7 +82,8 @@ class Portal:
         if asyncio._get_running_loop() is self._runner.loop:
             return method(*args, **options)
         if method.__name__ in {'eventually', 'never', 'run_until'}:  # their functions may block, or use this portal
-            args, options = tuple(map(_off_loop, args)), {name: _off_loop(value) for name, value in options.items()}
+            args = tuple(map(_off_loop, args))
+            options = {name: _off_loop(value) for name, value in options.items()}
 
         async def on_loop() -> Any:
             result = method(*args, **options)

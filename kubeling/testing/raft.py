@@ -37,7 +37,8 @@ class RaftStore(Store):
     def _copy(self, disk: SimDisk, image: Image) -> tuple[SimDisk, Image]:
         copy = SimDisk(self.env.rng)
         copy.copy_from(disk)
-        copy.latency_s, copy.prompt = 0.0, True
+        copy.latency_s = 0.0
+        copy.prompt = True
         return copy, deepcopy(image)
 
     @property

@@ -44,7 +44,8 @@ def shaped(
 ) -> Shape:
     """The shape with the file's settings, where the test has given none. Raises UsageError."""
     with _opened(path) as saved:
-        index, own = saved.index, saved.index.settings
+        index = saved.index
+        own = saved.index.settings
         if not trust:
             consent.require(saved, [*consent.of_sizes(saved), *consent.of_nodes(own.nodes * (nodes is None), 0)])
         choice = index.choice.after(Wish(shape.kubernetes or None))
@@ -72,9 +73,12 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
 
     Raises UsageError.
     """
-    shape, site = world.shape, world.site
+    shape = world.shape
+    site = world.site
     assert shape.from_file is not None
-    api, manager, has_processes = site.api_config(), site.manager_config(), shape.pods == 'process' and shape.nodes > 0
+    api = site.api_config()
+    manager = site.manager_config()
+    has_processes = shape.pods == 'process' and shape.nodes > 0
     node = site.node_config('node-1') if has_processes else None
     ranges = Ranges.model_validate(
         {

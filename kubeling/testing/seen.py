@@ -37,7 +37,8 @@ class Seen:
     def note(self, resource: str, namespace: str, name: str, obj: Obj) -> None:
         labels = _mapping(_mapping(obj.get('metadata')).get('labels'))
         self.objects[resource].add(Sighting(namespace, name, frozenset(labels.items())))
-        status, spec = _mapping(obj.get('status')), _mapping(obj.get('spec'))
+        status = _mapping(obj.get('status'))
+        spec = _mapping(obj.get('spec'))
         self.conditions[resource].update(_texts(status.get('conditions'), 'type'))
         self.phases[resource].update(_texts([status], 'phase'))
         if resource == 'pods':

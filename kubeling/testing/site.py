@@ -41,14 +41,16 @@ API = ('127.255.0.1', 6443)
 """The API server's address on the simulated network."""
 ADMIN, TESTER = 'kubernetes-admin', 'kubeling:test'
 """The user of the code under test, and the user of the test's own helpers."""
-MANAGER, SCHEDULER = 'system:kube-controller-manager', 'system:kube-scheduler'
+MANAGER = 'system:kube-controller-manager'
+SCHEDULER = 'system:kube-scheduler'
 _RANGES = {'api': ('service_cidr',), 'manager': ('cluster_cidr', 'cluster_dns', 'load_balancer_cidr')}
 
 
 @cache
 def _keys() -> Mapping[str, bytes]:
     """The keys that all clusters of a process share, so that a snapshot fits each. They are valid in real time."""
-    env, folder = replace(Env.sim(0), clock=RealClock()), Path('/')
+    env = replace(Env.sim(0), clock=RealClock())
+    folder = Path('/')
     authority = Authority(folder, env)
     authority.ensure(Leaf('api-1', 'kube-apiserver', serves=('localhost', LOCALHOST)))
     authority.signing_key('sa')
@@ -57,7 +59,8 @@ def _keys() -> Mapping[str, bytes]:
 
 class Site:
     def __init__(self, shape: Shape, cleanup: ExitStack) -> None:
-        self._shape, self._secret = shape, secrets.token_bytes()
+        self._shape = shape
+        self._secret = secrets.token_bytes()
         self.folder = temporary_directory()
         cleanup.callback(remove_tree, self.folder)
         self.authority = _keys()['ca.crt']
@@ -116,7 +119,8 @@ class Site:
         return replace(self._shape, pods='simulated', settings=settings)
 
     def _config(self, model: type[C], name: str, **more: Any) -> C:
-        role, values = name.partition('-')[0], self._settings[name] | more
+        role = name.partition('-')[0]
+        values = self._settings[name] | more
         for given in (self._shape.settings.get(key, {}) for key in (role, name)):
             for key, value in given.items():
                 values[key] = values.get(key, {}) | value if isinstance(value, dict) else value
@@ -127,7 +131,8 @@ class Site:
         return config
 
     def _of_simulation(self) -> dict[str, dict[str, Any]]:
-        pki, unused = self._pki, self.folder / 'kubeconfig'
+        pki = self._pki
+        unused = self.folder / 'kubeconfig'
         found: dict[str, dict[str, Any]] = {
             'api-1': {
                 'listen': f'{API[0]}:{API[1]}',
@@ -145,7 +150,8 @@ class Site:
             },
         }
         if self._shape.pod_network == PRIVATE:
-            found['api-1']['service_cidr'], found['manager-1']['cluster_cidr'] = SERVICE_CIDR, CLUSTER_CIDR
+            found['api-1']['service_cidr'] = SERVICE_CIDR
+            found['manager-1']['cluster_cidr'] = CLUSTER_CIDR
         for n, name in enumerate(self._shape.node_names, 1):
             own = {'name': name, 'kubeconfig': unused, 'data_dir': self.folder / name, 'listen': f'127.128.0.{n}:10250'}
             found[name] = {**simulated_machine.SETTINGS, **own}
@@ -160,7 +166,8 @@ class Site:
 
         if not claims.SOCKETS.exists():
             raise UsageError('pods="process" needs Linux')
-        env, nodes = Env.real(), self._shape.nodes
+        env = Env.real()
+        nodes = self._shape.nodes
         layout = Layout(
             self.folder, stores=1, nodes=nodes, managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)
         )

@@ -40,7 +40,8 @@ def address_of(number: int) -> str:
 class MemoryStore(Store):
     def __init__(self, world: World, number: int, saved: Any) -> None:
         super().__init__(world, number)
-        self._storage, self._full = MemoryStorage(urlsplit(''), self.env), False
+        self._storage = MemoryStorage(urlsplit(''), self.env)
+        self._full = False
         if saved is not None:
             self._storage.load(saved)
 
@@ -72,7 +73,8 @@ class _Gated:
     """A storage whose requests first pass a gate."""
 
     def __init__(self, storage: Storage, admit: Callable[[str], Awaitable[None]]) -> None:
-        self._storage, self._admit = storage, admit
+        self._storage = storage
+        self._admit = admit
 
     def __getattr__(self, name: str) -> Any:
         member = getattr(self._storage, name)

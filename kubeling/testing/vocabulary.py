@@ -42,13 +42,16 @@ CONVENTIONAL = (
     'Stalled Succeeded Suspended Synced Terminating'
 )
 """The conditions and phases of a custom resource whose schema lists none."""
-PHASE, CONDITION_TYPE = ('status', 'phase'), ('status', 'conditions', 'type')
+PHASE = ('status', 'phase')
+CONDITION_TYPE = ('status', 'conditions', 'type')
 _STEP = re.compile(r"""(?:^|\.)((?:\\.|[^.\[\s\\])+)|\['([^']*)'\]|\[[^\]]*\]""")
 
 
 def steps_of(path: str) -> Steps:
     """The names of the fields in a JSONPath, up to the first step that can match any field."""
-    path, at, steps = path.lstrip('$@'), 0, []
+    path = path.lstrip('$@')
+    at = 0
+    steps = []
     while (step := _STEP.match(path, at)) and step[1] != '*':
         at = step.end()
         if name := step[1] or step[2]:
@@ -86,7 +89,8 @@ class Schema:
 
     def all_fields(self) -> Iterator[str]:
         """The names of the fields at any depth."""
-        todo, visited = [self._root], set()
+        todo = [self._root]
+        visited = set()
         while todo:
             if id(node := self._resolved(todo.pop())) not in visited:
                 visited.add(id(node))

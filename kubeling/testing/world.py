@@ -95,9 +95,14 @@ class _Client(Client):
 
 class _TestsClient(_Client):
     _ledger: Ledger
-    get, list, create = awaited(Client.get), awaited(Client.list), awaited(Client.create)
-    update, patch, request = awaited(Client.update), awaited(Client.patch), awaited(Client.request)
-    delete, delete_collection = awaited(Client.delete), awaited(Client.delete_collection)
+    get = awaited(Client.get)
+    list = awaited(Client.list)
+    create = awaited(Client.create)
+    update = awaited(Client.update)
+    patch = awaited(Client.patch)
+    request = awaited(Client.request)
+    delete = awaited(Client.delete)
+    delete_collection = awaited(Client.delete_collection)
 
 
 class InlineDisk(RealDisk):

@@ -62,7 +62,9 @@ async def settle(cluster: Cluster, record: Record) -> list[State]:
 
 async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
     """Run the faults, and judge what the clients saw."""
-    cluster, record, until = Cluster(env, directory, args.stores, args.flag or ()), Record(), asyncio.Event()
+    cluster = Cluster(env, directory, args.stores, args.flag or ())
+    record = Record()
+    until = asyncio.Event()
     clients = [StoreClient(cluster.endpoints, env, deadline_s=20.0) for _ in range(args.writers + 2)]
     witness = Witness(cluster.endpoints, env, random.Random(args.seed + 1))
     torment = Torment(cluster, record, random.Random(args.seed), args.only)
@@ -88,7 +90,8 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
         clock.judging()
         await asyncio.gather(*workers[:-1])
         record.say('comparing all members')
-        states, watcher = await settle(cluster, record), workers[-1]
+        states = await settle(cluster, record)
+        watcher = workers[-1]
         for _ in range(int(HEAL_S / POLL_S)):
             if len(record.seen) >= len(states[0]) - 1 or watcher.done():
                 break

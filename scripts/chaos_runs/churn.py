@@ -43,7 +43,9 @@ class Churn:
     """Writers of ConfigMaps, a watcher of them, and a Deployment that keeps the controllers busy."""
 
     def __init__(self, client: Client, record: Record, until: asyncio.Event) -> None:
-        self._client, self._record, self._until = client, record, until
+        self._client = client
+        self._record = record
+        self._until = until
         self.written: set[Change] = set()
         self.deleted: set[str] = set()
         self.watches: list[Watch] = []
@@ -93,7 +95,8 @@ class Churn:
                 return
 
     async def _deploy(self, namespace: str) -> None:
-        client, labels = self._client, {'app': 'web'}
+        client = self._client
+        labels = {'app': 'web'}
         template = {'metadata': {'labels': labels}, 'spec': {'containers': [{'name': 'c', 'image': 'web'}]}}
         spec = {'replicas': 3, 'selector': {'matchLabels': labels}, 'template': template}
 

@@ -56,12 +56,15 @@ class Site:
     """One machine with its disk, its registry and its cluster."""
 
     def __init__(self, machine: Machine, stores: int) -> None:
-        self.machine, self.disk, self._stores = machine, Disk(machine), stores
+        self.machine = machine
+        self.disk = Disk(machine)
+        self._stores = stores
         self._data = self.disk.inside / 'cluster'
         for node in NODES:  # the disk will cover these; the guard finds the nodes' control groups by them
             (self._data / node).mkdir(parents=True)
         self._environment = {'KUBECONFIG': str(self._data / 'kubeconfig'), 'KUBELING_IMAGE_SOURCES': 'registry'}
-        self._image, self._registry = image(), contextlib.ExitStack()
+        self._image = image()
+        self._registry = contextlib.ExitStack()
 
     @property
     def data(self) -> Path:
@@ -120,7 +123,8 @@ class Trials:
     """The faults of a whole cluster. Each leaves the cluster running."""
 
     def __init__(self, site: Site, rng: random.Random) -> None:
-        self._site, self._rng = site, rng
+        self._site = site
+        self._rng = rng
         self.contents = Contents(site.api, site.shell)
         self.problems: list[str] = []
         self.faults: dict[str, Callable[[], None]] = {
@@ -165,7 +169,8 @@ class Trials:
         must(self._site.up())
 
     def _flip(self, kind: str) -> None:
-        site, rng = self._site, self._rng
+        site = self._site
+        rng = self._rng
         with meanwhile(self.contents.write):
             time.sleep(rng.uniform(0.5, 1.5))
         site.reboot()
@@ -204,7 +209,9 @@ def must(failure: str) -> None:
 
 def run(directory: Path, stores: int, seconds: float, seed: int, only: str) -> Report:
     """Raises LabError, Refused, Unreachable."""
-    rng, struck, began = random.Random(seed), Counter[str](), time.monotonic()
+    rng = random.Random(seed)
+    struck = Counter[str]()
+    began = time.monotonic()
     must(unavailable() or ('' if shutil.which('faketime') else 'wrong clocks need the package faketime'))
     with Lab(directory) as lab, Site(lab.machine(), stores) as site:
         trials = Trials(site, rng)

@@ -51,7 +51,8 @@ class Contents:
 
     def __init__(self, api: Callable[[], contextlib.AbstractContextManager[Http]], shell: Callable[[str], str]) -> None:
         """shell: runs a line on the machine and returns its output."""
-        self._api, self._shell = api, shell
+        self._api = api
+        self._shell = shell
         self.acknowledged: set[tuple[str, str]] = set()
         self._writes = self._rounds = 0
         self._files = ''
@@ -121,7 +122,8 @@ class Contents:
 
         found = {pair for data in until('the newest version in the history', versions) for pair in data.items()}
         yield from (f'wrong: the history has {key}: {value}' for key, value in found if value != _value(key))
-        before, self.versions = self.versions, {key for key, _ in found}
+        before = self.versions
+        self.versions = {key for key, _ in found}
         yield from (f'lost: version {key} of the history' for key in sorted(before - self.versions))
 
     def _check_files(self) -> Iterator[str]:
@@ -153,7 +155,8 @@ class Contents:
             found = {value[1] for stream in streams for value in stream['values']}
             return found if lines <= found else set()
 
-        before, self.lines = self.lines, until(f'the lines of {name} in the log store', stored)
+        before = self.lines
+        self.lines = until(f'the lines of {name} in the log store', stored)
         api.call('DELETE', f'{CORE}/pods/{name}')
         right = re.compile(rf'(\S+) {CANARY.decode()} of \1')
         yield from (f'wrong: the log store has {line!r}' for line in self.lines if not right.fullmatch(line))

@@ -37,7 +37,9 @@ class Torment:
     """
 
     def __init__(self, cluster: Cluster, record: Record, rng: random.Random, only: str) -> None:
-        self._cluster, self._record, self._rng = cluster, record, rng
+        self._cluster = cluster
+        self._record = record
+        self._rng = rng
         self.struck: Counter[str] = Counter()
         self.unsynced_bytes = 0
         self._faults: dict[str, Fault] = {
@@ -56,7 +58,8 @@ class Torment:
         self._deck = deal(self._faults, only, rng)
 
     async def run(self, leader: Callable[[], tuple[str, int] | None], until: asyncio.Event) -> None:
-        members, rng = self._cluster.members, self._rng
+        members = self._cluster.members
+        rng = self._rng
         under_way: dict[int, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             for kind in self._deck:
@@ -122,14 +125,16 @@ class Torment:
 
     async def _flip(self, member: Member, _: float, *, kind: str) -> None:
         """Flip a bit. The member must go on serving the right values, or exit with the remedy. Then it is replaced."""
-        cluster, rng = self._cluster, self._rng
+        cluster = self._cluster
+        rng = self._rng
         if kind == 'snapshot':
             await cluster.renew(member)
             await self._stop_in_a_snapshot(member)
         else:
             member.signal(signal.SIGSTOP)
         if files := bits.by_kind(member.data.rglob('*'), FILES).get(kind):
-            file, member.damaged = rng.choice(files), True
+            file = rng.choice(files)
+            member.damaged = True
             offset = bits.flip(file, rng, self._record.some_bytes(rng) if rng.random() < 0.5 else b'')
             self._record.say(f'  byte {offset} of {file.relative_to(member.root)}')
         else:

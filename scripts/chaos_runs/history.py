@@ -62,7 +62,8 @@ class Witness:
         async with client.watch(b'/', b'0', revision=2) as stream:
             async for batch in stream:
                 for e in batch.events:
-                    key, revision = e.kv.key, e.kv.mod_revision
+                    key = e.kv.key
+                    revision = e.kv.mod_revision
                     event = (e.type == 'put', key, plain(e.kv) if e.type == 'put' else None)
                     ledger.events[revision] = (*ledger.events.get(revision, ()), event)
                     ledger.revision = max(ledger.revision, revision)
@@ -92,10 +93,14 @@ class Witness:
         return ''
 
     def _check(self) -> None:
-        history, ledger = self.history, self._ledger
+        history = self.history
+        ledger = self._ledger
         for op in history.operations:  # a lease without keys ends unseen: its refusals cannot be judged from here
             if op.kind == 'gone' or isinstance(op.result, LeaseNotFound):
-                op.end, op.result, op.kind, op.hint = NEVER, None, 'get', -1
+                op.end = NEVER
+                op.result = None
+                op.kind = 'get'
+                op.hint = -1
         judges.glimpses(history, ledger)
         judges.watch_guarantees(history, ledger)
         judges.previous_values(history, ledger, ledger.revision)

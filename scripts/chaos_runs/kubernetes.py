@@ -43,7 +43,8 @@ _STORE_ERROR = re.compile(r'(?:rpc error: code = \w+ desc = |etcdserver: |PrevKv
 
 def store_errors(text: str) -> tuple[Counter[str], list[str]]:
     """The errors of the store in a log: how often each came that etcd would cause too, and the others."""
-    expected, others = Counter[str](), []
+    expected = Counter[str]()
+    others = []
     for error in _STORE_ERROR.findall(text):
         if known := ETCD_WOULD.search(error):
             expected[known[0]] += 1
@@ -123,7 +124,9 @@ async def _states(cluster: Cluster, churn: Churn, truth: list[Change]) -> list[d
 async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
     """Run the faults, and judge what the API server said. Raises SetupError."""
     cluster = Cluster(env, directory, args.stores, ['--compact-age-s=0', *(args.flag or ())])
-    record, until, truth = Record(), asyncio.Event(), list[Change]()
+    record = Record()
+    until = asyncio.Event()
+    truth = list[Change]()
     torment = Torment(cluster, record, random.Random(args.seed), args.only)
     async with contextlib.AsyncExitStack() as stack:
         stack.push_async_callback(cluster.close)

@@ -47,7 +47,9 @@ class Writer:
     """Creates ConfigMaps through a machine's balancer. It repeats a write after a lost connection or a 5xx."""
 
     def __init__(self, cluster: LabCluster, machine: Machine, credentials_of: Machine) -> None:
-        self._cluster, self._machine, self._credentials_of = cluster, machine, credentials_of
+        self._cluster = cluster
+        self._machine = machine
+        self._credentials_of = credentials_of
         self.acknowledged: list[str] = []
         self.retries = 0
         self.longest_gap_s = 0.0
@@ -115,7 +117,8 @@ def run(directory: Path, servers: int, seconds: float, seed: int) -> Report:
 def _torment(cluster: LabCluster, machines: list[Machine], seconds: float, rng: random.Random) -> Report:
     *servers, agent = machines
     struck = Counter[str]()
-    writer, began = Writer(cluster, agent, servers[0]), time.monotonic()
+    writer = Writer(cluster, agent, servers[0])
+    began = time.monotonic()
     with meanwhile(writer.run):
         for number, fault in enumerate(itertools.cycle(FAULTS)):
             leader = cluster.leader(servers[0])
@@ -124,7 +127,8 @@ def _torment(cluster: LabCluster, machines: list[Machine], seconds: float, rng: 
             with failed(cluster, victim, fault):
                 time.sleep(rng.uniform(1.0, 6.0))
                 writer.progress()
-                gap_s, writer.longest_gap_s = writer.longest_gap_s, 0.0
+                gap_s = writer.longest_gap_s
+                writer.longest_gap_s = 0.0
             whom = f'{victim}{" (leader)" * (victim is leader)}'
             print(f'{fault}, {whom}: write gap {gap_s:.2f} s, at its return {writer.longest_gap_s:.2f} s', flush=True)
             struck[fault] += 1

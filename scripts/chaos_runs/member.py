@@ -35,7 +35,8 @@ class Controls:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self._clock, self._synced = directory / 'clock', directory / 'synced'
+        self._clock = directory / 'clock'
+        self._synced = directory / 'synced'
         self._synced.mkdir(parents=True, exist_ok=True)
 
     def set_clock(self, offset_s: float) -> None:
@@ -76,7 +77,8 @@ def _tear(path: Path, synced: int, rng: random.Random) -> int:
 class _NotedFile(RealAppendFile):
     def __init__(self, path: Path, preallocate: int, mode: int, disk: _Disk) -> None:
         super().__init__(path, preallocate, mode)
-        self._disk, self._path = disk, path
+        self._disk = disk
+        self._path = path
         note = disk.controls.note_of(path)
         known = note.exists() and note.stat().st_size > 0  # then kill -9 may have left unsynced bytes in the cache
         self._note = os.open(note, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -104,7 +106,8 @@ class _NotedFile(RealAppendFile):
 class _Disk(RealDisk):
     def __init__(self, controls: Controls) -> None:
         super().__init__()
-        self.controls, self.failing = controls, False
+        self.controls = controls
+        self.failing = False
         signal.signal(POWER_FAILS, lambda *_: setattr(self, 'failing', True))
 
     def open_append(self, path: Path, *, preallocate: int = 0, mode: int = 0o600) -> RealAppendFile:

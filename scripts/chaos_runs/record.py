@@ -128,7 +128,8 @@ def judge(record: Record, states: Sequence[State]) -> dict[str, int]:
     written = {(revision, key) for key, (_, revision, _) in there.items() if key != COUNTER}
     seen = set(record.seen)
     counter = int(there[COUNTER][0])
-    low, high = record.increments, record.increments + record.increments_uncertain
+    low = record.increments
+    high = record.increments + record.increments_uncertain
     return {
         'acknowledged': len(record.acknowledged) + record.increments,
         'lost': lost + max(0, low - counter),

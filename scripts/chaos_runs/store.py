@@ -67,7 +67,8 @@ class Member:
 
     async def kill(self) -> None:
         if self.process is not None:
-            process, self.process = self.process, None
+            process = self.process
+            self.process = None
             process.signal(signal.SIGKILL)
             await process.wait()
 
@@ -80,7 +81,8 @@ class Member:
 
 class Cluster:
     def __init__(self, env: Env, directory: Path, stores: int, flags: Sequence[str]) -> None:
-        self.env, self._flags = env, flags
+        self.env = env
+        self._flags = flags
         self.links = Links(env)
         self.members = [Member(n, n, ('127.0.0.1', port), directory) for n, port in enumerate(free_ports(stores), 1)]
         self.deaths: list[str] = []
@@ -104,7 +106,8 @@ class Cluster:
         """Start a member, unless it is running."""
         if member.process is not None:
             return
-        controls, routes = str(member.controls.directory), json.dumps(member.routes)
+        controls = str(member.controls.directory)
+        routes = json.dumps(member.routes)
         argv = [sys.executable, '-m', 'scripts.chaos_runs.member', controls, routes]
         argv += ['--id', str(member.id), '--data-dir', str(member.data), '--listen', _text(member.address)]
         argv += ['--peers', ','.join(f'{m.id}={_text(m.address)}' for m in self.members), *self._flags]
@@ -158,7 +161,8 @@ class Cluster:
         await member.kill()
         async with self._replacing:
             await self._confirm(lambda client: client.member_remove(member.id), 'is no member')
-            member.id, member.damaged = 1 + max(m.id for m in self.members), False
+            member.id = 1 + max(m.id for m in self.members)
+            member.damaged = False
             await self._confirm(lambda client: client.member_add(member.id, _text(member.address)), 'a member already')
         self.replaced += 1
         await self.start(member)

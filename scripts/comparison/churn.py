@@ -99,7 +99,8 @@ def _log(side: Side) -> str:
 
 
 def _start(side: Side) -> None:
-    authority, servers = side.authority, load(side.kubeconfig, Env.real()).servers
+    authority = side.authority
+    servers = load(side.kubeconfig, Env.real()).servers
     more = (
         '--use-service-account-credentials',
         '--service-account-private-key-file',

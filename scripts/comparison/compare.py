@@ -13,7 +13,8 @@ from scripts.comparison.masks import Mask
 from scripts.comparison.session import Exchange
 
 COLUMNS = ('status code', 'object', 'managedFields', 'causes', 'message', 'warnings')
-LENIENT, STRICT = 'accepted here, refused there', 'refused here, accepted there'
+LENIENT = 'accepted here, refused there'
+STRICT = 'refused here, accepted there'
 ABSENT = '<absent>'
 Path = tuple[str | int, ...]
 
@@ -55,7 +56,8 @@ def compare(there: Answer, here: Answer) -> Verdict:
         return verdict
     verdict.add('status code', _codes(there, here))
     if there.ok and here.ok:
-        owned_there, owned_here = _take_owned(there.body), _take_owned(here.body)
+        owned_there = _take_owned(there.body)
+        owned_here = _take_owned(here.body)
         verdict.add('object', differences(there.body, here.body))
         if owned_there or owned_here:
             verdict.add('managedFields', _owned(owned_there, owned_here))
@@ -157,7 +159,8 @@ def _messages(answer: Answer) -> set[str]:
 
 
 def _sets(column: str, there: set[str], here: set[str]) -> Iterator[Difference]:
-    missing, extra = sorted(there - here), sorted(here - there)
+    missing = sorted(there - here)
+    extra = sorted(here - there)
     if missing or extra:
         cause = f'there: {_general(missing[0])}' if missing else f'only here: {_general(extra[0])}'
         yield Difference(column, cause, ' | '.join(missing) or ABSENT, ' | '.join(extra) or ABSENT)

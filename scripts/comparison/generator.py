@@ -190,7 +190,8 @@ def _create(base: Obj, obj: Obj, form: str, api: Session) -> Answer:
     body: Any = obj
     options: dict[str, Any] = {'fieldValidation': 'Strict'} if form == 'strict' else {}
     if form == 'yaml':
-        body, options = goyaml.dump(obj).encode(), {'headers': {'Content-Type': 'application/yaml'}}
+        body = goyaml.dump(obj).encode()
+        options = {'headers': {'Content-Type': 'application/yaml'}}
     elif form == 'repeated':
         body = (json.dumps(obj)[:-1] + f', "kind": "{obj["kind"]}"}}').encode()
     return _post(base, body, api, **options)
@@ -223,7 +224,8 @@ def _round(subject: Subject, base: Obj, writes: list[tuple[Edit, tuple[str, str]
         created = api.create(base)
         if not created.ok:
             return
-        stored, name = _settled(api, created.body), api.note
+        stored = _settled(api, created.body)
+        name = api.note
         options: dict[str, Any] = {'dryRun': 'All', 'headers': TABLE if table else {}}
         if table:
             api.get(stored, headers=TABLE)

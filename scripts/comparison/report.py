@@ -49,7 +49,8 @@ class Report:
         for column, agreed in {**verdict.agreed, BOTH: both}.items():
             self._counted[case.category][column] += 1
             self._agreed[case.category][column] += agreed
-        origin, new = f'{case.category}/{case.name} {exchange.note}'.strip(), []
+        origin = f'{case.category}/{case.name} {exchange.note}'.strip()
+        new = []
         for key, difference in {
             (d.column, d.cause, known.row_of(d, exchange.request)): d for d in verdict.differences
         }.items():
@@ -57,7 +58,9 @@ class Report:
             if group is None:
                 new.append(group := self.groups.setdefault(key, Group(difference, origin, exchange.request, key[2])))
             elif len(exchange.request.data or b'') < len(group.request.data or b''):
-                group.difference, group.origin, group.request = difference, origin, exchange.request
+                group.difference = difference
+                group.origin = origin
+                group.request = exchange.request
             group.count += 1
             group.places[case.kind or case.category] += 1
         return new
@@ -100,7 +103,8 @@ class Report:
     def details(self) -> Iterator[str]:
         groups = sorted(self.groups.values(), key=lambda g: (bool(g.row), ORDER.index(g.difference.column), -g.count))
         for group in groups:
-            difference, request = group.difference, group.request
+            difference = group.difference
+            request = group.request
             places = ', '.join(name for name, _ in group.places.most_common(6))
             yield f'## [{difference.column}] {group.count}x ({places}) {difference.cause}'
             if group.row:

@@ -138,7 +138,8 @@ class Session:
     @contextlib.contextmanager
     def unobserved(self) -> Iterator[None]:
         """Leave the requests of this block out of the comparison."""
-        before, self._compared = self._compared, False
+        before = self._compared
+        self._compared = False
         try:
             yield
         finally:

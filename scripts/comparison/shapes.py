@@ -43,7 +43,8 @@ class Shape:
 
     @cached_property
     def children(self) -> dict[str | int, Shape]:
-        schema, definitions = self.schema, self._definitions
+        schema = self.schema
+        definitions = self._definitions
         if self.type == 'array':
             return {0: Shape(schema['items'], definitions, self.field, self.owner)}
         if self.type == 'map':

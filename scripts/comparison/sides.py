@@ -89,7 +89,8 @@ class Side:
         return port, *self.authority.ensure(Leaf('server', 'kube-apiserver', serves=('127.0.0.1',)))
 
     def wait_until_ready(self) -> None:
-        client, deadline = self.client(), time.monotonic() + START_S
+        client = self.client()
+        deadline = time.monotonic() + START_S
         paths = ('/readyz', '/api/v1/namespaces/default/services/kubernetes')
         while time.monotonic() < deadline:
             self.check()
@@ -251,7 +252,8 @@ def both(
     """
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='kubeling-twin-')))
-        real, ours = Side('real', folder, stack, programs), Side('ours', folder, stack, programs)
+        real = Side('real', folder, stack, programs)
+        ours = Side('ours', folder, stack, programs)
         if existing:
             real.kubeconfig = existing
         try:

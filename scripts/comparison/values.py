@@ -159,7 +159,8 @@ class Edit:
 def _placed(parent: Any, shape: Shape, path: Path, value: Any) -> Any:
     if not path:
         return copy.deepcopy(value)
-    step, child = path[0], shape.children[path[0]]
+    step = path[0]
+    child = shape.children[path[0]]
     if not isinstance(parent, list if step == 0 else dict):
         parent = [] if step == 0 else {} if step == ANY_KEY else plausible(shape, step)
     dropped = value is ABSENT and len(path) == 1

@@ -20,7 +20,8 @@ def check_aetcd(store: Store) -> None:
 
 async def _aetcd(store: Store) -> None:
     async with import_module('aetcd').Client('127.0.0.1', store.follower()) as client:
-        lease, watch = await client.lease(60), await client.watch_prefix(b'/watched/')
+        lease = await client.lease(60)
+        watch = await client.watch_prefix(b'/watched/')
         await client.put(b'/leased', b'x', lease=lease)
         async with client.lock(b'mutex', ttl=60) as lock:
             for n, value in enumerate(VALUES):

@@ -67,7 +67,8 @@ def _server(store: Store, port: int) -> Iterator[Callable[[], None]]:
 
 
 def _settings(store: Store, port: int, home: Path) -> dict[str, Any]:
-    api, address = f'127.0.0.1:{free_port()}', f'127.0.0.1:{port}'
+    api = f'127.0.0.1:{free_port()}'
+    address = f'127.0.0.1:{port}'
     return {
         'scope': 'shop',
         'name': f'postgres-{port}',

@@ -14,7 +14,8 @@ from tests.support.waiting import until_sync
 
 class Store:
     def __init__(self, command: list[str], folder: Path) -> None:
-        self._command, self.folder = command, folder
+        self._command = command
+        self.folder = folder
         self.ports = free_ports(3)
         """The client ports, which also name the members."""
         self._peers = {port: f'http://127.0.0.1:{peer}' for port, peer in zip(self.ports, free_ports(3), strict=True)}
@@ -33,7 +34,8 @@ class Store:
             print(f'--- {log.name}', *log.read_text(errors='replace').splitlines()[-30:], sep='\n')
 
     def start(self, port: int) -> None:
-        url, peer = f'http://127.0.0.1:{port}', self._peers[port]
+        url = f'http://127.0.0.1:{port}'
+        peer = self._peers[port]
         flags = {
             'name': port,
             'data-dir': self.folder / str(port),

@@ -113,5 +113,6 @@ def _qualifier(package: str, text: str) -> Callable[[str], str]:
 
 
 def _field(found: re.Match[str], full: Callable[[str], str]) -> Field:
-    tags, markers = dict(_TAG.findall(found['tags'])), dict(_MARKER.findall(found['comment']))
+    tags = dict(_TAG.findall(found['tags']))
+    markers = dict(_MARKER.findall(found['comment']))
     return Field(full(found['type']), tags, markers, bool(re.search(r'// *[^+\s]', found['comment'])))

@@ -27,7 +27,8 @@ TARGET = Path(__file__).parents[2] / 'kapi/schemas/releases'
 GVK = 'x-kubernetes-group-version-kind'
 META = 'k8s.io/apimachinery/pkg/apis/meta/v1'
 EXTENSIONS = 'k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1'
-_TEXT, _OBJECT = {'type': 'string'}, {'type': 'object'}
+_TEXT = {'type': 'string'}
+_OBJECT = {'type': 'object'}
 SPECIAL: dict[str, tuple[str, Json]] = {
     f'{META}.Time': ('T', _TEXT | {'format': 'date-time'}),
     f'{META}.MicroTime': ('M', _TEXT | {'format': 'date-time'}),
@@ -148,7 +149,9 @@ class Derivation:
     """The schemas and structs of some types, and of all that they refer to."""
 
     def __init__(self, published: Json, source: Source, minor: int) -> None:
-        self._published, self._source, self._minor = published, source, minor
+        self._published = published
+        self._source = source
+        self._minor = minor
         self.schemas: Json = {}
         self.structs: dict[str, list[Row]] = {}
 
@@ -173,7 +176,8 @@ class Derivation:
         if name in SPECIAL:
             self.schemas[key] = SPECIAL[name][1]
             return
-        fields, published = dict(self._json_fields(name)), self._published.get(key)
+        fields = dict(self._json_fields(name))
+        published = self._published.get(key)
         if published is None and name.startswith(METRICS):
             required = [key for key, field in fields.items() if 'omitempty' not in field.tags['json']]
             published = {'properties': {key: {} for key in fields}, 'required': required}
@@ -203,7 +207,8 @@ class Derivation:
         flags = 'o' * ('omitempty' in options) + 'z' * ('omitzero' in options) + 'p' * field.type.startswith('*')
         one = whole = field.type.removeprefix('*')
         if not self._shape(one) and (collection := _COLLECTION.fullmatch(self._underlying(one))):
-            flags, one = flags + ('r' if collection[1] == '[]' else 'm'), collection[2]
+            flags = flags + ('r' if collection[1] == '[]' else 'm')
+            one = collection[2]
         if not (shape := self._shape(one)):
             raise SystemExit(f'the type {whole} of the field {key} is not handled')
         printed = re.sub(r'k8s\.io/[^.]*/', '', whole).replace('[]byte', '[]uint8')
@@ -235,7 +240,8 @@ class Derivation:
         base = self._underlying(named)
         zero: Any = None
         if base in SCALARS:
-            schema, zero = dict(SCALARS[base][1]), None if omitted else SCALARS[base][2]
+            schema = dict(SCALARS[base][1])
+            zero = None if omitted else SCALARS[base][2]
             is_enum = named != base and 'enum' in self._source.type(named).markers
             if is_enum and self._minor not in OVERLOOKED_ENUMS.get(named, ()):
                 schema['enum'] = sorted(set(self._source.type(named).values))
@@ -246,7 +252,8 @@ class Derivation:
             schema = {'type': 'array', 'items': item} if is_list else _OBJECT | {'additionalProperties': item}
         else:
             self.add_schema(base)
-            schema, zero = {'$ref': f'#/components/schemas/{definition_name(base)}'}, None if base in SPECIAL else {}
+            schema = {'$ref': f'#/components/schemas/{definition_name(base)}'}
+            zero = None if base in SPECIAL else {}
         return schema if zero is None or named != expression else schema | {'default': zero}
 
 

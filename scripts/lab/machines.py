@@ -75,7 +75,9 @@ class Process(subprocess.Popen[str]):
 
 class Machine:
     def __init__(self, lab: Lab, name: str, number: int, link: int) -> None:
-        self._lab, self._number, self._link = lab, number, link
+        self._lab = lab
+        self._number = number
+        self._link = link
         self.name = name
         self.address = f'10.99.{link}.{number}'
         self.home = lab.folder / name
@@ -133,7 +135,9 @@ class Machine:
             with process:
                 process.kill()
         self._holder.communicate()
-        self._holder, self._init, self._started = None, None, []
+        self._holder = None
+        self._init = None
+        self._started = []
 
     def pull_cable(self) -> None:
         self._lab.outside.ip(f'link set {self._port} down')

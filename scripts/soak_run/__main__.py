@@ -39,15 +39,23 @@ from scripts.soak_run.memory import ALLOWED_MB, JUDGED_S_MIN, SHORT_WINDOWS, pea
 VICTIMS = ('store-leader', 'manager-leader', 'store-leader', 'simulator-1', 'scheduler-leader')
 KILLS_UNTIL, JUDGED_FROM = 0.4, 0.5
 """The fractions of the run at which the kills stop and the judging of memory begins."""
-KILL_S, FLAP_S, LEDGER_S, SAMPLE_S, SHOW_S = 45.0, 5.0, 0.25, 2.0, 30.0
+KILL_S = 45.0
+FLAP_S = 5.0
+LEDGER_S = 0.25
+SAMPLE_S = 2.0
+SHOW_S = 30.0
 CONVERGE_S = 300.0
 PROBLEMS_SHOWN = 20
 
 
 class Soak:
     def __init__(self, layout: Layout, client: Client, args: argparse.Namespace) -> None:
-        self._layout, self._env, self._seconds, self._rate = layout, client.env, args.minutes * 60, args.rate
-        self._churn, self._ledger = Churn(client, args.nodes, args.seed), Ledger(client)
+        self._layout = layout
+        self._env = client.env
+        self._seconds = args.minutes * 60
+        self._rate = args.rate
+        self._churn = Churn(client, args.nodes, args.seed)
+        self._ledger = Ledger(client)
         self._began = self._env.clock.monotonic()
         self._victims = itertools.cycle(VICTIMS)
         self._kills = Counter[str]()
@@ -130,7 +138,8 @@ class Soak:
     def _judge_memory(self) -> bool:
         problems = []
         for name, samples in self._judged_mb.items():
-            trend, allowed = trend_mb(samples), ALLOWED_MB[name.partition('-')[0]]
+            trend = trend_mb(samples)
+            allowed = ALLOWED_MB[name.partition('-')[0]]
             shown = ' '.join(f'{peak:.1f}' for peak in peaks(samples))
             self._say(f'{name}: peaks {shown} MB, trend {trend:+.1f} MB, allowed {allowed} MB')
             if trend > allowed:

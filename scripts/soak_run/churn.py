@@ -33,9 +33,12 @@ from knode.fleet.objects import STATE
 from scripts.lab.localcluster import workload
 
 NAMESPACE = 'default'
-WORKLOADS, REPLICAS_MAX, COUNTERS = 30, 10, 50
+WORKLOADS = 30
+REPLICAS_MAX = 10
+COUNTERS = 50
 FAILED_NODES_MAX = 20
-RETRY_S, PATIENCE_S = 0.5, 180.0
+RETRY_S = 0.5
+PATIENCE_S = 180.0
 EVICTED_SOON = {'operator': 'Exists', 'effect': 'NoExecute', 'tolerationSeconds': 20}
 
 
@@ -68,7 +71,8 @@ class Ledger:
         self.lost: list[str] = []
 
     async def write(self) -> None:
-        name, data = f'ledger-{self.writes % COUNTERS}', {'n': str(self.writes)}
+        name = f'ledger-{self.writes % COUNTERS}'
+        data = {'n': str(self.writes)}
         if (known := self._known.pop(name, None)) is None:
             stored = await create(
                 self._client, CONFIGMAPS, {'metadata': {'name': name, 'namespace': NAMESPACE}, 'data': data}
@@ -106,8 +110,11 @@ class Workload:
 
 class Churn:
     def __init__(self, client: Client, nodes: int, seed: int, workloads: int = WORKLOADS) -> None:
-        self._client, self._nodes, self._wanted = client, nodes, workloads
-        self._rng, self._node_rng = random.Random(seed), random.Random(f'nodes {seed}')
+        self._client = client
+        self._nodes = nodes
+        self._wanted = workloads
+        self._rng = random.Random(seed)
+        self._node_rng = random.Random(f'nodes {seed}')
         self._daemon = Workload(DAEMONSETS, 'daemon', nodes)
         self._workloads: list[Workload] = []
         self._failed: deque[str] = deque()
@@ -121,7 +128,8 @@ class Churn:
         if len(self._workloads) < self._wanted:
             await self._create()
             return
-        chosen, action = self._rng.choice(self._workloads), self._rng.choice(('delete', 'delete', 'scale', 'rollout'))
+        chosen = self._rng.choice(self._workloads)
+        action = self._rng.choice(('delete', 'delete', 'scale', 'rollout'))
         if action == 'delete' or chosen.resource == JOBS:
             await self._delete(chosen)
             return
@@ -137,7 +145,8 @@ class Churn:
     async def _create(self) -> None:
         self.done['create'] += 1
         resource = self._rng.choice((DEPLOYMENTS, DEPLOYMENTS, STATEFULSETS, JOBS))
-        name, pods = f'{resource.kind.lower()}-{self.done["create"]}', self._rng.randint(1, REPLICAS_MAX)
+        name = f'{resource.kind.lower()}-{self.done["create"]}'
+        pods = self._rng.randint(1, REPLICAS_MAX)
         if resource == JOBS:
             obj = workload(name, script={'run-for': '3'}, completions=pods, parallelism=pods, manualSelector=True)
             obj['spec']['template']['spec']['restartPolicy'] = 'Never'
@@ -146,7 +155,8 @@ class Churn:
             obj['spec']['template']['spec']['tolerations'] = [EVICTED_SOON]
         await create(self._client, resource, obj)
         if resource == DEPLOYMENTS:
-            meta, spec = {'labels': {'app': name}}, {'selector': {'app': name}, 'ports': [{'port': 80}]}
+            meta = {'labels': {'app': name}}
+            spec = {'selector': {'app': name}, 'ports': [{'port': 80}]}
             await create(self._client, SERVICES, {'metadata': obj['metadata'] | meta, 'spec': spec})
         self._workloads.append(Workload(resource, name, pods))
 

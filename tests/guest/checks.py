@@ -187,7 +187,8 @@ async def test_the_system_unit_of_a_user_enforces_limits_also_after_a_crash(mach
 @contextlib.asynccontextmanager
 async def node_in(controllers, directory, *, own_groups=False):
     """A driver that runs in a group with the files of these controllers, as on a machine without systemd."""
-    before, parent = delegation.group_of(), Path(tempfile.mkdtemp(dir=MOUNT))
+    before = delegation.group_of()
+    parent = Path(tempfile.mkdtemp(dir=MOUNT))
     (MOUNT / 'cgroup.subtree_control').write_text('+cpu +memory +pids')
     (parent / 'shell').mkdir()
     (parent / 'cgroup.subtree_control').write_text(f'{controllers}\n')

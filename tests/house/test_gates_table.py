@@ -23,7 +23,8 @@ def comparisons(source: str) -> Iterator[str]:
     """The comparisons that have a release's number in them, or that order releases."""
     if _NUMBER.search(source) or 'gates.release' in source:
         for node in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Compare)):
-            text, orders = ast.unparse(node), any(isinstance(op, _ORDER) for op in node.ops)
+            text = ast.unparse(node)
+            orders = any(isinstance(op, _ORDER) for op in node.ops)
             if _NUMBER.search(text) or (orders and 'gates.release' in text):
                 yield text
 
@@ -40,7 +41,8 @@ def test_a_comparison_of_releases_is_found(source: str) -> None:
 
 
 def test_each_row_is_asked_for_or_is_plainly_always_open_and_each_question_has_a_row() -> None:
-    source, rows = ''.join(path.read_text() for path in OUTSIDE.values()), GATES | RULES
+    source = ''.join(path.read_text() for path in OUTSIDE.values())
+    rows = GATES | RULES
     roles = ''.join(path.read_text() for path in (ROOT / 'kapi/authz/roles').glob('*.yaml'))
     assert [n for n, gate in rows.items() if gate != Gate(0) and repr(n) not in source and f': {n}' not in roles] == []
     assert {*re.findall(r"\bgates\.is_open\('([^']+)'\)", source)} <= rows.keys()

@@ -29,7 +29,9 @@ def locked(text: str) -> dict[str, str]:
 
 def missing(wanted: list[Requirement], lock: dict[str, str]) -> list[str]:
     """What `wanted`, and what that needs in turn, asks for and `lock` has not, or has in another version."""
-    problems, seen, waiting = [], set[tuple[str, str]](), [(r, frozenset({''})) for r in wanted]
+    problems = []
+    seen = set[tuple[str, str]]()
+    waiting = [(r, frozenset({''})) for r in wanted]
     while waiting:
         requirement, extras = waiting.pop()
         if requirement.marker is not None and not any(requirement.marker.evaluate({'extra': e}) for e in extras):

@@ -80,14 +80,17 @@ class Authority:
     """A certificate authority in `directory/NAME.crt`. What it signs passes the strict checks of Python 3.13."""
 
     def __init__(self, directory: Path, name: str = 'ca') -> None:
-        self.directory, self.file = directory, directory / f'{name}.crt'
-        self.key, self.name = new_key(), subject_of(f'test-{name}')
+        self.directory = directory
+        self.file = directory / f'{name}.crt'
+        self.key = new_key()
+        self.name = subject_of(f'test-{name}')
         self.cert = self._sign(self.name, self.key, critical=[IS_CA, SIGNS_CERTIFICATES])
         self.file.write_bytes(pem(self.cert))
 
     def issue(self, file: str, user: str, *groups: str, host: str = 'localhost') -> tuple[Path, Path]:
         """`FILE.crt` and `FILE.key`, made once, for a client or for a server at `host` and 127.0.0.1."""
-        cert_path, key_path = self.directory / f'{file}.crt', self.directory / f'{file}.key'
+        cert_path = self.directory / f'{file}.crt'
+        key_path = self.directory / f'{file}.key'
         if not cert_path.exists():
             key = new_key()
             names = x509.SubjectAlternativeName([x509.DNSName(host), x509.IPAddress(ipaddress.ip_address('127.0.0.1'))])

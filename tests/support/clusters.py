@@ -44,7 +44,8 @@ class LocalCluster:
     """A data directory, its ports, and the commands that a person would type."""
 
     def __init__(self, data: Path, port_base: int) -> None:
-        self.data, self.port_base = data, port_base
+        self.data = data
+        self.port_base = port_base
         self.settings: dict[str, str] = {}
         """Environment variables that configure the components."""
         self.prefix: tuple[str, ...] = ()

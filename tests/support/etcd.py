@@ -27,7 +27,8 @@ class Etcd:
         self.addresses = [f'127.0.0.1:{port}' for port in ports[:members]]
         self._peers = [f'http://127.0.0.1:{port}' for port in ports[members:]]
         self._urls = [f'http{"s" * secure}://{address}' for address in self.addresses]
-        self.folder, self._prefixes = folder, itertools.count()
+        self.folder = folder
+        self._prefixes = itertools.count()
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self._query: dict[str, object] = {'deadline_s': 30}
         self._flags = list(flags)

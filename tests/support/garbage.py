@@ -49,7 +49,8 @@ def _freeze() -> None:
 def _collect() -> list[str]:
     """Collect garbage, and return the errors that finalizers raised. Warnings are errors in this suite."""
     found: list[str] = []
-    before, sys.unraisablehook = sys.unraisablehook, lambda error: found.append(f'{error.exc_value!r}')
+    before = sys.unraisablehook
+    sys.unraisablehook = lambda error: found.append(f'{error.exc_value!r}')
     try:
         gc.collect()
     finally:

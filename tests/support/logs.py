@@ -6,7 +6,9 @@ from collections.abc import Generator
 
 import pytest
 
-FILES_MAX, LINES_MAX, LINE_MAX = 4, 12, 300
+FILES_MAX = 4
+LINES_MAX = 12
+LINE_MAX = 300
 PLACES = ('*.log', '*/*.log', '*/logs/*.log')
 """Where a test's own processes and its clusters write. Deeper folders hold images and volumes."""
 

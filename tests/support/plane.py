@@ -37,10 +37,13 @@ class Plane:
     """A bare cluster, with helpers to add controllers and to wait."""
 
     def __init__(self, cluster: Cluster, group: asyncio.TaskGroup | asyncio.AbstractEventLoop) -> None:
-        self.cluster, self._world, self._group = cluster, cluster._world, group
+        self.cluster = cluster
+        self._world = cluster._world
+        self._group = group
         self._world.switch.delay_s = (0.0001, 0.001)
         self.host = cache(lambda address: Host(address, env := self._world.env(address), SimDisk(env.rng)))
-        self.env, self.server = self.host('10.0.1.1').env, cluster._parts.api.server
+        self.env = self.host('10.0.1.1').env
+        self.server = cluster._parts.api.server
         self.server.handle = partial(self._handle, self.server.handle)
         self._tasks: list[asyncio.Task] = []
         self._hosts: set[str] = set()
@@ -135,7 +138,8 @@ class Agent:
     """A pretended node agent. It binds pods to its node, marks them ready, and removes deleted ones."""
 
     def __init__(self, client: Client, node: str) -> None:
-        self.client, self.node = client, node
+        self.client = client
+        self.node = node
         self.nodes = {node}
         """All nodes that it plays; unbound pods go where their affinity says, else to the first."""
         self.ready = True
@@ -206,7 +210,8 @@ class Agent:
                 continue
 
     async def _advance(self, pod, number: int) -> None:
-        meta, bound = pod['metadata'], pod['spec'].get('nodeName')
+        meta = pod['metadata']
+        bound = pod['spec'].get('nodeName')
         if bound not in (None, '') and bound not in self.nodes:
             return
         if deleting(pod) and bound:
@@ -237,7 +242,8 @@ class Nodes(Agent):
 
     def __init__(self, plane: Plane) -> None:
         super().__init__(plane.admin, '')
-        self._plane, self.nodes = plane, set()
+        self._plane = plane
+        self.nodes = set()
 
     async def run(self) -> None:
         self.pods.on_change(self._changed)

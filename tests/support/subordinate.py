@@ -13,13 +13,16 @@ import shutil
 import sys
 from pathlib import Path
 
-USER, FIRST, COUNT = 4242, 100_000, 65_536
+USER = 4242
+FIRST = 100_000
+COUNT = 65_536
 MAP = f'{USER} 0 1\n0 {FIRST - 1} 1\n{FIRST} {FIRST} {COUNT}\n'
 TOOL = """#!/bin/sh
 pid=$1; shift
 printf '%s %s %s\\n' "$@" | {tools}/dd of=/proc/$pid/{kind}_map obs=4096 status=none
 """
-NEW_USER_AND_MOUNTS, BIND = 0x10020000, 4096
+NEW_USER_AND_MOUNTS = 0x10020000
+BIND = 4096
 
 
 def prefix(tools: Path) -> tuple[str, ...]:
@@ -28,7 +31,8 @@ def prefix(tools: Path) -> tuple[str, ...]:
 
 
 def main(tools: Path, command: list[str]) -> None:
-    libc, (wait, entered) = ctypes.CDLL(None), os.pipe()
+    libc = ctypes.CDLL(None)
+    (wait, entered) = os.pipe()
     if os.fork() == 0:
         os.read(wait, 1)
         for kind in ('uid', 'gid'):

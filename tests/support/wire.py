@@ -23,7 +23,8 @@ async def awkward_json(request: web.BaseRequest, document: Any) -> web.StreamRes
     body = orjson.dumps(document)
     response = web.StreamResponse(headers={'Content-Type': 'application/json', 'Content-Security-Policy': 'x' * 20_000})
     if 'gzip' in request.headers.get('Accept-Encoding', ''):
-        body, response.headers['Content-Encoding'] = gzip.compress(body), 'gzip'
+        body = gzip.compress(body)
+        response.headers['Content-Encoding'] = 'gzip'
     await response.prepare(request)
     step = len(body) // PIECES + 1
     for at in range(0, len(body), step):

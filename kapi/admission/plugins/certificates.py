@@ -19,7 +19,8 @@ from kapi.errors import InvalidObject
 from kapi.registry.broken import forbidden
 from kcore.meta.objects import Obj, spec_of, status_of
 
-GROUP, PLURAL = 'certificates.k8s.io', 'certificatesigningrequests'
+GROUP = 'certificates.k8s.io'
+PLURAL = 'certificatesigningrequests'
 API_CLIENT_SIGNER = 'kubernetes.io/kube-apiserver-client'
 
 
@@ -89,7 +90,8 @@ class CertificateSigning(_SignerPermission):
     subresources = frozenset({'status'})
 
     async def validate(self, a: Attributes) -> None:
-        old, new = status_of(a.old or {}), status_of(a.obj or {})
+        old = status_of(a.old or {})
+        new = status_of(a.obj or {})
         if any(old.get(key) != new.get(key) for key in ('certificate', 'conditions')):
             await self._need(a, 'sign')
 

@@ -44,7 +44,8 @@ class DeviceTaintTimes(Plugin):
         self._clock = env.clock
 
     async def mutate(self, a: Attributes) -> None:
-        spec, now = spec_of(a.obj or {}), format_time(self._clock.wall())
+        spec = spec_of(a.obj or {})
+        now = format_time(self._clock.wall())
         taints = [taint for device in spec.get('devices') or () for taint in device.get('taints') or ()]
         if (taint := spec.get('taint')) is not None:
             taints.append(taint)
@@ -63,11 +64,13 @@ class DeviceRights(Plugin):
     about = frozenset({(GROUP, RESOURCECLAIMS.plural), (GROUP, RESOURCECLAIMTEMPLATES.plural)})
 
     def __init__(self, cache: Cache, authz: union.Union, gates: Gates) -> None:
-        self._cache, self._authz = cache, authz
+        self._cache = cache
+        self._authz = authz
         self._by_parts = gates.is_open('DRAResourceClaimGranularStatusAuthorization')
 
     async def validate(self, a: Attributes) -> None:
-        new, errors = a.obj or {}, []
+        new = a.obj or {}
+        errors = []
         if path := next(_new_admin_access(new, a.old), None):
             namespace = await look_up(self._cache, f'/registry/namespaces/{a.namespace}')
             if labels_of(namespace or {}).get(ADMIN_LABEL) != 'true':

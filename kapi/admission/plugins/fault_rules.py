@@ -19,7 +19,8 @@ class FaultRules(Plugin):
     about = frozenset({(FAULTRULES.group, FAULTRULES.plural)})
 
     def __init__(self, cache: Cache, kinds: Iterable[Kind]) -> None:
-        self._cache, self._kinds = cache, kinds
+        self._cache = cache
+        self._kinds = kinds
 
     async def validate(self, a: Attributes) -> None:
         if a.obj is None or (a.old is not None and spec_of(a.old) == spec_of(a.obj)):

@@ -46,7 +46,8 @@ class LimitRanger(Plugin):
                 _fill(a.obj, [limit for limit in limits if limit.get('type') == 'Container'])
 
     async def validate(self, a: Attributes) -> None:
-        spec, check = spec_of(a.obj or {}), _of_pod if a.kind.resource.plural == 'pods' else _of_claim
+        spec = spec_of(a.obj or {})
+        check = _of_pod if a.kind.resource.plural == 'pods' else _of_claim
         for limits in self._ranges(a):
             if faults := list(dict.fromkeys(fault for limit in limits for fault in check(limit, spec))):
                 raise a.forbidden(faults[0] if len(faults) == 1 else f'[{", ".join(faults)}]')
@@ -86,7 +87,8 @@ def _of_pod(limit: Obj, spec: Obj) -> Iterator[str]:
     else:
         return
     for resources in stated:
-        requests, limits = resources.get('requests') or {}, resources.get('limits') or {}
+        requests = resources.get('requests') or {}
+        limits = resources.get('limits') or {}
         yield from _bounds(limit, 'min', {'request': requests, 'limit': limits})
         yield from _bounds(limit, 'max', {'limit': limits, 'request': requests})
         yield from _ratios(limit, requests, limits)
@@ -101,7 +103,8 @@ def _total(spec: Obj, containers: list[Obj], side: Side) -> Obj:
 
 def _bounds(limit: Obj, bound: str, sides: dict[str, Obj]) -> Iterator[str]:
     """The violations of a limit's `min` or `max`. The first of `sides` must state each bounded resource."""
-    needed, beyond = next(iter(sides)), operator.lt if bound == 'min' else operator.gt
+    needed = next(iter(sides))
+    beyond = operator.lt if bound == 'min' else operator.gt
     for name, allowed in (limit.get(bound) or {}).items():
         rule = f'{bound}imum {name} usage per {limit["type"]} is {allowed}'
         if name not in sides[needed]:
@@ -115,7 +118,8 @@ def _bounds(limit: Obj, bound: str, sides: dict[str, Obj]) -> Iterator[str]:
 
 def _ratios(limit: Obj, requests: Obj, limits: Obj) -> Iterator[str]:
     for name, allowed in (limit.get('maxLimitRequestRatio') or {}).items():
-        asked, bound = parse(requests.get(name, 0)), parse(limits.get(name, 0))
+        asked = parse(requests.get(name, 0))
+        bound = parse(limits.get(name, 0))
         rule = f'{name} max limit to request ratio per {limit["type"]} is {allowed}'
         if not asked or not bound:
             side = 'limit' if asked else 'request'

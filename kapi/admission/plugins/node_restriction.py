@@ -85,10 +85,12 @@ class NodeRestriction(Plugin):
     def _check_node(self, a: Attributes, node: str) -> None:
         if a.name != node:
             raise self._refusal(a, f'node "{node}" is not allowed to modify node "{a.name}"')
-        new, old = a.obj or {}, a.old or {}
+        new = a.obj or {}
+        old = a.old or {}
         if a.operation == 'DELETE':
             return
-        before, after = _labels(old), _labels(new)
+        before = _labels(old)
+        after = _labels(new)
         if before != after and (bad := sorted({k for k, _ in before.items() ^ after.items() if _forbidden_label(k)})):
             raise self._refusal(a, f'is not allowed to modify labels: {", ".join(bad)}')
         if a.operation == 'CREATE':
@@ -118,7 +120,8 @@ class NodeRestriction(Plugin):
 
     async def _check_mirror(self, a: Attributes, node: str) -> None:
         """Check a mirror pod: it must belong to the node that creates it, and refer to no other object."""
-        spec, meta = spec_of(a.obj or {}), (a.obj or {}).get('metadata', {})
+        spec = spec_of(a.obj or {})
+        meta = (a.obj or {}).get('metadata', {})
         if 'kubernetes.io/config.mirror' not in (meta.get('annotations') or {}) or spec.get('nodeName') != node:
             raise self._refusal(a, f'node "{node}" can only create mirror pods bound to itself')
         owners = meta.get('ownerReferences') or ()

@@ -31,7 +31,8 @@ class OwnerReferences(Plugin):
     async def validate(self, a: Attributes) -> None:
         if a.obj is None or MASTERS in a.user.groups or a.subresource == 'status':
             return
-        new, old = _owners(a.obj), _owners(a.old)
+        new = _owners(a.obj)
+        old = _owners(a.old)
         if new == old:
             return
         r = a.kind.resource

@@ -54,7 +54,8 @@ class PodCertificateSigning(Plugin):
         self._clock = env.clock
 
     async def validate(self, a: Attributes) -> None:
-        status, signer = status_of(a.obj or {}), spec_of(a.obj or {})['signerName']
+        status = status_of(a.obj or {})
+        signer = spec_of(a.obj or {})['signerName']
         if status == status_of(a.old or {}):
             return
         if (start := status.get('notBefore')) and abs(parse_time(start) - self._clock.wall()) >= SKEW:
@@ -82,8 +83,10 @@ async def check_node_request(a: Attributes, node: str, cache: Cache, authz: Unio
         raise a.forbidden(f'spec.nodeName is "{spec["nodeName"]}", which is not the requesting node "{node}"')
     await cache.fresh()
     _named(cache, spec, 'node', 'nodes')
-    pod, title = _named(cache, spec, 'pod', f'pods/{a.namespace}'), f'pod "{a.namespace}/{spec["podName"]}"'
-    account, signer = spec['serviceAccountName'], spec['signerName']
+    pod = _named(cache, spec, 'pod', f'pods/{a.namespace}')
+    title = f'pod "{a.namespace}/{spec["podName"]}"'
+    account = spec['serviceAccountName']
+    signer = spec['signerName']
     if spec_of(pod).get('nodeName') != node:
         raise a.forbidden(f'{title} is not running on node "{node}" named in the PodCertificateRequest')
     if 'kubernetes.io/config.mirror' in annotations_of(pod):
@@ -99,7 +102,8 @@ async def check_node_request(a: Attributes, node: str, cache: Cache, authz: Unio
 
 def _named(cache: Cache, spec: Obj, what: str, folder: str) -> Obj:
     """The object that a request gives by name and uid."""
-    name, uid = spec[f'{what}Name'], spec[f'{what}UID']
+    name = spec[f'{what}Name']
+    uid = spec[f'{what}UID']
     entry = cache.peek(f'/registry/{folder}/{name}')
     if entry is None or uid_of(entry.obj) != uid:
         raise InternalError(f'the {what} "{name}" with the UID "{uid}" in the PodCertificateRequest does not exist')

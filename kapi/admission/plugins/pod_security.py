@@ -58,7 +58,8 @@ class PodSecurity(Plugin):
         (level, version), (before, version_before) = (_policy(labels_of(n or {}), 'enforce') for n in (namespace, old))
         if old is None or (version == version_before and LEVELS.index(level) <= LEVELS.index(before)):
             return
-        name, faulty = name_of(namespace), defaultdict[str, list[str]](list)
+        name = name_of(namespace)
+        faulty = defaultdict[str, list[str]](list)
         standards = version_of(version, self._latest) or self._latest
         for entry in islice(self._cache.resource('/registry/pods/').select(f'/registry/pods/{name}/'), PODS_MAX):
             if broken := violations(level, standards, entry.obj['metadata'], spec_of(entry.obj)):
@@ -77,14 +78,16 @@ class PodSecurity(Plugin):
 
 def enforced_violations(labels: Obj, template: Obj, gates: Gates) -> list[str]:
     """Why a namespace with these labels refuses a pod, or the pods of a template, in the release of `gates`."""
-    (level, version), latest = _policy(labels, 'enforce'), (1, gates.minor)
+    (level, version) = _policy(labels, 'enforce')
+    latest = (1, gates.minor)
     found = violations(level, version_of(version, latest) or latest, template.get('metadata') or {}, spec_of(template))
     return [f'PodSecurity "{level}:{version}": {violation}' for violation in found]
 
 
 def _policy(labels: Obj, mode: str) -> tuple[Level, str]:
     """The level and version of a mode. Without a level of its own, `warn` follows `enforce`."""
-    level, version = labels.get(f'{PREFIX}{mode}'), labels.get(f'{PREFIX}{mode}-version')
+    level = labels.get(f'{PREFIX}{mode}')
+    version = labels.get(f'{PREFIX}{mode}-version')
     if mode == 'warn' and level is None:
         level, enforced = _policy(labels, 'enforce')
         version = version or enforced

@@ -34,7 +34,8 @@ class RuntimeClass(Plugin):
             _schedule(a, spec, scheduling)
 
     async def validate(self, a: Attributes) -> None:
-        overhead, fixed = spec_of(a.obj or {}).get('overhead'), (await self._class_of(a) or {}).get('overhead')
+        overhead = spec_of(a.obj or {}).get('overhead')
+        fixed = (await self._class_of(a) or {}).get('overhead')
         if fixed is not None:
             _check_overhead(a, overhead, fixed.get('podFixed'))
         elif overhead:
@@ -76,7 +77,8 @@ def _without_redundant(tolerations: list[Obj]) -> list[Obj]:
 
 
 def _covers(wide: Obj, narrow: Obj) -> bool:
-    exists, seconds = wide.get('operator') == 'Exists', wide.get('tolerationSeconds')
+    exists = wide.get('operator') == 'Exists'
+    seconds = wide.get('tolerationSeconds')
     return (
         (wide.get('key') == narrow.get('key') or (exists and not wide.get('key')))
         and wide.get('effect') in {None, narrow.get('effect')}

@@ -33,7 +33,8 @@ class TokenSecret(Plugin):
     async def mutate(self, a: Attributes) -> None:
         if a.obj is None or not self.may_change(a):
             return
-        notes, data = annotations_of(a.obj), a.obj['data']
+        notes = annotations_of(a.obj)
+        data = a.obj['data']
         account = await look_up(self._cache, f'/registry/serviceaccounts/{a.namespace}/{notes.get(ACCOUNT)}')
         if account is not None and notes.get(ACCOUNT_UID) == uid_of(account):
             data['token'] = base64.b64encode(self._tokens.issue_legacy(account, a.name).encode()).decode()

@@ -66,7 +66,8 @@ class ValidatingPolicies(Plugin):
 
     async def mutate(self, a: Attributes) -> None:
         """Adds the warnings to a write that marks a new generation of a policy as type-checked."""
-        new, old = status_of(a.obj or {}), status_of(a.old or {})
+        new = status_of(a.obj or {})
+        old = status_of(a.old or {})
         observed = new.get('observedGeneration') != old.get('observedGeneration')
         if a.obj and observed and new.get('typeChecking') in ({}, old.get('typeChecking') or {}):
             new['typeChecking'] = self._checking.status(a.obj)

@@ -63,7 +63,8 @@ class Change:
 
 class Ledger:
     def __init__(self, cache: Cache, env: Env, gates: Gates) -> None:
-        self._cache, self._gates = cache, gates
+        self._cache = cache
+        self._gates = gates
         self._env = env
         self._locks: dict[str, asyncio.Lock] = {}
         """One lock per quota, so that only different servers contend.
@@ -159,7 +160,9 @@ class Ledger:
 
     def _landed(self, entry: list[Any]) -> bool:
         """Whether a reserved write is in the cache, even if its object is gone again, or can no longer be in flight."""
-        key, since, deadline = str(entry[0]), int(entry[1]), float(entry[2])
+        key = str(entry[0])
+        since = int(entry[1])
+        deadline = float(entry[2])
         if deadline <= self._env.clock.wall().timestamp():
             return True
         resource = self._cache.resource(_prefix(key))
@@ -171,7 +174,8 @@ class Ledger:
 
     def _stored(self, quota: Obj, hard: Iterable[str]) -> Amounts:
         """What the namespace holds now, of the kinds that the quota limits."""
-        namespace, extended = quota['metadata']['namespace'], self.extended(quota)
+        namespace = quota['metadata']['namespace']
+        extended = self.extended(quota)
         parts: list[Amounts] = []
         for resource in kinds_of(hard):
             objects = self._objects(resource, f'{namespace}/')

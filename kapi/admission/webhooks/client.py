@@ -84,7 +84,8 @@ def verified(answer: bytes, version: str, uid: str) -> Obj:
             raise ValueError(
                 f'expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got {given_type}'
             )
-    given, kind = response.get('patch'), response.get('patchType')
+    given = response.get('patch')
+    kind = response.get('patchType')
     if not given:
         if version == 'v1' and kind:
             raise ValueError('webhook returned response.patchType but not response.patch')

@@ -30,7 +30,8 @@ class Expressions:
     """
 
     def __init__(self, obj: Field, *, lenient: bool = False) -> None:
-        self._stored, self._lenient = set(_texts(obj.old)), lenient
+        self._stored = set(_texts(obj.old))
+        self._lenient = lenient
         self._changed = obj['spec']['paramKind'].changed or obj['spec']['variables'].changed
         """Whether paramKind or the variables changed. Only then can an update break a stored expression."""
         self._names = {**ALWAYS, **({'params': DYN} if obj['spec']['paramKind'].given else {})}

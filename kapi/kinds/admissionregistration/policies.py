@@ -22,7 +22,8 @@ class PolicyStrategy(ConfigurationStrategy):
         default_match(spec.get('matchConstraints'))
 
     def check_shared(self, obj: Field, expressions: Expressions) -> None:
-        spec, match = obj['spec'], obj['spec']['matchConstraints']
+        spec = obj['spec']
+        match = obj['spec']['matchConstraints']
         spec['failurePolicy'].one_of('Fail', 'Ignore')
         for kind in spec.present('paramKind'):
             kind['apiVersion'].name(_api_version)

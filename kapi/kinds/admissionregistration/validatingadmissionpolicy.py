@@ -29,7 +29,8 @@ class ValidatingAdmissionPolicyStrategy(PolicyStrategy):
     def check(self, obj: Field) -> None:
         expressions = Expressions(obj)
         self.check_shared(obj, expressions)
-        validations, notes = obj['spec']['validations'], obj['spec']['auditAnnotations']
+        validations = obj['spec']['validations']
+        notes = obj['spec']['auditAnnotations']
         for field in () if validations or notes else (validations, notes):
             field.required('validations or auditAnnotations must contain at least one item')
         for validation in validations:
@@ -50,7 +51,8 @@ class ValidatingAdmissionPolicyStrategy(PolicyStrategy):
 
 def _validation(validation: Field, expressions: Expressions) -> None:
     expressions.require(validation['expression'], BOOL)
-    computed, message = validation['messageExpression'], validation['message']
+    computed = validation['messageExpression']
+    message = validation['message']
     if computed.text.isspace():
         computed.invalid('must be non-empty if specified')
     elif computed:

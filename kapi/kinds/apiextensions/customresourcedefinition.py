@@ -166,7 +166,8 @@ def _conversion(conversion: Field) -> None:
 
 
 def _stored(new: Obj) -> Iterator[Invalid]:
-    versions, stored = _versions(new), status_of(new).get('storedVersions')
+    versions = _versions(new)
+    stored = status_of(new).get('storedVersions')
     if not stored:
         yield invalid('status.storedVersions', [], 'must have at least one stored version')
         return

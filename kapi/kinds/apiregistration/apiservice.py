@@ -36,7 +36,8 @@ class APIServiceStrategy(PlainStrategy):
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        group, version = spec['group'], spec['version']
+        group = spec['group']
+        version = spec['version']
         wanted = f'{version.text}.{group.text}'
         for name in obj['metadata'].filled('generateName', 'name'):
             if name.text != wanted:

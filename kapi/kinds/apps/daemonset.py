@@ -54,7 +54,8 @@ class DaemonSetStrategy(WorkloadStrategy):
         check_template(spec['template'])
         check_keeps_running(spec['template']['spec'], 'DaemonSet')
         spec.not_negative('minReadySeconds', 'revisionHistoryLimit')
-        kind, rolling = spec['updateStrategy']['type'], spec['updateStrategy']['rollingUpdate']
+        kind = spec['updateStrategy']['type']
+        rolling = spec['updateStrategy']['rollingUpdate']
         if kind.value == 'RollingUpdate':
             amounts = [check_int_or_percent(rolling[key]) for key in ('maxUnavailable', 'maxSurge')]
             if all(amounts):

@@ -47,7 +47,8 @@ class DeploymentStrategy(WorkloadStrategy):
         spec['progressDeadlineSeconds'].at_least(
             spec['minReadySeconds'].number + 1, 'must be greater than minReadySeconds'
         )
-        kind, rolling = spec['strategy']['type'], spec['strategy']['rollingUpdate']
+        kind = spec['strategy']['type']
+        rolling = spec['strategy']['rollingUpdate']
         if kind.value == 'Recreate':
             rolling.forbid("may not be specified when strategy `type` is 'Recreate'")
         elif kind.value == 'RollingUpdate':

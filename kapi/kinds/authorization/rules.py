@@ -25,8 +25,10 @@ class AccessReviewStrategy(PlainStrategy):
         self._local = local
 
     def check(self, obj: Field) -> None:
-        spec, metadata = obj['spec'], obj['metadata']
-        resource, path = spec['resourceAttributes'], spec['nonResourceAttributes']
+        spec = obj['spec']
+        metadata = obj['metadata']
+        resource = spec['resourceAttributes']
+        path = spec['nonResourceAttributes']
         if resource.given == path.given and self.gates.is_open(MORE_DECLARATIVE):
             spec.wrong(f'{shown(path.value)}: {_ONE_QUESTION}')
         elif resource.given and path.given:
@@ -48,13 +50,15 @@ class AccessReviewStrategy(PlainStrategy):
 
 def _selector(selector: Field) -> None:
     """Validate a review's selector. An unknown operator is allowed, because the asking server may be newer."""
-    raw, requirements = selector['rawSelector'], selector['requirements']
+    raw = selector['rawSelector']
+    requirements = selector['requirements']
     if not raw:
         requirements.require(f'when {selector.path} is specified, requirements or rawSelector is required')
     elif requirements:
         raw.invalid('may not specified at the same time as requirements')
     for requirement in requirements:
-        operator, values = requirement.get('operator'), requirement['values']
+        operator = requirement.get('operator')
+        values = requirement['values']
         if operator in {'In', 'NotIn'}:
             values.require("must be specified when `operator` is 'In' or 'NotIn'")
         elif operator in {'Exists', 'DoesNotExist'} and values:

@@ -13,7 +13,8 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
 PREFIX = 'autoscaling.alpha.kubernetes.io/'
-_NAME, _SELECTOR = {'metricName': 'metric.name'}, {'selector': 'metric.selector'}
+_NAME = {'metricName': 'metric.name'}
+_SELECTOR = {'selector': 'metric.selector'}
 _RESOURCE = {'name': 'name', '{}AverageUtilization': '{}.averageUtilization', '{}AverageValue': '{}.averageValue'}
 _FIELDS = {
     'object': {
@@ -105,7 +106,8 @@ def _metric_as_v1(metric: Obj, side: str) -> Obj:
         if source in metric:
             written[source] = {}
             for pattern, path in fields.items():
-                key, value = pattern.format(side), get_path(metric[source], path.format(side))
+                key = pattern.format(side)
+                value = get_path(metric[source], path.format(side))
                 if value is not None:
                     written[source][key] = _ordered(value, _REFERENCE) if key == 'target' else value
                 elif f'{source}.{key}' in _ALWAYS_WRITTEN:

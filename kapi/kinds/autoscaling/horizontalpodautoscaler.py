@@ -42,7 +42,8 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
             spec['metrics'] = [{'type': 'Resource', 'resource': {'name': 'cpu', 'target': target}}]
         behavior = spec.get('behavior')
         if isinstance(behavior, dict):
-            up, down = behavior.setdefault('scaleUp', {}), behavior.setdefault('scaleDown', {})
+            up = behavior.setdefault('scaleUp', {})
+            down = behavior.setdefault('scaleDown', {})
             put_defaults(up, stabilizationWindowSeconds=0, selectPolicy='Max', policies=[dict(p) for p in _SCALE_UP])
             put_defaults(down, selectPolicy='Max', policies=[dict(p) for p in _SCALE_DOWN])
 
@@ -83,7 +84,8 @@ def _check_api_version(ref: Field, *, needs_group: bool) -> None:
 
 
 def _check_metric(metric: Field) -> None:
-    kind, sources = metric['type'], metric.present(*_SOURCES.values())
+    kind = metric['type']
+    sources = metric.present(*_SOURCES.values())
     kind.require('must specify a metric source type')
     if sources:
         _check_source(sources[0])
@@ -118,7 +120,8 @@ def _check_target(target: Field, source: str) -> None:
     for value in target.present('value', 'averageValue'):
         if value.amount <= 0:
             value.invalid('must be positive')
-    average, utilization = target['averageValue'], target['averageUtilization']
+    average = target['averageValue']
+    utilization = target['averageUtilization']
     utilization.at_least(1, 'must be greater than 0')
     if source == 'pods':
         average.require('must specify a positive target averageValue')

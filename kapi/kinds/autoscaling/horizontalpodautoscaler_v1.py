@@ -15,7 +15,8 @@ from kapi.registry.kind import Alias, Col, Kind, Status
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of, get_path, spec_of, status_of
 
-_TARGET, _SEEN = 'targetCPUUtilizationPercentage', 'currentCPUUtilizationPercentage'
+_TARGET = 'targetCPUUtilizationPercentage'
+_SEEN = 'currentCPUUtilizationPercentage'
 
 
 def _cpu(metric: Obj, side: str) -> Any:
@@ -26,8 +27,10 @@ def _cpu(metric: Obj, side: str) -> Any:
 
 
 def _to_served(obj: Obj) -> Obj:
-    spec, status = without(spec_of(obj), 'metrics', 'behavior'), without(status_of(obj), 'currentMetrics', 'conditions')
-    metrics, current = spec_of(obj).get('metrics') or [], status_of(obj).get('currentMetrics') or []
+    spec = without(spec_of(obj), 'metrics', 'behavior')
+    status = without(status_of(obj), 'currentMetrics', 'conditions')
+    metrics = spec_of(obj).get('metrics') or []
+    current = status_of(obj).get('currentMetrics') or []
     if percents := [p for metric in metrics if (p := _cpu(metric, 'target')) is not None]:
         spec[_TARGET] = percents[0]
     if percents := [p for metric in current if (p := _cpu(metric, 'current')) is not None]:
@@ -40,9 +43,12 @@ def _to_served(obj: Obj) -> Obj:
 
 
 def _to_stored(obj: Obj) -> Obj:
-    spec, status, notes = dict(spec_of(obj)), dict(status_of(obj)), dict(annotations_of(obj))
+    spec = dict(spec_of(obj))
+    status = dict(status_of(obj))
+    notes = dict(annotations_of(obj))
     carried = take_annotations(notes, v2.KIND.resource)
-    metrics, current = carried.get('spec.metrics') or [], carried.get('status.currentMetrics')
+    metrics = carried.get('spec.metrics') or []
+    current = carried.get('status.currentMetrics')
     if (percent := spec.pop(_TARGET, None)) is not None:
         target = {'type': 'Utilization', 'averageUtilization': percent}
         metrics.append({'type': 'Resource', 'resource': {'name': 'cpu', 'target': target}})

@@ -33,7 +33,8 @@ class CronJobStrategy(BuiltinStrategy):
             default_failure_rules(job)
 
     def check(self, obj: Field) -> None:
-        spec, job = obj['spec'], obj['spec']['jobTemplate']['spec']
+        spec = obj['spec']
+        job = obj['spec']['jobTemplate']['spec']
         if spec['schedule'].require():
             _schedule(spec['schedule'])
         spec['timeZone'].if_set(_time_zone)

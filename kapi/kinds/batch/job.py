@@ -23,7 +23,8 @@ from kcore.meta.times import human_duration, parse_time
 BACKOFF_LIMIT = 6
 UID_LABEL = 'batch.kubernetes.io/controller-uid'
 NAME_LABEL = 'batch.kubernetes.io/job-name'
-OLD_UID_LABEL, OLD_NAME_LABEL = 'controller-uid', 'job-name'
+OLD_UID_LABEL = 'controller-uid'
+OLD_NAME_LABEL = 'job-name'
 
 
 class JobStrategy(BuiltinStrategy):
@@ -109,7 +110,8 @@ def _check_generated_labels(spec: Field, generated: dict[str, str]) -> None:
 
 def _check_template_update(template: Field, stored: Obj) -> None:
     """A Job that has never run may move to other nodes. With the gates, one that is at rest may too, and may resize."""
-    suspended, started = spec_of(stored).get('suspend'), get_path(stored, 'status.startTime')
+    suspended = spec_of(stored).get('suspend')
+    started = get_path(stored, 'status.startTime')
     at_rest = suspended and (not started or condition_is(stored, 'Suspended')) and not get_path(stored, 'status.active')
     moves = (
         at_rest if template.gates.is_open('MutableSchedulingDirectivesForSuspendedJobs') else suspended and not started
@@ -155,7 +157,8 @@ def _finer_status(job: Obj, now: datetime) -> str:
 
 
 def _completions(job: Obj, _now: datetime) -> str:
-    succeeded, spec = get_path(job, 'status.succeeded') or 0, spec_of(job)
+    succeeded = get_path(job, 'status.succeeded') or 0
+    spec = spec_of(job)
     if spec.get('completions') is not None:
         return f'{succeeded}/{spec["completions"]}'
     parallel = spec.get('parallelism') or 0
@@ -163,7 +166,8 @@ def _completions(job: Obj, _now: datetime) -> str:
 
 
 def _duration(job: Obj, now: datetime) -> str:
-    start, end = get_path(job, 'status.startTime'), get_path(job, 'status.completionTime')
+    start = get_path(job, 'status.startTime')
+    end = get_path(job, 'status.completionTime')
     if not start:
         return ''
     return human_duration(((parse_time(end) if end else now) - parse_time(start)).total_seconds())

@@ -138,7 +138,9 @@ def _failure_rules(spec: Field) -> None:
     rules.max_items(_RULES_MAX)
     containers = {c.get('name') for c in spec['template']['spec'].each('containers', 'initContainers')}
     for rule in rules:
-        action, codes, patterns = rule['action'], rule['onExitCodes'], rule['onPodConditions']
+        action = rule['action']
+        codes = rule['onExitCodes']
+        patterns = rule['onPodConditions']
         _choice(action, 'Count', 'FailIndex', 'FailJob', 'Ignore')
         if action.value == 'FailIndex' and 'backoffLimitPerIndex' not in spec:
             action.invalid('requires the backoffLimitPerIndex to be set')
@@ -156,7 +158,8 @@ def _failure_rules(spec: Field) -> None:
 
 def _exit_codes(codes: Field, containers: Collection[str]) -> None:
     _choice(codes['operator'], 'In', 'NotIn')
-    name, values = codes['containerName'], codes['values']
+    name = codes['containerName']
+    values = codes['values']
     if name.given and name.value not in containers:
         name.invalid('must be one of the container or initContainer names in the pod template')
     if not values:

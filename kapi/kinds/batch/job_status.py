@@ -59,7 +59,8 @@ def _counts(status: Field, spec: Field) -> None:
 
 
 def _indexes(status: Field, spec: Field) -> None:
-    completed, failed = status['completedIndexes'], status['failedIndexes']
+    completed = status['completedIndexes']
+    failed = status['failedIndexes']
     per_index = 'backoffLimitPerIndex' in spec
     if failed.given and not per_index:
         failed.invalid('cannot set non-null failedIndexes when backoffLimitPerIndex is null')
@@ -75,7 +76,8 @@ def _indexes(status: Field, spec: Field) -> None:
 
 
 def _times(status: Field, *, complete: bool, may_restart: bool) -> None:
-    start, end = status['startTime'], status['completionTime']
+    start = status['startTime']
+    end = status['completionTime']
     if complete:
         end.require('completionTime is required for Complete jobs')
     elif end:

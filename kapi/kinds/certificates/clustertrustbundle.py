@@ -48,7 +48,8 @@ def _check_anchors(bundle: Field) -> None:
     if len(bundle.text.encode()) > BUNDLE_BYTES_MAX:
         bundle.too_long(BUNDLE_BYTES_MAX)
         return
-    blocks, places = list(pem.blocks(bundle.text)), defaultdict[bytes, list[str]](list)
+    blocks = list(pem.blocks(bundle.text))
+    places = defaultdict[bytes, list[str]](list)
     for index, block in enumerate(blocks):
         places[block.data].append(str(index))
     faults = [f'entry {index} {fault}' for index, block in enumerate(blocks) if (fault := _fault(block))]

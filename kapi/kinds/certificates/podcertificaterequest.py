@@ -50,7 +50,8 @@ class PodCertificateRequestStrategy(PlainStrategy):
             if not spec[f'{what}UID']:
                 spec[f'{what}UID'].invalid('must not be empty')
             spec[f'{what}UID'].max_bytes(UID_BYTES_MAX)
-        low, high = rules.LIFETIME_S_MIN, rules.lifetime_s_max(spec['signerName'].text)
+        low = rules.LIFETIME_S_MIN
+        high = rules.lifetime_s_max(spec['signerName'].text)
         spec['maxExpirationSeconds'].between(low, high, f'must be in the range [{low}, {high}]')
         stub = spec['stubPKCS10Request']
         if len(der := base64.b64decode(stub.text)) > REQUEST_BYTES_MAX:

@@ -17,7 +17,8 @@ from kcore.contracts.certificates import bundle_prefix
 from kcore.meta import names
 
 SIGNER_BYTES_MAX = 571
-LIFETIME_S_MIN, LIFETIME_S = 3_600, 86_400
+LIFETIME_S_MIN = 3_600
+LIFETIME_S = 86_400
 UNPARSABLE = (
     ValueError,
     UnsupportedAlgorithm,

@@ -26,7 +26,8 @@ class ConfigMapStrategy(FreezableStrategy):
     tells_empty = ('data', 'binaryData')
 
     def check(self, obj: Field) -> None:
-        data, binary = obj['data'], obj['binaryData']
+        data = obj['data']
+        binary = obj['binaryData']
         check_data_keys(data)
         check_data_keys(binary)
         for entry in binary.entries():

@@ -29,7 +29,8 @@ class EventStrategy(PlainStrategy):
 
 def check_event(obj: Field, controller: str) -> None:
     """Validate an Event. `controller` is the name of the field `reportingComponent` in the request's group."""
-    about, home = obj['involvedObject']['namespace'], namespace_of(obj.value)
+    about = obj['involvedObject']['namespace']
+    home = namespace_of(obj.value)
     if not obj['eventTime']:
         if home != (about.text or 'default'):
             about.invalid('does not match event.namespace')
@@ -59,7 +60,8 @@ def _seen(first: bool) -> Col:
 
 def _object(event: Obj, _now: datetime) -> str:
     about = event.get('involvedObject') or {}
-    kind, name = str(about.get('kind') or '').lower(), str(about.get('name') or '')
+    kind = str(about.get('kind') or '').lower()
+    name = str(about.get('name') or '')
     return f'{kind}/{name}' if name else kind
 
 

@@ -69,13 +69,15 @@ def _amounts(limit: Field) -> None:
             if (high := limit[higher][low.key]) and low.amount > high.amount:
                 limit[blamed].entry(low.key).invalid(message.format(low.value, high.value))
     for ratio in limit['maxLimitRequestRatio'].entries():
-        low, high = limit['min'][ratio.key], limit['max'][ratio.key]
+        low = limit['min'][ratio.key]
+        high = limit['max'][ratio.key]
         if ratio.amount < 1:
             ratio.invalid(f'ratio {ratio.value} is less than 1')
         if low.amount and high.given and ratio.amount > high.amount / low.amount:
             ratio.invalid(f'ratio {ratio.value} is greater than max/min = {high.amount / low.amount:.6f}')
     for request in limit['defaultRequest'].entries():
-        name, default = request.key, limit['default'][request.key]
+        name = request.key
+        default = limit['default'][request.key]
         if default and not may_overcommit(name) and default.amount != request.amount:
             request.invalid(
                 f'default value {default.value} must equal to defaultRequest value {request.value} in {name}'

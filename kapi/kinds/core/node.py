@@ -32,7 +32,8 @@ class NodeStrategy(PlainStrategy):
     status_on_create = True
 
     def default(self, obj: Obj) -> None:
-        spec, status = spec_of(obj), status_of(obj)
+        spec = spec_of(obj)
+        status = status_of(obj)
         if spec.get('podCIDR') and spec.get('podCIDRs', [])[:1] != [spec['podCIDR']]:
             spec['podCIDRs'] = [spec['podCIDR']]
         elif spec.get('podCIDRs'):
@@ -54,7 +55,8 @@ class NodeStrategy(PlainStrategy):
             status_of(new).pop('config', None)
 
     def check(self, obj: Field) -> None:
-        ranges, notes = obj['spec']['podCIDRs'], obj['metadata']['annotations']
+        ranges = obj['spec']['podCIDRs']
+        notes = obj['metadata']['annotations']
         _taints(obj['spec']['taints'].at('metadata.taints'))
         if notes.get(_TAINTS):
             _annotated_taints(notes)

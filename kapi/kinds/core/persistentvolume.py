@@ -76,7 +76,9 @@ class PersistentVolumeStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         check_volume_spec(spec, name_of(obj.value))
-        capacity, policy, affinity = spec['capacity'], spec['persistentVolumeReclaimPolicy'], spec['nodeAffinity']
+        capacity = spec['capacity']
+        policy = spec['persistentVolumeReclaimPolicy']
+        affinity = spec['nodeAffinity']
         capacity.require()
         if list(capacity.value or ()) != ['storage']:
             capacity.unsupported('storage')
@@ -127,7 +129,8 @@ class PersistentVolumeStrategy(PlainStrategy):
             new['status'] = {'phase': 'Pending', _SINCE: new['metadata'].get('creationTimestamp')}
 
     def stamp_status(self, new: Obj, old: Obj, now: Callable[[], datetime]) -> None:
-        status, before = new.setdefault('status', {}), status_of(old)
+        status = new.setdefault('status', {})
+        before = status_of(old)
         if status.get(_SINCE) in {None, before.get(_SINCE)}:
             if status.get('phase') != before.get('phase'):
                 status[_SINCE] = format_time(now())

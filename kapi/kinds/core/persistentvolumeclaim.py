@@ -49,10 +49,13 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
         check_claim_spec(obj['spec'])
 
     def check_update(self, obj: Field) -> None:
-        spec, note = obj['spec'], obj['metadata']['annotations'].entry(CLASS_ANNOTATION)
-        size, class_name = spec['resources']['requests']['storage'], spec['storageClassName']
+        spec = obj['spec']
+        note = obj['metadata']['annotations'].entry(CLASS_ANNOTATION)
+        size = spec['resources']['requests']['storage']
+        class_name = spec['storageClassName']
         class_added = class_name.given and class_name.old is None and note.old in {None, class_name.value}
-        attributes, bound = spec['volumeAttributesClassName'], obj['status'].get('phase') == 'Bound'
+        attributes = spec['volumeAttributesClassName']
+        bound = obj['status'].get('phase') == 'Bound'
         may_change = {
             attributes.path: bound or not self.gates.is_open('VolumeAttributesClass'),
             spec['volumeName'].path: not spec['volumeName'].old,
@@ -116,7 +119,8 @@ def _is_resizable(name: Field) -> bool:
 
 def _link_data_sources(spec: Obj, before: Obj) -> None:
     """`dataSource` and `dataSourceRef` mirror each other. Source: pkg/api/persistentvolumeclaim/util.go."""
-    source, ref = spec.get('dataSource'), spec.get('dataSourceRef')
+    source = spec.get('dataSource')
+    ref = spec.get('dataSourceRef')
     if ref is not None:
         if not ref.get('namespace'):
             spec.setdefault('dataSource', without(ref, 'namespace'))

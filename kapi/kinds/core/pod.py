@@ -99,7 +99,8 @@ class PodStrategy(BuiltinStrategy):
             merge_label_keys(new, self.gates)
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
-        status, before = new.setdefault('status', {}), status_of(old)
+        status = new.setdefault('status', {})
+        before = status_of(old)
         if qos := before.get('qosClass'):
             fill_empty(status, qosClass=qos)
         _keep_generations(status, before)
@@ -170,7 +171,8 @@ def _keep_generations(status: Obj, before: Obj) -> None:
 
 def _address_warnings(new: Obj, old: Obj, gates: Gates) -> list[str]:
     """Warnings about the pod's IP addresses, the only ones that a write through /status gets."""
-    status, before = status_of(new), status_of(old)
+    status = status_of(new)
+    before = status_of(old)
     if status is before:
         return []
     root = Root(new, gates=gates)

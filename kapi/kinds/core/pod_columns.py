@@ -37,7 +37,8 @@ class Summary:
 
 def summarize(pod: Obj, *, failures_first: bool = True) -> Summary:
     """Everything that the columns READY, STATUS and RESTARTS say. `failures_first`: a failure outranks `Completed`."""
-    spec, status = spec_of(pod), status_of(pod)
+    spec = spec_of(pod)
+    status = status_of(pod)
     phase = status.get('phase') or ''
     sidecars = {c.get('name') for c in spec.get('initContainers') or () if c.get('restartPolicy') == 'Always'}
     summary = Summary(status.get('reason') or phase, total=len(spec.get('containers') or ()) + len(sidecars))
@@ -46,7 +47,8 @@ def summarize(pod: Obj, *, failures_first: bool = True) -> Summary:
             summary.reason = 'SchedulingGated'
     waiting_for_init, of_sidecars = _init_containers(spec, status, sidecars, summary)
     if not waiting_for_init or condition_is(pod, 'Initialized'):
-        summary.restarts, summary.last_restart = of_sidecars.restarts, of_sidecars.last_restart
+        summary.restarts = of_sidecars.restarts
+        summary.last_restart = of_sidecars.last_restart
         _main_containers(pod, summary, failures_first=failures_first)
     if (pod.get('metadata') or {}).get('deletionTimestamp'):
         if status.get('reason') == UNREACHABLE:
@@ -65,7 +67,8 @@ def _init_containers(spec: Obj, status: Obj, sidecars: set[Any], summary: Summar
         if sidecar:
             of_sidecars.count_restart(container)
         state = container.get('state') or {}
-        terminated, waiting = state.get('terminated'), state.get('waiting') or {}
+        terminated = state.get('terminated')
+        waiting = state.get('waiting') or {}
         if terminated and not terminated.get('exitCode'):
             continue
         if sidecar and container.get('started'):
@@ -82,7 +85,8 @@ def _init_containers(spec: Obj, status: Obj, sidecars: set[Any], summary: Summar
 
 
 def _main_containers(pod: Obj, summary: Summary, *, failures_first: bool) -> None:
-    running, failure = False, ''
+    running = False
+    failure = ''
     for container in reversed(status_of(pod).get('containerStatuses') or ()):
         summary.count_restart(container)
         state = container.get('state') or {}

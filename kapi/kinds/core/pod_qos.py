@@ -15,11 +15,13 @@ COMPUTE = ('cpu', 'memory')
 def qos_class(pod: Obj, gates: Gates = DEFAULT) -> str:
     """Guaranteed: limits = requests for cpu and memory everywhere; BestEffort: none anywhere; else Burstable."""
     spec = spec_of(pod)
-    guaranteed, best_effort = True, True
+    guaranteed = True
+    best_effort = True
     containers = (*(spec.get('containers') or ()), *(spec.get('initContainers') or ()))
     for container in (spec,) if 'resources' in spec and _decides(spec['resources'], gates) else containers:
         resources = container.get('resources') or {}
-        limits, requests = resources.get('limits') or {}, resources.get('requests') or {}
+        limits = resources.get('limits') or {}
+        requests = resources.get('requests') or {}
         for name in COMPUTE:
             limited = _positive(limits.get(name))
             best_effort = best_effort and not limited and not _positive(requests.get(name))

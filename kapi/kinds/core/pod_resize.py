@@ -73,7 +73,8 @@ def _whole_pod(resources: Field) -> None:
 
 
 def _container(container: Field, spec: Field) -> None:
-    resources, is_init = container['resources'], container.parent.key == 'initContainers'
+    resources = container['resources']
+    is_init = container.parent.key == 'initContainers'
     resizes_init = container.gates.is_open('InPlacePodVerticalScalingInitContainers')
     if is_init and container.get('restartPolicy') != 'Always' and container.changed:
         if not resizes_init:

@@ -31,7 +31,8 @@ def check_spec_update(spec: Field) -> None:
         if len(containers) != len(containers.stored):
             containers.forbidden('pod updates may not add or remove containers')
             return
-    deadline, tolerations = spec['activeDeadlineSeconds'], spec['tolerations']
+    deadline = spec['activeDeadlineSeconds']
+    tolerations = spec['tolerations']
     if deadline.old is not None:
         deadline.at_most(deadline.old, 'must be less than or equal to previous value')
         if not deadline.given:
@@ -65,7 +66,8 @@ def _fixed(spec: Obj, *, gated: bool) -> Obj:
 
 def _narrowed_placement(spec: Field) -> None:
     """A gated pod may be restricted to fewer nodes, never admitted to more."""
-    selector, terms = spec['nodeSelector'], spec['affinity']['nodeAffinity'][REQUIRED]['nodeSelectorTerms']
+    selector = spec['nodeSelector']
+    terms = spec['affinity']['nodeAffinity'][REQUIRED]['nodeSelectorTerms']
     if (selector.old or {}).items() - (selector.value or {}).items():
         selector.invalid('only additions to spec.nodeSelector are allowed (no mutations or deletions)')
     if not terms.old:
@@ -138,7 +140,8 @@ def _transitions(statuses: Field) -> None:
     """A container that will not be restarted stays terminated."""
     if not [status for status in statuses.old or () if 'terminated' in status.get('state', ())]:
         return
-    spec, ephemeral = statuses.parent.parent.get('spec'), statuses.key == 'ephemeralContainerStatuses'
+    spec = statuses.parent.parent.get('spec')
+    ephemeral = statuses.key == 'ephemeralContainerStatuses'
     if not ephemeral and can_restart_all(spec):
         return
     policy = 'Never' if ephemeral else spec.get('restartPolicy')
@@ -148,7 +151,8 @@ def _transitions(statuses: Field) -> None:
     must_exist = statuses.gates.is_open('ContainerRestartRules')
     alive = {status.get('name') for status in statuses if 'terminated' not in status['state']}
     for before in statuses.stored:
-        name, end = before.get('name'), before['state']['terminated']
+        name = before.get('name')
+        end = before['state']['terminated']
         restarts = should_restart({'restartPolicy': policy}, containers.get(name, {}), end['exitCode'].number)
         if end.given and name in alive and (not restarts or (must_exist and name not in containers)):
             before['state'].forbidden('may not be transitioned to non-terminated state')

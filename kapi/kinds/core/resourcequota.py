@@ -45,7 +45,8 @@ class ResourceQuotaStrategy(PlainStrategy):
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        scopes, requirements = spec['scopes'], spec['scopeSelector']['matchExpressions']
+        scopes = spec['scopes']
+        requirements = spec['scopeSelector']['matchExpressions']
         _amounts(spec['hard'])
         if set(scopes.value or ()) - SCOPES.keys():
             scopes.invalid('unsupported scope')
@@ -98,7 +99,8 @@ def _scopes(field: Field, scopes: set[str], hard: Field) -> None:
 
 
 def _requirement(requirement: Field) -> None:
-    operator, values = requirement['operator'], requirement['values']
+    operator = requirement['operator']
+    values = requirement['values']
     if requirement.get('scopeName') not in SCOPES:
         requirement['scopeName'].invalid('unsupported scope')
     elif requirement.get('scopeName') not in _VALUED and operator.value != 'Exists':
@@ -118,7 +120,8 @@ def _requirement(requirement: Field) -> None:
 
 def _used(limits: bool) -> Col:
     def cell(obj: Obj, _now: datetime) -> str:
-        hard, used = get_path(obj, 'status.hard') or {}, get_path(obj, 'status.used') or {}
+        hard = get_path(obj, 'status.hard') or {}
+        used = get_path(obj, 'status.used') or {}
         return ', '.join(
             f'{name}: {used.get(name, "0")}/{hard[name]}'
             for name in sorted(hard)

@@ -37,7 +37,8 @@ class SecretStrategy(FreezableStrategy):
                 data[key] = base64.b64encode(value.encode()).decode()
 
     def check(self, obj: Field) -> None:
-        data, kind = obj['data'], obj['type'].text
+        data = obj['data']
+        kind = obj['type'].text
         check_data_keys(data)
         if decoded_size(data) > MAX_BYTES:
             data.too_long(MAX_BYTES)

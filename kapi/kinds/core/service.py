@@ -67,7 +67,8 @@ class ServiceStrategy(PlainStrategy):
                     put_defaults(ingress, ipMode='VIP')
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
-        spec, before = ensure_spec(new), spec_of(old or {})
+        spec = ensure_spec(new)
+        before = spec_of(old or {})
         _keep_allocated(spec, before)
         address = spec.get('clusterIP')
         if not spec.get('clusterIPs') or (

@@ -48,7 +48,8 @@ def has_health_check(spec: Obj) -> bool:
 
 
 def check_service(obj: Field) -> None:
-    spec, notes = obj['spec'], obj['metadata']['annotations']
+    spec = obj['spec']
+    notes = obj['metadata']['annotations']
     if len({note.value for note in notes.present(_TOPOLOGY_HINTS, _TOPOLOGY_MODE)}) > 1:
         notes.entry(_TOPOLOGY_MODE).invalid(f'must match annotations[{_TOPOLOGY_HINTS}] when both are specified')
     spec['type'].choice('ClusterIP', 'ExternalName', 'LoadBalancer', 'NodePort')
@@ -77,7 +78,8 @@ def check_cluster_ips(obj: Field) -> None:
     spec = obj['spec']
     if not has_cluster_ip(spec.value):
         return
-    addresses, families = spec['clusterIPs'], spec['ipFamilies']
+    addresses = spec['clusterIPs']
+    families = spec['ipFamilies']
     spec['ipFamilyPolicy'].one_of('PreferDualStack', 'RequireDualStack', 'SingleStack')
     unique(families)
     for family in families:
@@ -137,7 +139,8 @@ def _traffic(spec: Field) -> None:
     spec['internalTrafficPolicy'].one_of('Cluster', 'Local')
     same = ('PreferSameZone', 'PreferSameNode') if spec.gates.is_open('PreferSameTrafficDistribution') else ()
     spec['trafficDistribution'].one_of('PreferClose', *same)
-    policy, port = spec['externalTrafficPolicy'], spec['healthCheckNodePort']
+    policy = spec['externalTrafficPolicy']
+    port = spec['healthCheckNodePort']
     if is_external(spec.value):
         policy.choice('Cluster', 'Local')
     elif policy:

@@ -191,7 +191,8 @@ def _flocker(source: Field) -> None:
 
 
 def _quobyte(source: Field) -> None:
-    registry, pairs = source['registry'], 'must be a host:port pair or multiple pairs separated by commas'
+    registry = source['registry']
+    pairs = 'must be a host:port pair or multiple pairs separated by commas'
     if not registry.require(pairs):
         return
     if len(source['tenant']) > 64:

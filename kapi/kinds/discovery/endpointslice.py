@@ -40,7 +40,8 @@ class EndpointSliceStrategy(BuiltinStrategy):
             endpoint.pop('deprecatedTopology', None)
 
     def check(self, obj: Field) -> None:
-        kind, ports = obj['addressType'], obj['ports']
+        kind = obj['addressType']
+        ports = obj['ports']
         kind.choice('FQDN', 'IPv4', 'IPv6')
         obj['endpoints'].max_items(ENDPOINTS_MAX)
         for endpoint in obj['endpoints']:

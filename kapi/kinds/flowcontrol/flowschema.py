@@ -56,7 +56,8 @@ class FlowSchemaStrategy(FlowControlStrategy):
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        precedence, level = spec['matchingPrecedence'], spec['priorityLevelConfiguration']['name']
+        precedence = spec['matchingPrecedence']
+        level = spec['priorityLevelConfiguration']['name']
         precedence.at_least(1, 'must be a positive value')
         precedence.at_most(PRECEDENCE_MAX, f'must not be greater than {PRECEDENCE_MAX}')
         if precedence.value == 1 and name_of(obj.value) != EXEMPT:

@@ -16,7 +16,9 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, name_of
 
 SHARES = 30
-QUEUES, HAND_SIZE, QUEUE_LENGTH = 64, 8, 50
+QUEUES = 64
+HAND_SIZE = 8
+QUEUE_LENGTH = 50
 QUEUES_MAX = 10_000_000
 HASH_BITS = 60
 """The bits of a flow's hash, which limit how many hands of queues can be told apart."""
@@ -37,7 +39,8 @@ class PriorityLevelConfigurationStrategy(FlowControlStrategy):
             put_defaults(spec['exempt'], nominalConcurrencyShares=0, lendablePercent=0)
 
     def check(self, obj: Field) -> None:
-        spec, kind = obj['spec'], obj['spec']['type']
+        spec = obj['spec']
+        kind = obj['spec']['type']
         _type(kind, 'Exempt', 'Limited')
         self.check_mandatory(obj, *(['exempt'] if name_of(obj.value) == EXEMPT else []))
         if (name_of(obj.value) == EXEMPT) != (kind.value == 'Exempt'):
@@ -59,7 +62,8 @@ def _type(kind: Field, *supported: str) -> None:
 
 
 def _response(response: Field) -> None:
-    kind, queuing = response['type'], response['queuing']
+    kind = response['type']
+    queuing = response['queuing']
     _type(kind, 'Queue', 'Reject')
     if kind.value == 'Reject':
         queuing.forbid('must be nil if limited.limitResponse.type is not Limited')
@@ -67,7 +71,8 @@ def _response(response: Field) -> None:
         for key in ('queueLengthLimit', 'queues', 'handSize'):
             queuing[key].positive('must be positive')
         queuing['queues'].at_most(QUEUES_MAX, f'must not be greater than {QUEUES_MAX}')
-        queues, hand = queuing['queues'].number, queuing['handSize']
+        queues = queuing['queues'].number
+        hand = queuing['handSize']
         hand.at_most(max(queues, 0), f'should not be greater than queues ({queues})')
         if 0 < hand.number <= queues and math.ceil(math.log2(queues) * hand.number) > HASH_BITS:
             bits = f'required entropy bits of deckSize {queues} and handSize {hand.number}'

@@ -38,7 +38,8 @@ class IngressStrategy(BuiltinStrategy):
                 host.matches(names.wildcard_subdomain if '*' in host else names.dns_subdomain)
 
     def check_create(self, obj: Field) -> None:
-        note, name = obj['metadata']['annotations'].entry(_CLASS_ANNOTATION), obj['spec']['ingressClassName']
+        note = obj['metadata']['annotations'].entry(_CLASS_ANNOTATION)
+        name = obj['spec']['ingressClassName']
         if note.given and name.given and note.value != name.value:
             note.at(f'annotations.{_CLASS_ANNOTATION}').invalid('must match `ingressClassName` when both are specified')
 
@@ -54,7 +55,8 @@ class IngressStrategy(BuiltinStrategy):
 
 
 def _path(path: Field) -> None:
-    kind, route = path['pathType'], path['path']
+    kind = path['pathType']
+    route = path['path']
     if not kind.given:
         kind.required('pathType must be specified')
         return
@@ -72,7 +74,8 @@ def _path(path: Field) -> None:
 
 
 def _backend(backend: Field) -> None:
-    service, resource = backend['service'], backend['resource']
+    service = backend['service']
+    resource = backend['resource']
     if service.given == resource.given:
         backend.holding('').invalid(
             'cannot set both resource and service backends'

@@ -28,7 +28,8 @@ class IngressClassStrategy(BuiltinStrategy):
         spec['controller'].name(formats.domain_prefixed_path)
         for parameters in spec.present('parameters'):
             check_reference(parameters)
-            scope, namespace = parameters['scope'], parameters['namespace']
+            scope = parameters['scope']
+            namespace = parameters['namespace']
             scope.one_of('Cluster', 'Namespace')
             if scope.value == 'Cluster':
                 namespace.forbid("`parameters.scope` is set to 'Cluster'")

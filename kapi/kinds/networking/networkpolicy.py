@@ -67,7 +67,8 @@ def _selectors(spec: Obj) -> int:
 
 def _port(port: Field) -> None:
     port['protocol'].one_of('TCP', 'UDP', 'SCTP')
-    start, end = port['port'], port['endPort']
+    start = port['port']
+    end = port['endPort']
     if start.given:
         start.port()
     if isinstance(start.value, int):

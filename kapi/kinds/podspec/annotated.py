@@ -96,11 +96,13 @@ def check_profiles_agree(pod: Field) -> None:
     """An annotation and the field that replaced it must name the same profile."""
     if not has_interpreted_annotation(pod.value):
         return
-    notes, spec = pod['metadata']['annotations'], pod['spec']
+    notes = pod['metadata']['annotations']
+    spec = pod['spec']
     shared = spec['securityContext']
     _agree('seccomp', notes[SECCOMP_POD], shared['seccompProfile'])
     for container in spec.each(*CONTAINER_LISTS):
-        name, own = container['name'].text, container['securityContext']
+        name = container['name'].text
+        own = container['securityContext']
         _agree('seccomp', notes[SECCOMP_CONTAINER + name], own['seccompProfile'])
         if spec['os'].get('name') != 'windows':
             profile = own['appArmorProfile'].holding(
@@ -133,12 +135,14 @@ def match_apparmor(pod: Obj, gates: Gates) -> Iterator[str]:
 
     Source: pkg/registry/core/pod/strategy.go.
     """
-    notes, spec = annotations_of(pod), pod['spec']
+    notes = annotations_of(pod)
+    spec = pod['spec']
     shared = spec.get('securityContext', {}).get('appArmorProfile')
     for container in () if 'os' in spec and spec['os'].get('name') == 'windows' else containers_of(spec):
         if not (notes or shared or 'securityContext' in container):
             continue
-        key, own = APPARMOR + container.get('name', ''), container.get('securityContext', {}).get('appArmorProfile')
+        key = APPARMOR + container.get('name', '')
+        own = container.get('securityContext', {}).get('appArmorProfile')
         if key not in notes:
             if (
                 (own or shared)

@@ -13,7 +13,9 @@ from kcore.contracts.certificates import KEY_TYPES
 
 
 def check_trust_bundle(source: Field) -> list[str]:
-    name, signer, selector = source['name'], source['signerName'], source['labelSelector']
+    name = source['name']
+    signer = source['signerName']
+    selector = source['labelSelector']
     if name.given and signer.given:
         source.invalid('only one of name and signerName may be used')
     elif name.given:
@@ -35,7 +37,8 @@ def check_pod_certificate(source: Field) -> list[str]:
     rules.check_signer(source['signerName'])
     rules.check_user_annotations(source['userAnnotations'])
     source['keyType'].exactly(*KEY_TYPES)
-    low, high = rules.LIFETIME_S_MIN, rules.lifetime_s_max(source['signerName'].text)
+    low = rules.LIFETIME_S_MIN
+    high = rules.lifetime_s_max(source['signerName'].text)
     source['maxExpirationSeconds'].at_least(low, f'if provided, maxExpirationSeconds must be >= {low}')
     source['maxExpirationSeconds'].at_most(high, f'if provided, maxExpirationSeconds must be <= {high}')
     paths = source.filled('credentialBundlePath', 'keyPath', 'certificateChainPath')

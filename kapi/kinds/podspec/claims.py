@@ -38,7 +38,8 @@ def check_used_claims(used: Field, spec: Field) -> None:
     listed = f': {", ".join(sorted(known))[:_LISTED_CHARS_MAX]}' if known else ' which is empty'
     requests: dict[str, set[str]] = {}
     for claim in used:
-        name, request = claim['name'].text, claim['request']
+        name = claim['name'].text
+        request = claim['request']
         if not name:
             claim.required()
             continue

@@ -23,7 +23,9 @@ _NOT_EPHEMERAL = 'cannot be set for an Ephemeral Container'
 
 def check_containers(spec: Field, volumes: Mapping[str, Obj]) -> None:
     spec.has('containers')
-    main, init, ephemeral = spec.each('containers'), spec.each('initContainers'), spec.each('ephemeralContainers')
+    main = spec.each('containers')
+    init = spec.each('initContainers')
+    ephemeral = spec.each('ephemeralContainers')
     for container in (*main, *init, *ephemeral):
         _container(container, volumes)
     unique((*main, *init, *ephemeral), 'name')
@@ -123,7 +125,8 @@ def _mount_options(mount: Field, container: Field) -> None:
     mount = mount.parent.holding(mount.value)  # the other errors lack the index
     for path in mount.filled('subPath', 'subPathExpr'):
         path.matches(formats.relative_path)
-    propagation, recursive = mount['mountPropagation'], mount['recursiveReadOnly']
+    propagation = mount['mountPropagation']
+    recursive = mount['recursiveReadOnly']
     propagation.one_of('Bidirectional', 'HostToContainer', 'None')
     if propagation.value == 'Bidirectional' and not container['securityContext']['privileged']:
         propagation.forbidden('Bidirectional mount propagation is available only to privileged containers')
@@ -136,7 +139,8 @@ def _mount_options(mount: Field, container: Field) -> None:
 
 
 def _devices(container: Field, volumes: Mapping[str, Obj]) -> None:
-    devices, mounts = container['volumeDevices'], container['volumeMounts']
+    devices = container['volumeDevices']
+    mounts = container['volumeMounts']
     if pod_spec_of(container).get('hostUsers') is False and devices.gates.is_open(_NO_DEVICES):
         devices.forbidden('when `hostUsers` is false')
     _disjoint(mounts, 'mountPath', devices, 'devicePath')
@@ -145,7 +149,8 @@ def _devices(container: Field, volumes: Mapping[str, Obj]) -> None:
         for device in repeated(devices, key):
             device[key].invalid('must be unique')
     for device in devices:
-        name, path = device['name'], device['devicePath']
+        name = device['name']
+        path = device['devicePath']
         name.require()
         if name.value not in volumes:
             name.not_found()

@@ -30,7 +30,8 @@ PROBES = ('livenessProbe', 'readinessProbe', 'startupProbe')
 _INIT_ANNOTATIONS = tuple(
     f'pod.{stage}.kubernetes.io/init-container{end}' for stage in ('alpha', 'beta') for end in ('s', '-statuses')
 )
-_HOST_LABEL, _PATH_PART = '[a-zA-Z0-9]+(?:-+[a-zA-Z0-9]+)*', '[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*'
+_HOST_LABEL = '[a-zA-Z0-9]+(?:-+[a-zA-Z0-9]+)*'
+_PATH_PART = '[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*'
 _IMAGE = re.compile(
     '(?![0-9a-f]{64}$)'  # that is an image's id
     rf'(?:(?:{_HOST_LABEL}(?:\.{_HOST_LABEL})*|\[[a-fA-F0-9:]+])(?::[0-9]+)?/)?{_PATH_PART}(?:/{_PATH_PART})*'

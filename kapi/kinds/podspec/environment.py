@@ -105,7 +105,8 @@ def check_field_ref(ref: Field, supported: Sequence[str]) -> None:
 
 
 def check_resource_ref(ref: Field, *, in_volume: bool) -> None:
-    resource, divisor = ref['resource'], ref['divisor']
+    resource = ref['resource']
+    divisor = ref['divisor']
     huge = resource.text.startswith(('limits.hugepages-', 'requests.hugepages-'))
     if (not in_volume or ref['containerName'].require()) and not huge:
         resource.choice(*_RESOURCES)

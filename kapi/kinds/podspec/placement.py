@@ -22,7 +22,9 @@ _NO_SELECTOR = 'must not be specified when labelSelector is not set'
 def check_tolerations(tolerations: Field) -> None:
     for toleration in tolerations:
         given = toleration.value
-        key, operator, value = given.get('key'), given.get('operator'), given.get('value')
+        key = given.get('key')
+        operator = given.get('operator')
+        value = given.get('value')
         if key:
             toleration.has_name('key', names.label_key)
         elif operator != 'Exists':
@@ -103,7 +105,8 @@ def _label_keys(term: Field) -> None:
             keys.forbidden(_NO_SELECTOR)
         for key in keys if selector.given else ():
             key.matches(names.label_key)
-    mismatched, uses = set(term.get('mismatchLabelKeys') or ()), _uses(selector)
+    mismatched = set(term.get('mismatchLabelKeys') or ())
+    uses = _uses(selector)
     for key in term['matchLabelKeys']:
         if uses[key.value] > 1:  # `merge_label_keys` has added one use
             Field(key.value, term, key.key).invalid(_IN_SELECTOR)
@@ -118,7 +121,8 @@ def _uses(selector: Field) -> Counter[str]:
 
 def merge_label_keys(pod: Obj, gates: Gates) -> None:
     """Turn the label keys of a new pod's terms into requirements. Source: pkg/registry/core/pod/strategy.go."""
-    labels, spec = labels_of(pod), Root(pod)['spec']
+    labels = labels_of(pod)
+    spec = Root(pod)['spec']
     spread = spec['topologySpreadConstraints'] if gates.is_open(_MERGED_SPREAD) else ()
     for term in (*pod_affinity_terms(spec['affinity']), *spread):
         for key in term.each('matchLabelKeys', 'mismatchLabelKeys'):
@@ -129,7 +133,8 @@ def merge_label_keys(pod: Obj, gates: Gates) -> None:
 
 
 def _unmerged_label_keys(constraint: Field) -> None:
-    keys, uses = constraint['matchLabelKeys'], _uses(constraint['labelSelector'])
+    keys = constraint['matchLabelKeys']
+    uses = _uses(constraint['labelSelector'])
     if keys and 'labelSelector' not in constraint:
         keys.forbidden(_NO_SELECTOR)
     for key in keys:

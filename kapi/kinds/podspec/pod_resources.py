@@ -27,7 +27,8 @@ def _stated(spec: Obj, side: Side, *lists: str) -> list[Obj]:
 
 def _of_containers(spec: Obj, side: Side) -> dict[str, str]:
     """What the containers need at once, written as they write it. Raises QuantityError."""
-    stated, found = _stated(spec, side, *_SUMMED), {}
+    stated = _stated(spec, side, *_SUMMED)
+    found = {}
     for name, total in pod_total({key: spec.get(key) for key in _SUMMED}, side, exactly).items():
         if is_pod_level(name):
             texts = [amounts[name] for amounts in stated if name in amounts]
@@ -42,11 +43,13 @@ def default_pod_resources(spec: Obj, *, thorough: bool) -> None:
     `thorough` also does so for a pod without limits, and limits each resource that all containers limit.
     """
     resources = spec.get('resources') or {}
-    limits, requests = resources.get('limits') or {}, resources.get('requests') or {}
+    limits = resources.get('limits') or {}
+    requests = resources.get('requests') or {}
     if not limits and not requests:
         return
     with contextlib.suppress(quantity.QuantityError):  # validation reports it
-        limited, requested = _of_containers(spec, 'limits'), _of_containers(spec, 'requests')
+        limited = _of_containers(spec, 'limits')
+        requested = _of_containers(spec, 'requests')
         limits = {k: v for k, v in limited.items() if k.startswith(HUGE_PAGES) and k not in requests} | limits
         if limits or thorough:
             from_limits = {k: v for k, v in limits.items() if is_pod_level(k)}

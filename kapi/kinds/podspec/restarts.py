@@ -6,13 +6,15 @@ from kapi.kinds.field import Field
 from kapi.kinds.rules import DECLARATIVE
 from kcore.meta.restarts import RESTART_ALL
 
-RULES_MAX, EXIT_CODES_MAX = 20, 255
+RULES_MAX = 20
+EXIT_CODES_MAX = 255
 
 
 def check_restarts(container: Field, *, init: bool) -> None:
     if not container.present('restartPolicy', 'restartPolicyRules'):
         return
-    policy, rules = container['restartPolicy'], container['restartPolicyRules']
+    policy = container['restartPolicy']
+    rules = container['restartPolicyRules']
     if not container.gates.is_open('containers have restart policies'):
         if init:
             policy.one_of('Always')

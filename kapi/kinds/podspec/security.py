@@ -85,7 +85,8 @@ def _shared(context: Field) -> None:
         _profile(profile)
     for options in context.present('windowsOptions'):
         options['gmsaCredentialSpecName'].if_set()
-        credentials, user = options['gmsaCredentialSpec'], options['runAsUserName']
+        credentials = options['gmsaCredentialSpec']
+        user = options['runAsUserName']
         if len(credentials) > 64 * 1024:
             credentials.invalid('gmsaCredentialSpec size must be under 64 KiB')
         if credentials.given and not credentials:
@@ -115,7 +116,8 @@ def _windows_user(text: str) -> names.Complaints:
 
 def _profile(profile: Field) -> None:
     what = 'seccomp' if profile.key == 'seccompProfile' else 'AppArmor'
-    kind, name = profile['type'], profile['localhostProfile']
+    kind = profile['type']
+    name = profile['localhostProfile']
     if kind.require(f'type is required when {profile.key} is set'):
         kind.one_of('Localhost', 'RuntimeDefault', 'Unconfined')
     if kind.value != 'Localhost':

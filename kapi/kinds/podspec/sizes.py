@@ -6,12 +6,18 @@ from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import containers_of
 from kapi.kinds.podspec.placement import pod_affinity_terms
 
-CONTAINERS_MAX, VOLUMES_MAX, MOUNTS_MAX, HOST_PORTS_MAX, TERMS_MAX = 128, 1_024, 4_096, 1_024, 100
+CONTAINERS_MAX = 128
+VOLUMES_MAX = 1_024
+MOUNTS_MAX = 4_096
+HOST_PORTS_MAX = 1_024
+TERMS_MAX = 100
 
 
 def check_sizes(spec: Field) -> None:
     given = spec.value
-    containers, mounts, ports = containers_of(given), 0, 0
+    containers = containers_of(given)
+    mounts = 0
+    ports = 0
     for container in containers:
         mounts += len(container.get('volumeMounts') or ())
         for port in container.get('ports') or ():

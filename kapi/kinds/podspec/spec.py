@@ -60,7 +60,8 @@ def _dns_policy(policy: Field) -> None:
 
 
 def _dns_config(config: Field) -> None:
-    servers, searches = config['nameservers'], config['searches']
+    servers = config['nameservers']
+    searches = config['searches']
     if not servers and config.parent.get('dnsPolicy') == 'None':
         return
     if len(servers) > 3:

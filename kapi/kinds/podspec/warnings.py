@@ -80,7 +80,8 @@ def warn_pod(pod: Field) -> None:
     for container in containers:
         warn_fractional_bytes(*container['resources'].present('limits', 'requests'))
         for variable in repeated(container['env'], 'name') if repeats(container.get('env') or (), 'name') else ():
-            name, value = variable['name'].text, variable['value'].text
+            name = variable['name'].text
+            value = variable['value'].text
             if f'$({name})' not in value or value == f'$({name})':
                 variable.warn(f'hides previous definition of "{name}", which may be dropped when using apply')
     ports = [port for container in containers for port in container.get('ports') or ()]
@@ -92,7 +93,8 @@ def warn_pod(pod: Field) -> None:
 
 def _placement(spec: Field) -> None:
     warn_keys(spec['nodeSelector'], DEPRECATED_NODE_LABELS)
-    node, spread = spec['affinity']['nodeAffinity'], spec['topologySpreadConstraints']
+    node = spec['affinity']['nodeAffinity']
+    spread = spec['topologySpreadConstraints']
     preferred = [weighted['preference'] for weighted in node[PREFERRED]]
     warn_node_terms((*node[REQUIRED]['nodeSelectorTerms'], *preferred))
     for value in (v for term in preferred for requirement in term['matchExpressions'] for v in requirement['values']):
@@ -106,7 +108,8 @@ def _placement(spec: Field) -> None:
 
 
 def _annotations(pod: Field, containers: Sequence[Field]) -> None:
-    notes, shared = pod['metadata']['annotations'], pod['spec']['securityContext']
+    notes = pod['metadata']['annotations']
+    shared = pod['spec']['securityContext']
     warn_keys(notes, _ANNOTATIONS)
     seccomp = {SECCOMP_POD: shared} | {SECCOMP_CONTAINER + c['name'].text: c['securityContext'] for c in containers}
     for key, context in seccomp.items():
@@ -140,7 +143,8 @@ def _volume(volume: Field) -> None:
     for source in volume.present(*_FILE_SOURCES):
         if 'items' not in source.value and 'sources' not in source.value:
             continue
-        title, parts = f'volume "{volume.get("name")}" ({_describe(source.key, source.value)})', source.get('sources')
+        title = f'volume "{volume.get("name")}" ({_describe(source.key, source.value)})'
+        parts = source.get('sources')
         if source.key != 'projected':
             files = [(item.get('path', ''), '') for item in source.get('items') or ()]
         else:
@@ -167,7 +171,8 @@ def _describe(key: str, source: Obj) -> str:
 def _overlaps(files: list[tuple[str, str]]) -> Iterator[str]:
     """Warnings about files whose paths contain each other. `files` holds each path, and where it comes from."""
     files = [(f'{bare}/', origin) for path, origin in files if (bare := path.rstrip('/'))]
-    outer, involved = '\0', set()
+    outer = '\0'
+    involved = set()
     for path, _ in sorted(files):
         if path.startswith(outer):
             involved |= {outer, path}
@@ -188,7 +193,9 @@ def _ports(ports: Sequence[Field]) -> None:
     by_number: dict[Hashable, list[Field]] = {}
     by_name: dict[str, Field] = {}
     for port in ports:
-        number, protocol, name = port.get('containerPort'), port.get('protocol'), port.get('name') or ''
+        number = port.get('containerPort')
+        protocol = port.get('protocol')
+        name = port.get('name') or ''
         if port.get('hostIP') and not port.get('hostPort'):
             shown = f'Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{port.get("hostIP")}'
             port.warn(f'hostIP set without hostPort: {{{shown}}}')
@@ -203,7 +210,8 @@ def _ports(ports: Sequence[Field]) -> None:
 
 
 def _clash(one: Obj, other: Obj) -> str:
-    numbers, addresses = {one.get('hostPort'), other.get('hostPort')}, {one.get('hostIP'), other.get('hostIP')}
+    numbers = {one.get('hostPort'), other.get('hostPort')}
+    addresses = {one.get('hostIP'), other.get('hostIP')}
     if len(numbers) == len(addresses) == 1:
         return 'duplicate'
     if None in numbers:

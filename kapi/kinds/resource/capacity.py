@@ -13,7 +13,9 @@ FRACTIONS = 'DRAFractionalCapacityRange'
 
 
 def check_policy(policy: Field, capacity: Field) -> None:
-    values, span, default = policy['validValues'], policy['validRange'], policy['default']
+    values = policy['validValues']
+    span = policy['validRange']
+    default = policy['default']
     if values and span.given:
         policy.forbidden(
             'exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time'
@@ -30,7 +32,8 @@ def _values(values: Field, default: Field, capacity: Field) -> None:
     for before, value in pairwise(values):
         if before.amount > value.amount:
             value.invalid('values must be sorted in ascending order')
-    options, exact = items(values, 10), values.gates.is_open(FRACTIONS)
+    options = items(values, 10)
+    exact = values.gates.is_open(FRACTIONS)
     for option in distinct(options, identity=lambda o: f'{o.amount.normalize():f}' if exact else str(_whole(o))):
         if option.amount > capacity.amount:
             option.invalid(f'option is larger than capacity value: {capacity.text}')
@@ -39,7 +42,8 @@ def _values(values: Field, default: Field, capacity: Field) -> None:
 
 
 def _range(span: Field, default: Field, capacity: Field) -> None:
-    low, high = span['min'], span['max']
+    low = span['min']
+    high = span['max']
     default = span['default'].holding(default.value)
     named = span.gates.is_open('errors of a capacity range name the default')
     for bound in span.present('min', 'max'):
@@ -61,7 +65,8 @@ def _range(span: Field, default: Field, capacity: Field) -> None:
 
 
 def _steps(span: Field, reached: list[Field], capacity: Field) -> None:
-    low, step = span['min'], span['step']
+    low = span['min']
+    step = span['step']
     if step.amount <= 0:
         step.invalid(POSITIVE)
         return

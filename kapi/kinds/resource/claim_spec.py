@@ -45,7 +45,8 @@ def request_names(spec: Field) -> set[str]:
 
 
 def check_spec(spec: Field) -> None:
-    devices, known = spec['devices'], request_names(spec)
+    devices = spec['devices']
+    known = request_names(spec)
     for request in distinct(items(devices['requests'], 32), 'name'):
         _request(request)
     for constraint in items(devices['constraints'], 32):
@@ -78,7 +79,8 @@ def check_reference(reference: Field, known: Collection[str]) -> None:
 
 def _request(request: Field) -> None:
     request['name'].matches(names.dns_label)
-    exactly, choices = request['exactly'], request['firstAvailable']
+    exactly = request['exactly']
+    choices = request['firstAvailable']
     if exactly.given and choices:
         request.wrong(f'null: {_ONE_FORM}, but multiple fields are set')
         if request.gates.is_open(DECLARATIVE):

@@ -59,7 +59,8 @@ class ResourceClaimStrategy(PlainStrategy):
             claim_spec.check_spec(obj['spec'])
 
     def check_status(self, status: Field) -> None:
-        claim, allocation = status.parent, status['allocation']
+        claim = status.parent
+        allocation = status['allocation']
         _reservations(status, deleted=deleting(claim.value))
         allocated = {*map(share_of, results_of(claim.value))}
         for report in distinct(list(status['devices']), 'deviceID', _shown):
@@ -137,7 +138,8 @@ def _report(report: Field, allocated: Collection[tuple[str, ...]]) -> None:
 
 def _interface_address(text: str) -> names.Complaints:
     plain = formats.without_leading_zeros(text)
-    network, address = formats.parse_cidr(plain), formats.parse_ip(plain.partition('/')[0])
+    network = formats.parse_cidr(plain)
+    address = formats.parse_ip(plain.partition('/')[0])
     if network is None or address is None:
         return ('must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)',)
     mapped = getattr(address, 'ipv4_mapped', None)

@@ -26,7 +26,8 @@ from kcore.meta import names
 from kcore.meta.devices import RESOURCESLICES
 from kcore.meta.objects import Obj
 
-_NUMBER, _WORD = '(0|[1-9][0-9]*+)', '[0-9a-zA-Z-]++'
+_NUMBER = '(0|[1-9][0-9]*+)'
+_WORD = '[0-9a-zA-Z-]++'
 _PRERELEASE = rf'(?!0[0-9]++(?![a-zA-Z-])){_WORD}'
 _VERSION = re.compile(rf'{_NUMBER}\.{_NUMBER}\.{_NUMBER}(-{_PRERELEASE}(\.{_PRERELEASE})*+)?(\+{_WORD}(\.{_WORD})*+)?')
 _PLACES = ('nodeName', 'nodeSelector', 'allNodes')
@@ -125,7 +126,8 @@ def _device(device: Field) -> None:
 
 def _entries(mapping: Field, shown_max: int) -> Iterator[tuple[Field, Field]]:
     """Cursors on the key and the value of each entry. Their paths show at most `shown_max` characters of the key."""
-    at_map, kept = mapping.gates.is_open('errors in keys of device maps name the map'), shown_max - 3
+    at_map = mapping.gates.is_open('errors in keys of device maps name the map')
+    kept = shown_max - 3
     for key, value in (mapping.value or {}).items():
         label = key if len(key) <= shown_max else f'{key[: (kept + 1) // 2]}...{key[-(kept // 2) :]}'
         entry = mapping.entry(label).holding(value)
@@ -137,7 +139,8 @@ def _attribute(attribute: Field) -> None:
         if value.key == 'version' and not _VERSION.fullmatch(value.text):
             value.invalid('must be a string compatible with semver.org spec 2.0.0')
         value.max_bytes(64)
-    count, why = len(attribute.present('bool', 'int', 'string', 'version')), 'exactly one value must be specified'
+    count = len(attribute.present('bool', 'int', 'string', 'version'))
+    why = 'exactly one value must be specified'
     if count > 1:
         attribute.invalid(why)
     elif not count:

@@ -60,7 +60,8 @@ def check_pool(name: Field) -> None:
 
 def check_qualified(name: Field, *, fully: bool = False) -> None:
     """Validate the name of an attribute or a capacity. Like upstream, this accepts any name with two slashes."""
-    parts, declarative = name.text.split('/'), name.gates.is_open(DECLARATIVE)
+    parts = name.text.split('/')
+    declarative = name.gates.is_open(DECLARATIVE)
     if not name and not declarative:
         name.required('name required')
         return
@@ -132,7 +133,8 @@ def check_taint(taint: Field) -> None:
 
 def check_binding_conditions(device: Field) -> None:
     """Validate the conditions that a device of a slice or of an allocation waits for."""
-    ready, failed = device['bindingConditions'], device['bindingFailureConditions']
+    ready = device['bindingConditions']
+    failed = device['bindingFailureConditions']
     for conditions, others in ((ready, failed), (failed, ready)):
         for condition in distinct(items(conditions, 4)):
             condition.matches(names.label_key)

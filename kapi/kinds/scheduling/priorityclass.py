@@ -29,7 +29,8 @@ class PriorityClassStrategy(PlainStrategy):
         new['metadata']['generation'] = 1  # upstream sets it and never raises it
 
     def check_create(self, obj: Field) -> None:
-        name, value = obj['metadata']['name'], obj['value']
+        name = obj['metadata']['name']
+        value = obj['value']
         if name.text.startswith(SYSTEM_PREFIX):
             if SYSTEM_CLASSES.get(name.text) != value.number or obj['globalDefault']:
                 name.forbidden(_RESERVED)

@@ -55,7 +55,8 @@ class CSIDriverStrategy(PlainStrategy):
             spec['attachRequired'].named('attachedRequired').invalid(IMMUTABLE)
 
     def warn(self, obj: Field) -> None:
-        requests, decided = obj['spec']['tokenRequests'], 'serviceAccountTokenInSecrets' in obj['spec']
+        requests = obj['spec']['tokenRequests']
+        decided = 'serviceAccountTokenInSecrets' in obj['spec']
         if requests and requests.changed and not decided and self.gates.is_open('CSIServiceAccountTokenSecrets'):
             obj.warn(
                 'spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent '

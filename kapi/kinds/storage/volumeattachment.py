@@ -32,7 +32,8 @@ class VolumeAttachmentStrategy(PlainStrategy):
             default_storage_source(inline)
 
     def check(self, obj: Field) -> None:
-        spec, source = obj['spec'], obj['spec']['source']
+        spec = obj['spec']
+        source = obj['spec']['source']
         spec['attacher'].require()
         spec['nodeName'].matches(names.dns_subdomain)
         source.require(_ONE_SOURCE)

@@ -28,7 +28,8 @@ class MigrationStrategy(PlainStrategy):
     unowned = STATUS_OWNS_NO_METADATA
 
     def check(self, obj: Field) -> None:
-        plural, group = obj['spec']['resource']['resource'], obj['spec']['resource']['group']
+        plural = obj['spec']['resource']['resource']
+        group = obj['spec']['resource']['group']
         if plural.require('resource is required to be set') and (complaints := names.dns_1035_label(plural.text)):
             plural.invalid(','.join(complaints))
         if group and (complaints := names.dns_subdomain(group.text)):
@@ -38,13 +39,15 @@ class MigrationStrategy(PlainStrategy):
         obj.immutable('spec')
 
     def check_status(self, status: Field) -> None:
-        version, conditions = status['resourceVersion'], status['conditions']
+        version = status['resourceVersion']
+        conditions = status['conditions']
         if version and not _VERSION.fullmatch(version.text):
             version.invalid(f'resource version is not well formed: {version.text}')
         check_conditions(conditions)
         if version.old and version.changed:
             version.invalid('field is immutable')
-        new, old = {'status': status.value}, {'status': status.old}
+        new = {'status': status.value}
+        old = {'status': status.old}
         if all(condition_is(new, end) for end in _ENDS):
             conditions.invalid('Both success and failed conditions cannot be true at the same time')
         for end, name in _ENDS.items():

@@ -34,9 +34,13 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
     creates = creates_missing(ctx, kind)
     config = await (_read_config(ctx, kind, options) if creates else read_part(ctx, kind, options, what=kind))
     write = ctx.write(options)
-    write.operation, write.recorded, write.replaces = 'Apply', True, True
+    write.operation = 'Apply'
+    write.recorded = True
+    write.replaces = True
     rules = stored_kind(kind)
-    registry, namespace, name = ctx.server.registry, namespace_of(ctx, kind), ctx.info.name
+    registry = ctx.server.registry
+    namespace = namespace_of(ctx, kind)
+    name = ctx.info.name
 
     async def transform(old: Obj | None) -> Obj:
         if old is not None and ctx.hides_built_ins and addons.is_untouched(old):

@@ -48,7 +48,8 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
     target = binding.get('target') or {}
     pods = ctx.server.catalog.find('', 'v1', 'pods')
     assert pods is not None
-    now, gates = ctx.server.env.clock.wall(), ctx.server.gates
+    now = ctx.server.env.clock.wall()
+    gates = ctx.server.gates
     copied = ('annotations', 'labels') if gates.is_open('PodTopologyLabelsAdmission') else ('annotations',)
 
     async def transform(pod: Obj) -> Obj:
@@ -70,7 +71,8 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
 
 
 def _check(pod: Obj, binding: Obj, name: str) -> None:
-    meta, given = pod['metadata'], binding['metadata']
+    meta = pod['metadata']
+    given = binding['metadata']
     check_uid(PODS, binding, pod)
     if given.get('resourceVersion') not in {None, '', meta['resourceVersion']}:
         raise Conflict.of(PODS, name, MODIFIED)

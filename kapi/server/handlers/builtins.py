@@ -24,7 +24,8 @@ from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_o
 
 async def yields(ctx: Context, kind: Kind, namespace: str, name: str) -> bool:
     """Whether an untouched built-in object has this name, and the user may update it."""
-    r, registry = kind.resource, ctx.server.registry
+    r = kind.resource
+    registry = ctx.server.registry
     stored = registry.cache.peek(registry.key(kind, namespace, name))
     if stored is None or not addons.is_untouched(stored.glance()):
         return False
@@ -96,7 +97,8 @@ def _replaced_by(ctx: Context, kind: Kind, stored: Obj) -> Obj | None:
 
 
 async def _restore(ctx: Context, kind: Kind, wanted: Obj, uid: str) -> None:
-    env, wanted = ctx.server.env, clone(wanted)
+    env = ctx.server.env
+    wanted = clone(wanted)
     rules = Exchange((env.new_uid(), env.clock.wall()))
     write = Write(SYSTEM, WriteOptions(field_manager=addons.MANAGER), rules=rules, admitted=True)
     _record(ctx, kind, wanted, write)

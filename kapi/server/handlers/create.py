@@ -16,7 +16,8 @@ async def create(ctx: Context, kind: Kind) -> Reply:
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     obj = await read_object(ctx, kind, options)
     ctx.new_name = name_of(obj)
-    write, rules = ctx.write(options), stored_kind(kind)
+    write = ctx.write(options)
+    rules = stored_kind(kind)
     namespace = ctx.info.namespace if kind.resource.namespaced else ''
     if await builtins.yields(ctx, rules, namespace, ctx.new_name):
         entry = await builtins.displace(ctx, rules, namespace, to_stored(kind, obj), write)

@@ -50,12 +50,15 @@ async def delete(ctx: Context, kind: Kind) -> Reply:
 async def _delete_unreadable(ctx: Context, kind: Kind, namespace: str, options: DeleteOptions) -> Reply:
     """Remove an object that the server has skipped, without admission and finalizers."""
     ctx.annotations['apiserver.k8s.io/unsafe-delete-ignore-read-error'] = ''
-    r, name, verb = kind.resource, ctx.info.name, 'unsafe-delete-ignore-read-errors'
+    r = kind.resource
+    name = ctx.info.name
+    verb = 'unsafe-delete-ignore-read-errors'
     question = Attributes(ctx.user, verb, r.group, r.version, r.plural, '', namespace, name)
     decision = await ctx.server.authz.decide(question)
     if decision.verdict != 'allow':
         raise Forbidden.on(r, name, f'not permitted to do "{verb}", reason: {decision.reason}')
-    storage, key = ctx.server.storage, ctx.server.registry.key(stored_kind(kind), namespace, name)
+    storage = ctx.server.storage
+    key = ctx.server.registry.key(stored_kind(kind), namespace, name)
     if isinstance(storage, EncryptedStorage) and await storage.discard(key, dry_run=options.dry_run):
         return Reply(orjson.dumps(_success(kind, {'metadata': {'name': name}})))
     await ctx.server.registry.get(stored_kind(kind), namespace, name)

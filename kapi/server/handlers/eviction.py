@@ -56,7 +56,8 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
     """
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     eviction = await read_object(ctx, kind, options, what=EVICTIONS, alike='policy/v1beta1')
-    name, namespace = ctx.info.name, ctx.info.namespace
+    name = ctx.info.name
+    namespace = ctx.info.namespace
     if eviction['metadata'].get('name') != name:
         raise BadRequest('name in URL does not match name in Eviction object')
     eviction = await admit(ctx, kind, EVICTIONS.resource, eviction, options=options)
@@ -150,7 +151,9 @@ def _budget_of(ctx: Context, pod: Obj) -> Obj | None:
 
 async def _take_permission(ctx: Context, budget: Obj, pod: Obj, options: WriteOptions) -> None:
     """Use up one of the budget's allowed disruptions. Raises TooManyRequests if none is left."""
-    name, namespace, pod_name = name_of(budget), namespace_of(budget), name_of(pod)
+    name = name_of(budget)
+    namespace = namespace_of(budget)
+    pod_name = name_of(pod)
     now = format_time(ctx.server.env.clock.wall())
 
     async def transform(budget: Obj) -> Obj:
@@ -187,7 +190,8 @@ def _shortage(budget: Obj, gates: Gates) -> str:
     if not gates.is_open('refused evictions name the condition of the budget'):
         return counts
     condition = get_condition(budget, 'DisruptionAllowed') or {}
-    reason, message = condition.get('reason'), condition.get('status') == 'False' and condition.get('message')
+    reason = condition.get('reason')
+    message = condition.get('status') == 'False' and condition.get('message')
     if message and reason == 'SyncFailed':
         return f'{_REFUSES} because it failed sync: {message}'
     if healthy <= wanted:

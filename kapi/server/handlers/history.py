@@ -146,8 +146,10 @@ async def _history(ctx: Context, path: str) -> Obj:
 
 
 async def _diff(ctx: Context) -> Obj:
-    reader, namespace = _reader(ctx), text(ctx.info.query, 'namespace')
-    start, end = _time(ctx, reader, 'from'), _time(ctx, reader, 'to', reader.now)
+    reader = _reader(ctx)
+    namespace = text(ctx.info.query, 'namespace')
+    start = _time(ctx, reader, 'from')
+    end = _time(ctx, reader, 'to', reader.now)
     if start > end:
         raise BadRequest(f'from ({time_text(start)}) is later than to ({time_text(end)})')
     known = {
@@ -177,9 +179,12 @@ async def _diff(ctx: Context) -> Obj:
 
 
 async def _timeline(ctx: Context) -> Obj:
-    reader, history = _reader(ctx), ctx.server.history
-    since, until = _time(ctx, reader, 'since', reader.now - 3600 * SECOND), _time(ctx, reader, 'until', FOREVER)
-    limit, namespace = _count(ctx, 'limit', 1_000, MILESTONES_MAX), text(ctx.info.query, 'namespace')
+    reader = _reader(ctx)
+    history = ctx.server.history
+    since = _time(ctx, reader, 'since', reader.now - 3600 * SECOND)
+    until = _time(ctx, reader, 'until', FOREVER)
+    limit = _count(ctx, 'limit', 1_000, MILESTONES_MAX)
+    namespace = text(ctx.info.query, 'namespace')
     loop = asyncio.get_running_loop()
     deadline = loop.time() + _count(ctx, 'wait', 0, WAIT_S_MAX)
     while True:
@@ -195,16 +200,19 @@ async def _timeline(ctx: Context) -> Obj:
             async with asyncio.timeout_at(deadline):
                 await asyncio.sleep(POLL_PAUSE_S)
                 await activity.wait()
-        since, reader = max(since, reader.now - SKEW_MAX), _reader(ctx)
+        since = max(since, reader.now - SKEW_MAX)
+        reader = _reader(ctx)
 
 
 async def as_of(ctx: Context, kind: Kind) -> Reply:
     """An authorized get or list, at a past time. Raises BadRequest, Expired, Forbidden, NotFound, Unavailable."""
-    info, reader = ctx.info, _reader(ctx)
+    info = ctx.info
+    reader = _reader(ctx)
     if info.verb not in {'get', 'list'} or info.subresource not in {'', 'status'}:
         raise BadRequest('asOf applies only to a get or a list of objects')
     ref = Ref(_recorded(reader, kind), info.namespace if kind.resource.namespaced else '', info.name)
-    at, matches = _time(ctx, reader, 'asOf'), select(kind, list_options(info.query)).matches
+    at = _time(ctx, reader, 'asOf')
+    matches = select(kind, list_options(info.query)).matches
     await _may_see_content(reader, ref)
     await reader.history.settle()
     entries: list[Entry] = []

@@ -26,7 +26,8 @@ def pick_container(pod: Obj, query: Query) -> str:
     """The container asked for, or the only one. Raises BadRequest with the choice."""
     spec = spec_of(pod)
     groups = [[c['name'] for c in spec.get(k) or ()] for k in ('containers', 'initContainers', 'ephemeralContainers')]
-    name, pod_name = text(query, 'container'), pod['metadata']['name']
+    name = text(query, 'container')
+    pod_name = pod['metadata']['name']
     if not name:
         default = (pod['metadata'].get('annotations') or {}).get('kubectl.kubernetes.io/default-container')
         if len(groups[0]) == 1 and not groups[1] and not groups[2]:
@@ -48,7 +49,8 @@ def check_ready(pod: Obj, container: str, *, previous: bool) -> None:
     lists = ('containerStatuses', 'initContainerStatuses', 'ephemeralContainerStatuses')
     found = next((c for k in lists for c in status.get(k) or () if c['name'] == container), None)
     name = pod['metadata']['name']
-    state, last = (found or {}).get('state') or {}, (found or {}).get('lastState') or {}
+    state = (found or {}).get('state') or {}
+    last = (found or {}).get('lastState') or {}
     if previous:
         if 'terminated' not in last:
             raise BadRequest(f'previous terminated container "{container}" in pod "{name}" not found')

@@ -45,7 +45,8 @@ async def patch(ctx: Context, kind: Kind) -> Reply:
     if media_of(ctx) == APPLY:
         return await apply(ctx, kind)
     options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)
-    change, write = await read_patch(ctx, kind, options), ctx.write(options)
+    change = await read_patch(ctx, kind, options)
+    write = ctx.write(options)
     # Sharing the rest with the stored pod saves its copy and every later comparison: a tenth of the request.
     write.replaces = shares = kind.strategy.spares_equal_parts and write.rules is WHOLE and change.is_of_metadata()
 
@@ -67,7 +68,8 @@ async def read_patch(ctx: Context, kind: Kind, options: WriteOptions, *, what: K
 
     Raises UnsupportedMediaType, BadRequest. The function also raises InvalidObject and TooLarge.
     """
-    media, target = media_of(ctx), what or kind
+    media = media_of(ctx)
+    target = what or kind
     accepted = BUILT_IN if ctx.server.schemas.builtin(kind.resource) else (JSON_PATCH, MERGE_PATCH, APPLY)
     if media not in accepted:
         listed = ', '.join(accepted)
@@ -158,7 +160,8 @@ class Patch:
         # Merge patches share what they leave alone, and that has passed the schema before.
         kept = {k: new[k] for k in ('spec', 'status') if old.get(k) and new.get(k) is old[k]}
         refused = ', '.join(strict) if self.validation == 'Strict' else ''
-        rest, meta = new | {k: {} for k in kept}, new.get('metadata')
+        rest = new | {k: {} for k in kept}
+        meta = new.get('metadata')
         managed = meta.get('managedFields') if type(meta) is dict else None
         if keeps_managers := managed and managed is old['metadata'].get('managedFields'):
             rest['metadata'] = new['metadata'] | {'managedFields': None}

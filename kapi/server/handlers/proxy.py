@@ -86,7 +86,8 @@ async def _is_confined(ctx: Context) -> bool:
 
 
 async def _network_of(ctx: Context, pod: Obj, scheme: str) -> PodNetwork:
-    name, agent = pod['metadata']['name'], await node_url(ctx, pod)
+    name = pod['metadata']['name']
+    agent = await node_url(ctx, pod)
     if agent is None:
         raise BadRequest(f'pod {name} does not have a host assigned')
     address = tunnel.address_of(URL(agent), ctx.server.kubelets.tls)
@@ -95,7 +96,8 @@ async def _network_of(ctx: Context, pod: Obj, scheme: str) -> PodNetwork:
 
 def _at(ctx: Context, scheme: str, address: str, port: int | str) -> Target:
     """The target for an address that is not known to be a pod's. Raises BadRequest, Unavailable."""
-    url, pods = f'{scheme}://{_host(address)}:{port}', ctx.server.pods
+    url = f'{scheme}://{_host(address)}:{port}'
+    pods = ctx.server.pods
     try:
         return Target(url, pods.network_of(address, scheme) if address in pods.private else None)
     except OSError as e:
@@ -131,7 +133,8 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
         ports = [p for p in ports if named.port in {p.get('name'), str(p['port'])}]
     if not ports or (len(ports) > 1 and not named.port):
         raise Unavailable(f'no service port "{named.port}" found for service "{named.name}"')
-    endpoints, confined = await _get(ctx, 'endpoints', ctx.info.namespace, named.name), await _is_confined(ctx)
+    endpoints = await _get(ctx, 'endpoints', ctx.info.namespace, named.name)
+    confined = await _is_confined(ctx)
     found = [
         (address, port['port'])
         for subset in endpoints.get('subsets') or ()

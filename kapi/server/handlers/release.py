@@ -17,7 +17,8 @@ FINDINGS_MAX = 2_000
 
 async def route(ctx: Context) -> Reply:
     """Raises BadRequest for a wish that cannot be fulfilled."""
-    server, asked = ctx.server, (ctx.raw.method, ctx.info.path)
+    server = ctx.server
+    asked = (ctx.raw.method, ctx.info.path)
     address = server.config.advertise or server.config.listen
     if asked == ('GET', PATH):
         return Reply(orjson.dumps(server.choice))

@@ -25,7 +25,8 @@ from kcore.meta.times import format_time
 
 def attributes_of(spec: Obj, user: User) -> Attributes:
     """The authorization attributes that a valid review asks about."""
-    resource, path = spec.get('resourceAttributes'), spec.get('nonResourceAttributes')
+    resource = spec.get('resourceAttributes')
+    path = spec.get('nonResourceAttributes')
     if path is not None:
         return Attributes(user, path.get('verb') or '', path=path.get('path') or '')
     assert resource is not None
@@ -101,7 +102,8 @@ async def token(ctx: Context, review: Obj) -> Reply:
         found = await bearer.identify(str(spec['token']), spec.get('audiences') or bearer.audiences)
         error = 'invalid bearer token'
     except BadToken as e:
-        found, error = None, f'[invalid bearer token, {e}]'
+        found = None
+        error = f'[invalid bearer token, {e}]'
     if spec['token'].startswith(' ') and ctx.server.config.anonymous_auth:  # upstream finds no token in its header
         found = Identified(ANONYMOUS, tuple(spec.get('audiences') or bearer.audiences))
     review['status'] = {'user': {}, **review.get('status', {}), 'error': error}

@@ -55,7 +55,8 @@ async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
         options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)
         return await _written(ctx, kind, scale, ctx.write(options), await read_patch(ctx, kind, options, what=SCALES))
     write = ctx.write(apply_options(ctx))
-    write.operation, write.recorded = 'Apply', True
+    write.operation = 'Apply'
+    write.recorded = True
     config = await read_part(ctx, kind, write.options, what=SCALES)
 
     def applied(before: Obj) -> Obj:
@@ -69,7 +70,8 @@ async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change:
 
     Managed fields and admission see the Scale, not the object.
     """
-    registry, namespace = ctx.server.registry, namespace_of(ctx, kind)
+    registry = ctx.server.registry
+    namespace = namespace_of(ctx, kind)
 
     async def transform(obj: Obj) -> Obj:
         before = with_managers(scale, scale_of(kind, scale, obj), obj)

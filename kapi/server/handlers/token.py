@@ -32,7 +32,8 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     """Issue a token for a ServiceAccount. Raises InvalidObject, NotFound, BadRequest, Conflict."""
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     request = await read_object(ctx, kind, options, what=TOKEN_REQUESTS)
-    namespace, name = ctx.info.namespace, ctx.info.name
+    namespace = ctx.info.namespace
+    name = ctx.info.name
     meta = request['metadata']
     place(kind, request, namespace)
     if meta.get('name') not in {None, '', name}:
@@ -81,7 +82,9 @@ async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) ->
     """The objects to which the token is bound. For a pod, its node is included."""
     if not ref:
         return ()
-    kind_name, name, uid = str(ref.get('kind')), str(ref.get('name') or ''), str(ref.get('uid') or '')
+    kind_name = str(ref.get('kind'))
+    name = str(ref.get('name') or '')
+    uid = str(ref.get('uid') or '')
     resource = _BINDABLE.get((ref.get('apiVersion') or 'v1', kind_name))
     if resource is None:
         group, _, version = str(ref.get('apiVersion') or '').rpartition('/')

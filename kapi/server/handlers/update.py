@@ -22,12 +22,14 @@ async def update(ctx: Context, kind: Kind) -> Reply:
     """Replace an object. Raises NotFound, unless the kind creates on update (Lease, Event)."""
     options = write_options(ctx.info.query, 'UpdateOptions', ctx.user_agent)
     wanted = await read_object(ctx, kind, options)
-    name, namespace = ctx.info.name, namespace_of(ctx, kind)
+    name = ctx.info.name
+    namespace = namespace_of(ctx, kind)
     place(kind, wanted, namespace)
     check_name(wanted, name)
     write = ctx.write(options)
     write.replaces = True
-    stored, rules = to_stored(kind, wanted), stored_kind(kind)
+    stored = to_stored(kind, wanted)
+    rules = stored_kind(kind)
     versions = copies(stored)
 
     async def transform(old: Obj) -> Obj:

@@ -22,14 +22,17 @@ from kcore.contracts.simulation import PREFIX, is_simulated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, name_of, spec_of
 
-NODES, PODS = '/registry/nodes/', '/registry/pods/'
+NODES = '/registry/nodes/'
+PODS = '/registry/pods/'
 _HISTORY_FIELDS = ('metadata.namespace', 'metadata.name', 'spec.nodeName')
 """The fields by which the usage history can be selected, in the order of the fields of `Subject`."""
 
 
 async def get(ctx: Context, kind: Kind) -> Reply:
     """Get the metrics of one node or pod. Raises NotFound if it does not exist or has no metrics yet."""
-    measured, namespace, name = _measured(ctx, kind), ctx.info.namespace, ctx.info.name
+    measured = _measured(ctx, kind)
+    namespace = ctx.info.namespace
+    name = ctx.info.name
     obj = (await ctx.server.registry.get(measured, namespace, name, any_version=True)).obj
     found = await _metrics(ctx, kind, [obj])
     if not found:

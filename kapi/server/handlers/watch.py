@@ -243,15 +243,20 @@ class _Stream:
             if size > CHUNK_BYTES:
                 await self.response.write(b''.join(chunk))
                 await pieces.turn()
-                chunk, size = [], 0
+                chunk = []
+                size = 0
         if self.options.initial_events and self.options.bookmarks:
             chunk.append(self._bookmark(self.watcher.progress, {INITIAL_END: 'true'}))
         if chunk:
             await self.response.write(b''.join(chunk))
 
     async def _follow(self) -> None:
-        write, take, time = self.response.write, self.watcher.take, self.loop.time
-        transport, cache, faults = self.ctx.raw.transport, self.ctx.server.cache, self.ctx.server.faults
+        write = self.response.write
+        take = self.watcher.take
+        time = self.loop.time
+        transport = self.ctx.raw.transport
+        cache = self.ctx.server.cache
+        faults = self.ctx.server.faults
         while not cache.closing:
             taken = await take()
             if taken and self._webhook is not None:

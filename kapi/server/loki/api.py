@@ -53,7 +53,8 @@ async def loki(ctx: Context) -> Reply | web.StreamResponse:
 
 class _Request:
     def __init__(self, ctx: Context, search: Search) -> None:
-        self._ctx, self._search = ctx, search
+        self._ctx = ctx
+        self._search = search
         self._totals = Counter(streams=0, chunks=0, entries=0, bytes=0)
         self.warnings: set[str] = set()
 
@@ -82,7 +83,9 @@ class _Request:
         return Nodes(self._ctx, queries, self.warnings)
 
     async def _query(self, *, instant: bool) -> Obj:
-        search, given, query = self._search, self._ctx.info.query, parse(self._search.query)
+        search = self._search
+        given = self._ctx.info.query
+        query = parse(self._search.query)
         if isinstance(query, LogQuery):
             if instant:
                 raise QueryError('log queries are not supported as an instant query type: use a range query')

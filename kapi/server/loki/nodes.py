@@ -27,7 +27,8 @@ class Nodes:
 
     def __init__(self, ctx: Context, queries: Sequence[LogQuery], warnings: set[str]) -> None:
         """warnings: a list to which `ask_all` and `lines` add."""
-        self._ctx, self._queries = ctx, queries
+        self._ctx = ctx
+        self._queries = queries
         self.warnings = warnings
 
     def names(self) -> list[str]:
@@ -61,7 +62,8 @@ class Nodes:
 
         Raises QueryError, Forbidden; Unavailable if no node answers.
         """
-        search, turns = await self.permitted(search), asyncio.Semaphore(NODES_AT_ONCE)
+        search = await self.permitted(search)
+        turns = asyncio.Semaphore(NODES_AT_ONCE)
 
         async def one(name: str) -> bool:
             async with turns:
@@ -81,7 +83,9 @@ class Nodes:
     async def lines(self, search: Search) -> tuple[list[Entry], dict[str, dict[str, int]]]:
         """The first lines in the direction of the search, and for a tail the positions of each node."""
         entries: list[Entry] = []
-        positions, horizons, sign = {}, [], 1 if search.forward else -1
+        positions = {}
+        horizons = []
+        sign = 1 if search.forward else -1
 
         def take(name: str, answer: Obj) -> None:
             entries.extend(answer.get('entries', ()))

@@ -31,7 +31,8 @@ async def samples(nodes: Nodes, metric: Metric, search: Search) -> dict[Key, lis
                 raise QueryError(TOO_MANY_SERIES)
 
     await nodes.ask_all(replace(search, kind='samples'), take)
-    found, total = defaultdict(list), 0
+    found = defaultdict(list)
+    total = 0
     values: dict[Key, str] = {}
     for point, time in enumerate(search.points):
         if point in changes or not point:

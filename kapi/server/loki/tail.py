@@ -35,7 +35,8 @@ LATE = 3600 * SECOND
 
 class Tail:
     def __init__(self, ctx: Context, search: Search) -> None:
-        self._ctx, self._nodes = ctx, Nodes(ctx, [parse_logs(search.query)], set())
+        self._ctx = ctx
+        self._nodes = Nodes(ctx, [parse_logs(search.query)], set())
         self._search = replace(search, kind='tail', end=TIME_MAX, forward=False)
         self._began = nanoseconds(ctx.server.env.clock.wall())
         self._sink: websockets.Sink = web.StreamResponse(headers={'Content-Type': 'application/x-ndjson'})
@@ -86,7 +87,9 @@ class Tail:
             answer, warnings = await self._nodes.ask(name, search)
             if await self._nodes.permitted(search) != search:  # the user's rights changed while the node waited
                 continue
-            entries, news, reported = (answer or {}).get('entries', ()), set(warnings) - reported, set(warnings)
+            entries = (answer or {}).get('entries', ())
+            news = set(warnings) - reported
+            reported = set(warnings)
             if entries or news:
                 await self._send(entries, news)
             if answer is None:

@@ -47,7 +47,8 @@ class Denied(StorageError):
 
 class Client:
     def __init__(self, settings: Settings, env: Env) -> None:
-        self._settings, self._env = settings, env
+        self._settings = settings
+        self._env = env
         pair = (settings.cert, settings.key or settings.cert) if settings.cert else None
         self._identity = Identity(env, pair, (settings.ca,)) if settings.ca else None
         self._channel: Channel | None = None
@@ -102,7 +103,8 @@ class Client:
     ) -> bytes:
         backoff = Backoff(0.02, 0.25, self._env.rng)
         while asyncio.get_running_loop().time() < deadline:
-            channel, token = None, None
+            channel = None
+            token = None
             try:
                 channel = await self._open(deadline)
                 token = self._token
@@ -125,7 +127,9 @@ class Client:
 
     async def watch(self, key: bytes, end: bytes, revision: int) -> AsyncGenerator[list[messages.Change], None]:
         """Changes from `revision` on. Ends when the member fails or a login was due. Raises Compacted, Denied."""
-        channel, token, request = None, None, messages.watch_request(key, end, revision)
+        channel = None
+        token = None
+        request = messages.watch_request(key, end, revision)
         try:
             channel = await self._open(None)
             token = self._token
@@ -154,7 +158,8 @@ class Client:
 
     def _recover(self, e: Exception, channel: Channel | None, token: bytes | None) -> None:
         """Prepare the next attempt. Raises StorageError if it would fail in the same way."""
-        text, user = str(e), self._settings.user
+        text = str(e)
+        user = self._settings.user
         if isinstance(e, GrpcError):
             if text.endswith(STALE_TOKEN):
                 if not user:

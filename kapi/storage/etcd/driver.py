@@ -43,7 +43,8 @@ UNUSABLE = {'copying': 'are an unfinished copy; repeat `kctl store move`', 'left
 
 class EtcdStorage:
     def __init__(self, url: SplitResult, env: Env) -> None:
-        self.settings, self._env = parse(url), env
+        self.settings = parse(url)
+        self._env = env
         self.client = Client(self.settings, env)
         self.keyspace = Keyspace(self.client, self.settings, env)
         self._root = self.settings.prefix.encode()
@@ -77,7 +78,8 @@ class EtcdStorage:
         return self._versioned(found.items[0])
 
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
-        first, revision = self._key(prefix), rv and self._revision(rv)
+        first = self._key(prefix)
+        revision = rv and self._revision(rv)
         start, end = max(first, self._key(after) + b'\0'), first + b'\xff'  # UTF-8 has no such byte
         found = await self.client.range(start, end, limit=limit, revision=revision, patience_s=LIST_S)
         items = [self._versioned(item) for item in found.items]
@@ -106,7 +108,8 @@ class EtcdStorage:
         return await self.keyspace.head() + self._offset
 
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
-        scope, after = self._key(prefix), self._revision(from_rv)
+        scope = self._key(prefix)
+        after = self._revision(from_rv)
         try:
             async with contextlib.aclosing(self.keyspace.changes(after)) as watch:
                 async for changes in watch:

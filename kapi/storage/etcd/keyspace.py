@@ -38,7 +38,9 @@ class State(BaseModel, frozen=True):
 
 class Keyspace:
     def __init__(self, client: Client, settings: Settings, env: Env) -> None:
-        self._client, self._settings, self._env = client, settings, env
+        self._client = client
+        self._settings = settings
+        self._env = env
         registry = settings.prefix.encode() + b'/registry'
         self._head, self._state, self._objects, self._end = (registry + s for s in (b'.head', b'.state', b'/', b'0'))
         self.state: State | None = None
@@ -64,7 +66,8 @@ class Keyspace:
         erasure = messages.delete(self._objects, self._end) if erase else b''
         revision = await self.commit(erasure + messages.put(self._state, state.model_dump_json().encode()))
         assert revision is not None
-        self.state, self.floor = state, revision
+        self.state = state
+        self.floor = revision
 
     async def objects(self) -> int:
         return await self._client.count(self._objects, self._end)
@@ -89,7 +92,9 @@ class Keyspace:
 
     async def commit(self, transaction: bytes) -> int | None:
         """Run a transaction. Returns its revision, or None if a comparison failed. Raises Replaced."""
-        mark, before, doubts = b'%x' % self._env.rng.getrandbits(64), self._seen, []
+        mark = b'%x' % self._env.rng.getrandbits(64)
+        before = self._seen
+        doubts = []
         request = messages.unchanged(self._state, self.floor) + transaction + messages.put(self._head, mark)
         reply = await self._client.call(messages.TXN, request, on_doubt=lambda: doubts.append(True))
         revision = messages.txn_reply(reply)

@@ -8,9 +8,13 @@ from kcore import protobuf
 from kcore.etcd import messages as pb
 from kcore.etcd.methods import METHODS
 
-RANGE, TXN, COMPACT = METHODS['KV/Range'].path, METHODS['KV/Txn'].path, METHODS['KV/Compact'].path
-WATCH, GRANT = METHODS['Watch/Watch'].path, METHODS['Lease/LeaseGrant'].path
-AUTHENTICATE, STATUS = METHODS['Auth/Authenticate'].path, METHODS['Maintenance/Status'].path
+RANGE = METHODS['KV/Range'].path
+TXN = METHODS['KV/Txn'].path
+COMPACT = METHODS['KV/Compact'].path
+WATCH = METHODS['Watch/Watch'].path
+GRANT = METHODS['Lease/LeaseGrant'].path
+AUTHENTICATE = METHODS['Auth/Authenticate'].path
+STATUS = METHODS['Maintenance/Status'].path
 
 
 class KeyValue(NamedTuple):
@@ -91,7 +95,8 @@ def status_reply(data: bytes) -> dict[str, Any]:
     Member ids are hexadecimal, as etcdctl prints them.
     """
     status = pb.StatusResponse.FromString(data)
-    member, leader = status.header.member_id, status.leader
+    member = status.header.member_id
+    leader = status.leader
     return {
         'member': f'{member:x}',
         'leader': f'{leader:x}' if leader else None,

@@ -42,7 +42,9 @@ def parse(url: SplitResult) -> Settings:
             raise ValueError(f'the parameter {name} is empty')
         if NEEDS.get(name, name) not in query:
             raise ValueError(f'the parameter {name} needs the parameter {NEEDS[name]}')
-    prefix, compact, deadline = url.path.rstrip('/'), query.get('compact', 'auto'), query.get('deadline_s', '10')
+    prefix = url.path.rstrip('/')
+    compact = query.get('compact', 'auto')
+    deadline = query.get('deadline_s', '10')
     if '/registry' in prefix:
         raise ValueError('the prefix must not contain /registry, where other clusters keep their objects')
     if compact not in ('auto', 'always', 'never'):

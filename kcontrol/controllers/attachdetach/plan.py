@@ -38,7 +38,8 @@ def wanted(pods: Iterable[Obj], claim: Lookup, volume: Lookup, drivers: Mapping[
 
 def _attachment(driver: str, handle: str, node: str, volume: str) -> Obj:
     spec = {'attacher': driver, 'nodeName': node, 'source': {'persistentVolumeName': volume}}
-    api, kind = VOLUMEATTACHMENTS.api_version, VOLUMEATTACHMENTS.kind
+    api = VOLUMEATTACHMENTS.api_version
+    kind = VOLUMEATTACHMENTS.kind
     return {'apiVersion': api, 'kind': kind, 'metadata': {'name': attachment_name(driver, handle, node)}, 'spec': spec}
 
 

@@ -43,7 +43,8 @@ def nodes_of_attachment(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[st
     one = new if new is not None else old
     if one is None:
         return ()
-    own, held = str(get_path(one, 'spec.nodeName')), c.get(PERSISTENTVOLUMES, volume_of(one))
+    own = str(get_path(one, 'spec.nodeName'))
+    held = c.get(PERSISTENTVOLUMES, volume_of(one))
     if new is not None or held is None:
         return (own,)
     return {own, *_nodes_of(c, _users(c, held))}
@@ -119,7 +120,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 def _given_up(c: Ctx, node: Obj | None, still: Iterable[Obj]) -> list[Obj]:
     """The attachments to detach by force, because their unready node has not unmounted them within UNMOUNT_S."""
-    now, known = c.env.clock.monotonic(), c.state.setdefault('unmounting', {})
+    now = c.env.clock.monotonic()
+    known = c.state.setdefault('unmounting', {})
     name = name_of(node) if node is not None else ''
     since = known[name] = {name_of(one): known.get(name, {}).get(name_of(one), now) for one in still}
     if node is None or condition_is(node, 'Ready'):
@@ -157,7 +159,8 @@ def _tell_failures(c: Ctx, pods: Iterable[Obj], attachments: Iterable[Obj], volu
     """Report each attach error once, as an event on the pods that use the volume."""
     told: dict[str, object] = c.state.setdefault('told', {})
     for one in attachments:
-        error, held = get_path(one, 'status.attachError'), volume(volume_of(one))
+        error = get_path(one, 'status.attachError')
+        held = volume(volume_of(one))
         if held is None or not error or told.get(name_of(one)) == error:
             continue
         told[name_of(one)] = error

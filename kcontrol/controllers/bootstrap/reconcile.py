@@ -15,7 +15,9 @@ from kcore.meta.objects import Obj, deleting, name_of, namespace_of
 from kcore.meta.times import parse_time
 
 TYPE = 'bootstrap.kubernetes.io/token'
-NAMESPACE, PUBLIC, CLUSTER_INFO = 'kube-system', 'kube-public', 'cluster-info'
+NAMESPACE = 'kube-system'
+PUBLIC = 'kube-public'
+CLUSTER_INFO = 'cluster-info'
 
 
 def field(secret: Obj, name: str) -> str:
@@ -45,7 +47,8 @@ def signatures(content: str, secrets: Iterable[Obj], now: datetime) -> dict[str,
     """Entries of cluster-info: one for each token that may sign and has not expired."""
     found: dict[str, str] = {}
     for secret in secrets:
-        token_id, key = field(secret, 'token-id'), field(secret, 'token-secret')
+        token_id = field(secret, 'token-id')
+        key = field(secret, 'token-secret')
         left = expires_in_s(secret, now)
         usable = re.fullmatch(r'[a-z0-9]{6}', token_id) and name_of(secret) == f'bootstrap-token-{token_id}'
         if usable and key and field(secret, 'usage-bootstrap-signing') == 'true' and (left is None or left > 0):

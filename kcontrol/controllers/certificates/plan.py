@@ -67,7 +67,8 @@ def alternatives(request: x509.CertificateSigningRequest) -> x509.SubjectAlterna
 
 def check(csr: Obj, request: x509.CertificateSigningRequest) -> None:
     """Raise NotSignable if the request breaks a rule of its signer."""
-    signer, usages = csr['spec']['signerName'], frozenset(csr['spec'].get('usages') or ())
+    signer = csr['spec']['signerName']
+    usages = frozenset(csr['spec'].get('usages') or ())
     common, groups = names(request)
     if signer == CLIENT:
         if odd := sorted(usages - _CLIENT_USAGES[0]):
@@ -149,7 +150,8 @@ def expired_in_s(csr: Obj, certificate: x509.Certificate | None, now: datetime) 
     waits: list[float] = []
     for condition in conditions:
         at = condition.get('lastUpdateTime') or condition.get('lastTransitionTime')
-        kind, moment = condition.get('type'), parse_time(at) if at else created
+        kind = condition.get('type')
+        moment = parse_time(at) if at else created
         if kind in ('Denied', 'Failed') or (kind == 'Approved' and issued):
             waits.append(_left(moment, APPROVED_S if kind == 'Approved' else DENIED_S, now))
     if waits and certificate is not None:

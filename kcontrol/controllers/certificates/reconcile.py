@@ -131,7 +131,8 @@ async def sign(c: Ctx, key: str) -> Result | None:
 
 def _signer(c: Ctx) -> Authority | None:
     """The signing authority, read from its files each time because it rotates. Raises BadAuthority, OSError."""
-    cert, key = c.config.cluster_signing_cert_file, c.config.cluster_signing_key_file
+    cert = c.config.cluster_signing_cert_file
+    key = c.config.cluster_signing_key_file
     if cert is None or key is None:
         return None
     return authority(c.env.disk.read(cert), c.env.disk.read(key))

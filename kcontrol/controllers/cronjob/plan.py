@@ -147,7 +147,8 @@ def with_active(status: Obj, job: Obj) -> Obj:
 
 def _status(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, tuple[Note, ...]]:
     """The CronJob's status (active Jobs and last success) as its Jobs show it, and the events to emit."""
-    old, by_uid = status_of(cron), {uid_of(j): j for j in jobs}
+    old = status_of(cron)
+    by_uid = {uid_of(j): j for j in jobs}
     notes: list[Note] = []
     for ref in old.get('active') or ():
         job = by_uid.get(ref.get('uid'))
@@ -177,7 +178,8 @@ def _latest(stamps: Iterable[str | None]) -> str:
 
 def _history(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, ...]:
     """Finished Jobs beyond the limits, oldest first."""
-    spec, doomed = cron['spec'], []
+    spec = cron['spec']
+    doomed = []
     for kind, limit in (
         ('Complete', spec.get('successfulJobsHistoryLimit', 3)),
         ('Failed', spec.get('failedJobsHistoryLimit', 1)),

@@ -50,7 +50,8 @@ class Schedule:
         if isinstance(self._times, cron.Every):
             return first + (end - first) // self._times.delay * self._times.delay
         # The latest moment that has a time between itself and the end comes just before that time.
-        before, none = first - _SECOND, end
+        before = first - _SECOND
+        none = end
         while none - before > _SECOND:
             middle = before + (none - before) / 2
             following = self.next(middle)

@@ -76,7 +76,8 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
     """Plan one pass over a DaemonSet. `pods` are those it has claimed, and `revision_hash` is that of its template."""
     if deleting(ds):
         return Plan((), (), (), None)
-    placed, work = group(pods), _Nodes()
+    placed = group(pods)
+    work = _Nodes()
     wanted = {name_of(n): fits(ds, n) for n in nodes}
     surge, unavailable = bounds(ds, sum(should for should, _ in wanted.values()))
     for name, (should, may_stay) in wanted.items():
@@ -128,7 +129,10 @@ class _Rollout:
     """Replace pods of older templates."""
 
     def __init__(self, ds: Obj, revision_hash: str, now: datetime, homes: dict[str, list[Obj]], work: _Nodes) -> None:
-        self._hash, self._now, self._homes, self._work = revision_hash, now, homes, work
+        self._hash = revision_hash
+        self._now = now
+        self._homes = homes
+        self._work = work
         self._min_ready_s = int(ds['spec'].get('minReadySeconds') or 0)
         self._going = {id(p) for p in [*work.delete, *work.failed]}
 
@@ -149,7 +153,8 @@ class _Rollout:
 
     def replace(self, most: int) -> None:
         """Delete old pods; unavailable ones at once, others as long as at most `most` are missing."""
-        missing, candidates = 0, []
+        missing = 0
+        candidates = []
         for pods in self._homes.values():
             pair = self._pair(pods)
             old, new = pair if pair is not None else (None, None)
@@ -165,7 +170,8 @@ class _Rollout:
 
     def surge(self, most: int) -> None:
         """Create new pods beside old ones, at most `most` at a time; an old one goes when the new one is available."""
-        surging, candidates = 0, []
+        surging = 0
+        candidates = []
         for name, pods in self._homes.items():
             pair = self._pair(pods)
             old, new = pair if pair is not None else (None, None)
@@ -185,7 +191,8 @@ class _Rollout:
 
 def plan_status(ds: Obj, nodes: Iterable[Obj], pods: Iterable[Obj], revision_hash: str, now: datetime) -> Obj:
     """The DaemonSet's complete new status."""
-    placed, min_ready_s = group(pods), int(ds['spec'].get('minReadySeconds') or 0)
+    placed = group(pods)
+    min_ready_s = int(ds['spec'].get('minReadySeconds') or 0)
     desired = current = misplaced = ready = updated = available = 0
     for node in nodes:
         should, _ = fits(ds, node)

@@ -57,7 +57,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     revisions, newest = found
     candidates = [*c.owned(PODS, ds), *c.orphans(PODS, namespace_of(ds))]
     pods = await carry_out(c, plan_claim(ds, candidates), ds, DAEMONSETS, PODS)
-    nodes, mark = c.list(NODES), hash_of(newest)
+    nodes = c.list(NODES)
+    mark = hash_of(newest)
     c.pace(key, len(nodes) + len(candidates))
     step = plan(ds, nodes, pods, mark, c.now())
     due, wait = _paced(c, ds, step.failed)

@@ -47,7 +47,8 @@ def is_current(rs: Obj, deployment: Obj) -> bool:
 
     A template that 0.2.0 stored may be served as it is, while a set made from it is normalised. Then the hash decides.
     """
-    template, collisions = deployment['spec']['template'], int(status_of(deployment).get('collisionCount') or 0)
+    template = deployment['spec']['template']
+    collisions = int(status_of(deployment).get('collisionCount') or 0)
     return same_template(rs, template) or (
         _is_normal(spec_of(rs).get('template') or {})
         and not _is_normal(template)

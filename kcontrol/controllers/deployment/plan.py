@@ -127,7 +127,8 @@ def _scales(view: View, sizes: rollout.Sizes) -> tuple[Scale, ...]:
 
 def _with_revision(view: View, step: Plan) -> Plan:
     """Keep the newest set's annotations and revision right (a roll back gives an old set a new revision)."""
-    new, d = view.new, view.deployment
+    new = view.new
+    d = view.deployment
     if new is None:
         return step
     wanted = history.new_set_annotations(d, new, history.next_revision(view.old))

@@ -59,7 +59,8 @@ def _old_pods_left(c: Ctx, old: Iterable[Obj]) -> bool:
 
 async def _write(c: Ctx, view: View, step: Plan) -> Obj | None:
     """Carry the pass out. Returns the Deployment as it is now; None when the pass must start over."""
-    d, new = view.deployment, view.new
+    d = view.deployment
+    new = view.new
     updated = await c.patch(REPLICASETS, new, step.update_new) if new is not None and step.update_new else None
     if step.create is not None and not await _create(c, view, step.create):
         return None

@@ -13,8 +13,11 @@ from kcore.meta.objects import Obj, get_condition, name_of, spec_of, status_of
 from kcore.meta.times import format_time, parse_time
 
 NO_DEADLINE = 2**31 - 1
-AVAILABLE, PROGRESSING, FAILURE = 'Available', 'Progressing', 'ReplicaFailure'
-DONE, TIMED_OUT = 'NewReplicaSetAvailable', 'ProgressDeadlineExceeded'
+AVAILABLE = 'Available'
+PROGRESSING = 'Progressing'
+FAILURE = 'ReplicaFailure'
+DONE = 'NewReplicaSetAvailable'
+TIMED_OUT = 'ProgressDeadlineExceeded'
 Text = tuple[str, str, str]
 """(status, reason, message) of a condition."""
 

@@ -98,7 +98,8 @@ async def follow_rules(c: Ctx, key: str) -> Result | None:
         return _next_pass(await _evict(c, key, {}))
     if not c.caught_up(key, PODS):
         return BEHIND
-    taint, generation = spec_of(rule)['taint'], rule['metadata']['generation']
+    taint = spec_of(rule)['taint']
+    generation = rule['metadata']['generation']
     reported = get_condition(rule, plan.CONDITION) or {}
     if taint['effect'] != 'NoExecute' and reported.get('observedGeneration') == generation:
         return None
@@ -114,7 +115,9 @@ async def follow_rules(c: Ctx, key: str) -> Result | None:
         allocated = sum(_selects(rule, result) for claim in claims for result in results_of(claim))
         state, reason, message = plan.forecast(_published(c, rule), allocated, [pod for pod, _ in doomed.values()])
     else:
-        state, reason, message = 'False', 'OtherEffect', 'Eviction only happens for the NoExecute effect.'
+        state = 'False'
+        reason = 'OtherEffect'
+        message = 'Eviction only happens for the NoExecute effect.'
     draft = {'status': deepcopy(status_of(rule))}
     set_condition(draft, plan.CONDITION, state, c.now(), reason=reason)
     (get_condition(draft, plan.CONDITION) or {}).update(message=message, observedGeneration=generation)

@@ -27,7 +27,9 @@ def services_of_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 def _shown(pod: Obj) -> tuple[object, ...]:
     """What a Service's endpoints show of a pod."""
-    spec, status, meta = spec_of(pod), status_of(pod), pod['metadata']
+    spec = spec_of(pod)
+    status = status_of(pod)
+    meta = pod['metadata']
     ready = [x.get('status') for x in status.get('conditions') or () if x.get('type') == 'Ready']
     return (
         meta.get('labels'),

@@ -23,7 +23,8 @@ from kcore.meta.podresources import long_running
 CAPACITY = 1_000
 """Addresses in one Endpoints object; more are cut off and the object says so."""
 OVER_CAPACITY = 'endpoints.kubernetes.io/over-capacity'
-MANAGED_LABEL, MANAGER = 'endpoints.kubernetes.io/managed-by', 'endpoint-controller'
+MANAGED_LABEL = 'endpoints.kubernetes.io/managed-by'
+MANAGER = 'endpoint-controller'
 _FIELDS = ('addresses', 'notReadyAddresses')
 
 Port = tuple[str, int, str, str]

@@ -43,7 +43,8 @@ def _gone(c: Ctx) -> set[str]:
     workers=5,
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
-    service, held = c.get(SERVICES, key), c.get(ENDPOINTS, key)
+    service = c.get(SERVICES, key)
+    held = c.get(ENDPOINTS, key)
     if service is None:
         if held is not None and (ours(held) or key in _gone(c)):
             await _drop(c, held)
@@ -54,7 +55,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     pods = pods_of(c, service)
     c.pace(key, len(pods), weight=5)
-    wanted, triggered = plan(service, pods), trigger_time(c, service, pods)
+    wanted = plan(service, pods)
+    triggered = trigger_time(c, service, pods)
     if held is None:
         if triggered:
             wanted['metadata']['annotations'] = {**annotations_of(wanted), TRIGGER_TIME: triggered}

@@ -41,7 +41,8 @@ class Plan:
 
 
 def endpoint(pod: Obj, service: Obj, zone: str) -> Obj:
-    ready, ending = is_pod_ready(pod), deleting(pod)
+    ready = is_pod_ready(pod)
+    ending = deleting(pod)
     found: Obj = {
         'addresses': [pod['status']['podIP']],
         'conditions': {
@@ -112,7 +113,9 @@ class _Group:
     """Slices and endpoints that share their ports."""
 
     def __init__(self, service: Obj, ports: tuple[Port, ...], endpoints: dict[str, Obj], slices: list[Obj]) -> None:
-        self._service, self._ports, self._slices = service, ports, slices
+        self._service = service
+        self._ports = ports
+        self._slices = slices
         self._left = dict(endpoints)
         self.create: list[Obj] = []
         self.update: list[tuple[Obj, Obj]] = []

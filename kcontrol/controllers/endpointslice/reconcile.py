@@ -53,7 +53,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     if not c.caught_up(key, ENDPOINTSLICES):
         return Result(CATCH_UP_S)
-    pods, nodes = pods_of(c, service), c.informer(NODES).store
+    pods = pods_of(c, service)
+    nodes = c.informer(NODES).store
     c.pace(key, len(pods), weight=3)
     hosts = {spec_of(pod).get('nodeName') or '' for pod in pods}
     zones = {name: labels_of(nodes.get(name) or {}).get(ZONE, '') for name in hosts}
@@ -93,7 +94,8 @@ def _count(c: Ctx, key: str, there: Iterable[Obj], step: Plan) -> None:
     changes = {name_of(piece): change for piece, change in step.update}
     dropped = {name_of(piece) for piece in step.delete}
     kept = [{**s, **changes.get(name_of(s), {})} for s in there if name_of(s) not in dropped]
-    after, before = [*kept, *step.create], _members(there)
+    after = [*kept, *step.create]
+    before = _members(there)
     now = _members(after)
     c.figures.observe(ENDPOINTS_ADDED, len(now - before))
     c.figures.observe(ENDPOINTS_REMOVED, len(before - now))
@@ -103,7 +105,8 @@ def _count(c: Ctx, key: str, there: Iterable[Obj], step: Plan) -> None:
 
 def _tally(c: Ctx, key: str, counts: tuple[int, int, int] | None) -> None:
     """Replace one Service's share of the totals."""
-    shares, totals = c.state.setdefault('shares', {}), c.state.setdefault('totals', [0, 0, 0])
+    shares = c.state.setdefault('shares', {})
+    totals = c.state.setdefault('totals', [0, 0, 0])
     before = shares.pop(key, (0, 0, 0))
     if counts:
         shares[key] = counts

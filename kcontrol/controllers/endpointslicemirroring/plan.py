@@ -54,13 +54,15 @@ def slices(endpoints: Obj) -> list[Obj]:
 
 def plan(endpoints: Obj | None, service: Obj | None, there: Iterable[Obj]) -> Plan:
     """Plan the mirrored slices of an Endpoints object. `there` are the slices that this controller manages for it."""
-    spare, changed = sorted(there, key=name_of), []
+    spare = sorted(there, key=name_of)
+    changed = []
     for piece in slices(endpoints) if endpoints is not None and mirrored(endpoints, service) else ():
         if held := next((one for one in spare if _same(one, piece)), None):
             spare.remove(held)
         else:
             changed.append(piece)
-    create, update = [], []
+    create = []
+    update = []
     for piece in changed:
         family = [one for one in spare if one['addressType'] == piece['addressType']]  # which never changes
         if held := min(family, key=lambda one: one.get('ports') != piece['ports'], default=None):

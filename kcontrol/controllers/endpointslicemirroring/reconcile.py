@@ -33,7 +33,8 @@ def of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 async def reconcile(c: Ctx, key: str) -> Result | None:
     if not c.caught_up(key, ENDPOINTSLICES):
         return Result(CATCH_UP_S)
-    endpoints, service = c.get(ENDPOINTS, key), c.get(SERVICES, key)
+    endpoints = c.get(ENDPOINTS, key)
+    service = c.get(SERVICES, key)
     namespace, name = split_key(key)
     mine = from_labels({SERVICE_LABEL: name, MANAGED_LABEL: MANAGER})
     step = plan(endpoints, service, selected(c, ENDPOINTSLICES, namespace, mine))

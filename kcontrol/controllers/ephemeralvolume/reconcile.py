@@ -42,7 +42,8 @@ def claims_for(pod: Obj) -> list[Obj]:
         meta = {k: given[k] for k in ('labels', 'annotations') if given.get(k)}
         meta |= {'name': f'{name_of(pod)}-{volume["name"]}', 'namespace': namespace_of(pod)}
         meta['ownerReferences'] = [owner_ref(pod, PODS)]
-        api, kind = PERSISTENTVOLUMECLAIMS.api_version, PERSISTENTVOLUMECLAIMS.kind
+        api = PERSISTENTVOLUMECLAIMS.api_version
+        kind = PERSISTENTVOLUMECLAIMS.kind
         made.append({'apiVersion': api, 'kind': kind, 'metadata': meta, 'spec': spec_of(template)})
     return made
 

@@ -16,7 +16,8 @@ from kclient.model import Propagation
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
-FOREGROUND, ORPHAN = 'foregroundDeletion', 'orphan'
+FOREGROUND = 'foregroundDeletion'
+ORPHAN = 'orphan'
 
 OwnerState = Literal['solid', 'waiting', 'absent']
 
@@ -174,7 +175,8 @@ def _wait_in_foreground(graph: Graph, node: Node) -> list[Action]:
 
 def _waits_for_itself(graph: Graph, node: Node) -> bool:
     """Whether the owners that wait for `node`, and theirs in turn, include it. Owners are fewer than dependents."""
-    seen, ahead = set[str](), [node]
+    seen = set[str]()
+    ahead = [node]
     while ahead:
         blocker = ahead.pop()
         for owner in map(graph.nodes.get, owner_uids(blocker)):

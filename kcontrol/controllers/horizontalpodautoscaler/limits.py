@@ -16,7 +16,8 @@ from datetime import datetime
 from kcore.meta.objects import Obj
 
 DOWN_WINDOW_S = 300
-UP_FACTOR, UP_LEAST = 2, 4
+UP_FACTOR = 2
+UP_LEAST = 4
 UP_POLICIES = (
     {'type': 'Percent', 'value': 100, 'periodSeconds': 15},
     {'type': 'Pods', 'value': 4, 'periodSeconds': 15},
@@ -79,8 +80,10 @@ def window_s(behavior: Obj, side: str) -> int:
 
 def stabilize(past: Past, behavior: Obj | None, current: int, desired: int, now: datetime) -> tuple[int, Verdict]:
     """Stabilise a recommendation: scale up only to the lowest, and down only to the highest one within the window."""
-    plain, behavior = behavior is None, behavior or {}
-    up_s, down_s = window_s(behavior, 'scaleUp'), window_s(behavior, 'scaleDown')
+    plain = behavior is None
+    behavior = behavior or {}
+    up_s = window_s(behavior, 'scaleUp')
+    down_s = window_s(behavior, 'scaleDown')
     ages = [((now - at).total_seconds(), n) for at, n in past.recommendations]
     lowest = min([desired, *(n for age, n in ages if age < up_s)])
     highest = max([desired, *(n for age, n in ages if age < down_s)])
@@ -100,7 +103,8 @@ def stabilize(past: Past, behavior: Obj | None, current: int, desired: int, now:
 def limit(past: Past, spec: Obj, current: int, desired: int, now: datetime) -> tuple[int, Verdict]:
     """Limit a recommendation by the rates of the policies, and by minReplicas and maxReplicas."""
     behavior = spec.get('behavior')
-    low, high = int(spec.get('minReplicas', 1)), int(spec['maxReplicas'])
+    low = int(spec.get('minReplicas', 1))
+    high = int(spec['maxReplicas'])
     if desired > current:
         rate = max(current, _up_limit(past, behavior, current, now))
         if desired > min(high, rate):
@@ -127,7 +131,8 @@ def _up_limit(past: Past, behavior: Obj | None, current: int, now: datetime) -> 
         return max(UP_FACTOR * current, UP_LEAST)
     proposals: list[int] = []
     for policy in policies(behavior, 'scaleUp'):
-        period, value = int(policy['periodSeconds']), int(policy['value'])
+        period = int(policy['periodSeconds'])
+        value = int(policy['value'])
         start = current - _recent(past.ups, period, now) + _recent(past.downs, period, now)
         # Whole hundredths, so that 10 % of 10 is 1 and not 1.0000000000000002.
         proposals.append(start + value if policy['type'] == 'Pods' else -(-start * (100 + value) // 100))
@@ -137,7 +142,8 @@ def _up_limit(past: Past, behavior: Obj | None, current: int, now: datetime) -> 
 def _down_limit(past: Past, behavior: Obj, current: int, now: datetime) -> int:
     proposals: list[int] = []
     for policy in policies(behavior, 'scaleDown'):
-        period, value = int(policy['periodSeconds']), int(policy['value'])
+        period = int(policy['periodSeconds'])
+        value = int(policy['value'])
         start = current - _recent(past.ups, period, now) + _recent(past.downs, period, now)
         proposals.append(start - value if policy['type'] == 'Pods' else math.trunc(start * (100 - value) / 100))
     return _select(rules(behavior, 'scaleDown'), proposals, current, most=min, least=max)

@@ -33,7 +33,8 @@ from kcore.meta.objects import Obj, name_of
 from kcore.meta.selectors import from_label_selector, go_selector
 from kcore.meta.times import parse_time
 
-RESOURCE, CUSTOM = '/apis/metrics.k8s.io/v1beta1', '/apis/custom.metrics.k8s.io/v1beta2'
+RESOURCE = '/apis/metrics.k8s.io/v1beta1'
+CUSTOM = '/apis/custom.metrics.k8s.io/v1beta2'
 EXTERNAL = '/apis/external.metrics.k8s.io/v1beta1'
 _FIELDS = {
     'Resource': 'resource',
@@ -148,7 +149,8 @@ def _resource(
     target: Target, source: Obj, samples: Mapping[str, Sample], container: str, rest: tuple[Tolerances, datetime]
 ) -> Proposal:
     tolerances, now = rest
-    resource, goal = str(source['name']), source.get('target') or {}
+    resource = str(source['name'])
+    goal = source.get('target') or {}
     groups = group(target.pods, samples, cpu=resource == 'cpu', now=now)
     if goal.get('averageUtilization') is None:
         wanted = quantity.milli(goal['averageValue'])
@@ -198,7 +200,8 @@ async def _pod_samples(client: Client, target: Target, metric: Obj) -> dict[str,
 
 
 async def _object_usage(client: Client, target: Target, source: Obj, found: Discovery) -> int:
-    ref, metric = source['describedObject'], source['metric']
+    ref = source['describedObject']
+    metric = source['metric']
     resource = found.find(str(ref.get('apiVersion') or 'v1'), str(ref['kind']))
     if resource is None:
         raise NoMetric(f'unknown kind {ref.get("kind")!r}')
@@ -246,7 +249,8 @@ def _refusal(code: int, path: str, raw: bytes) -> str:
         return str(orjson.loads(raw)['message'])
     except (orjson.JSONDecodeError, KeyError, TypeError):
         parts = path.split('/')
-        group, resource = parts[2], parts[6] if len(parts) > 6 else parts[-1]
+        group = parts[2]
+        resource = parts[6] if len(parts) > 6 else parts[-1]
         if code == 404 and group == CUSTOM.split('/')[2]:
             return f'no custom metrics API ({group}) registered'
         text = raw[:200].decode('utf-8', 'replace').strip()

@@ -15,7 +15,8 @@ from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, condition_is, set_condition, status_of
 from kcore.meta.times import format_time
 
-NO_SELECTOR, AMBIGUOUS = 'SelectorRequired', 'AmbiguousSelector'
+NO_SELECTOR = 'SelectorRequired'
+AMBIGUOUS = 'AmbiguousSelector'
 AT_ZERO = 'ScaledToZero'
 _TOO_FEW = 'Current number of replicas below Spec.MinReplicas'
 
@@ -63,7 +64,8 @@ def plan(
 ) -> Plan:
     """Plan one pass of an autoscaler, and add to `past`. `current` is the replicas of the target's scale."""
     spec = hpa['spec']
-    low, high = int(spec.get('minReplicas', 1)), int(spec['maxReplicas'])
+    low = int(spec.get('minReplicas', 1))
+    high = int(spec['maxReplicas'])
     holder = _holder(hpa)
     past.begin(current, now)
     _say(

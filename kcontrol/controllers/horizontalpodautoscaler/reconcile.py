@@ -51,7 +51,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         due.pop(key, None)
         _targets(c).put(key, None)
         return None
-    now, past = c.env.clock.monotonic(), pasts.setdefault(key, Past())
+    now = c.env.clock.monotonic()
+    past = pasts.setdefault(key, Past())
     is_due = now >= due.setdefault(key, now) or past.generation != hpa['metadata'].get('generation')
     if not is_due:  # our own status write: the metrics are not newer than a moment ago
         return Result(due[key] - now)
@@ -65,7 +66,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 async def _look(c: Ctx, hpa: Obj, past: Past, now: float) -> Result:
-    found, ref = await c.discovery(), hpa['spec']['scaleTargetRef']
+    found = await c.discovery()
+    ref = hpa['spec']['scaleTargetRef']
     version = str(ref.get('apiVersion') or 'v1')
     resource = found.find(version, str(ref['kind']))
     try:
@@ -79,7 +81,8 @@ async def _look(c: Ctx, hpa: Obj, past: Past, now: float) -> Result:
         return Result(PERIOD_S)
     target = _target(c, hpa, scale)
     metrics = hpa['spec'].get('metrics') or [DEFAULT_METRIC]
-    low, high = hpa['spec'].get('minReplicas', 1), hpa['spec']['maxReplicas']
+    low = hpa['spec'].get('minReplicas', 1)
+    high = hpa['spec']['maxReplicas']
     answers: list[Answer] = []
     if reads_metrics(hpa, target.replicas, c.gates):
         answers = _selector_faults(c, hpa, target) or [

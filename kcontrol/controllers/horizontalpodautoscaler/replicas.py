@@ -70,7 +70,8 @@ def group(pods: Iterable[Obj], samples: Mapping[str, Sample], *, cpu: bool, now:
     missing: set[str] = set()
     ignored: set[str] = set()
     for pod in pods:
-        name, phase = name_of(pod), status_of(pod).get('phase')
+        name = name_of(pod)
+        phase = status_of(pod).get('phase')
         if deleting(pod) or phase == 'Failed':
             ignored.add(name)
         elif phase == 'Pending':
@@ -86,10 +87,12 @@ def group(pods: Iterable[Obj], samples: Mapping[str, Sample], *, cpu: bool, now:
 
 def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
     """Whether the pod is still starting up, when its cpu use says nothing about the load."""
-    condition, started = get_condition(pod, 'Ready'), status_of(pod).get('startTime')
+    condition = get_condition(pod, 'Ready')
+    started = status_of(pod).get('startTime')
     if condition is None or not started:
         return True
-    start, changed = parse_time(started), parse_time(condition['lastTransitionTime'])
+    start = parse_time(started)
+    changed = parse_time(condition['lastTransitionTime'])
     if start + timedelta(seconds=CPU_INITIALIZATION_S) > now:
         return condition.get('status') == 'False' or sample.at < changed + timedelta(seconds=sample.window_s)
     return condition.get('status') == 'False' and start + timedelta(seconds=READINESS_DELAY_S) > changed
@@ -122,7 +125,8 @@ def by_utilization(requests: Mapping[str, int], target: int) -> Measure:
     """The measure for a utilization target, which is a percentage of the requests."""
 
     def measure(values: Mapping[str, int]) -> tuple[float, Proposal]:
-        total, asked = sum(values.values()), sum(requests[name] for name in values if name in requests)
+        total = sum(values.values())
+        asked = sum(requests[name] for name in values if name in requests)
         if not asked:
             raise NoMetric('no metrics returned matched known pods')
         utilization = total * 100 // asked

@@ -11,7 +11,8 @@ from datetime import datetime, timedelta
 from kcore.meta.objects import Obj, deleting, get_condition, status_of
 from kcore.meta.times import parse_time
 
-BASE_S, CAP_S = 10.0, 600.0
+BASE_S = 10.0
+CAP_S = 600.0
 
 
 def pause_left_s(failures: int, last: datetime, now: datetime) -> float:
@@ -33,7 +34,8 @@ def last_success(pods: Iterable[Obj]) -> datetime | None:
 
 def ended_at(pod: Obj) -> datetime:
     """When the last container ended, as far as the pod says; or else when it turned unready, or was deleted."""
-    status, meta = status_of(pod), pod['metadata']
+    status = status_of(pod)
+    meta = pod['metadata']
     containers = (*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ()))
     states = [(c.get('state') or {}).get('terminated') or {} for c in containers]
     times = [str(s['finishedAt']) for s in states if s.get('finishedAt')]

@@ -32,7 +32,8 @@ def _number(pod: Obj, annotation: str) -> int:
 
 def failures_of(job: Obj, pod: Obj) -> tuple[int, int]:
     """(failures, ignored failures) of the pod's index once this pod is counted."""
-    failed, ignored = _number(pod, FAILURES), _number(pod, IGNORED)
+    failed = _number(pod, FAILURES)
+    ignored = _number(pod, IGNORED)
     if action_of(job, pod)[0] == 'Ignore':
         return failed, ignored + 1
     return failed + 1, ignored

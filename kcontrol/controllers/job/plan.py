@@ -388,7 +388,8 @@ def _created(pod: Obj) -> str:
 
 
 def _deadline_left_s(job: Obj, now: datetime) -> float | None:
-    limit, start = job['spec'].get('activeDeadlineSeconds'), status_of(job).get('startTime')
+    limit = job['spec'].get('activeDeadlineSeconds')
+    start = status_of(job).get('startTime')
     if limit is None or not start:
         return None
     return float(limit) - (now - parse_time(start)).total_seconds()
@@ -396,7 +397,8 @@ def _deadline_left_s(job: Obj, now: datetime) -> float | None:
 
 def ttl_left_s(job: Obj, now: datetime) -> float | None:
     """Seconds until a finished Job is to be deleted; 0 or less for now."""
-    ttl, ended = job['spec'].get('ttlSecondsAfterFinished'), (finished(job) or {}).get('lastTransitionTime')
+    ttl = job['spec'].get('ttlSecondsAfterFinished')
+    ended = (finished(job) or {}).get('lastTransitionTime')
     return None if ttl is None or not ended else float(ttl) - (now - parse_time(ended)).total_seconds()
 
 

@@ -60,7 +60,8 @@ def success_rule(job: Obj, completed: set[int]) -> str:
     policy = spec_of(job).get('successPolicy') or {}
     done = sorted(completed) if policy else []
     for number, rule in enumerate(policy.get('rules') or ()):
-        wanted, count = rule.get('succeededIndexes'), rule.get('succeededCount')
+        wanted = rule.get('succeededIndexes')
+        count = rule.get('succeededCount')
         ranges = [*spans(wanted)]
         among = sum(bisect_left(done, r.stop) - bisect_left(done, r.start) for r in ranges) if wanted else len(done)
         enough = among >= int(count) if count is not None else wanted is not None and among == sum(map(len, ranges))

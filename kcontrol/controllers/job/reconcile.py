@@ -43,7 +43,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     if job['spec'].get('managedBy') not in (None, OURS):
         return await _expire(c, job)
-    began, mode = c.env.clock.monotonic(), str(job['spec'].get('completionMode') or 'NonIndexed')
+    began = c.env.clock.monotonic()
+    mode = str(job['spec'].get('completionMode') or 'NonIndexed')
     result = 'error'
     try:
         outcome = await _sync(c, key, job)
@@ -112,7 +113,8 @@ async def _expire(c: Ctx, job: Obj) -> Result | None:
 
 async def _create(c: Ctx, job: Obj, step: Plan) -> None:
     """Create the pods of a pass, and count them in the metrics. Raises Failed."""
-    reason, made = _why_now(job, step.status), 0
+    reason = _why_now(job, step.status)
+    made = 0
     try:
         made = len(await create_pods(c, job, [new_pod(job, index, step.annotations) for index in step.create]))
     except Failed as e:
@@ -132,7 +134,8 @@ def _why_now(job: Obj, status: Obj) -> str:
 
 def _count(c: Ctx, job: Obj, status: Obj) -> None:
     """Update the metrics with what is new in the Job's status."""
-    mode, before = str(job['spec'].get('completionMode') or 'NonIndexed'), status_of(job)
+    mode = str(job['spec'].get('completionMode') or 'NonIndexed')
+    before = status_of(job)
     for result in ('succeeded', 'failed'):
         more = int(status.get(result) or 0) - int(before.get(result) or 0)
         if more > 0:

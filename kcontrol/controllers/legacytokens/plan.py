@@ -29,7 +29,8 @@ def plan(secret: Obj, account: Obj | None, mounted: Collection[str], now: dateti
 
     `account` is the one that it names, and `mounted` the names of the Secrets that pods use.
     """
-    first_day, labels = day(now - period), labels_of(secret)
+    first_day = day(now - period)
+    labels = labels_of(secret)
     if secret.get('type') != TYPE or deleting(secret):
         return 'leave'
     if parse_time(secret['metadata']['creationTimestamp']) >= now - period:

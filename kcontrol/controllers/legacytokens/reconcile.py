@@ -33,7 +33,8 @@ async def run(c: Ctx) -> NoReturn:
 
 async def sweep(c: Ctx) -> None:
     """Check all token Secrets once. What fails is left to the next pass."""
-    now, period = c.now(), timedelta(seconds=c.config.legacy_service_account_token_clean_up_period_s)
+    now = c.now()
+    period = timedelta(seconds=c.config.legacy_service_account_token_clean_up_period_s)
     try:
         tracking = await c.client.get(CONFIGMAPS, TRACKING, 'kube-system')
     except ApiError as e:

@@ -128,7 +128,8 @@ class _Book:
             return Assignment((), why) if why else self._take(service, addresses)
         if self._settings.whole:
             return Assignment((), 'no node is ready')
-        pool, why = self._settings.pool, "it is the ingress's"
+        pool = self._settings.pool
+        why = "it is the ingress's"
         shared = (a for a in pool if a != self._reserved)
         is_ingress = annotations_of(service).get(INGRESS_ANNOTATION) == 'true'
         for address in pool if is_ingress else chain(self._unused, shared):
@@ -159,7 +160,8 @@ class _Book:
         ports = [*self._ports(service)]
         for address in addresses:
             self._owners.setdefault(address, {}).update(dict.fromkeys(chain(*ports), key_of(service)))
-        message, more = f'Assigned {", ".join(addresses)}', {}
+        message = f'Assigned {", ".join(addresses)}'
+        more = {}
         if moved := dict.fromkeys(f'port {a[0]} at {addresses[0]}:{b[0]}' for a, b in ports if a != b):
             more = {'ports': [{'port': number, 'protocol': protocol} for _, (number, protocol) in ports]}
             message += (

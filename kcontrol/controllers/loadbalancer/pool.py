@@ -6,14 +6,16 @@ import re
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network
 
-_LOWEST, _HIGHEST = IPv4Address('1.0.0.0'), IPv4Address('223.255.255.255')
+_LOWEST = IPv4Address('1.0.0.0')
+_HIGHEST = IPv4Address('223.255.255.255')
 
 
 class Pool:
     def __init__(self, text: str) -> None:
         """Parse the pool's text. Raises ValueError."""
         parts = re.sub(r'\s?-\s?', '-', text).replace(',', ' ').split()
-        self._ranges, self._text = [_range(part) for part in parts], ', '.join(parts)
+        self._ranges = [_range(part) for part in parts]
+        self._text = ', '.join(parts)
 
     def __str__(self) -> str:
         return self._text

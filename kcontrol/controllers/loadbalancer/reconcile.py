@@ -102,12 +102,14 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 def _settings(c: Ctx) -> Settings:
     """The address pool and its restrictions, from the flags and the nodes. Raises ValueError."""
-    nodes, loopback = [n for n in c.list(NODES) if not is_simulated(n)], Pool(c.config.load_balancer_cidr)
+    nodes = [n for n in c.list(NODES) if not is_simulated(n)]
+    loopback = Pool(c.config.load_balancer_cidr)
     c.pace(KEY, len(nodes))
     data = get_path(c.get(CONFIGMAPS, SETTINGS) or {}, 'data') or {}
     if unknown := data.keys() - {'addresses'}:
         raise ValueError(f'its only key is "addresses", not "{min(unknown)}"')
-    text, lowest = data.get('addresses', '').strip(', \n'), max(map(_lowest_port, nodes), default=0)
+    text = data.get('addresses', '').strip(', \n')
+    lowest = max(map(_lowest_port, nodes), default=0)
     reserved = frozenset(address for node in nodes for address in _reserved(node))
     if text == 'nodes':
         addresses = Pool(' '.join(sorted({*map(_address, nodes)})))
@@ -122,7 +124,8 @@ async def _write(c: Ctx, service: Obj, assignment: Assignment | None) -> bool:
             return False
         others = [x for x in status_of(service)['conditions'] if x['type'] != CONDITION]
         return await c.patch_status(SERVICES, service, status_of(service) | {'conditions': others})
-    entries, status = assignment.entries, copy.deepcopy(status_of(service))
+    entries = assignment.entries
+    status = copy.deepcopy(status_of(service))
     status['loadBalancer'] = {'ingress': entries} if entries else {}
     reason = 'EnsuredLoadBalancer' if assignment.succeeded else 'SyncLoadBalancerFailed'
     message = '. '.join((assignment.message, *assignment.ignored))

@@ -55,7 +55,8 @@ async def modify(c: Ctx, key: str) -> Result | None:
     volume = c.get(PERSISTENTVOLUMES, claim['spec']['volumeName'])
     if volume is None or not store_of(volume):
         return None
-    wanted, old = claim['spec'].get(ATTRIBUTES), status_of(claim)
+    wanted = claim['spec'].get(ATTRIBUTES)
+    old = status_of(claim)
     others = [x for x in old.get('conditions') or () if x['type'] != _ERROR]
     status = {k: v for k, v in old.items() if k not in ('modifyVolumeStatus', 'conditions')}
     status |= {'conditions': others} if others else {}

@@ -23,7 +23,8 @@ def source_of(c: Ctx, claim: Obj) -> Obj | None:
     ref = claim['spec'].get('dataSourceRef') or claim['spec'].get('dataSource')
     if not ref:
         return None
-    kind, key = (ref.get('apiGroup') or '', ref['kind']), f'{namespace_of(claim)}/{ref["name"]}'
+    kind = (ref.get('apiGroup') or '', ref['kind'])
+    key = f'{namespace_of(claim)}/{ref["name"]}'
     if ref.get('namespace') not in (None, '', namespace_of(claim)):
         raise Refusal('the data source must be in the namespace of the claim')
     if kind == ('', 'PersistentVolumeClaim'):
@@ -40,7 +41,8 @@ def source_of(c: Ctx, claim: Obj) -> Obj | None:
 
 
 def check_room(c: Ctx, store: str, name: str, size: int) -> None:
-    total, others = capacity(c, store), usage(c).others(store, name)
+    total = capacity(c, store)
+    others = usage(c).others(store, name)
     if others + size > total:
         raise Refusal(
             f'{shown(size)} do not fit into the volume store: other volumes have {shown(others)} of its '

@@ -92,7 +92,8 @@ def _waiting_claims(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]
 )
 async def reconcile(c: Ctx, name: str) -> Result | None:
     """Reconcile one provisioned volume. There is one worker, so that two claims cannot count on the same free space."""
-    volume, local = c.get(PERSISTENTVOLUMES, name), c.get(LOCALVOLUMES, name)
+    volume = c.get(PERSISTENTVOLUMES, name)
+    local = c.get(LOCALVOLUMES, name)
     if volume is not None:
         return await _keep(c, volume, local) if store_of(volume) else None
     claims = c.indexed(PERSISTENTVOLUMECLAIMS, _new_name, name)
@@ -134,7 +135,8 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
     placement.check_claim(claim)
     await attributes.check_class(c, claim)
     source = placement.source_of(c, claim) or {}
-    store, size = get_path(source, 'spec.store') or '', math.ceil(asked_of(claim))
+    store = get_path(source, 'spec.store') or ''
+    size = math.ceil(asked_of(claim))
     if store and store != store_of(claim):
         claim = await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'annotations': {STORE: store}}})
     selected = annotations_of(claim).get(SELECTED_NODE, '')
@@ -153,7 +155,9 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
 
 
 async def _create_volume(c: Ctx, claim: Obj, storage: Obj, local: Obj) -> None:
-    name, spec, status = name_of(local), local['spec'], local['status']
+    name = name_of(local)
+    spec = local['spec']
+    status = local['status']
     node = c.get(NODES, annotations_of(claim).get(SELECTED_NODE) or spec['nodeName']) or {}
     reach = {STORE: spec['store']}
     if SHARED_MODES.isdisjoint(claim['spec']['accessModes']) and store_of_node(node) == spec['store']:
@@ -185,11 +189,9 @@ async def _create_volume(c: Ctx, claim: Obj, storage: Obj, local: Obj) -> None:
 
 
 async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
-    name, phase, claim = (
-        name_of(volume),
-        status_of(volume).get('phase'),
-        c.get(PERSISTENTVOLUMECLAIMS, claim_key(volume)),
-    )
+    name = name_of(volume)
+    phase = status_of(volume).get('phase')
+    claim = c.get(PERSISTENTVOLUMECLAIMS, claim_key(volume))
     uid = get_path(volume, 'spec.claimRef.uid')
     if claim is not None and (uid_of(claim) != uid or claim['spec'].get('volumeName') not in (None, '', name)):
         claim = None
@@ -216,7 +218,8 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
 
 
 def _report_condition(c: Ctx, claim: Obj, local: Obj) -> None:
-    status, size = status_of(local), local['spec']['size']
+    status = status_of(local)
+    size = local['spec']['size']
     if error := status.get('error'):
         c.event(claim, 'Warning', 'VolumeConditionAbnormal', f'node {local["spec"]["nodeName"]}: {error}')
     elif status.get('used', 0) > size:
@@ -225,7 +228,9 @@ def _report_condition(c: Ctx, claim: Obj, local: Obj) -> None:
 
 
 async def _expand(c: Ctx, claim: Obj, volume: Obj, local: Obj) -> Result | None:
-    name, store, size = name_of(local), local['spec']['store'], math.ceil(asked_of(claim))
+    name = name_of(local)
+    store = local['spec']['store']
+    size = math.ceil(asked_of(claim))
     if local['spec']['size'] < size:
         try:
             placement.check_room(c, store, name, size)

@@ -131,13 +131,15 @@ async def bind(c: Ctx, key: str) -> Result | None:
 
 async def _create_content(c: Ctx, snapshot: Obj) -> None:
     source = get_path(snapshot, 'spec.source.persistentVolumeClaimName')
-    key, named = f'{namespace_of(snapshot)}/{source}', snapshot['spec'].get('volumeSnapshotClassName')
+    key = f'{namespace_of(snapshot)}/{source}'
+    named = snapshot['spec'].get('volumeSnapshotClassName')
     volume = c.get(PERSISTENTVOLUMES, get_path(c.get(PERSISTENTVOLUMECLAIMS, key) or {}, 'spec.volumeName') or '')
     if get_path(volume or {}, 'spec.csi') or (c.get(CLASSES, named or '') or {}).get('driver', DRIVER) != DRIVER:
         return
     if not source or status_of(snapshot).get('boundVolumeSnapshotContentName'):
         raise Refusal(f'VolumeSnapshotContent {_content_name(snapshot)} was not found')
-    local, chosen = data_of_claim(c, key), _class(c, named)
+    local = data_of_claim(c, key)
+    chosen = _class(c, named)
     snapshot = await set_finalizer(c, SNAPSHOTS, snapshot, FINALIZER, present=True)
     await c.patch(SNAPSHOTS, snapshot, {'spec': {'volumeSnapshotClassName': name_of(chosen)}})
     ref = {field: snapshot['metadata'][field] for field in ('namespace', 'name', 'uid')}
@@ -231,8 +233,10 @@ async def keep_content(c: Ctx, key: str) -> Result | None:
 
 
 async def _take(c: Ctx, content: Obj) -> None:
-    handle, volume = _handle(content), get_path(content, 'spec.source.volumeHandle')
-    local, taken_at = c.get(LOCALVOLUMES, handle), status_of(content).get('creationTime')
+    handle = _handle(content)
+    volume = get_path(content, 'spec.source.volumeHandle')
+    local = c.get(LOCALVOLUMES, handle)
+    taken_at = status_of(content).get('creationTime')
     if local is None and volume:
         spec = _data(c, volume)['spec']
         await order(

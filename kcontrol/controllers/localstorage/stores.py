@@ -86,7 +86,8 @@ async def discard(c: Ctx, local: Obj) -> bool:
 
     Returns True if the store has no node to wait for.
     """
-    name, store = name_of(local), local['spec']['store']
+    name = name_of(local)
+    store = local['spec']['store']
     if not local['spec'].get('deleted'):
         if c.indexed(LOCALVOLUMES, _by_awaited_source, name):
             return False

@@ -37,7 +37,8 @@ class _Groups:
     """The groups of all policies by name, indexed by the labels that they need."""
 
     def __init__(self) -> None:
-        self.by_namespace, self.by_pod = SelectorIndex[str, Group](), SelectorIndex[str, Group]()
+        self.by_namespace = SelectorIndex[str, Group]()
+        self.by_pod = SelectorIndex[str, Group]()
 
     def add(self, name: str, group: Group) -> None:
         self.discard(name)
@@ -66,7 +67,8 @@ def _on_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     if not _groups(c).by_pod or (old and new and _as_peer(old) == _as_peer(new)):
         return
     for pod in filter(address_of, filter(None, (old, new))):
-        namespace, labels = namespace_of(pod), labels_of(pod)
+        namespace = namespace_of(pod)
+        labels = labels_of(pod)
         for name, group in _groups(c).by_pod.candidates({**labels, IN_NAMESPACE: namespace}):
             if group.pods.matches(labels) and group.namespaces.matches(labels_of(c.get(NAMESPACES, namespace) or {})):
                 yield name

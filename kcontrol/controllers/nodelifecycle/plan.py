@@ -55,7 +55,8 @@ class Heart:
         if is_simulated(node):
             self.lease_s = spec_of(lease or {}).get('leaseDurationSeconds') or 0.0
         if beat != self.beat:
-            self.beat, self.since = beat, now
+            self.beat = beat
+            self.since = now
 
 
 def silent_before_s(lease: Obj | None, now: datetime, most_s: float) -> float:
@@ -166,7 +167,8 @@ def missing_beta_labels(node: Obj) -> dict[str, str]:
 
 def zone_of(node: Obj) -> str:
     labels = labels_of(node)
-    region, zone = labels.get('topology.kubernetes.io/region', ''), labels.get('topology.kubernetes.io/zone', '')
+    region = labels.get('topology.kubernetes.io/region', '')
+    zone = labels.get('topology.kubernetes.io/zone', '')
     return f'{region}:{zone}' if region or zone else ''
 
 

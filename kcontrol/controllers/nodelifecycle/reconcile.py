@@ -109,7 +109,8 @@ async def run(c: Ctx) -> NoReturn:
 
 def _pause_s(c: Ctx, monitor: Monitor) -> float:
     """The pause until the next pass: one period, or until just after the next grace period ends."""
-    now, grace_s = c.env.clock.monotonic(), c.config.node_monitor_grace_period_s
+    now = c.env.clock.monotonic()
+    grace_s = c.config.node_monitor_grace_period_s
     left = (heart.since + max(grace_s, heart.lease_s) - now for heart in monitor.hearts.values())
     return min([c.config.node_monitor_period_s, *(seconds + TOGETHER_S for seconds in left if seconds >= 0)])
 
@@ -119,7 +120,8 @@ async def look(c: Ctx, monitor: Monitor) -> None:
 
     It first finds which are alive, since that decides how fast silent ones may be evicted.
     """
-    nodes, now = c.list(NODES), c.env.clock.monotonic()
+    nodes = c.list(NODES)
+    now = c.env.clock.monotonic()
     await _look(c, monitor, nodes, now)
     c.figures.observe(NODES_HEALTH_S, c.env.clock.monotonic() - now)
 
@@ -201,8 +203,10 @@ async def _listen(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
 
 
 async def _hear(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
-    uid, lease = str(node['metadata']['uid']), c.get(LEASES, f'{LEASE_NAMESPACE}/{name_of(node)}')
-    new, heart = uid not in monitor.hearts, monitor.hearts.setdefault(uid, Heart(since=now))
+    uid = str(node['metadata']['uid'])
+    lease = c.get(LEASES, f'{LEASE_NAMESPACE}/{name_of(node)}')
+    new = uid not in monitor.hearts
+    heart = monitor.hearts.setdefault(uid, Heart(since=now))
     heart.observe(node, lease, now)
     if new:  # the previous leader may have failed together with this node: the election counts as silence
         election_s = c.config.lease_duration_s + c.config.retry_period_s
@@ -230,7 +234,8 @@ async def _has_newer_lease(c: Ctx, node: Obj, cached: Obj | None) -> bool:
 
 async def _judge(c: Ctx, monitor: Monitor, node: Obj, now: float) -> None:
     """Emit the events, mark the pods and write the taints that follow from a node's readiness."""
-    uid, ready = str(node['metadata']['uid']), readiness(node)
+    uid = str(node['metadata']['uid'])
+    ready = readiness(node)
     # A live agent reports its own state and that of its pods, also when it is not ready.
     if ready == 'Unknown' and monitor.ready.get(uid) == 'True':
         text = f'Node {name_of(node)} status is now: NodeNotReady'

@@ -30,8 +30,10 @@ class Doomed:
         return _LABELS[self.why]
 
 
-_ORPHANED, _UNSCHEDULED = 'PodGC: node no longer exists', 'PodGC: unscheduled and terminating'
-_OUT_OF_SERVICE, _TOO_MANY = 'PodGC: node out-of-service', 'PodGC: too many finished pods'
+_ORPHANED = 'PodGC: node no longer exists'
+_UNSCHEDULED = 'PodGC: unscheduled and terminating'
+_OUT_OF_SERVICE = 'PodGC: node out-of-service'
+_TOO_MANY = 'PodGC: too many finished pods'
 _LABELS = {
     _ORPHANED: 'orphaned',
     _UNSCHEDULED: 'unscheduled',
@@ -49,7 +51,8 @@ def plan(pods: Sequence[Obj], gone_nodes: Iterable[str], out_of_service: Iterabl
 
     `gone_nodes` certainly do not exist. `threshold` is the number of finished pods to keep; 0 keeps all.
     """
-    gone, out = frozenset(gone_nodes), frozenset(out_of_service)
+    gone = frozenset(gone_nodes)
+    out = frozenset(out_of_service)
     doomed: dict[str, Doomed] = {}
     for pod in pods:
         uid = str(pod['metadata']['uid'])
@@ -71,7 +74,8 @@ def _turn(pod: Obj) -> tuple[bool, str, str]:
 
     Evicted pods go first, so that a workload that is evicted over and over does not push out its completed pods.
     """
-    status, meta = status_of(pod), pod['metadata']
+    status = status_of(pod)
+    meta = pod['metadata']
     evicted = status.get('phase') == 'Failed' and status.get('reason') == 'Evicted'
     return not evicted, str(meta.get('creationTimestamp') or ''), str(meta['name'])
 

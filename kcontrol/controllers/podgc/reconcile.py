@@ -24,7 +24,8 @@ QUARANTINE_S = 40.0
 
 @loop('podgc', needs=(PODS, NODES))
 async def run(c: Ctx) -> NoReturn:
-    pods, nodes = c.informer(PODS), c.informer(NODES)
+    pods = c.informer(PODS)
+    nodes = c.informer(NODES)
     await pods.synced()
     await nodes.synced()
     missing: dict[str, float] = {}
@@ -38,7 +39,8 @@ async def sweep(c: Ctx, missing: dict[str, float]) -> int:
 
     `missing` holds when each node was first missed, in monotonic seconds.
     """
-    now, pods = c.env.clock.monotonic(), c.list(PODS)
+    now = c.env.clock.monotonic()
+    pods = c.list(PODS)
     nodes = {name_of(n): n for n in c.list(NODES)}
     absent = {node_of(p) for p in pods} - nodes.keys() - {''}
     for name in missing.keys() - absent:
@@ -72,7 +74,8 @@ async def _gone(c: Ctx, node: str) -> bool:
 
 
 async def _remove(c: Ctx, doomed: Doomed) -> None:
-    pod, meta = doomed.pod, doomed.pod['metadata']
+    pod = doomed.pod
+    meta = doomed.pod['metadata']
     log.info('pod removed', object=f'{namespace_of(pod)}/{name_of(pod)}', why=doomed.why)
     if doomed.fail_first:
         await c.patch_status(PODS, pod, _failed(c, doomed), conditional=False)

@@ -152,7 +152,8 @@ def deletion_cost(pod: Obj) -> int:
 
 def _restarts(pod: Obj) -> tuple[int, int]:
     """The most restarts of a main container, and of a sidecar."""
-    status, names = status_of(pod), {c.get('name') for c in long_running(spec_of(pod))}
+    status = status_of(pod)
+    names = {c.get('name') for c in long_running(spec_of(pod))}
     sidecars = (s for s in status.get('initContainerStatuses') or () if s.get('name') in names)
     return _most_restarts(status.get('containerStatuses') or ()), _most_restarts(sidecars)
 
@@ -196,7 +197,8 @@ def plan_status(
     owner: Obj, pods: Sequence[Obj], failure: tuple[str, str] | None, now: datetime, *, counts_terminating: bool = False
 ) -> Obj:
     """The owner's complete new status. `failure` is the reason and message if the pass went wrong."""
-    spec, active = spec_of(owner), [p for p in pods if is_active(p)]
+    spec = spec_of(owner)
+    active = [p for p in pods if is_active(p)]
     template_labels = ((spec.get('template') or {}).get('metadata') or {}).get('labels') or {}
     min_ready_s = int(spec.get('minReadySeconds') or 0)
     counts = {

@@ -33,7 +33,8 @@ def made_for(entry: Obj, owned: Iterable[Obj]) -> Obj | None:
 
 
 def from_template(pod: Obj, entry: Obj, template: Obj, *, blocks_deletion: bool) -> Obj:
-    given, owner = spec_of(template).get('metadata') or {}, owner_ref(pod, PODS)
+    given = spec_of(template).get('metadata') or {}
+    owner = owner_ref(pod, PODS)
     if not blocks_deletion:
         del owner['blockOwnerDeletion']
     metadata = {
@@ -43,7 +44,8 @@ def from_template(pod: Obj, entry: Obj, template: Obj, *, blocks_deletion: bool)
         'annotations': {**(given.get('annotations') or {}), POD_CLAIM_NAME: entry['name']},
         'ownerReferences': [owner],
     }
-    api, kind = RESOURCECLAIMS.api_version, RESOURCECLAIMS.kind
+    api = RESOURCECLAIMS.api_version
+    kind = RESOURCECLAIMS.kind
     return {'apiVersion': api, 'kind': kind, 'metadata': metadata, 'spec': spec_of(template)['spec']}
 
 

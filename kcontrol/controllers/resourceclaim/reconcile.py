@@ -76,7 +76,8 @@ async def provide(c: Ctx, key: str) -> Result | None:
         return None
     if not c.caught_up(key, RESOURCECLAIMS):
         return Result(5.0)
-    entries, generated = spec_of(pod).get('resourceClaims') or (), {}
+    entries = spec_of(pod).get('resourceClaims') or ()
+    generated = {}
     for entry in entries:
         if 'resourceClaimTemplateName' in entry and claim_name(pod, entry) != '' and _claim(c, pod, entry) is None:
             claim = made_for(entry, c.owned(RESOURCECLAIMS, pod)) or await _generate(c, pod, entry)

@@ -60,7 +60,8 @@ def _format_in(obj: Obj, name: str) -> quantity.Format:
     """The notation in which an object states an amount, `1Gi` or `1G`. A sum is written like its first part."""
     side, _, asked = name.rpartition(STORAGE_CLASS)[2].partition('.')
     if side not in ('requests', 'limits'):
-        side, asked = 'requests', name
+        side = 'requests'
+        asked = name
     spec = spec_of(obj)
     parts = (spec, *(spec.get('containers') or ()), *(spec.get('initContainers') or ()))
     written = (((part.get('resources') or {}).get(side) or {}).get(asked) for part in parts)

@@ -28,7 +28,8 @@ def namespace_of_changed(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[s
 
 @controller('rootca', primary=NAMESPACES, watches=[Watching(CONFIGMAPS, namespace_of_changed)])
 async def reconcile(c: Ctx, key: str) -> Result | None:
-    began, code = c.env.clock.monotonic(), 500
+    began = c.env.clock.monotonic()
+    code = 500
     try:
         result = await _publish(c, key)
         code = 200
@@ -42,7 +43,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 async def _publish(c: Ctx, key: str) -> Result | None:
-    ns, ca = c.get(NAMESPACES, key), c.client.config.ca_data
+    ns = c.get(NAMESPACES, key)
+    ca = c.client.config.ca_data
     if ns is None or deleting(ns) or ca is None:
         return None
     data = {'ca.crt': ca.decode('ascii')}

@@ -59,7 +59,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 def _is_needed(c: Ctx, deleted: Obj) -> bool:
     """Whether a Service has an address that only this range covers."""
     staying = (x for x in c.list(SERVICECIDRS) if not deleting(x) and not why_unusable(x, c.config.cluster_cidr))
-    own, others = networks_of(deleted), [network for one in staying for network in networks_of(one)]
+    own = networks_of(deleted)
+    others = [network for one in staying for network in networks_of(one)]
     named = (spec_of(service).get('clusterIP') for service in c.list(SERVICES))
     addresses = (ip_address(text) for text in named if text and text != 'None')
     return any(any(ip in n for n in own) and not any(ip in n for n in others) for ip in addresses)

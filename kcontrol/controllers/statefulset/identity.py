@@ -11,7 +11,8 @@ from kcontrol.revisions import HASH_LABEL, restored
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, controller_of, labels_of, name_of, namespace_of, owner_ref, uid_of
 
-POD_NAME, POD_INDEX = 'statefulset.kubernetes.io/pod-name', 'apps.kubernetes.io/pod-index'
+POD_NAME = 'statefulset.kubernetes.io/pod-name'
+POD_INDEX = 'apps.kubernetes.io/pod-index'
 
 
 def start_of(owner: Obj) -> int:
@@ -50,7 +51,8 @@ def pod_for(owner: Obj, revision: Obj, ordinal: int) -> Obj:
     """The pod of an ordinal, from the template that `revision` holds."""
     template = restored(owner, revision)['spec']['template']
     pod = pod_from_template(owner, owner_ref(owner, STATEFULSETS), template)
-    meta, name = pod['metadata'], f'{name_of(owner)}-{ordinal}'
+    meta = pod['metadata']
+    name = f'{name_of(owner)}-{ordinal}'
     meta['name'] = name
     meta['labels'] = {**meta.get('labels', {}), HASH_LABEL: name_of(revision), **identity_labels(owner, ordinal)}
     service = owner['spec'].get('serviceName')

@@ -156,7 +156,8 @@ def _update_several(view: View) -> list[Obj]:
 
     Those that are unavailable anyway go at once. Of the others, the highest go as far as `maxUnavailable` allows.
     """
-    ordinals, first = wanted(view.owner), first_updated(view.owner)
+    ordinals = wanted(view.owner)
+    first = first_updated(view.owner)
     most = get_path(view.owner, 'spec.updateStrategy.rollingUpdate.maxUnavailable')
     spare = max(1, resolve(most, len(ordinals), up=False)) - sum(not view.available(view.pods[o]) for o in ordinals)
     reached = (view.pods[o] for o in reversed(ordinals) if o >= first)
@@ -184,7 +185,8 @@ def plan_status(view: View) -> Obj:
     current = view.current
     complete = counts['updatedReplicas'] == counts['replicas'] == counts['readyReplicas'] == len(wanted(view.owner))
     if complete and (view.rolling or view.gates.is_open('OnDelete completes the update of a StatefulSet')):
-        current, counts['currentReplicas'] = view.update, counts['updatedReplicas']
+        current = view.update
+        counts['currentReplicas'] = counts['updatedReplicas']
     old = {k: v for k, v in status_of(view.owner).items() if k not in counts}
     old.setdefault('collisionCount', 0)
     return (

@@ -100,11 +100,10 @@ def _verb(c: Ctx, verb: str) -> str:
 
 
 def _words(c: Ctx, owner: Obj) -> Words:
-    create, delete = _verb(c, 'create'), _verb(c, 'delete')
-    done, wrong = (
-        f'in StatefulSet {name_of(owner)} successful',
-        f'in StatefulSet {name_of(owner)} failed error: {{error}}',
-    )
+    create = _verb(c, 'create')
+    delete = _verb(c, 'delete')
+    done = f'in StatefulSet {name_of(owner)} successful'
+    wrong = f'in StatefulSet {name_of(owner)} failed error: {{error}}'
     return Words(
         f'{create} Pod {{name}} {done}',
         f'{create} Pod {{name}} {wrong}',
@@ -116,7 +115,8 @@ def _words(c: Ctx, owner: Obj) -> Words:
 
 async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
     """Create an ordinal's claims. Returns False while an old claim of it is being deleted. Raises Failed."""
-    create, pod = _verb(c, 'create'), f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
+    create = _verb(c, 'create')
+    pod = f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
     for claim in claims_for(owner, ordinal):
         if (held := c.get(PERSISTENTVOLUMECLAIMS, key_of(claim))) is not None:
             if is_doomed(owner, held):

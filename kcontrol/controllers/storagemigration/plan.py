@@ -12,7 +12,10 @@ from typing import NamedTuple
 from kcore.meta.objects import Obj, condition_is, get_condition, name_of, status_of
 from kcore.meta.times import format_time
 
-RUNNING, SUCCEEDED, FAILED, MIGRATING = 'Running', 'Succeeded', 'Failed', 'StorageMigrating'
+RUNNING = 'Running'
+SUCCEEDED = 'Succeeded'
+FAILED = 'Failed'
+MIGRATING = 'StorageMigrating'
 _TRIMMED = 'The migration has succeeded and the stored versions have been updated'
 _NOT_TRIMMED = 'The migration has succeeded but the stored versions have not been updated due to a generation mismatch'
 

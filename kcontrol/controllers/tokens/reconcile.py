@@ -38,7 +38,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     secret = c.get(SECRETS, key)
     if secret is None or secret.get('type') != TYPE or deleting(secret):
         return None
-    name, namespace = annotations_of(secret).get(ACCOUNT, ''), namespace_of(secret)
+    name = annotations_of(secret).get(ACCOUNT, '')
+    namespace = namespace_of(secret)
     try:
         account = await c.client.get(SERVICEACCOUNTS, name, namespace)
     except NotFound:

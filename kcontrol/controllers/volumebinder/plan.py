@@ -220,6 +220,7 @@ def claim_status(claim: Obj, volume: Obj | None, phase: Phase) -> Obj:
 
 def needs_growth(claim: Obj) -> bool:
     """Whether a bound claim requests more than its capacity."""
-    wanted, given = get_path(claim, 'spec.resources.requests.storage'), get_path(claim, 'status.capacity.storage')
+    wanted = get_path(claim, 'spec.resources.requests.storage')
+    given = get_path(claim, 'status.capacity.storage')
     bound = get_path(claim, 'status.phase') == 'Bound'
     return bool(bound and wanted and given and quantity.parse(wanted) > quantity.parse(given))

@@ -187,7 +187,8 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
 
 async def _claim(c: Ctx, volume: Obj, ref: Obj) -> Obj | None:
     """The claim of a reference. Before it counts as gone the server is asked: data may depend on it."""
-    name, namespace = str(ref.get('name')), str(ref.get('namespace'))
+    name = str(ref.get('name'))
+    namespace = str(ref.get('namespace'))
     held = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace}/{name}')
     if held is not None or get_path(volume, 'status.phase') in ('Released', 'Failed'):
         return held

@@ -32,7 +32,8 @@ from kcore.meta.objects import (
 )
 from kcore.meta.quota import attributes_classes
 
-CLAIM_FINALIZER, VOLUME_FINALIZER = 'kubernetes.io/pvc-protection', 'kubernetes.io/pv-protection'
+CLAIM_FINALIZER = 'kubernetes.io/pvc-protection'
+VOLUME_FINALIZER = 'kubernetes.io/pv-protection'
 CLASS_FINALIZER = 'kubernetes.io/vac-protection'
 
 
@@ -80,9 +81,13 @@ async def _mark_use(c: Ctx, claim: Obj) -> None:
     """Keep the condition Unused. Here a pod counts from its creation until it ends."""
     pods = c.indexed(PODS, by_used_claim, key_of(claim))
     if any(not is_pod_finished(pod) and not _foreign(claim, pod) for pod in pods):
-        status, reason, message = 'False', 'PodUsingPVC', 'A pod is currently referencing this PVC'
+        status = 'False'
+        reason = 'PodUsingPVC'
+        message = 'A pod is currently referencing this PVC'
     else:
-        status, reason, message = 'True', 'NoPodsUsingPVC', 'No pods are currently referencing this PVC'
+        status = 'True'
+        reason = 'NoPodsUsingPVC'
+        message = 'No pods are currently referencing this PVC'
     wanted = {'status': deepcopy(status_of(claim))}
     set_condition(wanted, 'Unused', status, c.now(), reason=reason, message=message)
     await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, wanted['status'])

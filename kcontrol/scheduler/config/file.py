@@ -53,7 +53,8 @@ class ProfileSection(Section):
         return {str(one['name']): one.get('args') or {} for one in given}
 
     def profile(self, default_percent: int) -> Profile:
-        config, percent = self.plugin_config, self.percentage_of_nodes_to_score
+        config = self.plugin_config
+        percent = self.percentage_of_nodes_to_score
         made = {plugin.name: plugin for plugin in (*PLUGINS, *config.plugins())}
         return Profile(
             filters={name: made[name] for name in enabled_at('filter', self.plugins) if name in made},

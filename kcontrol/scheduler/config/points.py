@@ -59,7 +59,8 @@ def enabled_at(point: str, sets: Mapping[str, PluginSet]) -> dict[str, int]:
 
     Plugins that the point lists again come first, and those that it adds come last.
     """
-    multi, own = sets.get('multiPoint', PluginSet()), sets.get(point, PluginSet())
+    multi = sets.get('multiPoint', PluginSet())
+    own = sets.get(point, PluginSet())
     everywhere = {name: weight for name, weight in DEFAULTS.items() if multi.keeps(name)} | multi.weights()
     inherited = {name: weight for name, weight in everywhere.items() if name in POINTS[point] and own.keeps(name)}
     return {name: 0 for name in own.weights() if name in inherited} | inherited | own.weights()

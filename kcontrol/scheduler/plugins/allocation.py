@@ -27,7 +27,8 @@ def least_allocated(weights: Weights = CPU_AND_MEMORY) -> LoadScorer:
         return int(_mean([((total - used) * MAX_SCORE // total, w) for used, total, w in _usage(pod, load, weights)]))
 
     def usual(pod: PodInfo, loads: Sequence[Load]) -> list[int]:
-        cpu, memory = float(pod.scoring_cpu), float(pod.scoring_memory)
+        cpu = float(pod.scoring_cpu)
+        memory = float(pod.scoring_memory)
         scores = []
         for load in loads:
             used_cpu, all_cpu, used_memory, all_memory = load.scored
@@ -90,7 +91,8 @@ def balanced(resources: Sequence[str] = (CPU, MEMORY)) -> Plugin:
             return None
         if resources != (CPU, MEMORY):
             return [general(pod, load) for load in loads]
-        cpu, memory = float(pod.requests.get(CPU, 0)), float(pod.requests.get(MEMORY, 0))
+        cpu = float(pod.requests.get(CPU, 0))
+        memory = float(pod.requests.get(MEMORY, 0))
         scores = []
         for load in loads:
             used_cpu, all_cpu, used_memory, all_memory = load.requested
@@ -133,5 +135,6 @@ def _usage(pod: PodInfo, load: Load, weights: Weights) -> Iterator[tuple[int, in
 def _mean(weighted: Iterable[tuple[int, int]]) -> float:
     total = weights = 0
     for score, weight in weighted:
-        total, weights = total + score * weight, weights + weight
+        total = total + score * weight
+        weights = weights + weight
     return total / weights if weights else 0

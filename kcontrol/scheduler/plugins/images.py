@@ -18,7 +18,8 @@ BYTES_MIN, CONTAINER_BYTES_MAX = 23 * 2**20, 1_000 * 2**20
 
 
 def prefer_present(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
-    spec, table = pod.obj['spec'], cache.table
+    spec = pod.obj['spec']
+    table = cache.table
     containers = [*(spec.get('initContainers') or ()), *(spec.get('containers') or ())]
     images = [container.get('image') or '' for container in containers]
     if 'volumes' in spec and cache.gates.is_open('image volumes count for image locality'):

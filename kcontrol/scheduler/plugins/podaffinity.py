@@ -30,7 +30,9 @@ class _Presence:
     """The topology domains of `key` that hold certain pods. `counts` says whether `tally` counts a pod."""
 
     def __init__(self, tally: Tally, counts: Callable[[PodInfo], bool], key: str, cache: Cache) -> None:
-        self._tally, self._counts, self.key = tally, counts, key
+        self._tally = tally
+        self._counts = counts
+        self.key = key
         self._domains = tally.by_domain(key, cache.table.all)
         self.nodes = self._domains.column.positive()
 
@@ -57,7 +59,8 @@ def check_pods(pod: PodInfo, cache: Cache) -> Filter | None:
         held += [(term, Tally(cache.table)) for term in {t for other in coming for t in _repelling(other, pod, cache)}]
     if not required and not held:
         return None
-    table, wanted = cache.table, [term for term in required if not term.repels]
+    table = cache.table
+    wanted = [term for term in required if not term.repels]
     together = [_selected(wanted, key, cache) for key in dict.fromkeys(term.topology_key for term in wanted)]
     apart = [(BAD_COMPANY, _selected([term], term.topology_key, cache)) for term in required if term.repels]
     apart += [(UNWANTED, _Presence(tally, partial(_holds, term), term.topology_key, cache)) for term, tally in held]
@@ -138,7 +141,8 @@ def plugin(hard_weight: int = 1, *, needs_own_preference: bool = False) -> Plugi
                 sums = refine(sums, {count * weight: group for count, group in counts.items()}, add)
         if len(sums) == 1:
             return None
-        low, high = min(sums), max(sums)
+        low = min(sums)
+        high = max(sums)
         return regroup(sums, lambda total: int(MAX_SCORE * ((total - low) / (high - low))))
 
     return Plugin('InterPodAffinity', check_pods, prefer, weight=2, hints=_HINTS)

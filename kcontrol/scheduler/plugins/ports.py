@@ -16,7 +16,8 @@ Addresses = dict[tuple[str, int], set[str]]
 def check_ports(pod: PodInfo, cache: Cache) -> Filter | None:
     if not pod.ports:
         return None
-    taken, wanted = 0, _by_number(pod.ports)
+    taken = 0
+    wanted = _by_number(pod.ports)
     for number, own in wanted.items():
         for addresses, nodes in cache.table.ports.by_value(number).items():
             if any(_overlaps(own, ip) for ip in addresses):

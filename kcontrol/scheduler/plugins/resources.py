@@ -28,7 +28,8 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
         return {k: v for k, v in pod.requests.items() if '/' not in k or ignored.isdisjoint((k, k.partition('/')[0]))}
 
     def check_room(pod: PodInfo, cache: Cache) -> Filter:
-        requests, table = wanted(pod), cache.table
+        requests = wanted(pod)
+        table = cache.table
         backed = cache.devices.backed(pod) if pod.wants_devices else ()
         final = cache.gates.is_open('preemption skips nodes that are too small')
         groups = {_FITS: table.all}
@@ -43,7 +44,8 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
 
     def has_room(pod: PodInfo, node: NodeInfo, cache: Cache) -> bool:
         """Whether the node has room for the pod now or after a preemption. A nominated pod has had its preemption."""
-        requests, backed = wanted(pod), cache.devices.backed(pod) if pod.wants_devices else ()
+        requests = wanted(pod)
+        backed = cache.devices.backed(pod) if pod.wants_devices else ()
         if (shortage := _shortage(requests, backed, True, node)) is None:
             return True
         large_enough = not shortage.helpless and PODS in node.allocatable

@@ -97,7 +97,9 @@ class _Limit:
     """A hard constraint of one pod."""
 
     def __init__(self, rule: Spread, pod: PodInfo, cache: Cache, labelled: NodeSet) -> None:
-        self.key, self._cache, self._question = rule.topology_key, cache, _question(rule)
+        self.key = rule.topology_key
+        self._cache = cache
+        self._question = _question(rule)
         eligible = _eligible(rule, pod, cache.table, labelled)
         self._tally = cache.tallies.matching(self._question)
         self._domains = self._tally.by_domain(self.key, eligible)
@@ -111,7 +113,8 @@ class _Limit:
 
     def admits(self, node: NodeInfo) -> bool:
         """Whether the constraint allows the pod on `node`, which may have other pods than the cache knows."""
-        domains, value = self._domains, node.labels[self.key]
+        domains = self._domains
+        value = node.labels[self.key]
         if not domains.eligible >> node.slot & 1:
             return bool(self.admitted(1 << node.slot))
         here = sum(self._question.counts(pod, self._cache.namespaces) for pod in node.pods.values())
@@ -127,7 +130,8 @@ def _filter(rules: Sequence[Spread], pod: PodInfo, cache: Cache) -> Filter:
     table = cache.table
     labelled = _labelled(rules, table)
     limits = [_Limit(rule, pod, cache, labelled) for rule in rules]
-    left, unlabelled = table.all, 0
+    left = table.all
+    unlabelled = 0
     for limit in limits:
         having = left & table.labels.having(limit.key)
         left, unlabelled = limit.admitted(having), unlabelled | (left ^ having)
@@ -145,20 +149,22 @@ def _filter(rules: Sequence[Spread], pod: PodInfo, cache: Cache) -> Filter:
 
 def _scores(rules: Sequence[Spread], pod: PodInfo, cache: Cache, nodes: NodeSet, labelled: NodeSet) -> Scores:
     """Fewest pods → highest score. A pod weighs more in a topology that has more domains."""
-    table, sums = cache.table, {0.0: nodes}
+    table = cache.table
+    sums = {0.0: nodes}
     for rule in rules:
         key = rule.topology_key
         if not (having := nodes & table.labels.having(key)):
             continue
         if key == HOSTNAME:
-            size, eligible = nodes.bit_count(), table.all
+            size = nodes.bit_count()
+            eligible = table.all
         else:
-            size, eligible = (
-                table.labels.distinct(key, nodes) + (having != nodes),
-                _eligible(rule, pod, table, labelled),
-            )
+            size = table.labels.distinct(key, nodes) + (having != nodes)
+            eligible = _eligible(rule, pod, table, labelled)
         counts = cache.tallies.matching(_question(rule)).by_domain(key, eligible).column.groups(having)
-        weight, base = math.log(size + 2), rule.max_skew - 1
+        weight = math.log(size + 2)
+        base = rule.max_skew - 1
         sums = refine(sums, {count * weight + base: group for count, group in counts.items()}, add)
-    low, high = round(min(sums)), round(max(sums))
+    low = round(min(sums))
+    high = round(max(sums))
     return regroup(sums, lambda total: MAX_SCORE * (high + low - round(total)) // high if high else MAX_SCORE)

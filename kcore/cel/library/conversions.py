@@ -49,7 +49,8 @@ _BOOLS = {
     **dict.fromkeys(('1', 't', 'T', 'true', 'True', 'TRUE'), True),
     **dict.fromkeys(('0', 'f', 'F', 'false', 'False', 'FALSE'), False),
 }
-_INT, _UINT = re.compile('[+-]?[0-9]{1,100}'), re.compile('[0-9]{1,100}')
+_INT = re.compile('[+-]?[0-9]{1,100}')
+_UINT = re.compile('[0-9]{1,100}')
 _DOUBLE = re.compile(
     r'[+-]?(?:(?:[0-9]++\.?[0-9]*|\.[0-9]+)(?:e[+-]?[0-9]+)?|inf|infinity|nan)', re.IGNORECASE | re.ASCII
 )

@@ -98,7 +98,8 @@ def _ordering(t: str) -> Table:
     }
 
 
-_Q, _V = Quantity.cel_type, Semver.cel_type
+_Q = Quantity.cel_type
+_V = Semver.cel_type
 QUANTITIES: Table = {
     **_ordering(_Q),
     f'quantity(string) {_Q}': _quantity,

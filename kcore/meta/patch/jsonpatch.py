@@ -52,7 +52,9 @@ class _Document:
         self._copied = 0
 
     def perform(self, operation: Obj) -> None:
-        op, path, value = operation.get('op'), operation.get('path'), operation.get('value')
+        op = operation.get('op')
+        path = operation.get('path')
+        value = operation.get('value')
         why = ''
         try:
             match op:

@@ -103,7 +103,8 @@ def _merge_ordered_lists(merged: Obj, patch: Obj, schema: Node) -> set[str]:
             raise BadPatch(f'{directive} must be a list')
         key = directive.removeprefix(_ORDER)
         node = schema.child(key) or ANY
-        before, value = merged.get(key), patch.get(key)
+        before = merged.get(key)
+        value = patch.get(key)
         done.add(directive)
         if key in patch and value is None:
             continue
@@ -158,14 +159,16 @@ def _merge_list(original: list[Any], patch: list[Any], schema: Node) -> list[Any
     _check_repeats(items, key)
     merged = list(kept)
     position = _positions(kept, key)
-    undisturbed, last = len(position) == len(kept), -1
+    undisturbed = len(position) == len(kept)
+    last = -1
     for item in items:
         at = position.setdefault(_hashable(item, key), len(merged))
         if at == len(merged):
             merged.append(item)
         else:
             merged[at] = _merge_map(merged[at], item, schema.items or ANY)
-        undisturbed, last = undisturbed and last < at < len(kept), at
+        undisturbed = undisturbed and last < at < len(kept)
+        last = at
     return merged if undisturbed else _in_order(merged, items, kept, key)
 
 
@@ -187,7 +190,8 @@ def _has_objects(item: Obj) -> bool:
 
 def _apply_list_directives(original: list[Any], patch: list[Any], key: str) -> tuple[list[Any], bool]:
     """Apply a list's `$patch` items. Returns what is left of the original, and whether one of them was `replace`."""
-    doomed, replace = set(), False
+    doomed = set()
+    replace = False
     for item in patch:
         directive = item.get(_PATCH) if isinstance(item, dict) else None
         if directive == 'delete':
@@ -218,7 +222,8 @@ def _positions(items: list[Any], merge_key: str) -> dict[Any, int]:
 
 def _in_order(items: list[Any], order: list[Any], before: list[Any], key: str) -> list[Any]:
     """Items named in `order` in that order; the others keep their place relative to those that `before` knows."""
-    rank, old = _positions(order, key), _positions(before, key)
+    rank = _positions(order, key)
+    old = _positions(before, key)
     ids = [_hashable(item, key) for item in items]
     named = sorted([(rank[identity], i) for i, identity in enumerate(ids) if identity in rank])
     others = deque(sorted([(old.get(identity, -1), i) for i, identity in enumerate(ids) if identity not in rank]))

@@ -86,9 +86,11 @@ class Client:
     """The server's account of one connection."""
 
     def __init__(self, server: Server, transport: asyncio.Transport) -> None:
-        self.server, self.transport = server, transport
+        self.server = server
+        self.transport = transport
         self.loop = asyncio.get_running_loop()
-        self.received, self.unsent = Share(server.received), Share(server.unsent)
+        self.received = Share(server.received)
+        self.unsent = Share(server.unsent)
         self.waiting: OrderedDict[Call, None] = OrderedDict()
         """The calls that are not writable only because of the others."""
 
@@ -123,7 +125,8 @@ class Call(ABC):
         self.is_closed = False
         self.code = Code.CANCELLED
         """How the call ended, once it is closed."""
-        self._client, self._exchange = client, exchange
+        self._client = client
+        self._exchange = exchange
         self._buffer = bytearray()
         self._buffered = self._held = 0
         """The bytes that count against the client's `received` and `unsent`."""
@@ -263,7 +266,8 @@ class Call(ABC):
         client.server.serve(path, self)
 
     def _write(self, *parts: bytes) -> None:
-        exchange, client = self._exchange, self._client
+        exchange = self._exchange
+        client = self._client
         size = 0
         for part in parts:
             exchange.send(part)
@@ -337,7 +341,8 @@ class Call(ABC):
         if self._writers:
             self._writers = None
             self._client.waiting.pop(self, None)
-        closers, self._closers = self._closers, []
+        closers = self._closers
+        self._closers = []
         for callback in closers:
             try:
                 callback()

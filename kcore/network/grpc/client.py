@@ -26,7 +26,8 @@ class Call:
     """One call. Its replies wait for `read`, unless `on_message` is set."""
 
     def __init__(self, channel: Channel, stream: Stream) -> None:
-        self._channel, self._stream = channel, stream
+        self._channel = channel
+        self._stream = stream
         self._buffer = bytearray()
         self._changed: asyncio.Event | None = None
         self.on_message: Callable[[bytes], None] | None = None
@@ -96,7 +97,8 @@ class Call:
 
     def _wake(self) -> bool:
         """Wake the reader. Returns whether there was one."""
-        changed, self._changed = self._changed, None
+        changed = self._changed
+        self._changed = None
         if changed is not None:
             changed.set()
         return changed is not None

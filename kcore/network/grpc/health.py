@@ -5,8 +5,10 @@ from __future__ import annotations
 from kcore import protobuf
 from kcore.network.grpc.status import Code, GrpcError
 
-CHECK, WATCH = b'/grpc.health.v1.Health/Check', b'/grpc.health.v1.Health/Watch'
-SERVING, SERVICE_UNKNOWN = 1, 3
+CHECK = b'/grpc.health.v1.Health/Check'
+WATCH = b'/grpc.health.v1.Health/Watch'
+SERVING = 1
+SERVICE_UNKNOWN = 3
 REQUEST_BYTES_MAX = 4096
 
 

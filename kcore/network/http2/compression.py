@@ -36,7 +36,8 @@ class Decoder:
         """Grows when the table changes. Until then, equal blocks have equal fields."""
         self._head_bytes_max = head_bytes_max
         self._table: list[Field] = [*HeaderTable.STATIC_TABLE]
-        self._size, self._size_max = 0, TABLE_BYTES_MAX
+        self._size = 0
+        self._size_max = TABLE_BYTES_MAX
 
     def decode(self, block: bytes) -> Fields:
         """Raises Violation."""
@@ -51,7 +52,10 @@ class Decoder:
 
     def _fields(self, block: bytes) -> list[Field]:
         """Stops when there are more fields than the size limit allows. Raises IndexError and HPACKDecodingError."""
-        table, at, end, most = self._table, 0, len(block), self._head_bytes_max // FIELD_BYTES
+        table = self._table
+        at = 0
+        end = len(block)
+        most = self._head_bytes_max // FIELD_BYTES
         found: list[Field] = []
         while at < end and len(found) <= most:
             first = block[at]

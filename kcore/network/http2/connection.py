@@ -82,7 +82,8 @@ class Connection(asyncio.Protocol, ABC):
         self._output.is_full = True
 
     def resume_writing(self) -> None:
-        self._output.is_full, self._output.backlog = False, 0
+        self._output.is_full = False
+        self._output.backlog = 0
         self._loop.call_soon(self._write_on)
 
     def data_received(self, data: bytes) -> None:
@@ -122,7 +123,8 @@ class Connection(asyncio.Protocol, ABC):
             if len(data) - at < HEAD.size or self._is_closed:
                 return at
             first, flags, number = HEAD.unpack_from(data, at)
-            kind, size = first & 0xFF, first >> 8
+            kind = first & 0xFF
+            size = first >> 8
             if size > frames.FRAME_BYTES_MAX:
                 raise Violation('a frame is too large', Code.FRAME_SIZE_ERROR)
             if (end := at + HEAD.size + size) > len(data):
@@ -177,7 +179,8 @@ class Connection(asyncio.Protocol, ABC):
                 self._on_ending()
 
     def _on_headers(self, flags: int, number: int, payload: bytes) -> None:
-        self._block_stream, self._block_flags = number, flags
+        self._block_stream = number
+        self._block_flags = flags
         if flags & frames.HAS_PRIORITY:
             if len(payload) < 5:
                 raise Violation('the priority is cut off', Code.FRAME_SIZE_ERROR)
@@ -193,8 +196,11 @@ class Connection(asyncio.Protocol, ABC):
         if not flags & frames.END_HEADERS:
             self.head_since = self.head_since or self._loop.time()
             return
-        block, number = self._block, self._block_stream
-        self._block, self._block_stream, self.head_since = b'', 0, None
+        block = self._block
+        number = self._block_stream
+        self._block = b''
+        self._block_stream = 0
+        self.head_since = None
         self._on_fields(
             number, self._decoded.get(block) or self._decode(block), end=bool(self._block_flags & END_STREAM)
         )
@@ -243,7 +249,8 @@ class Connection(asyncio.Protocol, ABC):
         self._output.pump()
 
     def _on_settings(self, values: dict[int, int]) -> None:
-        output, self._has_settings = self._output, True
+        output = self._output
+        self._has_settings = True
         output.frame_bytes_max = min(values.get(frames.MAX_FRAME_SIZE, output.frame_bytes_max), DATA_BYTES_MAX)
         if change := values.get(frames.INITIAL_WINDOW_SIZE, output.first_window) - output.first_window:
             output.first_window += change

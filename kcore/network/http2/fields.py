@@ -54,7 +54,8 @@ def request_head(fields: Iterable[Field], checked: Container[Field] = ()) -> Hea
                 raise StreamViolation('the Content-Length is invalid')
             length = int(value)
         headers.append(field)
-    method, path = pseudo.get(b':method', b''), pseudo.get(b':path', b'')
+    method = pseudo.get(b':method', b'')
+    path = pseudo.get(b':path', b'')
     if not (_METHOD(method) and _PATH(path) and pseudo.get(b':scheme')):
         raise StreamViolation('the method, the scheme or the path is invalid')
     return Head(method, pseudo.get(b':authority', b''), path, headers, length)

@@ -7,11 +7,16 @@ from enum import IntEnum
 
 PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)
-END_STREAM, ACK, END_HEADERS, PADDED, HAS_PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
+END_STREAM = 0x1
+ACK = 0x1
+END_HEADERS = 0x4
+PADDED = 0x8
+HAS_PRIORITY = 0x20
 ENABLE_PUSH, MAX_CONCURRENT_STREAMS, INITIAL_WINDOW_SIZE, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = range(2, 7)
 FRAME_BYTES_MAX = 16_384
 """The largest frame payload that we accept. Every peer accepts this size too."""
-FIRST_WINDOW, WINDOW_MAX = 65_535, 2**31 - 1
+FIRST_WINDOW = 65_535
+WINDOW_MAX = 2**31 - 1
 ID_MASK = 2**31 - 1
 SETTINGS_MAX = 100
 """Most entries in one SETTINGS frame."""
@@ -87,8 +92,12 @@ def read_settings(payload: bytes) -> dict[int, int]:
 
 
 def header_frames(number: int, block: bytes, *, end: bool) -> bytes:
-    kind, flags, out = HEADERS, END_STREAM if end else 0, b''
+    kind = HEADERS
+    flags = END_STREAM if end else 0
+    out = b''
     while len(block) > FRAME_BYTES_MAX:
         out += frame(kind, flags, number, block[:FRAME_BYTES_MAX])
-        kind, flags, block = CONTINUATION, 0, block[FRAME_BYTES_MAX:]
+        kind = CONTINUATION
+        flags = 0
+        block = block[FRAME_BYTES_MAX:]
     return out + frame(kind, flags | END_HEADERS, number, block)

@@ -54,7 +54,8 @@ class Output:
 
     def __init__(self, limits: Limits, on_closed: Callable[[Stream], None]) -> None:
         self.loop = asyncio.get_running_loop()
-        self.limits, self.on_closed = limits, on_closed
+        self.limits = limits
+        self.on_closed = on_closed
         self.window = self.first_window = frames.FIRST_WINDOW
         self.frame_bytes_max = FRAME_BYTES_MAX
         """The size of our DATA frames: what the peer accepts, up to DATA_BYTES_MAX."""
@@ -88,7 +89,9 @@ class Output:
         self.add(frames.header_frames(number, block, end=end))
 
     def flush(self) -> None:
-        parts, self._parts, self._size = self._parts, [], 0
+        parts = self._parts
+        self._parts = []
+        self._size = 0
         if parts and not self.transport.is_closing():
             self.transport.write(b''.join(parts))
 
@@ -98,7 +101,8 @@ class Output:
 
     def charge(self, cost: int) -> None:
         """Spend the client's credit. Raises Violation when it has sent too much that serves no request."""
-        now, factor = self.loop.time(), self.limits.credits
+        now = self.loop.time()
+        factor = self.limits.credits
         self.credit = min(CREDIT_MAX * factor, self.credit + (now - self._credited_at) * CREDIT_PER_S * factor) - cost
         self._credited_at = now
         if self.credit < 0:
@@ -112,7 +116,8 @@ class Stream:
     """
 
     def __init__(self, output: Output, number: int, length: int | None, *, is_received: bool) -> None:
-        self.number, self.receiver = number, IGNORED
+        self.number = number
+        self.receiver = IGNORED
         self.is_received = is_received
         """Whether the request has ended."""
         self.is_closed = self.was_reset = self._is_answered = False
@@ -140,7 +145,8 @@ class Stream:
 
     def send(self, data: bytes) -> None:
         """Queue a part of the response's body without waiting. `drain` bounds the memory."""
-        output, size = self._output, len(data)
+        output = self._output
+        size = len(data)
         if not size or self.is_closed:
             return
         output.credit += 2
@@ -216,13 +222,15 @@ class Stream:
             self._output.ready[self] = None
 
     def send_frame(self) -> None:
-        output, chunk = self._output, self._chunks[0]
+        output = self._output
+        chunk = self._chunks[0]
         size = min(len(chunk), self._window, output.window, output.frame_bytes_max)
         if size <= 0:
             return  # `widen` brings it back
         if size < len(chunk):
             view = memoryview(chunk)
-            chunk, self._chunks[0] = view[:size], view[size:]
+            chunk = view[:size]
+            self._chunks[0] = view[size:]
         else:
             self._chunks.popleft()
         self.unsent -= size
@@ -236,7 +244,8 @@ class Stream:
             on_drained()
 
     def _write(self, chunk: bytes | memoryview) -> None:
-        output, size = self._output, len(chunk)
+        output = self._output
+        size = len(chunk)
         self._window -= size
         output.window -= size
         output.unreturned += 2 * size
@@ -249,7 +258,8 @@ class Stream:
             self._finish()
 
     def lose(self) -> None:
-        self.was_reset, self.unsent = True, 0
+        self.was_reset = True
+        self.unsent = 0
         self._chunks.clear()
         self._output.ready.pop(self, None)
         self._wake()

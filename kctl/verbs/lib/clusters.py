@@ -29,7 +29,8 @@ class _NotEmpty(click.ParamType):  # type: ignore[type-arg]  # generic only in r
     """Refuses an empty value, as from an unset variable. It must not select the default or the working directory."""
 
     def __init__(self, inner: Any) -> None:
-        self._inner, self.name = inner, inner.name
+        self._inner = inner
+        self.name = inner.name
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         if isinstance(value, str) and not value.strip():
@@ -114,7 +115,8 @@ def configurable(command: Callable[..., None]) -> Callable[..., None]:
             with imports.quickly():
                 from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
-            data, env = kwargs['data_dir'].resolve(), Env.real()
+            data = kwargs['data_dir'].resolve()
+            env = Env.real()
             kwargs |= configfile.apply(ctx, data, config, env)
             if not (env.disk.exists(data / 'cluster.json') or kwargs.get('join') or kwargs.get('servers')):
                 kwargs |= configfile.user_defaults(ctx, kwargs, env)
@@ -138,7 +140,8 @@ def _data_of_kubeconfig(usual: Path, flags: Flags) -> Path | None:
     with imports.quickly():
         from kubeling.cluster.directory import clusters  # noqa: PLC0415
 
-    env, here = Env.real(), usual.resolve()
+    env = Env.real()
+    here = usual.resolve()
     is_in_use = (usual / 'cluster.json').exists() or any(one.data == here for one in clusters.everywhere(env))
     if is_in_use and not (flags.kubeconfig or flags.context):
         return None

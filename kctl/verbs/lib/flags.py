@@ -15,7 +15,8 @@ from kclient.blocking.errors import CommandError
 
 F = TypeVar('F', bound=Callable[..., Any])
 
-TRUE, FALSE = ('1', 't', 'T', 'true', 'True', 'TRUE'), ('0', 'f', 'F', 'false', 'False', 'FALSE')
+TRUE = ('1', 't', 'T', 'true', 'True', 'TRUE')
+FALSE = ('0', 'f', 'F', 'false', 'False', 'FALSE')
 BEFORE_DASHES = 'kctl.before_dashes'
 """Key of `click.Context.meta`: how many arguments stand before `--`. Absent without one."""
 

@@ -50,7 +50,8 @@ class Gateway:
         self._env = Env.real()
         self._acting_as = acting_as or config.acting_as
         self._transport = HttpTransport(config, self._env, USER_AGENT)
-        self._code, self._code_ends = '', 0.0
+        self._code = ''
+        self._code_ends = 0.0
 
     def new_code(self) -> str:
         """A one-time code that is exchanged for the token.
@@ -125,7 +126,8 @@ class Gateway:
             return response
 
     async def _tunnel(self, request: web.Request, headers: CIMultiDict[str]) -> web.StreamResponse:
-        config, server = self._transport.config, URL(self._transport.server)
+        config = self._transport.config
+        server = URL(self._transport.server)
         protocols = ', '.join(p for p in _protocols(request.headers) if not p.startswith(TOKEN_PROTOCOL))
         headers.update(
             {

@@ -67,7 +67,9 @@ def show(answer: Obj, output: str | None, lines: Iterable[str]) -> None:
 
 def field_lines(fields: Iterable[Obj]) -> Iterator[str]:
     for field in fields:
-        path, old, new = field['path'], _text(field.get('old')), _text(field.get('new'))
+        path = field['path']
+        old = _text(field.get('old'))
+        new = _text(field.get('new'))
         if '\n' in old + new:
             yield f'  ~ {path}:'
             before, after = (text.split('\n') if side in field else [] for side, text in (('old', old), ('new', new)))

@@ -46,9 +46,11 @@ def matching(label: str, pattern: str) -> str:
 def query_of(exact: Mapping[str, str], matchers: Iterable[str], options: Mapping[str, Any]) -> str:
     """Build the LogQL query. exact: values of stream labels, empty for all."""
     query = _selector(exact, *matchers)
-    text, is_regex = options['search'] or '', options['regexp']
+    text = options['search'] or ''
+    is_regex = options['regexp']
     if text and options['ignore_case']:
-        text, is_regex = '(?i)' + (text if is_regex else re.escape(text)), True
+        text = '(?i)' + (text if is_regex else re.escape(text))
+        is_regex = True
     if text:
         query += f' {"|~" if is_regex else "|="} {_quoted(text)}'
     if options['level']:
@@ -62,7 +64,8 @@ def _selector(exact: Mapping[str, str], *more: str) -> str:
 
 
 def _matcher(requirement: selectors.Requirement) -> str:
-    name, op = pod_label_name(requirement.key), requirement.op
+    name = pod_label_name(requirement.key)
+    op = requirement.op
     if op in ('gt', 'lt'):
         raise CommandError(f'a log search cannot select by "{requirement}": use =, !=, in or notin')
     values = '|'.join(map(re.escape, sorted(requirement.values)))
@@ -77,7 +80,8 @@ class LogSearch:
     """One search in the log store. Its methods raise CommandError, Refused, Unreachable."""
 
     def __init__(self, session: Session, params: Mapping[str, Any]) -> None:
-        self._http, self._params = session.http, params
+        self._http = session.http
+        self._params = params
         self.warnings: set[str] = set()
 
     def pages(self, *, forward: bool, most: int | None = None) -> Iterator[list[Line]]:
@@ -90,7 +94,8 @@ class LogSearch:
         while most != 0:
             limit = LINES_MAX if most is None else min(LINES_MAX, most + seen.total())
             answer = self._http.get(f'{API}query_range', params | {'limit': limit})
-            lines, warnings = _lines(answer['data']['result'])[:: 1 if forward else -1], answer.get('warnings', ())
+            lines = _lines(answer['data']['result'])[:: 1 if forward else -1]
+            warnings = answer.get('warnings', ())
             self._report(set(warnings) - self.warnings - {CUT})
             yield (fresh := list((Counter(lines) - seen).elements())[:most])
             if len(lines) < limit and CUT not in warnings:
@@ -129,7 +134,8 @@ class LogSearch:
             if lines := [line for line in (*earlier[-before - 1 :], *later) if line.time >= start]:
                 gap = previous and (query != previous or len(earlier) > before + 1)
                 yield [None, *lines] if gap else [*lines]
-                printed[query], previous = lines[-1].time, query
+                printed[query] = lines[-1].time
+                previous = query
 
     def _range(self, query: str, limit: int, **params: int | str) -> list[Line]:
         answer = self._http.get(f'{API}query_range', {'query': query, 'limit': limit, **params})

@@ -111,7 +111,8 @@ def install(data_dir: Path, *, user: bool | None, print_only: bool) -> None:
         from kubeling.cluster.machines import service  # noqa: PLC0415
         from kubeling.cluster.machines.plan import load_machine  # noqa: PLC0415
 
-    env, user = Env.real(), os.geteuid() != 0 if user is None else user
+    env = Env.real()
+    user = os.geteuid() != 0 if user is None else user
     layout = load_machine(data_dir.resolve(), env)
     print(service.unit(layout, user=user).rstrip() if print_only else service.install(layout, env, user=user))
 

@@ -40,7 +40,8 @@ def form_of(args: Sequence[str]) -> tuple[Form, str, Sequence[str]]:
     if kind == 'secret':
         if not rest or rest[0] not in SECRETS:
             raise CommandError(f'create secret: one of {", ".join(SECRETS)} is expected, then a name')
-        form, rest = SECRETS[rest[0]], rest[1:]
+        form = SECRETS[rest[0]]
+        rest = rest[1:]
     elif (found := FORMS.get(ALIASES.get(kind, kind))) is None:
         raise CommandError(f'`create {kind}` is for kubectl; kctl has `create -f` and {", ".join([*FORMS, "secret"])}')
     else:
@@ -91,7 +92,8 @@ def _tls(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
 
 
 def _registry(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
-    user, password = options['docker_username'], options['docker_password']
+    user = options['docker_username']
+    password = options['docker_password']
     if not user or not password:
         raise CommandError('create secret docker-registry: --docker-username and --docker-password are required')
     auth = base64.b64encode(f'{user}:{password}'.encode()).decode()
@@ -135,7 +137,8 @@ def _deployment(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
 
 def _job(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
     """Build a Job. options['source'] is the CronJob of --from."""
-    job, source = {'apiVersion': 'batch/v1', 'kind': 'Job', 'status': {}}, options['source']
+    job = {'apiVersion': 'batch/v1', 'kind': 'Job', 'status': {}}
+    source = options['source']
     if bool(source) == bool(options['images']):
         raise CommandError('either --image or --from must be specified')
     if not source:
@@ -143,7 +146,8 @@ def _job(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
         return {**job, 'metadata': {'name': name}, 'spec': {'template': {'metadata': {}, 'spec': pod}}}
     if source['kind'] != 'CronJob' or rest:
         raise CommandError('--from takes cronjob/NAME, and no command')
-    template, owner = source['spec']['jobTemplate'], {key: source['metadata'][key] for key in ('name', 'uid')}
+    template = source['spec']['jobTemplate']
+    owner = {key: source['metadata'][key] for key in ('name', 'uid')}
     given = template.get('metadata') or {}
     meta = {
         'name': name,

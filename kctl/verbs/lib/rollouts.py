@@ -34,7 +34,8 @@ OWN_NOTES = (
 
 def progress(obj: Obj, revision: int = 0) -> tuple[str, bool]:
     """kubectl's sentence about a rollout, and whether it is complete. Raises CommandError when it has failed."""
-    kind, name = obj['kind'], obj['metadata']['name']
+    kind = obj['kind']
+    name = obj['metadata']['name']
     watcher = {'Deployment': _deployment, 'StatefulSet': _statefulset, 'DaemonSet': _daemonset}.get(kind)
     if watcher is None:
         raise CommandError(f'no status viewer has been implemented for {kind}')
@@ -51,8 +52,10 @@ def _deployment(name: str, spec: Obj, status: Obj, obj: Obj) -> tuple[str, bool]
     progressing = get_condition(obj, 'Progressing') or {}
     if progressing.get('reason') == 'ProgressDeadlineExceeded':
         raise CommandError(f'deployment "{name}" exceeded its progress deadline')
-    wanted, total = spec.get('replicas', 1), status.get('replicas', 0)
-    updated, available = status.get('updatedReplicas', 0), status.get('availableReplicas', 0)
+    wanted = spec.get('replicas', 1)
+    total = status.get('replicas', 0)
+    updated = status.get('updatedReplicas', 0)
+    available = status.get('availableReplicas', 0)
     waiting = f'Waiting for deployment "{name}" rollout to finish:'
     if updated < wanted:
         return f'{waiting} {updated} out of {wanted} new replicas have been updated...', False
@@ -64,7 +67,8 @@ def _deployment(name: str, spec: Obj, status: Obj, obj: Obj) -> tuple[str, bool]
 
 
 def _statefulset(name: str, spec: Obj, status: Obj, _obj: Obj) -> tuple[str, bool]:
-    wanted, ready = spec.get('replicas', 1), status.get('readyReplicas', 0)
+    wanted = spec.get('replicas', 1)
+    ready = status.get('readyReplicas', 0)
     if ready < wanted:
         return f'Waiting for {wanted - ready} pods to be ready...', False
     updated = status.get('updatedReplicas', 0)
@@ -88,7 +92,8 @@ def _statefulset(name: str, spec: Obj, status: Obj, _obj: Obj) -> tuple[str, boo
 
 def _daemonset(name: str, _spec: Obj, status: Obj, _obj: Obj) -> tuple[str, bool]:
     wanted = status.get('desiredNumberScheduled', 0)
-    updated, available = status.get('updatedNumberScheduled', 0), status.get('numberAvailable', 0)
+    updated = status.get('updatedNumberScheduled', 0)
+    available = status.get('numberAvailable', 0)
     waiting = f'Waiting for daemon set "{name}" rollout to finish:'
     if updated < wanted:
         return f'{waiting} {updated} out of {wanted} new pods have been updated...', False
@@ -117,7 +122,8 @@ def cause(revision: Obj) -> str:
 
 def described(revision: Obj, *, with_cause: bool = False) -> str:
     """The description of a revision's pod template."""
-    template, page = _template(revision), Page()
+    template = _template(revision)
+    page = Page()
     if with_cause and cause(revision):
         template['metadata']['annotations'] = {**_notes(template), CAUSE: cause(revision)}
     pod.template(page, template)

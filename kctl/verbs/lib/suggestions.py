@@ -81,7 +81,8 @@ class Commands(click.Group):
     def _meant(self, ctx: click.Context, path: list[str], word: str) -> list[str]:
         """A synonym in this group, else the word at another level, else harmless commands that resemble it."""
         alike = next((words for words in SYNONYMS if word in words), {word})
-        names, root = self.list_commands(ctx), ctx.find_root()
+        names = self.list_commands(ctx)
+        root = ctx.find_root()
         if here := [name for name in names if name in alike]:
             return [' '.join([*path, name]) for name in here]
         if not path:

@@ -80,7 +80,9 @@ def choose(session: Session, options: Options, *, bare: bool = False) -> Sequenc
 
     bare: a type without a name or a selector means all its objects. Raises CommandError.
     """
-    args, labels, fields = options.get('args'), options.get('selector', ''), options.get('field_selector', '')
+    args = options.get('args')
+    labels = options.get('selector', '')
+    fields = options.get('field_selector', '')
     selects = labels or fields or options.get('all_')
     if options.get('all_') and (labels or fields):
         raise CommandError(f'cannot set --all and --{"" if labels else "field-"}selector at the same time')
@@ -187,8 +189,12 @@ def _in_files(session: Session, options: Options) -> list[Target]:
 
 def resolve(session: Session, manifest: Manifest) -> Known:
     """The resource that a manifest belongs to. Sets the object's namespace. Raises CommandError."""
-    version, kind, meta = manifest.obj['apiVersion'], manifest.obj['kind'], manifest.obj['metadata']
-    known, given, asked = session.catalog.find_kind(version, kind), meta.pop('namespace', ''), session.flags.namespace
+    version = manifest.obj['apiVersion']
+    kind = manifest.obj['kind']
+    meta = manifest.obj['metadata']
+    known = session.catalog.find_kind(version, kind)
+    given = meta.pop('namespace', '')
+    asked = session.flags.namespace
     if known is None:
         raise CommandError(
             f'resource mapping not found for name: "{manifest.name}" namespace: "{given or ""}" from '

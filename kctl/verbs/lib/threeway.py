@@ -60,7 +60,8 @@ class _Diff:
         by = schema.merge_key
         if not all(isinstance(i, dict) and isinstance(i.get(by), str | int) for i in (*wanted, *live)):
             return {} if wanted == live else {key: wanted}
-        known, before = {i[by]: i for i in live}, {i[by]: i for i in last if isinstance(i, dict) and by in i}
+        known = {i[by]: i for i in live}
+        before = {i[by]: i for i in last if isinstance(i, dict) and by in i}
         names = [i[by] for i in wanted]
         changes: list[Obj] = []
         for item in wanted:

@@ -26,7 +26,9 @@ class Connection:
     """A pair of streams: data both ways, and what went wrong at the pod."""
 
     def __init__(self, tunnel: Tunnel, data: int, error: int) -> None:
-        self._tunnel, self.data, self.error = tunnel, data, error
+        self._tunnel = tunnel
+        self.data = data
+        self.error = error
         self.arrived: asyncio.Queue[bytes] = asyncio.Queue(WAITING_FRAMES_MAX)
         self.over = False
         """Incoming data have no reader any more."""
@@ -46,8 +48,10 @@ class Connection:
 
 class Tunnel:
     def __init__(self, duplex: Duplex) -> None:
-        self._duplex, self._spdy = duplex, Spdy()
-        self._ids, self._requests = itertools.count(1, 2), itertools.count()
+        self._duplex = duplex
+        self._spdy = Spdy()
+        self._ids = itertools.count(1, 2)
+        self._requests = itertools.count()
         self._streams: dict[int, Connection] = {}
 
     @classmethod
@@ -73,7 +77,9 @@ class Tunnel:
     @contextlib.asynccontextmanager
     async def connection(self, port: int) -> AsyncIterator[Connection]:
         """Open a connection to a port of the pod. Raises ConnectionResetError."""
-        error, data, request = next(self._ids), next(self._ids), str(next(self._requests))
+        error = next(self._ids)
+        data = next(self._ids)
+        request = str(next(self._requests))
         made = Connection(self, data, error)
         self._streams[error] = self._streams[data] = made
         about = {'port': str(port), 'requestid': request}

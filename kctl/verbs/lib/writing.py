@@ -62,7 +62,8 @@ class Writer:
     """Sends and reports the changes of one command. A wrong -o is refused before anything is sent."""
 
     def __init__(self, session: Session, options: Options, manager: str = '') -> None:
-        self._session, self._dry_run = session, options.get('dry_run', 'none')
+        self._session = session
+        self._dry_run = options.get('dry_run', 'none')
         self.format = printers.Format(options.get('output', ''))
         self.offline = self._dry_run == 'client'
         """Whether nothing may be sent to the server, as with `--dry-run=client`."""

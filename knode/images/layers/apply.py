@@ -16,7 +16,9 @@ from dataclasses import dataclass, field
 from knode.images.layers import tar
 from knode.images.layers.errors import LayerError
 
-WHITEOUT, OPAQUE, AUFS = b'.wh.', b'.wh..wh..opq', b'.wh..wh.'
+WHITEOUT = b'.wh.'
+OPAQUE = b'.wh..wh..opq'
+AUFS = b'.wh..wh.'
 BLOCK_BYTES = 4096
 KEPT_XATTRS = (b'user.', b'security.capability')
 OVERLAY_XATTRS = b'user.overlay.'

@@ -13,7 +13,8 @@ OWN_ATTRIBUTES = ('user.', 'security.capability')
 
 def checksum(root: str) -> int:
     """The checksum of a tree. An unreadable file counts with its error, so it differs from a readable one."""
-    total, waiting = 0, [root]
+    total = 0
+    waiting = [root]
     while waiting:
         path = waiting.pop()
         total = zlib.crc32(os.fsencode(path) + b'\0', total)

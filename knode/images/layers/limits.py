@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-BYTES_FREE, EXPANSION_MAX = 1 << 30, 100
-ENTRIES_FREE, PACKED_PER_ENTRY = 50_000, 100
+BYTES_FREE = 1 << 30
+EXPANSION_MAX = 100
+ENTRIES_FREE = 50_000
+PACKED_PER_ENTRY = 100
 
 
 def bytes_max(packed: int) -> int:

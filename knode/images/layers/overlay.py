@@ -8,7 +8,9 @@ import os
 import sys
 from collections.abc import Sequence
 
-CLONE_NEWNS, MS_REC, MS_PRIVATE = 0x00020000, 16384, 1 << 18
+CLONE_NEWNS = 0x00020000
+MS_REC = 16384
+MS_PRIVATE = 1 << 18
 FILES, WORK, ROOT = 'fs', 'work', 'root'
 """Directories of a draft: the new layer, overlayfs's work directory, the mount point."""
 OPTIONS_BYTES_MAX = 4095

@@ -55,8 +55,12 @@ class LayerStore:
 
     def __init__(self, env: Env, root: Path, owner: str, ids: Ids) -> None:
         """owner: name of the node, unique among those that share the store."""
-        self._env, self.root, self._ids = env, root, ids
-        self._layers, self._drafts, self._blobs = root / f'layers-{ids}', root / 'drafts' / owner, root / 'blobs'
+        self._env = env
+        self.root = root
+        self._ids = ids
+        self._layers = root / f'layers-{ids}'
+        self._drafts = root / 'drafts' / owner
+        self._blobs = root / 'blobs'
         self._verified: set[str] = set()
 
     async def prepare(self) -> None:
@@ -97,7 +101,8 @@ class LayerStore:
         return damaged
 
     async def _is_intact(self, chain: str) -> bool:
-        directory, metadata = self.path(chain).parent, self._metadata(chain)
+        directory = self.path(chain).parent
+        metadata = self._metadata(chain)
         if metadata.get('chain') != chain:
             return False
         found = (await unpacker.call(self._env, self._ids, 'check', directory=str(directory)))['checksum']
@@ -155,7 +160,8 @@ class LayerStore:
 
         used:  returns the chain ids of all images and pulls of all nodes. No node can add one during the call.
         """
-        freed, unused = 0, list[Path]()
+        freed = 0
+        unused = list[Path]()
         async with self.lock(RECORDS):
             kept = {name_of(chain) for chain in used()}
             for blob in self._list(self._blobs):

@@ -43,7 +43,8 @@ class LayerStream:
 
     def __init__(self, packed: IO[bytes], bytes_max: int) -> None:
         """bytes_max: limit of the decompressed size."""
-        self._packed, self._bytes_max = packed, bytes_max
+        self._packed = packed
+        self._bytes_max = bytes_max
         self._hash = hashlib.sha256()
         self._input = packed.read(INPUT_BYTES)
         self._magic = _ZSTD if _ZSTD.match(self._input) else _GZIP
@@ -83,7 +84,8 @@ class LayerStream:
             except self._error as e:
                 raise LayerError(f'the archive cannot be decompressed: {e}') from e
             if member.eof:
-                self._member, self._input = None, member.unused_data
+                self._member = None
+                self._input = member.unused_data
             if data:
                 return data
         return b''
@@ -96,7 +98,8 @@ class LayerStream:
         return self._member
 
     def _take(self) -> bytes:
-        data, self._input = self._input, b''
+        data = self._input
+        self._input = b''
         return data or self._packed.read(INPUT_BYTES)
 
 

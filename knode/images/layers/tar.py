@@ -25,7 +25,10 @@ TRAILER_BYTES_MAX = 16 << 20
 """Limit of the padding after the last entry."""
 ID_MAX = 2**32 - 1
 FILE, HARD_LINK, LINK, CHARACTER, DEVICE, DIRECTORY, FIFO = b'0', b'1', b'2', b'3', b'4', b'5', b'6'
-_PAX, _GLOBAL_PAX, _LONG_NAME, _LONG_LINK = b'x', b'g', b'L', b'K'
+_PAX = b'x'
+_GLOBAL_PAX = b'g'
+_LONG_NAME = b'L'
+_LONG_LINK = b'K'
 _XATTR = b'SCHILY.xattr.'
 _NO_SIZE = frozenset((HARD_LINK, LINK, CHARACTER, DEVICE, DIRECTORY, FIFO))
 
@@ -48,7 +51,8 @@ class TarReader:
 
     def __init__(self, stream: LayerStream) -> None:
         self._stream = stream
-        self._buffer, self._at = b'', 0
+        self._buffer = b''
+        self._at = 0
         self._left = self._padding = 0
         """Unread bytes of the current entry."""
 
@@ -59,13 +63,16 @@ class TarReader:
 
     def __iter__(self) -> Iterator[Entry]:
         extended: dict[bytes, bytes] = {}
-        headers, records_left = 0, RECORDS_MAX
+        headers = 0
+        records_left = RECORDS_MAX
         while (header := self._header()) is not None:
             entry = _entry(header)
             if entry.kind not in {_PAX, _LONG_NAME, _LONG_LINK, _GLOBAL_PAX}:
                 _extend(entry, extended)
                 _validate(entry)
-                extended, headers, records_left = {}, 0, records_left + RECORDS_PER_ENTRY
+                extended = {}
+                headers = 0
+                records_left = records_left + RECORDS_PER_ENTRY
                 entry.size = 0 if entry.kind in _NO_SIZE else entry.size
                 self._expect(entry.size)
                 yield entry
@@ -99,7 +106,8 @@ class TarReader:
         if size < 0:
             raise LayerError('an entry has a negative size')
         self._stream.check_size(self.offset + size)
-        self._left, self._padding = size, -size % BLOCK
+        self._left = size
+        self._padding = -size % BLOCK
 
     def _header(self) -> bytes | None:
         """The next header block, or None at the end. Some builders omit the final padding."""
@@ -137,7 +145,8 @@ class TarReader:
 
     def _some(self, most: int, *, at_end: bool = False) -> bytes:
         if self._at == len(self._buffer):
-            self._buffer, self._at = self._stream.read(), 0
+            self._buffer = self._stream.read()
+            self._at = 0
             if not self._buffer and not at_end:
                 raise LayerError('the archive is truncated')
         piece = self._buffer[self._at : self._at + most]
@@ -146,7 +155,8 @@ class TarReader:
 
 
 def _entry(block: bytes) -> Entry:
-    name, kind = _text_of(block[:100]), block[156:157]
+    name = _text_of(block[:100])
+    kind = block[156:157]
     if block[257:263] == b'ustar\0' and block[345]:
         name = _text_of(block[345:500]) + b'/' + name
     if kind in {b'\0', b'7'}:

@@ -14,7 +14,9 @@ def remove(root: str) -> int:
     """
     if not os.path.isdir(root) or os.path.islink(root):
         return 0
-    freed, moved, waiting = 0, 0, [root]
+    freed = 0
+    moved = 0
+    waiting = [root]
     while waiting:
         directory = waiting.pop()
         with os.scandir(directory) as entries:

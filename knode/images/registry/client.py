@@ -37,7 +37,8 @@ PAUSE_S, PAUSE_MAX_S = 0.5, 10.0
 REDIRECTS_MAX = 10
 ANSWER_BYTES_MAX = 64 * 1024
 """Limit of a token or an error body."""
-CONNECT_S, SILENCE_S = 15.0, 60.0
+CONNECT_S = 15.0
+SILENCE_S = 60.0
 TLS_TRIAL_S = 5.0
 """How long an insecure registry has to answer over TLS, before plain HTTP is used."""
 USER_AGENT = 'kubeling'
@@ -66,7 +67,10 @@ class Repository:
         self, web: Web, endpoint: Endpoint, name: str, login: Login | None, keyring: Keyring, *, pushing: bool = False
     ) -> None:
         """keyring: the credentials for hosts that the endpoint redirects to. pushing: each token has to allow that."""
-        self._web, self.endpoint, self._login, self._keyring = web, endpoint, login, keyring
+        self._web = web
+        self.endpoint = endpoint
+        self._login = login
+        self._keyring = keyring
         self._hosts = web.hosts
         self._name = f'{endpoint.url.path}/{name}'.strip('/')
         self._authorizations: dict[URL, str] = {}
@@ -152,7 +156,8 @@ class Repository:
 
     async def _authorize(self, asker: URL, asked: list[Challenge]) -> bool:
         """Answer a host's challenge. Returns whether there are new credentials to try."""
-        origin, login = asker.origin(), self._login_at(asker)
+        origin = asker.origin()
+        login = self._login_at(asker)
         self.marks += login.marks if login is not None else ()
         if login is None and origin in self._challenges:  # Harbor meets an expired token with a Basic challenge
             asked = [*asked, self._challenges[origin]]
@@ -329,7 +334,8 @@ def _is_inner(url: URL) -> bool:
 
 async def _refusal(answer: aiohttp.ClientResponse, url: URL, doing: str = '') -> RegistryRefused:
     """The error for a response, with the registry's message."""
-    status, text = answer.status, _error_text(await _short_body(answer))
+    status = answer.status
+    text = _error_text(await _short_body(answer))
     if status == 404:
         why = f'not found{text and f" ({text})"}'
     elif status == 401:

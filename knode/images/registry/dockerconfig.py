@@ -63,7 +63,8 @@ async def _of_file(env: Env, file: Path, hosts: Sequence[str]) -> Keyring:
     except (OSError, ImageError) as e:
         log.warning('docker configuration ignored', file=str(file), err=str(e))
         return Keyring()
-    entries, helpers = [], section(config, 'credHelpers')
+    entries = []
+    helpers = section(config, 'credHelpers')
     for host in hosts:
         server = HUB_SERVER if host == DOCKER_HUB else host
         helper = helpers.get(server, helpers.get(host, config.get('credsStore')))

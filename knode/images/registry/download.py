@@ -48,7 +48,8 @@ class Partial:
     def restart(self) -> None:
         os.ftruncate(self._file, 0)
         os.lseek(self._file, 0, os.SEEK_SET)
-        self._hash, self.size = hashlib.sha256(), 0
+        self._hash = hashlib.sha256()
+        self.size = 0
 
     def close(self) -> None:
         os.close(self._file)
@@ -60,7 +61,8 @@ async def download(
     """Download a blob to `path`. report: called with the size of each chunk. Raises ImageError, OSError."""
     partial: Partial = await env.disk.offload(Partial, path)
     report(min(partial.size, blob.size))
-    stalls, furthest = 0, partial.size
+    stalls = 0
+    furthest = partial.size
     try:
         if partial.size > blob.size:
             partial.restart()

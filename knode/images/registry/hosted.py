@@ -27,7 +27,8 @@ from knode.images.registry.records import StoredImage
 from knode.images.registry.resolver import resolve
 from knode.node.errors import ImageError, os_text
 
-FORMER_PORTS, FORMER_PORTS_MAX = 'former-ports', 100
+FORMER_PORTS = 'former-ports'
+FORMER_PORTS_MAX = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +123,8 @@ class Hosted:
 
     async def _incoming(self, installer: Installer, reference: Reference, architecture: str) -> Incoming:
         resolved = await resolve(_Repository(self._files, reference.repository), reference, architecture)
-        manifest, chain = resolved.manifest, manifests.chain_ids(resolved.config.diff_ids)
+        manifest = resolved.manifest
+        chain = manifests.chain_ids(resolved.config.diff_ids)
 
         async def fetch(index: int) -> Path:
             path = installer.store.blob(chain[index], manifest.layers[index].digest)

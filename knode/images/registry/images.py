@@ -53,13 +53,15 @@ class Place:
 
 class RegistryImages:
     def __init__(self, env: Env, place: Place) -> None:
-        self._env, self.place = env, place
+        self._env = env
+        self.place = place
         self.records = Records(env, place.root, place.node)
         self.records.load()
         self._reach = Reach(env, place.hosts)
         self._installer: Installer | None = None
         self._http: aiohttp.ClientSession | None = None
-        self._preparing, self._prepared = asyncio.Lock(), False
+        self._preparing = asyncio.Lock()
+        self._prepared = False
         self.refusal = ''
         """Why this node cannot run OCI images. Set by `prepare`."""
         self.unfit = ''
@@ -132,7 +134,8 @@ class RegistryImages:
 
     async def pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> Image:
         """Pull an image from its registry. Raises ImageError."""
-        installer, place = await self.installer(), self.place
+        installer = await self.installer()
+        place = self.place
         if hosted := self.hosted(reference):
             stored = await hosted.install(installer, reference, place.architecture, progress)
             return _image(installer.store, reference, stored)

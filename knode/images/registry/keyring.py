@@ -77,7 +77,8 @@ def of_secrets(secrets: Iterable[Mapping[str, Any]], *, marked: bool = False) ->
             continue
         if key == '.dockerconfigjson':
             config = config.get('auths') if isinstance(config, Mapping) else None
-        entries, uid = of_config(config).entries, secret['metadata'].get('uid', '')
+        entries = of_config(config).entries
+        uid = secret['metadata'].get('uid', '')
         whole += Keyring(tuple((where, _marked(login, uid)) for where, login in entries) if marked else entries)
     return whole
 
@@ -100,7 +101,8 @@ def _login(entry: Any) -> Login | None:
         except (ValueError, binascii.Error):
             return None
         return Login(username, password.rstrip('\0')) if colon else None
-    username, password = str(entry.get('username') or ''), str(entry.get('password') or '')
+    username = str(entry.get('username') or '')
+    password = str(entry.get('password') or '')
     return Login(username, password) if username or password else None
 
 
@@ -119,9 +121,12 @@ def _matches(key: str, name: str) -> bool:
 
     Globs apply to parts of the host; the path is a literal prefix, the port literal.
     """
-    (key_host, _, key_path), (host, _, path) = key.partition('/'), name.partition('/')
-    (key_host, _, key_port), (host, _, port) = key_host.partition(':'), host.partition(':')
-    patterns, parts = key_host.split('.'), host.split('.')
+    (key_host, _, key_path) = key.partition('/')
+    (host, _, path) = name.partition('/')
+    (key_host, _, key_port) = key_host.partition(':')
+    (host, _, port) = host.partition(':')
+    patterns = key_host.split('.')
+    parts = host.split('.')
     if key_port != port or len(patterns) != len(parts) or not path.startswith(key_path):
         return False
     return all(fnmatchcase(part, pattern) for part, pattern in zip(parts, patterns, strict=True))

@@ -38,7 +38,8 @@ def _exempts(entry: str, url: URL) -> bool:
     """Whether an entry of NO_PROXY matches: `*`, a network, an address, a domain, or `.domain` for those below it."""
     name, colon, port = entry.rpartition(':')
     if not colon or (':' in name and not name.endswith(']')):  # the colons are those of an IPv6 address
-        name, port = entry, ''
+        name = entry
+        port = ''
     if port not in {'', str(url.port)}:
         return False
     host = url.raw_host or ''

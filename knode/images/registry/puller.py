@@ -48,7 +48,8 @@ class Puller:
         """Try each endpoint. If all fail, report the one that got furthest: a download, a refusal, a connection."""
         prefix = f'failed to resolve reference "{reference}": '
         broken: ImageError | None = None
-        refused, unreachable = None, ''
+        refused = None
+        unreachable = ''
         for repository in self._repositories(reference, keyring):
             try:
                 if unchanged := await self._unchanged(repository, reference):
@@ -85,7 +86,8 @@ class Puller:
     async def _download(
         self, repository: Repository, reference: Reference, resolved: Resolved, progress: Progress
     ) -> StoredImage:
-        manifest, chain = resolved.manifest, manifests.chain_ids(resolved.config.diff_ids)
+        manifest = resolved.manifest
+        chain = manifests.chain_ids(resolved.config.diff_ids)
         slots = asyncio.Semaphore(DOWNLOADS_MAX)
 
         async def fetch(index: int) -> Path:

@@ -18,7 +18,8 @@ REMEMBERED_S = 60.0
 
 class Reach:
     def __init__(self, env: Env, hosts: Hosts) -> None:
-        self._env, self._hosts = env, hosts
+        self._env = env
+        self._hosts = hosts
         self._unreachable: dict[str, tuple[float, str]] = {}
         """Expiry and reason of the last failure, by host."""
 

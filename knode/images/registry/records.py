@@ -23,7 +23,8 @@ from knode.node.errors import ImageError
 
 log = structlog.get_logger('knode.images')
 
-RECORD, LEASE = '.json', '.lease'
+RECORD = '.json'
+LEASE = '.lease'
 MARKS_MAX = 200
 """The marks kept for one repository. A pod with an older login pulls again."""
 REPAIR = 'The image is pulled again. If it came from an archive, repeat `kctl image load`'

@@ -23,7 +23,9 @@ def add_routes(connector: aiohttp.BaseConnector, node: NodeNetwork | None) -> No
     directly = connector._create_connection
 
     async def create(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
-        proxy, host, port = proxy_of(req.url), req.host, req.port or 0
+        proxy = proxy_of(req.url)
+        host = req.host
+        port = req.port or 0
         if proxy is not None and proxy.scheme in SOCKS:
             opening = _through(proxy, host, port)
         elif proxy is None and node is not None and node.covers(host):

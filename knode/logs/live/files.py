@@ -18,13 +18,16 @@ class OpenFile:
 
     def __init__(self, path: Path, age: int = 0) -> None:
         """Open the file of this age. Raises FileNotFoundError."""
-        self._path, self._age, self._rest = path, age, b''
+        self._path = path
+        self._age = age
+        self._rest = b''
         self._fd = os.open(rotated(str(path), age), os.O_RDONLY | os.O_CLOEXEC)
         with contextlib.suppress(BlockingIOError):  # the shim is deleting it, which `deleted` will report
             fcntl.flock(self._fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
     def seek_tail(self, records: int) -> None:
-        position, seen = os.fstat(self._fd).st_size, 0
+        position = os.fstat(self._fd).st_size
+        seen = 0
         while position > 0:
             start = max(0, position - READ_BYTES)
             block = os.pread(self._fd, position - start, start)

@@ -61,7 +61,8 @@ class Formatter:
 
     def notice(self, message: str) -> bytes:
         """A message of the agent, on a line of its own."""
-        start, self._in_line = b'\n' if self._in_line else b'', False
+        start = b'\n' if self._in_line else b''
+        self._in_line = False
         return self._limited(start + message.encode() + b'\n')
 
     def _limited(self, text: bytes) -> bytes:

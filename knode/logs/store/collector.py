@@ -43,9 +43,12 @@ class LogCollector:
     def __init__(
         self, env: Env, data_dir: Path, retention: Retention, metrics: Metrics, warn: Callable[[str, str], None]
     ) -> None:
-        self.retention, self.metrics = retention, metrics
-        self._env, self._warn = env, warn
-        self._directory, self._pods = data_dir / 'logstore', data_dir / 'pods'
+        self.retention = retention
+        self.metrics = metrics
+        self._env = env
+        self._warn = warn
+        self._directory = data_dir / 'logstore'
+        self._pods = data_dir / 'pods'
         self._sources: dict[Path, dict[Path, Source]] = {}
         """The logs that are being collected, by their container's directory and then by path."""
         self._changed: set[Source] = set()
@@ -78,7 +81,8 @@ class LogCollector:
         sources = [source for folder in folders for source in self._sources[folder].values()]
         for source in sources:
             source.ended = True
-        deadline, left = self._env.clock.monotonic() + FINISH_S, [s for s in sources if not s.empty]
+        deadline = self._env.clock.monotonic() + FINISH_S
+        left = [s for s in sources if not s.empty]
         while left and self._env.clock.monotonic() < deadline and await self._copy(left):
             left = [source for source in left if source.behind]
         if left:
@@ -155,7 +159,8 @@ class LogCollector:
 
     async def _copy(self, wanted: Collection[Source]) -> bool:
         async with self._writing:
-            sources, done = list(wanted), False
+            sources = list(wanted)
+            done = False
             # A log stays marked, and so is polled, if the kernel cannot watch it.
             self._changed -= {source for source in sources if self._alarms.arm(source.path.parent)}
             try:

@@ -26,15 +26,20 @@ ANSWER_BYTES_MAX = 8 << 20
 
 class Forwarder:
     def __init__(self, config: NodeConfig, env: Env, collector: LogCollector, name: str) -> None:
-        self._config, self._env, self._collector, self._name = config, env, collector, name
-        self._target, self._url = TARGETS[name], config.log_targets[name]
+        self._config = config
+        self._env = env
+        self._collector = collector
+        self._name = name
+        self._target = TARGETS[name]
+        self._url = config.log_targets[name]
         try:
             self._tls = trust.foreign_client(cafile=str(config.log_forward_ca) if config.log_forward_ca else None)
         except OSError as e:
             raise BadSetting(f'--log-forward-ca {config.log_forward_ca}: {e}') from e
 
     async def run(self) -> NoReturn:
-        collector, backoff = self._collector, Backoff(0.5, 30.0, self._env.rng)
+        collector = self._collector
+        backoff = Backoff(0.5, 30.0, self._env.rng)
         async with http.session(self._env, connections=1) as session:
             while True:
                 written = collector.written
@@ -78,7 +83,8 @@ class Forwarder:
     def _batch(self, store: Store) -> tuple[list[Run], dict[int, int]]:
         """The next lines, and the position of each stream behind them. Blocking."""
         runs: list[Run] = []
-        positions, room = {}, BATCH_BYTES
+        positions = {}
+        room = BATCH_BYTES
         for stream, sent in store.unsent(self._name, BATCH_STREAMS):
             for span in store.spans(stream, line=sent):
                 try:

@@ -30,12 +30,14 @@ REQUEST_BYTES_MAX = 4 << 20
 HEARTBEAT_S = 1.0
 CATCH_UP_S = 2.0
 """How long a search waits for the collector to store a burst of output."""
-TAIL_WAIT_S, TAIL_BATCH_S = 10.0, 0.2
+TAIL_WAIT_S = 10.0
+TAIL_BATCH_S = 0.2
 
 
 class SearchHandlers:
     def __init__(self, env: Env, collector: LogCollector) -> None:
-        self._env, self._collector = env, collector
+        self._env = env
+        self._collector = collector
         self._threads = asyncio.Semaphore(SEARCHES_AT_ONCE)
         self._requests = 0
 
@@ -84,14 +86,16 @@ class SearchHandlers:
         deadline = self._env.clock.monotonic() + CATCH_UP_S
         while await self._collector.current() and self._collector.behind and self._env.clock.monotonic() < deadline:
             pass
-        behind, found = self._collector.behind, await self._search(search)
+        behind = self._collector.behind
+        found = await self._search(search)
         if behind and search.kind != 'tail':
             found.setdefault('warnings', []).append('the newest lines are not stored yet')
         return found
 
     async def _next_lines(self, search: Search) -> Obj:
         """Waits for new lines, but answers in time for the API server to check the user's rights again."""
-        collector, clock = self._collector, self._env.clock
+        collector = self._collector
+        clock = self._env.clock
         deadline = clock.monotonic() + TAIL_WAIT_S
         while True:
             written = collector.written

@@ -19,7 +19,8 @@ STAMP_BYTES = 29
 LINE_BYTES_MAX = 256 << 10
 """A longer line is stored as several. Source: the default `max_line_size` of Loki."""
 _HEAD = b'0000-00-00T00:00:00.000000000Z stdout F '
-_STREAM_COLUMN, _TAG_COLUMN = _HEAD.index(b'out'), _HEAD.index(b'F')
+_STREAM_COLUMN = _HEAD.index(b'out')
+_TAG_COLUMN = _HEAD.index(b'F')
 _SHAPE = bytes.maketrans(b'123456789P', b'000000000F')
 _STREAMS = {ord('o'): 'stdout', ord('e'): 'stderr'}
 _head, _stamp, _text = (itemgetter(slice(*part)) for part in ((0, len(_HEAD)), (0, STAMP_BYTES), (len(_HEAD), -1)))
@@ -40,7 +41,9 @@ def parse(records: bytes, *, final: bool = False) -> tuple[dict[str, Lines], byt
     if _shape(heads) != _HEAD * len(rows):
         rows = [row for row in rows if _shape(_head(row)) == _HEAD]
         heads = b''.join(map(_head, rows))
-    found, unfinished, letters = {}, b'', heads[_STREAM_COLUMN :: len(_HEAD)]
+    found = {}
+    unfinished = b''
+    letters = heads[_STREAM_COLUMN :: len(_HEAD)]
     for letter, name in _STREAMS.items():
         if letter not in letters:
             continue
@@ -64,7 +67,8 @@ def _joined(parts: Lines, partials: list[bool]) -> tuple[Lines, bool]:
 
     A short partial record ends the output.
     """
-    lines, continues = Lines([], []), False
+    lines = Lines([], [])
+    continues = False
     for stamp, text, partial in zip(*parts, partials, strict=True):
         if continues and len(lines.texts[-1]) + len(text) <= LINE_BYTES_MAX:
             lines.texts[-1] += text

@@ -28,7 +28,10 @@ class Scan:
         self, store: Store, query: LogQuery, times: range, grants: Mapping[str, Grant] | None, check: Callable[[], None]
     ) -> None:
         """check:  called often; raises to end the scan."""
-        self._store, self._query, self._grants, self._check = store, query, grants, check
+        self._store = store
+        self._query = query
+        self._grants = grants
+        self._check = check
         self.start, self.end = (min(max(time, 0), TIME_MAX) for time in (times.start, times.stop))
         """The time range, which the caller may narrow while it reads."""
         self._required = required = query.required()
@@ -57,7 +60,8 @@ class Scan:
         if not candidates:
             return
         common = span.stream.labels
-        start, end = stamp_of(self._readable_since(common)), stamp_of(self.end)
+        start = stamp_of(self._readable_since(common))
+        end = stamp_of(self.end)
         for stamp, stored in sorted([c for c in candidates if start <= c[0] < end], reverse=backward):
             self._check()
             if not self.start <= (time := time_of(stamp)) < self.end:
@@ -97,8 +101,10 @@ class Scan:
             self._check()
             end = _line_end(text, position + WINDOW_BYTES)
             if (at := find(text, position, end)) >= 0:
-                start, end = text.rfind(b'\n', 0, at) + 1, _line_end(text, at)
-                number, counted = number + text.count(b'\n', counted, start), start
+                start = text.rfind(b'\n', 0, at) + 1
+                end = _line_end(text, at)
+                number = number + text.count(b'\n', counted, start)
+                counted = start
                 yield number, text[start:end]
             position = end + 1
 

@@ -29,7 +29,8 @@ def guard(db: sqlite3.Connection) -> None:
     db.create_function('checksum', -1, sqlfile.row_checksum, deterministic=True)
     sqlfile.check_structure(db)
     sums = (f'SELECT ifnull(sum({_checksum(table, table)}), 0) FROM {table}' for table in COLUMNS)  # noqa: S608
-    found, saved = sum(db.execute(sql).fetchone()[0] for sql in sums), db.execute('SELECT total FROM seal').fetchall()
+    found = sum(db.execute(sql).fetchone()[0] for sql in sums)
+    saved = db.execute('SELECT total FROM seal').fetchall()
     if not saved:
         with db:
             db.execute('INSERT INTO seal VALUES (?)', (found,))

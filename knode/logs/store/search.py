@@ -43,7 +43,9 @@ TAIL_BYTES_MAX = 16 << 20
 class Searcher:
     def __init__(self, store: Store, search: Search, check: Callable[[], None]) -> None:
         """check: called often; raises to end the search."""
-        self._store, self._search, self._check = store, search, check
+        self._store = store
+        self._search = search
+        self._check = check
         self._scans: list[Scan] = []
         self._changes = 0
 
@@ -55,7 +57,8 @@ class Searcher:
             return {'warnings': [f'its log store {NO_ANSWER}: {e}']}
 
     def _answer(self) -> Obj:
-        search, query = self._search, parse(self._search.query)
+        search = self._search
+        query = parse(self._search.query)
         found: Obj
         if not isinstance(query, LogQuery):
             found = {'ranges': [self._samples(part) for part in ranges(query)]}
@@ -86,11 +89,14 @@ class Searcher:
 
     def _lines(self, scan: Scan, streams: Iterable[Stream]) -> Obj:
         """The first lines in the direction of the search. `cut`: their size has ended the result before the limit."""
-        forward, limit = self._search.forward, self._search.limit
+        forward = self._search.forward
+        limit = self._search.limit
         spans = [span for stream in streams for span in scan.spans(stream)]
         spans.sort(key=lambda span: span.first if forward else -span.last)
         best: list[tuple[int, int, int, Entry]] = []  # a heap with the entry that is last in the result on top
-        total, order, overflowed = 0, count(0, -1), False
+        total = 0
+        order = count(0, -1)
+        overflowed = False
         for span in spans:
             if span.last < scan.start or span.first >= scan.end:
                 break
@@ -100,28 +106,34 @@ class Searcher:
                 heapq.heappush(best, (-time if forward else time, next(order), size, entry))
                 while len(best) > limit or (total > RESULT_BYTES_MAX and len(best) > 2):
                     _, _, size, (excluded, _, _) = heapq.heappop(best)
-                    total, overflowed = total - size, True
+                    total = total - size
+                    overflowed = True
                     scan.start, scan.end = (scan.start, excluded) if forward else (excluded + 1, scan.end)
         return {'entries': [item[3] for item in sorted(best, reverse=True)], 'cut': overflowed and len(best) < limit}
 
     def _samples(self, part: Range) -> list[tuple[Key, list[tuple[int, int]]]]:
         """For each series, by how much its count changes at which point. A window includes its end only."""
-        points, step = self._search.points, self._search.step
+        points = self._search.points
+        step = self._search.step
         origin = points[0] - part.offset
         scan = self._scan(part.logs, origin - part.window + 1, points[-1] - part.offset + 1)
-        levels, by_size = part.grouping.without or LEVEL in self._search.query, part.function.startswith('bytes')
+        levels = part.grouping.without or LEVEL in self._search.query
+        by_size = part.function.startswith('bytes')
         series: dict[Key, dict[int, int]] = defaultdict(lambda: defaultdict(int))
         previous: Labels | None = None
         for span in (span for stream in scan.streams() for span in scan.spans(stream)):
             for time, line, labels in scan.lines(span, levels=levels):
-                enters, leaves = max(0, -((origin - time) // step)), -((origin - time - part.window) // step)
+                enters = max(0, -((origin - time) // step))
+                leaves = -((origin - time - part.window) // step)
                 if enters >= leaves:
                     continue
                 if labels != previous:
-                    previous, changes = labels, series[_series_key(part, labels)]
+                    previous = labels
+                    changes = series[_series_key(part, labels)]
                     if len(series) > SERIES_MAX:
                         raise QueryError(TOO_MANY_SERIES)
-                amount, known = len(line) if by_size else 1, len(changes)
+                amount = len(line) if by_size else 1
+                known = len(changes)
                 changes[enters] += amount
                 changes[min(leaves, len(points))] -= amount
                 self._changes += len(changes) - known
@@ -138,7 +150,8 @@ def _series_key(part: Range, labels: Labels) -> Key:
 
 def _streams(scan: Scan) -> Obj:
     """The labels of the streams with the newest lines, and the totals of all."""
-    found, size = [], 0
+    found = []
+    size = 0
     totals: Counter[str] = Counter()
     for stream in scan.streams():
         if spans := scan.spans(stream):

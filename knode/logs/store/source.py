@@ -42,7 +42,8 @@ class Chunk(NamedTuple):
 class Source:
     def __init__(self, path: Path, labels: Callable[[], Labels]) -> None:
         """Open a container's log for collection. Raises OSError."""
-        self.path, self._labels = path, labels
+        self.path = path
+        self._labels = labels
         oldest = open_first(path, *reversed(_AGES)) if self._exists(0) or self._exists(1) else None
         if oldest is None:
             create(path)

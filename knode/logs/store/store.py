@@ -87,7 +87,9 @@ class Span(NamedTuple):
 class Store:
     def __init__(self, path: Path, merge_span: int, running: RunningTime) -> None:
         """merge_span: the longest time that a merged block may cover, because a block expires as a whole."""
-        self._merge_span, self._running, self._lock = merge_span, running, threading.RLock()
+        self._merge_span = merge_span
+        self._running = running
+        self._lock = threading.RLock()
         self._db = sqlite3.connect(path, timeout=0, check_same_thread=False)
         try:
             self._db.executescript(_SCHEMA)
@@ -139,7 +141,8 @@ class Store:
         fresh = int.from_bytes(hashlib.sha256(labels + lines.stamps[0]).digest()[:8]) >> 1
         self._sql('INSERT OR IGNORE INTO streams VALUES (?, ?, 0, 0)', fresh, labels)
         [(stream, line)] = self._sql('SELECT id, lines FROM streams WHERE labels = ?', labels)
-        last, end = self._insert(stream, line, 0, lines.stamps, b'\n'.join(lines.texts)), line + len(lines.texts)
+        last = self._insert(stream, line, 0, lines.stamps, b'\n'.join(lines.texts))
+        end = line + len(lines.texts)
         self._sql('UPDATE streams SET lines = ?, last = max(last, ?) WHERE id = ?', end, last, stream)
         while self._merge(stream, end):
             pass
@@ -147,7 +150,8 @@ class Store:
     def _insert(self, stream: int, line: int, tier: int, stamps: list[bytes], text: bytes) -> int:
         """Insert a block, and return the time of its newest line."""
         ordered = sorted(stamps)  # they nearly always are, so this is one pass
-        first, last = time_of(ordered[0]), time_of(ordered[-1])
+        first = time_of(ordered[0])
+        last = time_of(ordered[-1])
         parts = word_list(text), by_columns(stamps), text
         packed = [None if part is None else zstd.compress(part, options=_ZSTD) for part in parts]
         row = stream, line, len(stamps), first, last, len(text), tier, *packed
@@ -213,7 +217,8 @@ class Store:
         if not rows or rows[0][0] + rows[0][1] <= span.line:
             return None
         [(line, lines, stamps, packed)] = rows
-        text, part = _unpack(packed), slice(span.line - line, span.end - line)
+        text = _unpack(packed)
+        part = slice(span.line - line, span.end - line)
         if part != slice(0, lines):
             text = b'\n'.join(text.split(b'\n')[part])
         return text, lambda: from_columns(_unpack(stamps))[part]
@@ -245,7 +250,8 @@ class Store:
 
     def drop_oldest(self, reason: str, *, age: int | None = None, size: int = DROP_BYTES) -> int:
         """Drop about `size` bytes of blocks, with `age` only those that are so old. Returns the number of lines."""
-        dropped, size = 0, min(size, DROP_BYTES)
+        dropped = 0
+        size = min(size, DROP_BYTES)
         before = TIME_MAX if age is None else self._running.now_s() - age / SECOND - 1  # arrivals are rounded down
         with self._transaction():
             for rowid, stream, lines, last, stored in self._sql(
@@ -258,7 +264,8 @@ class Store:
                 self._sql('REPLACE INTO losses VALUES (?, ?)', reason, last)
                 if not self._sql('SELECT 1 FROM blocks WHERE stream = ? LIMIT 1', stream):
                     self._sql('DELETE FROM streams WHERE id = ?', stream)
-                dropped, size = dropped + lines, size - stored
+                dropped = dropped + lines
+                size = size - stored
                 if size <= 0:
                     break
         return dropped

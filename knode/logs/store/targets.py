@@ -44,7 +44,8 @@ class Elasticsearch:
         body = bytearray()
         for run in runs:
             labels = run.stream.labels
-            stream, namespace = labels.pop('stream'), labels.pop('namespace')
+            stream = labels.pop('stream')
+            namespace = labels.pop('namespace')
             names = {part: {'name': labels.pop(part)} for part in ('pod', 'container', 'node')}
             common = {'stream': stream, 'kubernetes': {'namespace': namespace, **names, 'labels': labels}}
             for number, (stamp, text) in enumerate(run.lines, run.line):

@@ -30,7 +30,10 @@ class Writer:
     """Writes to the log store. Its methods block and raise OSError, and only one thread at a time may call them."""
 
     def __init__(self, env: Env, directory: Path, retention: Retention, metrics: Metrics) -> None:
-        self._env, self._directory, self._retention, self._metrics = env, directory, retention, metrics
+        self._env = env
+        self._directory = directory
+        self._retention = retention
+        self._metrics = metrics
         self._reserve = directory / 'reserve'
         self.store: Store | None = None
         self.warnings: deque[tuple[str, str]] = deque()
@@ -47,7 +50,8 @@ class Writer:
                     size += chunk.size
                 if size >= READ_BYTES // 2:
                     self._commit(store, batch)
-                    batch, size = [], 0
+                    batch = []
+                    size = 0
             if batch:
                 self._commit(store, batch)
 

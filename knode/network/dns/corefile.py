@@ -137,7 +137,8 @@ def _address(line: Line, text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Add
 
 class _Reader:
     def __init__(self, files: Mapping[str, str], own: str) -> None:
-        self._files, self._own = files, own
+        self._files = files
+        self._own = own
         self.blocks: dict[str, Block] = {}
         self._expressions = 0
         self._hosts_files: set[str] = set()
@@ -233,7 +234,8 @@ class _Reader:
         if self._expressions > EXPRESSIONS_MAX:
             raise line.error(f'at most {EXPRESSIONS_MAX} rules may have a regular expression')
         options = re2.Options()
-        options.log_errors, options.max_mem = False, EXPRESSION_BYTES_MAX
+        options.log_errors = False
+        options.max_mem = EXPRESSION_BYTES_MAX
         try:
             compiled = re2.compile(pattern, options)
         except re2.error:

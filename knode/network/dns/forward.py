@@ -39,7 +39,8 @@ class Forwarder:
 
         connect: reaches the servers of stub domains, which may be in the cluster.
         """
-        self._servers, self._connect = servers, connect
+        self._servers = servers
+        self._connect = connect
 
     async def ask(self, query: bytes, *, stream: bool, servers: Sequence[str] = (MACHINE,)) -> bytes:
         """Forward a query and return the answer's bytes. stream: use TCP, as the client did. Raises Unanswered."""

@@ -19,7 +19,8 @@ FAILED = Answer('SERVFAIL')
 class Names:
     def __init__(self, zone: Zone, machine: str = '') -> None:
         """machine: the address at which pods reach the programs of this machine."""
-        self._zone, self._machine = zone, machine
+        self._zone = zone
+        self._machine = machine
         self.blocks: Mapping[str, Block] = parse({})
         self._fixed = Block()
         self.set_nodes({})

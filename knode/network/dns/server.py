@@ -47,10 +47,13 @@ class DnsServer:
         self, env: Env, zone: Zone, forwarder: Forwarder, registry: CollectorRegistry, machine: str = ''
     ) -> None:
         """machine: the address at which pods reach the programs of this machine."""
-        self._env, self._zone, self._forwarder = env, zone, forwarder
+        self._env = env
+        self._zone = zone
+        self._forwarder = forwarder
         self.names = Names(zone, machine)
         self._group: asyncio.TaskGroup | None = None
-        self._asking, self.streams = Shares[asyncio.Task[None]](), Shares['_Stream']()
+        self._asking = Shares[asyncio.Task[None]]()
+        self.streams = Shares['_Stream']()
         self.waiting = Backlog['_Stream']()
         """TCP connections whose buffer may hold a complete query."""
         labels = ('server', 'zone', 'view')
@@ -191,7 +194,8 @@ class _Stream(asyncio.Protocol):
     """One TCP connection. Each query has a length prefix, and answers are sent as they become available."""
 
     def __init__(self, server: DnsServer) -> None:
-        self._server, self._held = server, b''
+        self._server = server
+        self._held = b''
 
     def connection_made(self, transport: Any) -> None:
         self._transport: asyncio.Transport = transport
@@ -218,7 +222,8 @@ class _Stream(asyncio.Protocol):
         if len(self._held) < end or self._transport.is_closing():
             self._transport.resume_reading()
             return
-        query, self._held = self._held[2:end], self._held[end:]
+        query = self._held[2:end]
+        self._held = self._held[end:]
         self._server.waiting.put(self._client, self)
         self._server.handle_query(query, self._reply, self._client, stream=True)
 

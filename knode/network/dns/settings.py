@@ -27,7 +27,8 @@ from knode.node.config import NodeConfig
 
 log = structlog.get_logger('knode.dns')
 
-FILE, VERSION = 'names.json', 1
+FILE = 'names.json'
+VERSION = 1
 PAUSE_S = 1.0
 """Changes are gathered for this time after a write, since many nodes may join at once."""
 
@@ -46,9 +47,12 @@ def _address(node: Obj) -> str:
 class Settings:
     def __init__(self, config: NodeConfig, client: Client, names: Names, nodes: Informer | None = None) -> None:
         """nodes: the agent's watch of real nodes, if it has one. Else only their addresses are watched and kept."""
-        self._names, self._own, self._env = names, config.cluster_dns, client.env
+        self._names = names
+        self._own = config.cluster_dns
+        self._env = client.env
         self._events = EventRecorder(client, client.env, SERVICE, config.name)
-        self._disk, self._path = client.env.disk, config.data_dir / FILE
+        self._disk = client.env.disk
+        self._path = config.data_dir / FILE
         self._informers = informers = InformerSet(client, transform=_slim)
         self._nodes = nodes or informers.get(NODES, label_selector=REAL_NODES)
         self._maps = [

@@ -100,7 +100,9 @@ class Zone:
 
     def __init__(self, sources: Sources, domain: str, server: str, other: Zone | None = None) -> None:
         """server: the name server's address, as the zone publishes it. other: a second zone of that server."""
-        self._of, self.domain, self._server = sources, domain, server
+        self._of = sources
+        self.domain = domain
+        self._server = server
         self._other = other
 
     def zone_for(self, name: str) -> Zone:
@@ -196,7 +198,8 @@ class Zone:
             service = self._of.service(f'{labels[1]}/{labels[0]}') if labels[2:] == ['svc'] else None
             if service is None or service['spec'].get('type') != 'ExternalName':
                 return Answer(records=(*aliases.values(), *self._answer(target, labels, kind).records))
-            name, target = target, service['spec']['externalName']
+            name = target
+            target = service['spec']['externalName']
         return Answer(records=(*aliases.values(),))
 
     def _endpoint(self, name: str, kind: str, service: Obj, hostname: str) -> Answer:
@@ -222,7 +225,8 @@ class Zone:
         found = [(number, e) for number, e in found if number]
         if not found:
             return NO_DATA
-        base, share = self._name(service), max(1, WEIGHT // len(found))
+        base = self._name(service)
+        share = max(1, WEIGHT // len(found))
         records = [Record(name, 'SRV', f'0 {share} {n} {e.hostname}.{base}.') for n, e in found]
         extra = [Record(f'{e.hostname}.{base}', 'A', e.ip) for _, e in found]
         return Answer(records=tuple(dict.fromkeys(records)), extra=tuple(dict.fromkeys(extra)))

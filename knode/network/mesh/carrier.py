@@ -24,7 +24,10 @@ class Carrier:
 
         Pods of other machines see it as the source of this machine's loopback clients.
         """
-        self._address, self._table, self._work, self._dialler = address, table, work, dialler
+        self._address = address
+        self._table = table
+        self._work = work
+        self._dialler = dialler
         self._diallers: dict[str, Dialler] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
 

@@ -46,7 +46,10 @@ class ClusterSet(Links):
         assert config.tls_cert is not None
         assert config.tls_key is not None
         super().__init__(warn)
-        self._client, self._address, self._slices, self._is_pod = client, address, slices, is_pod
+        self._client = client
+        self._address = address
+        self._slices = slices
+        self._is_pod = is_pod
         self._exports = Exports(config.name, slices)
         self._identity = Identity(client.env, (config.tls_cert, config.tls_key), (), trusted=self._authorities)
         self._rosters: dict[str, Roster] = {}
@@ -56,7 +59,8 @@ class ClusterSet(Links):
         piece = new or old or {}
         if namespace_of(piece) != 'kube-system':
             return
-        name, text = name_of(piece), annotations_of(new or {}).get(ROSTER_ANNOTATION)
+        name = name_of(piece)
+        text = annotations_of(new or {}).get(ROSTER_ANNOTATION)
         if self._rosters.pop(name, None) or text:
             self._changed.set()
         if text:
@@ -72,7 +76,8 @@ class ClusterSet(Links):
         def dialler(peer: Peer) -> Dialler:
             return Dialler(peer, self._client.env, ports, tls=partial(self._client_tls, peer), warn=self.warn)
 
-        exports, listening = self._exports, False
+        exports = self._exports
+        listening = False
         work.imported = carrier = Carrier(self._address[0], MappedTable(()), work, dialler)
         listener = Listener(
             work,

@@ -32,7 +32,8 @@ class Exports:
     """Decides for a `Listener` which nodes of other members may connect, and where. They are named MEMBER/NODE."""
 
     def __init__(self, node: str, slices: Informer) -> None:
-        self._node, self._slices = node, slices.store
+        self._node = node
+        self._slices = slices.store
         self.offers = offers.Offers()
         self.others: dict[str, Roster] = {}
         self._own: Roster | None = None
@@ -93,7 +94,9 @@ class Exports:
 
         The client gets an address of its member's mapped range, whatever the request says.
         """
-        own, other, (address, port) = self._own, self.others.get(name.partition('/')[0]), request.server
+        own = self._own
+        other = self.others.get(name.partition('/')[0])
+        (address, port) = request.server
         if own is None or other is None or prefix_of(address) != own.mapped:
             return None
         endpoint = Frontend('UDP' if request.udp else 'TCP', moved(address, own.pods), port)

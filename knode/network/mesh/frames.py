@@ -68,7 +68,8 @@ class Reader:
     def feed(self, data: bytes) -> list[tuple[int, int, bytes]]:
         """Kind, stream and payload of each frame that is complete now. Raises BadFrame."""
         self._held += data
-        frames, at = [], 0
+        frames = []
+        at = 0
         with memoryview(self._held) as held:
             while len(held) - at >= HEAD.size:
                 kind, stream, length = HEAD.unpack_from(held, at)

@@ -54,8 +54,13 @@ class Listener:
         admit:  translates a node's request; None refuses it.
         is_ingress:  whether this machine's ingress proxy listens at this TCP address.
         """
-        self.identify, self.admit, self._is_ingress = identify, admit, is_ingress
-        self.work, self.offers, self.is_node, self._is_pod = work, offers, is_node, is_pod
+        self.identify = identify
+        self.admit = admit
+        self._is_ingress = is_ingress
+        self.work = work
+        self.offers = offers
+        self.is_node = is_node
+        self._is_pod = is_pod
         self.links: set[Inbound] = set()
         self.leaving = False
         self._server: asyncio.Server | None = None
@@ -101,14 +106,16 @@ class Listener:
 class Inbound(Link):
     def __init__(self, listener: Listener) -> None:
         super().__init__()
-        self._listener, self._work = listener, listener.work
+        self._listener = listener
+        self._work = listener.work
         self.node = ''
         self.replaced = asyncio.Event()
         """Set when the other agent will open no more streams on this link."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        user, listener = subject(transport), self._listener
+        user = subject(transport)
+        listener = self._listener
         self.node = listener.identify(transport)
         if listener.leaving or not listener.is_node(self.node):
             log.info('link refused', user=user.name if user else '', leaving=listener.leaving)
@@ -131,7 +138,8 @@ class Inbound(Link):
             self.replaced.set()
 
     def _open(self, number: int, asked: Open) -> None:
-        work, request = self._work, self._listener.admit(self.node, asked)
+        work = self._work
+        request = self._listener.admit(self.node, asked)
         if request is None or not self._listener.serves(request) or not work.has_room(request.client, udp=request.udp):
             work.refused += 1
             self.send(Kind.RESET, number)

@@ -27,7 +27,8 @@ class Link(asyncio.Protocol):
         self.streams: dict[int, Receiver] = {}
         self.congested = False
         self.lost = asyncio.Event()
-        self._reader, self._last = Reader(), 0
+        self._reader = Reader()
+        self._last = 0
         self._unsent: list[bytes] = []
         self._transport: asyncio.Transport | None = None
         self._loop = asyncio.get_running_loop()
@@ -52,7 +53,8 @@ class Link(asyncio.Protocol):
         self._unsent += HEAD.pack(kind, stream, len(payload)), payload
 
     def _flush(self) -> None:
-        unsent, self._unsent = self._unsent, []
+        unsent = self._unsent
+        self._unsent = []
         if self._transport is not None and self.connected:
             self._transport.write(b''.join(unsent))
 

@@ -16,7 +16,8 @@ class Links:
     def __init__(self, warn: Callable[[str, str], None]) -> None:
         """warn: emits an event about this node."""
         self.warn = warn
-        self._changed, self.dialled = asyncio.Event(), asyncio.Event()
+        self._changed = asyncio.Event()
+        self.dialled = asyncio.Event()
         self._running: tuple[Carrier, Listener] | None = None
 
     @contextlib.asynccontextmanager

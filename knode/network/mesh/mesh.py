@@ -55,8 +55,12 @@ class Mesh(Links):
         assert config.tls_key is not None
         assert config.client_ca is not None
         super().__init__(warn)
-        self._config, self._env, self._client, self._keeper = config, env, client, keeper
-        self._pool, self._networks = pool, networks
+        self._config = config
+        self._env = env
+        self._client = client
+        self._keeper = keeper
+        self._pool = pool
+        self._networks = networks
         self._identity = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,))
         self._address = keeper.address, split_address(config.listen)[1] + CARRIER_OFFSET
         networks.meshed = True
@@ -126,7 +130,8 @@ class Mesh(Links):
         return request if IPv4Address(request.client) in peer.pods else replace(request, client=str(peer.pods[1]))
 
     async def _reroute(self) -> None:
-        wanted, table = self._config.machine_network, self._table()
+        wanted = self._config.machine_network
+        table = self._table()
         self.servers = table.servers
         self.on_servers()
         mode = await self._routes.follow(cluster_mode(self._peers()) if wanted == 'auto' else wanted, table)

@@ -31,7 +31,8 @@ class Offers:
 
     def set(self, source: str, frontends: Iterable[Frontend]) -> None:
         ports = [(f.protocol, f.ip, f.port) for f in sorted(frontends)[:PORTS_MAX]]
-        offer, before = orjson.dumps([source, ports]), self._by_source.pop(source, None)
+        offer = orjson.dumps([source, ports])
+        before = self._by_source.pop(source, None)
         if ports:
             self._by_source[source] = offer
         if self._by_source.get(source) != before:

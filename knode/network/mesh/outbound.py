@@ -24,7 +24,8 @@ from knode.network.proxy.remote import REMOTE_POD
 log = structlog.get_logger('knode.mesh')
 
 DIAL_S = 5.0
-RETRY_BASE_S, RETRY_CAP_S = 0.05, 1.0
+RETRY_BASE_S = 0.05
+RETRY_CAP_S = 1.0
 FAILURES_REPORTED = 8
 """Failed attempts until an event is emitted. A restart of the other agent causes fewer."""
 
@@ -35,7 +36,8 @@ class Outbound(Link):
         self._peer = peer
         self.first_offers: dict[str, list[Frontend]] = {}
         self.on_offer: Callable[[str, list[Frontend]], None] = self.first_offers.__setitem__
-        self.ready, self.leaving = asyncio.Event(), asyncio.Event()
+        self.ready = asyncio.Event()
+        self.leaving = asyncio.Event()
 
     def control(self, kind: int, stream: int, payload: bytes) -> None:
         if kind == Kind.READY:
@@ -57,7 +59,11 @@ class Dialler:
         warn: Callable[[str, str], None],
     ) -> None:
         """warn: emits an event about this node."""
-        self.peer, self._env, self._ports, self._tls, self._warn = peer, env, ports, tls, warn
+        self.peer = peer
+        self._env = env
+        self._ports = ports
+        self._tls = tls
+        self._warn = warn
         self.links: list[Outbound] = []
         """The open links. New streams use the last one; the others lead to agents that have handed over."""
         self.tried = asyncio.Event()

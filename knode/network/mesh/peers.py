@@ -48,7 +48,8 @@ def peer_of(node: Obj, carried: IPv4Network = LOOPBACK) -> Peer | None:
         address = str(IPv4Address(host))
     except ValueError:
         return None
-    mode, created = notes.get(NETWORK_ANNOTATION, ''), node['metadata'].get('creationTimestamp', '')
+    mode = notes.get(NETWORK_ANNOTATION, '')
+    created = node['metadata'].get('creationTimestamp', '')
     server = ROLE_LABEL in labels_of(node)
     return Peer(name_of(node), pods, address, port, mode, created, server=server) if pods.subnet_of(carried) else None
 
@@ -80,7 +81,8 @@ class Table(Owners):
 
     def __init__(self, own: IPv4Network, peers: Iterable[Peer], here: Collection[str]) -> None:
         """here: the addresses of this machine."""
-        self.own, self.shares_machine = own, False
+        self.own = own
+        self.shares_machine = False
         remote: dict[str, Peer] = {}
         owners: dict[IPv4Network, str | None] = {cluster_range(own): ''} if own.is_loopback else {}
         servers: set[str] = set()

@@ -34,7 +34,9 @@ def interfaces() -> dict[str, tuple[str, IPv4Network]]:
 class Routes:
     def __init__(self, address: str, networks: PodNetworks, warn: Callable[[str, str], None]) -> None:
         """address: the node's. warn: emits an event about the node."""
-        self._address, self._networks, self._warn = address, networks, warn
+        self._address = address
+        self._networks = networks
+        self._warn = warn
         self._refusal = ''
 
     async def follow(self, mode: str, table: Table) -> str:

@@ -14,7 +14,8 @@ from knode.network.proxy.work import Work
 
 class _End:
     def __init__(self, link: Link, number: int) -> None:
-        self._link, self._number = link, number
+        self._link = link
+        self._number = number
         link.streams[number] = self
 
     def receive(self, kind: int, payload: bytes) -> None:
@@ -88,7 +89,8 @@ class Stream(_End):
             self._answer(opened=False)
 
     def _answer(self, *, opened: bool) -> None:
-        answer, self.on_answer = self.on_answer, None
+        answer = self.on_answer
+        self.on_answer = None
         if answer is not None:
             answer(opened)
 
@@ -141,7 +143,8 @@ class Stream(_End):
             self._release(socket.socket.close)
 
     def _release(self, close: Callable[[socket.socket], None]) -> None:
-        sock, self._sock = self._sock, None
+        sock = self._sock
+        self._sock = None
         if sock is not None:
             self._work.loop.remove_reader(sock.fileno())
             self._work.loop.remove_writer(sock.fileno())
@@ -157,7 +160,8 @@ class Channel(_End):
         self, link: Link, number: int, received: Callable[[memoryview], None], refused: Callable[[], None]
     ) -> None:
         super().__init__(link, number)
-        self._received, self._refused = received, refused
+        self._received = received
+        self._refused = refused
 
     def send(self, data: memoryview) -> None:
         if not self._link.congested:

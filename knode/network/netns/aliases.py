@@ -18,12 +18,16 @@ from knode.network.netns import links, nft
 from knode.network.netns.netlink import Message
 from knode.network.netns.router import GATEWAY
 
-ALIASES, PRIVATE = IPv4Network('241.0.0.0/8'), IPv4Network('242.0.0.0/8')
+ALIASES = IPv4Network('241.0.0.0/8')
+PRIVATE = IPv4Network('242.0.0.0/8')
 MACHINE = IPv4Network('241.0.0.0/16')
 LOOPBACK = IPv4Network('127.0.0.0/8')
 API_CLIENT = '127.255.255.3'
 """The client of the connections that an agent makes for the API server. NetworkPolicies admit it as the node."""
-TABLE, CHAIN, DISGUISE, PRIORITY = 'aliases', 'translate', 'disguise', 100
+TABLE = 'aliases'
+CHAIN = 'translate'
+DISGUISE = 'disguise'
+PRIORITY = 100
 _COMPONENTS = IPv4Network('241.255.255.0/24')
 _MEMBERS = nft.SOURCE + nft.masked(links.ip('255.224.255.255')) + nft.equal(links.ip('241.224.0.1'))
 """Matches the clients of a federation's other members that are no pods."""

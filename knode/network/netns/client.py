@@ -42,7 +42,9 @@ class Connection:
 
     def __init__(self, sock: socket.socket, lost: Callable[[], None]) -> None:
         sock.setblocking(False)
-        self._sock, self._lost, self._loop = sock, lost, asyncio.get_running_loop()
+        self._sock = sock
+        self._lost = lost
+        self._loop = asyncio.get_running_loop()
         self._waiting: deque[asyncio.Future[Answer]] = deque()
         self._loop.add_reader(sock, self._readable)
 
@@ -103,7 +105,10 @@ class HolderClient:
 
     def __init__(self, env: Env, name: str, ids: Ids, lost: Callable[[], None]) -> None:
         """lost: called when a holder has ended; the next one may have other namespaces."""
-        self._env, self._name, self._ids, self._lost = env, name, ids, lost
+        self._env = env
+        self._name = name
+        self._ids = ids
+        self._lost = lost
         self._changing = asyncio.Lock()
         self._connection: Connection | None = None
         self._closed = False
@@ -124,7 +129,8 @@ class HolderClient:
         self, family: int, kind: int, protocol: int = 0, *, count: int = 1, inside: int | None = None
     ) -> list[int]:
         """Non-blocking sockets of the router's namespace, or of the namespace `inside`. Raises NetworkError."""
-        namespace, kind = [] if inside is None else [inside], kind | socket.SOCK_NONBLOCK
+        namespace = [] if inside is None else [inside]
+        kind = kind | socket.SOCK_NONBLOCK
         return await self.ask('sockets', namespace, family=family, kind=kind, protocol=protocol, count=count)
 
     async def connected(self) -> Connection:

@@ -59,7 +59,8 @@ class Dnat:
 
     def update(self, routes: Mapping[Address, Route]) -> None:
         """Apply the routes in one transaction, because the kernel checks the whole table each time. Raises OSError."""
-        counts, changed = self._counts.copy(), {}
+        counts = self._counts.copy()
+        changed = {}
         messages: list[Message] = []
         for frontend, route in routes.items():
             before = self._led.get(frontend, NOWHERE)
@@ -79,7 +80,8 @@ class Dnat:
                 del self._led[frontend]
 
     def _change(self, frontend: Address, before: Sequence[Address], wanted: Sequence[Address]) -> Iterator[Message]:
-        table, chain = self._table, f'{frontend[0]}:{frontend[1]}'
+        table = self._table
+        chain = f'{frontend[0]}:{frontend[1]}'
         if not wanted:
             yield from (nft.no_destination(table, MAP, frontend), nft.no_chain(table, chain))
         elif before:

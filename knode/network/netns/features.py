@@ -12,7 +12,9 @@ from knode.network.netns import nft
 from knode.network.netns.netlink import Netlink
 
 TABLE = CHAIN = 'trial'
-NF_TABLES, SOCKET, FIB = 'CONFIG_NF_TABLES', 'CONFIG_NFT_SOCKET', 'CONFIG_NFT_FIB_IPV4'
+NF_TABLES = 'CONFIG_NF_TABLES'
+SOCKET = 'CONFIG_NFT_SOCKET'
+FIB = 'CONFIG_NFT_FIB_IPV4'
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,8 @@ from knode.network.netns.permits import PROTOCOLS, Isolated, Permits, Ranges
 EGRESS_PRIORITY, INGRESS_PRIORITY = -95, 0
 """Egress rules run between those of `dnat` and `outlet`, and ingress rules before those of `aliases`."""
 SET = 'ranges'
-INGRESS, EGRESS = 'ingress', 'egress'
+INGRESS = 'ingress'
+EGRESS = 'egress'
 _POD = {INGRESS: nft.DESTINATION, EGRESS: nft.SOURCE}
 _PEER = {
     INGRESS: nft.meta(nft.Meta.MARK, nft.SECOND_WORD),
@@ -39,7 +40,9 @@ class Firewall:
         self, sock: socket.socket, pods: IPv4Network, cluster_dns: str, features: Features | None = None
     ) -> None:
         """sock: a NETLINK_NETFILTER socket in the router's namespace. Raises OSError."""
-        self._netlink, self._pods, self._dns = Netlink(sock), pods, cluster_dns
+        self._netlink = Netlink(sock)
+        self._pods = pods
+        self._dns = cluster_dns
         self._features = features or Features()
         prefix = f'policy-{pods.network_address}-'
         self.inherited = [name for name in nft.tables(self._netlink) if name.startswith(prefix)]
@@ -65,8 +68,10 @@ class Firewall:
             await self._commit_in_parts(self._removals(used))
         else:
             nft.commit(self._netlink, *map(nft.no_table, self.inherited or [self._table]))
-            self._chains, self._lists = {}, {}
-        self._applied, self.inherited = wanted, []
+            self._chains = {}
+            self._lists = {}
+        self._applied = wanted
+        self.inherited = []
 
     async def _commit_in_parts(self, messages: Iterator[Message]) -> None:
         """Commit in several transactions and let other tasks run between them: ten thousand rules take seconds."""
@@ -75,11 +80,13 @@ class Firewall:
             await asyncio.sleep(0)
 
     def _frame(self) -> Iterator[Message]:
-        table, accept = self._table, nft.accept()
+        table = self._table
+        accept = nft.accept()
         yield from (nft.table(table), nft.range_set(table, SET), nft.chain(table, INGRESS), nft.chain(table, EGRESS))
         yield nft.base_chain(table, 'to-pods', nft.Hook.POSTROUTING, INGRESS_PRIORITY)
         yield nft.base_chain(table, 'from-pods', nft.Hook.PREROUTING, EGRESS_PRIORITY)
-        node, to_socket = [str(self._pods[1]), aliases.alias_of(aliases.API_CLIENT)], self._features.to_socket()
+        node = [str(self._pods[1]), aliases.alias_of(aliases.API_CLIENT)]
+        to_socket = self._features.to_socket()
         if not self._pods.is_loopback:
             node.append(aliases.alias_of(node[0]))
         to_pods = [nft.established() + accept, *(nft.source_in(IPv4Network(ip)) + accept for ip in node)]

@@ -22,8 +22,11 @@ from knode.network.netns.spaces import CLONE_NEWNET, NO_USER, Spaces, enter, kee
 
 class Holder:
     def __init__(self, name: str, machine: str, listener: socket.socket, spaces: Spaces, router: Router) -> None:
-        self._name, self._machine = name, machine
-        self._listener, self._spaces, self._router = listener, spaces, router
+        self._name = name
+        self._machine = machine
+        self._listener = listener
+        self._spaces = spaces
+        self._router = router
         self._probed = False
         self._nodes: dict[str, tuple[str, int]] = {}
         """The address and the namespace of each private node, by name."""

@@ -18,24 +18,43 @@ NEWLINK, DELLINK, NEWADDR, DELADDR, NEWROUTE, DELROUTE, GETROUTE, NEWNEIGH = 16,
 GETLINK = 18
 IFF_UP = 1
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_LINKINFO, IFLA_AF_SPEC, IFLA_NET_NS_FD = 1, 3, 5, 18, 26, 28
-IFLA_INFO_KIND, IFLA_INFO_DATA, VETH_INFO_PEER = 1, 2, 1
-IFLA_INET_CONF, IFLA_INET6_ADDR_GEN_MODE, NO_ADDRESS = 1, 8, 1
+IFLA_INFO_KIND = 1
+IFLA_INFO_DATA = 2
+VETH_INFO_PEER = 1
+IFLA_INET_CONF = 1
+IFLA_INET6_ADDR_GEN_MODE = 8
+NO_ADDRESS = 1
 SETTINGS = {'forwarding': 1, 'send_redirects': 5, 'rp_filter': 8, 'arp_ignore': 19, 'route_localnet': 26}
 """The numbers of the kernel's IPV4_DEVCONF_* settings, by name."""
-IFA_ADDRESS, IFA_LOCAL = 1, 2
-RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PREFSRC = 1, 4, 5, 7
-NDA_DST, NDA_LLADDR, NUD_PERMANENT, NTF_SELF, AF_BRIDGE = 1, 2, 0x80, 2, 7
-TABLE_MAIN, TABLE_LOCAL = 254, 255
-SCOPE_EVERYWHERE, SCOPE_LINK, SCOPE_HOST, SCOPE_ANY = 0, 253, 254, 255
-UNICAST, LOCAL = 1, 2
+IFA_ADDRESS = 1
+IFA_LOCAL = 2
+RTA_DST = 1
+RTA_OIF = 4
+RTA_GATEWAY = 5
+RTA_PREFSRC = 7
+NDA_DST = 1
+NDA_LLADDR = 2
+NUD_PERMANENT = 0x80
+NTF_SELF = 2
+AF_BRIDGE = 7
+TABLE_MAIN = 254
+TABLE_LOCAL = 255
+SCOPE_EVERYWHERE = 0
+SCOPE_LINK = 253
+SCOPE_HOST = 254
+SCOPE_ANY = 255
+UNICAST = 1
+LOCAL = 2
 PROTOCOL_STATIC = 4
 LOOPBACK = 1
 """Index of `lo` in every namespace."""
 HAS_IPV6 = os.path.exists('/proc/sys/net/ipv6')
 """False for a kernel that was built or booted without IPv6. It refuses the IPv6 settings of a link."""
 
-_LINK, _ADDRESS = struct.Struct('=BxHiII'), struct.Struct('=BBBBI')
-_ROUTE, _NEIGHBOUR = struct.Struct('=BBBBBBBBI'), struct.Struct('=BxxxiHBB')
+_LINK = struct.Struct('=BxHiII')
+_ADDRESS = struct.Struct('=BBBBI')
+_ROUTE = struct.Struct('=BBBBBBBBI')
+_NEIGHBOUR = struct.Struct('=BxxxiHBB')
 
 
 def ip(address: str) -> bytes:

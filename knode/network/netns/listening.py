@@ -27,7 +27,8 @@ SKV6ONLY = 11
 CLIENT_PORTS = 32768
 """The kernel's ephemeral ports begin here. A UDP socket on such a port is a client that waits for answers."""
 STAT_BYTES_MAX = 4096
-_REQUEST, _SOCKET = struct.Struct('=BBBxIH46x'), struct.Struct('>4xH2x16s48x')
+_REQUEST = struct.Struct('=BBBxIH46x')
+_SOCKET = struct.Struct('>4xH2x16s48x')
 _COUNTERS = re.compile(rb'(?:used?|:) +(\d+)')
 """Matches the counters of sockets in use and of bytes received.
 
@@ -61,7 +62,8 @@ class Listening:
 
     def __init__(self, address: str, counts: Sequence[int], sock: socket.socket) -> None:
         """counts: descriptors of the pod's sockstat, sockstat6 and dev. sock: a NETLINK_SOCK_DIAG socket in the pod."""
-        self._counts, self._netlink = counts, Netlink(sock)
+        self._counts = counts
+        self._netlink = Netlink(sock)
         self._before: list[list[bytes]] = []
         own = socket.inet_aton(address)
         self._reached = {bytes(16), own + bytes(12), bytes(10) + b'\xff\xff' + own}

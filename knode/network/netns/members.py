@@ -12,13 +12,15 @@ from knode.network.netns.links import DELLINK, DELROUTE, NEWROUTE, all_routes, i
 from knode.network.netns.netlink import Netlink
 from knode.network.netns.router import index_of
 
-GROUP_LINK, GROUP_IPV4_ROUTE = 0x1, 0x40
+GROUP_LINK = 0x1
+GROUP_IPV4_ROUTE = 0x40
 
 
 class Members:
     def __init__(self, sock: socket.socket) -> None:
         """sock: a non-blocking NETLINK_ROUTE socket in the router's namespace."""
-        self._sock, self._netlink = sock, Netlink(sock)
+        self._sock = sock
+        self._netlink = Netlink(sock)
         self._known: set[str] = set()
         self._by_link: dict[int, str] = {}
         sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE))

@@ -12,14 +12,25 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Self
 
-NETLINK_ROUTE, NETLINK_SOCK_DIAG, NETLINK_NETFILTER = 0, 4, 12
-REQUEST, ACK, DUMP = 0x1, 0x4, 0x300
-REPLACE, EXCL, CREATE, APPEND = 0x100, 0x200, 0x400, 0x800
-NLMSG_ERROR, NLMSG_DONE = 2, 3
-SOL_NETLINK, NETLINK_EXT_ACK = 270, 11
-NLM_F_CAPPED, NLM_F_ACK_TLVS = 0x100, 0x200
+NETLINK_ROUTE = 0
+NETLINK_SOCK_DIAG = 4
+NETLINK_NETFILTER = 12
+REQUEST = 0x1
+ACK = 0x4
+DUMP = 0x300
+REPLACE = 0x100
+EXCL = 0x200
+CREATE = 0x400
+APPEND = 0x800
+NLMSG_ERROR = 2
+NLMSG_DONE = 3
+SOL_NETLINK = 270
+NETLINK_EXT_ACK = 11
+NLM_F_CAPPED = 0x100
+NLM_F_ACK_TLVS = 0x200
 NLMSGERR_ATTR_MSG = 1
-NESTED, KIND_MASK = 0x8000, 0x3FFF
+NESTED = 0x8000
+KIND_MASK = 0x3FFF
 RECEIVE_BYTES = 1 << 16
 
 _HEAD = struct.Struct('=IHHII')
@@ -54,7 +65,8 @@ def text(kind: int, value: str) -> bytes:
 
 def attributes(data: bytes) -> dict[int, bytes]:
     """Parse netlink attributes into a dict by type. The last of several with one type wins."""
-    found, at = {}, 0
+    found = {}
+    at = 0
     while at + _ATTRIBUTE.size <= len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, at)
         found[kind & KIND_MASK] = data[at + _ATTRIBUTE.size : at + length]
@@ -125,19 +137,24 @@ class Netlink:
 
     def _send(self, messages: tuple[Message, ...], flags: int) -> int:
         """Send the messages, and return the sequence number of the last one that the kernel will acknowledge."""
-        parts, last = [], 0
+        parts = []
+        last = 0
         for message in messages:
             self._serial += 1
-            length, wanted = _HEAD.size + len(message.body), message.flags | REQUEST
+            length = _HEAD.size + len(message.body)
+            wanted = message.flags | REQUEST
             if message.answered:
-                wanted, last = wanted | flags, self._serial
+                wanted = wanted | flags
+                last = self._serial
             parts += [_HEAD.pack(length, message.kind, wanted, self._serial, 0), message.body]
         self._sock.send(b''.join(parts))
         return last
 
     def _received(self) -> list[tuple[int, int, int, bytes]]:
         """Number, kind, flags and body of each message of one packet."""
-        data, at, found = self._sock.recv(RECEIVE_BYTES), 0, []
+        data = self._sock.recv(RECEIVE_BYTES)
+        at = 0
+        found = []
         while at < len(data):
             length, kind, flags, serial, _ = _HEAD.unpack_from(data, at)
             found.append((serial, kind, flags, data[at + _HEAD.size : at + length]))

@@ -56,7 +56,8 @@ class Pod:
 class PodNetworks:
     def __init__(self, env: Env, name: str, ids: Ids | None, private: Private | None = None) -> None:
         """name: agents with the same name share the network. ids: the user ids that `userns.available` has found."""
-        self._name, self.ids = name, ids
+        self._name = name
+        self.ids = ids
         self._holder = HolderClient(env, name, ids or Ids.SINGLE, self._lost)
         self.node = NodeNetwork(self._holder, private) if private else None
         """The node's own network; None if it has the machine's."""
@@ -124,7 +125,8 @@ class PodNetworks:
         members = Members(await self._control(NETLINK_ROUTE))
         if self._members is not None:
             self._members.close()
-        self._members, self._router = members, router
+        self._members = members
+        self._router = router
         self._moved.set()
         self._moved = asyncio.Event()
 
@@ -302,7 +304,8 @@ class PodNetworks:
 
     def set_routed(self, pods: Iterable[IPv4Network]) -> None:
         """Record the pod ranges of other machines to which the uplink has routes."""
-        before, self._routed = self._routed, frozenset(pods)
+        before = self._routed
+        self._routed = frozenset(pods)
         if before != self._routed:
             self.rerouted()
 

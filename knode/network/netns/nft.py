@@ -18,18 +18,29 @@ from knode.network.netns.links import LOCAL, LOOPBACK
 from knode.network.netns.netlink import APPEND, CREATE, Message, Netlink, attribute, attributes, nest, text
 
 SUBSYSTEM = 10
-BATCH_BEGIN, BATCH_END = 16, 17
+BATCH_BEGIN = 16
+BATCH_END = 17
 NEWTABLE, DELTABLE, NEWCHAIN, DELCHAIN, NEWRULE, DELRULE = 0, 2, 3, 5, 6, 8
-GETTABLE, NEWSET, NEWSETELEM, DELSETELEM = 1, 9, 12, 14
+GETTABLE = 1
+NEWSET = 9
+NEWSETELEM = 12
+DELSETELEM = 14
 IPV4 = 2
 REGISTER = 1
 """The register that rules load values into. Each condition is compared at once, so one is enough."""
 SECOND_WORD = 9
 """Bytes 4 to 7 of REGISTER, for a port after an address."""
-DROP, ACCEPT, GOTO = 0, 1, 0xFFFFFFFC
-SET_MAP, DATA_VERDICT, NAT_DNAT = 8, 0xFFFFFF00, 1
-FIB_ADDRESS_TYPE, FIB_DESTINATION = 3, 2
-SET_INTERVAL, INTERVAL_END, NAT_SNAT = 4, 1, 0
+DROP = 0
+ACCEPT = 1
+GOTO = 0xFFFFFFFC
+SET_MAP = 8
+DATA_VERDICT = 0xFFFFFF00
+NAT_DNAT = 1
+FIB_ADDRESS_TYPE = 3
+FIB_DESTINATION = 2
+SET_INTERVAL = 4
+INTERVAL_END = 1
+NAT_SNAT = 0
 ESTABLISHED_OR_RELATED = 6
 PART_BYTES, RANGES_PER_MESSAGE = 100_000, 500
 """A transaction has to fit into the socket's buffer, and an attribute into 64 KiB."""
@@ -86,7 +97,8 @@ def parts(messages: Iterable[Message]) -> Iterator[list[Message]]:
         size += len(message.body)
         if size > PART_BYTES:
             yield part
-            part, size = [], 0
+            part = []
+            size = 0
     if part:
         yield part
 
@@ -205,7 +217,8 @@ def payload(header: Header, offset: int, length: int, register: int = REGISTER) 
     return _expression('payload', _number(1, register), _number(2, header), _number(3, offset), _number(4, length))
 
 
-SOURCE, DESTINATION = payload(Header.NETWORK, 12, 4), payload(Header.NETWORK, 16, 4)
+SOURCE = payload(Header.NETWORK, 12, 4)
+DESTINATION = payload(Header.NETWORK, 16, 4)
 
 
 def masked(mask: bytes, flip: bytes = b'') -> bytes:

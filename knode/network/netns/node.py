@@ -35,7 +35,9 @@ class Private(NamedTuple):
 
 class NodeNetwork:
     def __init__(self, holder: HolderClient, settings: Private) -> None:
-        self._holder, self._settings, self.pods = holder, settings, settings.pods
+        self._holder = holder
+        self._settings = settings
+        self.pods = settings.pods
         self._namespace: int | None = None
         self._address, self._registered = '', False
         """The address of the namespace, and whether the present holder has it."""

@@ -24,7 +24,8 @@ REFUSED = 1
 """The packet mark of a SYN whose connection is to be refused."""
 ASK_PRIORITY, TAKE_PRIORITY = -90, -80
 """The outlet's chains run after destination NAT, whose priority is -100."""
-IP_TRANSPARENT, IP_RECVORIGDSTADDR = 19, 20
+IP_TRANSPARENT = 19
+IP_RECVORIGDSTADDR = 20
 BACKLOG = 1024
 
 
@@ -51,7 +52,9 @@ class Outlet:
         number = listener.getsockname()[1]
         datagrams.setsockopt(socket.IPPROTO_IP, IP_RECVORIGDSTADDR, 1)
         datagrams.bind(('0.0.0.0', 0))  # noqa: S104
-        self.listener, self.datagrams, self.queue = listener, datagrams, PacketQueue(queue, number)
+        self.listener = listener
+        self.datagrams = datagrams
+        self.queue = PacketQueue(queue, number)
         nft.commit(Netlink(rules), *_table(pods, number, datagrams.getsockname()[1], features, meshed=meshed))
 
     def close(self) -> None:
@@ -72,7 +75,8 @@ def _table(pods: IPv4Network, number: int, udp_port: int, features: Features, *,
     yield nft.base_chain(name, 'take', nft.Hook.PREROUTING, TAKE_PRIORITY)
     unmarked = nft.meta(nft.Meta.MARK) + nft.equal(bytes(4))
     for traffic, local in _taken(pods, features.to_local(), meshed=meshed):
-        tcp, udp = traffic + nft.first_of_tcp() + local, traffic + nft.protocol(socket.IPPROTO_UDP)
+        tcp = traffic + nft.first_of_tcp() + local
+        udp = traffic + nft.protocol(socket.IPPROTO_UDP)
         yield nft.rule(name, 'ask', tcp, nft.queue(number))
         yield nft.rule(name, 'take', tcp, unmarked, nft.tproxy(number))
         yield nft.rule(name, 'take', udp, features.to_socket(), nft.accept())

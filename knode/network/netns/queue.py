@@ -14,13 +14,23 @@ from dataclasses import dataclass
 from knode.network.netns.netlink import Message, Netlink, attribute, attributes
 
 SUBSYSTEM = 3
-PACKET, VERDICT, CONFIG = 0, 1, 2
-COMMAND, PARAMETERS, MASK, FLAGS = 1, 2, 4, 5
+PACKET = 0
+VERDICT = 1
+CONFIG = 2
+COMMAND = 1
+PARAMETERS = 2
+MASK = 4
+FLAGS = 5
 FAIL_OPEN = struct.pack('>I', 1)
 """The flag that lets packets pass a full queue, so that a pod waiting for many silent servers blocks no other."""
-BIND, COPY_PACKET = 1, 2
-PACKET_HEAD, VERDICT_HEAD, MARK, PAYLOAD = 1, 2, 3, 10
-DROP, ACCEPT = 0, 1
+BIND = 1
+COPY_PACKET = 2
+PACKET_HEAD = 1
+VERDICT_HEAD = 2
+MARK = 3
+PAYLOAD = 10
+DROP = 0
+ACCEPT = 1
 COPIED_BYTES = 64
 """Bytes copied from each packet: its IP header and the ports after it."""
 
@@ -35,7 +45,8 @@ class Packet:
 class PacketQueue:
     def __init__(self, sock: socket.socket, number: int) -> None:
         """sock: a non-blocking NETLINK_NETFILTER socket in the namespace whose packets are queued. Raises OSError."""
-        self._netlink, self._number = Netlink(sock), number
+        self._netlink = Netlink(sock)
+        self._number = number
         self._netlink.ask(
             self._message(CONFIG, attribute(COMMAND, struct.pack('>BxH', BIND, socket.AF_INET))),
             self._message(CONFIG, attribute(PARAMETERS, struct.pack('>IB', COPIED_BYTES, COPY_PACKET))),
@@ -77,6 +88,7 @@ def _parse(body: bytes) -> Packet:
     found = attributes(body[4:])
     number = struct.unpack_from('>I', found[PACKET_HEAD])[0]
     data = found[PAYLOAD]
-    client, server = socket.inet_ntoa(data[12:16]), socket.inet_ntoa(data[16:20])
+    client = socket.inet_ntoa(data[12:16])
+    server = socket.inet_ntoa(data[16:20])
     ports = struct.unpack_from('>HH', data, 4 * (data[0] & 15))
     return Packet(number, (client, ports[0]), (server, ports[1]))

@@ -110,7 +110,8 @@ class Router:
         return True
 
     def _link(self, address: str, pod: int, inside: Netlink) -> None:
-        index, mac = index_of(address), bytes([2, 0]) + links.ip(address)
+        index = index_of(address)
+        mac = bytes([2, 0]) + links.ip(address)
         if self._has(address):  # of a pod that ended just now; the kernel takes its time
             self._netlink.ask(links.gone(index))
         with links.creating('veth'):

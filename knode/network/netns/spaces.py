@@ -14,7 +14,8 @@ from dataclasses import dataclass
 
 from knode.node.linux import host
 
-CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
+CLONE_NEWUSER = 0x10000000
+CLONE_NEWNET = 0x40000000
 NO_USER = -1
 _libc = ctypes.CDLL(None, use_errno=True)
 _ARGUMENTS = re.compile(
@@ -85,7 +86,8 @@ def keepers(name: str, machine: str) -> list[int]:
 def _is_trusted(pid: int) -> bool:
     """Whether the process belongs to this user and is outside containers. Any process can fake the arguments."""
     try:
-        own, its = os.stat('/'), os.stat(f'/proc/{pid}/root')
+        own = os.stat('/')
+        its = os.stat(f'/proc/{pid}/root')
         matched = _UID.search(host.read_file(f'/proc/{pid}/status').decode(errors='replace'))
     except OSError:
         return False

@@ -20,7 +20,11 @@ from knode.network.netns.netlink import NETLINK_ROUTE, Netlink, attribute, u32
 UPLINK = 0x100000
 """The uplink's interface index, below those of the pods' links."""
 VXLAN_PORT = 8472
-IFLA_VXLAN_ID, IFLA_VXLAN_LINK, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_PORT = 1, 3, 4, 7, 15
+IFLA_VXLAN_ID = 1
+IFLA_VXLAN_LINK = 3
+IFLA_VXLAN_LOCAL = 4
+IFLA_VXLAN_LEARNING = 7
+IFLA_VXLAN_PORT = 15
 NEXT_HOPS = IPv4Network('250.0.0.0/8')
 """Reserved addresses that stand for the other routers. They appear in no packet."""
 
@@ -28,7 +32,8 @@ NEXT_HOPS = IPv4Network('250.0.0.0/8')
 class Uplink:
     def __init__(self, sock: socket.socket, router: int) -> None:
         """sock: a NETLINK_ROUTE socket in the router's namespace. router: a descriptor of that namespace."""
-        self._netlink, self._router = Netlink(sock), router
+        self._netlink = Netlink(sock)
+        self._router = router
         self._vxlan = False
 
     def open(self, interface: str, address: str, pods: IPv4Network, *, vxlan: bool) -> None:
@@ -37,7 +42,8 @@ class Uplink:
         name = f'{"vxlan" if vxlan else "routes"}{links.ip(address).hex()}'
         if name not in map(links.name_of_link, self._netlink.dump(links.all_links())):
             self.remove()
-            lower, head = socket.if_nametoindex(interface), links.peer_end(UPLINK, name, _mac(address), self._router)
+            lower = socket.if_nametoindex(interface)
+            head = links.peer_end(UPLINK, name, _mac(address), self._router)
             if vxlan:
                 device = links.device(head, 'vxlan', _tunnel(lower, address, pods))
             else:

@@ -45,9 +45,15 @@ class Enforcer:
         pods: Informer,
         saved: SavedEgress,
     ) -> None:
-        self._networks, self._pool, self._workers, self._dns = networks, pool, workers, cluster_dns
-        self._policies, self._slices, self._pods = policies, slices, pods
-        self._clock, self._saved = clock, saved
+        self._networks = networks
+        self._pool = pool
+        self._workers = workers
+        self._dns = cluster_dns
+        self._policies = policies
+        self._slices = slices
+        self._pods = pods
+        self._clock = clock
+        self._saved = saved
         self._resolved: dict[str, Policy] = {}
         self._egress: Isolated = {}
         self._known = asyncio.Event()
@@ -84,7 +90,8 @@ class Enforcer:
 
     async def run(self) -> NoReturn:
         while True:
-            router, pods = await self._networks.router(), IPv4Network(await self._pool.assigned())
+            router = await self._networks.router()
+            pods = IPv4Network(await self._pool.assigned())
             moved = start_detached(
                 'router of policies', first(self._networks.router(router), self._pool.assigned(str(pods)))
             )
@@ -124,7 +131,8 @@ class Enforcer:
 
     async def _resolve(self) -> tuple[Isolated, Isolated]:
         """Compute the ingress and egress permits. Other tasks run between the policies, and between the pods."""
-        pods, slicer = self._local_pods(), Slicer(self._clock)
+        pods = self._local_pods()
+        slicer = Slicer(self._clock)
         policies: dict[str, list[Policy]] = {namespace_of(pod): [] for pod in pods.values()}
         for namespace, found in policies.items():
             for key in map(key_of, self._policies.store.by_index(NAMESPACE_INDEX, namespace)):

@@ -16,12 +16,14 @@ from knode.network.netns.permits import Permit, Permits, Ranges, contains, merge
 Slices = Callable[[str], Iterable[Obj]]
 """EndpointSlices, by the name of their peer group."""
 NamedPorts = tuple[tuple[str, str, int], ...]
-PORT_MAX, ADDRESSES = 65_535, 2**32
+PORT_MAX = 65_535
+ADDRESSES = 2**32
 
 
 class Policy:
     def __init__(self, policy: Obj, slices: Slices) -> None:
-        self._slices, self._namespace = slices, namespace_of(policy)
+        self._slices = slices
+        self._namespace = namespace_of(policy)
         self.selector = selector_of(policy)
         self.groups: set[str] = set()
         """The policy's peer groups. It must be resolved again when the slices of one of them change."""
@@ -77,7 +79,8 @@ def isolated(
         return frozenset(p for policy in selecting for p in policy.permits(direction, own))
 
     for address, pod in pods.items():
-        labels, candidates = labels_of(pod), policies[namespace_of(pod)]
+        labels = labels_of(pod)
+        candidates = policies[namespace_of(pod)]
         selecting = tuple(p for p in candidates if direction in p.directions and p.selector.matches(labels))
         yield address, union(selecting, tuple(named_ports(pod))) if selecting else None
 

@@ -15,12 +15,14 @@ from knode.network.netns.permits import Isolated, Permit, Permits
 
 log = structlog.get_logger('knode.policy')
 
-FILE, VERSION = 'egress.json', 1
+FILE = 'egress.json'
+VERSION = 1
 
 
 class SavedEgress:
     def __init__(self, disk: Disk, data_dir: Path) -> None:
-        self._disk, self._path = disk, data_dir / FILE
+        self._disk = disk
+        self._path = data_dir / FILE
         self._written: Isolated | None = None
 
     def load(self) -> Isolated | None:

@@ -30,8 +30,11 @@ class Unenforced:
         pods: Informer,
     ) -> None:
         """The informer `policies` must be indexed by NAMESPACE_INDEX."""
-        self._client, self._events, self._states = client, events, workers.states
-        self._policies, self._pods = policies.store, pods.store
+        self._client = client
+        self._events = events
+        self._states = workers.states
+        self._policies = policies.store
+        self._pods = pods.store
         self._wake = asyncio.Event()
         for informer in (policies, pods):
             informer.on_change(lambda old, new: self._wake.set() if self._policies else None)

@@ -54,7 +54,8 @@ class Backlog(Generic[T]):
 
 class Slicer:
     def __init__(self, clock: Clock) -> None:
-        self._clock, self._until = clock, 0.0
+        self._clock = clock
+        self._until = 0.0
 
     async def pause(self) -> None:
         """Let the other tasks run, if they have not for SLICE_S."""

@@ -33,7 +33,10 @@ class Datagrams:
 
         between: makes a socket in the pods' network that has a server's address and is connected to one client.
         """
-        self._listener, self._between, self._lead, self._work = listener, between, lead, work
+        self._listener = listener
+        self._between = between
+        self._lead = lead
+        self._work = work
         self._ports: defaultdict[Address, dict[Address, UdpPort | None]] = defaultdict(dict)
         """The port of each flow, by server and then client; None while its socket is being created."""
         work.loop.add_reader(listener.fileno(), self._readable)
@@ -80,7 +83,8 @@ class Datagrams:
             if port := known[client]:
                 port.receive(data, client)
             return
-        lead, first = self._lead(server), bytes(data)
+        lead = self._lead(server)
+        first = bytes(data)
         if lead is None or lead.forbids(client[0]) or not self._work.has_room(client[0], udp=True):
             self._work.refused += 1
             return

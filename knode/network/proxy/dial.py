@@ -28,14 +28,18 @@ class Dial:
         patience_s: float = CONNECT_S,
     ) -> None:
         """client: the address that backends shall see."""
-        self._client, self._order, self._work, self._then = client, order, work, then
+        self._client = client
+        self._order = order
+        self._work = work
+        self._then = then
         self._patience_s = patience_s
         self._next()
 
     def _next(self) -> None:
         self.backend = backend = self._order.pop(0)
         if backend.through:
-            carrier, server = self._work.remote or Nowhere(), backend.via or backend.address
+            carrier = self._work.remote or Nowhere()
+            server = backend.via or backend.address
             carrier.connect(self._client, server, self._patience_s, self._carried, backend.through)
         elif remote := self._work.carrier_to((backend.via or backend.address)[0]):
             remote.connect(self._client, backend.address, self._patience_s, self._carried)
@@ -61,7 +65,8 @@ class Dial:
             self._fail(sink)
 
     def _wait(self, sink: socket.socket) -> None:
-        loop, fd = self._work.loop, sink.fileno()
+        loop = self._work.loop
+        fd = sink.fileno()
 
         def done(*, late: bool = False) -> None:
             timer.cancel()

@@ -81,9 +81,11 @@ def _endpoints(piece: Obj) -> Iterator[Endpoint]:
     for endpoint in piece.get('endpoints') or ():
         if endpoint.get('addresses') and not is_simulated_address(ip := endpoint['addresses'][0]):
             conditions = endpoint.get('conditions') or {}
-            ready, serving = conditions.get('ready') is not False, conditions.get('serving')
+            ready = conditions.get('ready') is not False
+            serving = conditions.get('serving')
             last_resort = bool((ready if serving is None else serving) and conditions.get('terminating'))
-            zones, nodes = _hinted(endpoint, 'forZones'), _hinted(endpoint, 'forNodes')
+            zones = _hinted(endpoint, 'forZones')
+            nodes = _hinted(endpoint, 'forNodes')
             yield Endpoint(ip, str(endpoint.get('nodeName') or ''), ready, last_resort, zones, nodes)
 
 

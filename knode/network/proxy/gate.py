@@ -53,7 +53,10 @@ class Gate:
         self, outlet: Outlet, between: Between, known: Known, work: Work, egress: Egress | None = None
     ) -> None:
         """between: see Datagrams. known: returns the route of a Service's frontend, or None for any other address."""
-        self._outlet, self._known, self._work, self._egress = outlet, known, work, egress
+        self._outlet = outlet
+        self._known = known
+        self._work = work
+        self._egress = egress
         self._held = Shares[tuple[Address, Address]]()
         """The client and server of each held SYN packet."""
         self._answered: dict[tuple[Address, Address], tuple[Sink, asyncio.TimerHandle]] = {}
@@ -93,7 +96,9 @@ class Gate:
                 self._try(packet)
 
     def _try(self, packet: Packet) -> None:
-        lead, work, client = self._lead('TCP', packet.server), self._work, packet.client[0]
+        lead = self._lead('TCP', packet.server)
+        work = self._work
+        client = packet.client[0]
         crowded = work.connections > work.connections_max // 2 and self._held.count(client) >= HELD_MAX
         if crowded or (lead is not None and lead.forbids(client)):
             self._outlet.queue.drop(packet)

@@ -56,7 +56,8 @@ class HealthPort:
 
 class _Answer(asyncio.Protocol):
     def __init__(self, port: HealthPort) -> None:
-        self._port, self._head = port, b''
+        self._port = port
+        self._head = b''
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)

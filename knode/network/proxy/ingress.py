@@ -17,7 +17,8 @@ from knode.network.proxy.model import LOOPBACK, Backend, Frontend, Target
 
 def addresses(service: Obj) -> Iterator[tuple[str, int, int]]:
     """The IP address, port and actually bound port of an ingress Service's listeners. Other Services yield nothing."""
-    spec, entries = service['spec'], [entry for entry in entries_of(service) if entry.get('ip')]
+    spec = service['spec']
+    entries = [entry for entry in entries_of(service) if entry.get('ip')]
     if not (entries and is_managed(service) and spec.get('clusterIP')):
         return
     shifted = shifted_ports(entries[0])

@@ -40,7 +40,8 @@ class TrafficMetrics(Collector):
     """Traffic counters, read at scrape time."""
 
     def __init__(self, work: Work, listening: Callable[[], int]) -> None:
-        self._work, self._listening = work, listening
+        self._work = work
+        self._listening = listening
 
     def collect(self) -> Iterator[Metric]:
         work = self._work

@@ -6,7 +6,8 @@ import ipaddress
 from dataclasses import dataclass
 
 Address = tuple[str, int]
-LOOPBACK, LOCALHOST = '127.', '127.0.0.1'
+LOOPBACK = '127.'
+LOCALHOST = '127.0.0.1'
 POD = 'pod '
 """The prefix that marks a pod's key in places that otherwise hold a Service's key."""
 MACHINE = ipaddress.IPv4Network('127.0.0.0/10')

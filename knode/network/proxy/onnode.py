@@ -19,7 +19,10 @@ class NodePort:
         self, node: NodeNetwork, frontend: Frontend, lead: Lead, work: Work, failed: Callable[[OSError], None]
     ) -> None:
         """failed: called later if the port cannot listen, unless it was closed before."""
-        self._frontend, self._lead, self._work, self._failed = frontend, lead, work, failed
+        self._frontend = frontend
+        self._lead = lead
+        self._work = work
+        self._failed = failed
         self._port: TcpPort | UdpPort | None = None
         self._closed = False
         node.take(socket.SOCK_STREAM if frontend.protocol == 'TCP' else socket.SOCK_DGRAM, self._listen)

@@ -125,8 +125,12 @@ class _Planner:
     """Builds the plan of one Service."""
 
     def __init__(self, service: Obj, slices: Slices, facts: Facts) -> None:
-        self._service, self._spec, self._slices, self._facts = service, service['spec'], slices, facts
-        self._key, spec = key_of(service), service['spec']
+        self._service = service
+        self._spec = service['spec']
+        self._slices = slices
+        self._facts = facts
+        self._key = key_of(service)
+        spec = service['spec']
         self._external = [ip for ip in spec.get('externalIPs') or () if is_ipv4(ip)]
         entries = entries_of(service) if spec.get('type') in EXTERNAL else []
         served = (e for e in entries if is_ipv4(e.get('ip') or '') and e.get('ipMode', 'VIP') == 'VIP')
@@ -140,7 +144,9 @@ class _Planner:
         self._warnings: list[str] = []
 
     def plan(self) -> Plan:
-        spec, facts, pairs = self._spec, self._facts, 0
+        spec = self._spec
+        facts = self._facts
+        pairs = 0
         if not facts.private and not spec['clusterIP'].startswith(LOOPBACK):
             text = 'it is outside 127.0.0.0/8; pods with their own network and port-forward can'
             self._warnings.append(f'this machine cannot reach {spec["clusterIP"]}: {text}')
@@ -161,7 +167,8 @@ class _Planner:
         if not self._slices.exist:
             relayed = islice(self._of_ingress(), FRONTENDS_MAX)
             self._targets = {f: t for f, t in relayed if is_ipv4(f.ip) and not facts.is_reserved(f.ip, f.port)}
-        health, port = {}, Frontend('TCP', facts.address, spec.get('healthCheckNodePort') or 0)
+        health = {}
+        port = Frontend('TCP', facts.address, spec.get('healthCheckNodePort') or 0)
         asked = port.port and spec.get('type') == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
         if asked and self._is_free(port):
             self._allocated.add(port)
@@ -183,9 +190,12 @@ class _Planner:
 
     def _frontends(self) -> Iterator[tuple[Frontend, Target, int, bool]]:
         """Yield each frontend with its target, its port's number of endpoints, and whether the cluster allocated it."""
-        spec, facts = self._spec, self._facts
+        spec = self._spec
+        facts = self._facts
         for entry in spec.get('ports') or ():
-            offered, port, protocol = self._slices.of(entry), entry['port'], entry.get('protocol') or 'TCP'
+            offered = self._slices.of(entry)
+            port = entry['port']
+            protocol = entry.get('protocol') or 'TCP'
             inside, outside, shared = self._routes(entry, offered)
             found = [(spec['clusterIP'], port, inside, True)] if is_ipv4(spec['clusterIP']) else []
             if self._key == API_SERVICE:
@@ -210,7 +220,9 @@ class _Planner:
 
     def _routes(self, entry: Obj, offered: Offered) -> tuple[Target, Target, Target]:
         """A port's three targets: from its ClusterIP, from outside, and without a traffic policy."""
-        spec, facts, key = self._spec, self._facts, self._key
+        spec = self._spec
+        facts = self._facts
+        key = self._key
         name = f'{key}:{entry["name"]}' if entry.get('name') else key
         sources = self._clients(name, offered)
         backends = anywhere(offered, facts.zone, facts.node)
@@ -272,7 +284,9 @@ def host_ports(
     if not address or pod['spec'].get('hostNetwork') or not (own or is_pod_ready(pod)) or is_pod_finished(pod):
         return NOTHING
     targets: dict[Frontend, Target] = {}
-    key, warnings, node = f'{POD}{key_of(pod)}', [], facts.private or facts.address
+    key = f'{POD}{key_of(pod)}'
+    warnings = []
+    node = facts.private or facts.address
     for port in (p for container in pod['spec'].get('containers') or () for p in container.get('ports') or ()):
         if not port.get('hostPort') or (port['hostPort'] == port['containerPort'] and not own):
             continue

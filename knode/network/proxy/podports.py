@@ -41,8 +41,12 @@ class PodPorts:
         exposed: Exposed = lambda port: (port,),
     ) -> None:
         """named: maps a pod's uid to the name under which it owns frontends, `pod NAMESPACE/NAME`."""
-        self._networks, self._ports, self._clock, self._named = networks, ports, clock, named
-        self._found, self._exposed = found, exposed
+        self._networks = networks
+        self._ports = ports
+        self._clock = clock
+        self._named = named
+        self._found = found
+        self._exposed = exposed
         self._new: dict[str, float] = {}
         """The time until which each new pod counts as new, by uid."""
         self._sources: dict[str, str] = {}
@@ -50,15 +54,18 @@ class PodPorts:
         self._wake = asyncio.Event()
         for uid in networks.pods:
             self._changed(uid)
-        networks.changed, networks.reached = self._changed, self._look
+        networks.changed = self._changed
+        networks.reached = self._look
 
     async def run(self) -> NoReturn:
-        looks, due = 0, 0.0
+        looks = 0
+        due = 0.0
         while True:
             self._wake.clear()
             now = self._clock.monotonic()
             if now >= due:
-                looks, due = looks + 1, now + USUAL_S
+                looks = looks + 1
+                due = now + USUAL_S
                 for uid in [*self._networks.pods]:
                     self._look(uid, anyway=looks % ANYWAY == 0)
             self._new = {uid: until for uid, until in self._new.items() if until > now}
@@ -90,7 +97,8 @@ class PodPorts:
         found = pod.listening.changed(anyway=anyway)
         if found is None:
             return
-        name, ip = self._named(uid), pod.address
+        name = self._named(uid)
+        ip = pod.address
         self._set(
             uid,
             Plan(

@@ -46,10 +46,14 @@ class PodSide:
 
         named: see PodPorts.
         """
-        self._env, self.networks, self._addresses, self._named = env, networks, addresses, named
+        self._env = env
+        self.networks = networks
+        self._addresses = addresses
+        self._named = named
         self._open = asyncio.Event()
         self.found: Found = lambda key, frontends: None
-        self._egress, self._publish = egress, publish
+        self._egress = egress
+        self._publish = publish
         self._changed = Backlog[Frontend]()
         self.routes = networks.ids is not None
         """Whether the kernel lets pods have networks of their own."""
@@ -121,7 +125,8 @@ class PodSide:
         slicer = Slicer(self._env.clock)
         while True:
             await self._changed.wait()
-            routes, size = {}, 0
+            routes = {}
+            size = 0
             while self._changed and size < BATCH:
                 frontend = self._changed.take()
                 route = routes[frontend.ip, frontend.port] = self._for_kernel(ports.lead(frontend))

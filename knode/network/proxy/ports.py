@@ -34,7 +34,8 @@ class Ports:
     """
 
     def __init__(self, work: Work, refused: Refused) -> None:
-        self._work, self._refused = work, refused
+        self._work = work
+        self._refused = refused
         self._plans: dict[str, Plan] = {}
         self._claims: dict[tuple[Frontend, bool], dict[str, Claim]] = {}
         """The claims, by frontend and whether it is allocated, then by Service."""
@@ -59,7 +60,8 @@ class Ports:
         before = self._plans.pop(service, NOTHING)
         if plan.targets or plan.allocated:
             self._plans[service] = plan
-        old, new = _claims_of(before), _claims_of(plan)
+        old = _claims_of(before)
+        new = _claims_of(plan)
         for place in sorted(old.keys() - new.keys()):
             del self._claims[place][service]
             if not self._claims[place]:
@@ -102,7 +104,8 @@ class Ports:
 
     def settle(self, frontend: Frontend) -> None:
         """Open, update or close a frontend's socket to match its claims. This also retries one that is in `closed`."""
-        claim, lead = self._owner(frontend), self.lead(frontend)
+        claim = self._owner(frontend)
+        lead = self.lead(frontend)
         self.on_change(frontend, lead)
         if (other := self._first(frontend, allocated=False)) and other is not claim and other.target:
             self._refused(other.target.service, frontend, ALLOCATED)
@@ -128,10 +131,12 @@ class Ports:
 
     def _listen(self, frontend: Frontend, lead: Lead, namespace: str) -> str:
         """Listen at a frontend. Returns the reason for a failure, or an empty string."""
-        kind, most = KINDS.get(frontend.protocol), self._work.ports_max
+        kind = KINDS.get(frontend.protocol)
+        most = self._work.ports_max
         if kind is None:
             return f'{frontend.protocol} is not served'
-        full, evicted = f'this node listens at {most} addresses already, and the namespace has its share of them', None
+        full = f'this node listens at {most} addresses already, and the namespace has its share of them'
+        evicted = None
         if len(self._open) >= most and (evicted := self._shares.giving_way(namespace)) is None:
             return full
         try:

@@ -43,7 +43,8 @@ RETRY_S = 30.0
 EVENTS_MAX = 5
 """Most events about one Service or pod, until it is planned again or the next retry."""
 DRAIN_LOOK_S = 0.5
-SERVICE_INDEX, PRIVATE_INDEX = 'service', 'private-ip'
+SERVICE_INDEX = 'service'
+PRIVATE_INDEX = 'private-ip'
 
 
 def service_of(piece: Obj) -> Iterable[str]:
@@ -93,13 +94,22 @@ class Proxier:
 
         side: serves pods with their own networks; None if there are none.
         """
-        self._side, self._machines, self._listeners = side, machines, listeners
+        self._side = side
+        self._machines = machines
+        self._listeners = listeners
         self._running: tuple[Ports, Work] | None = None
         self._planned = asyncio.Event()
-        self._env, self._services, self._slices, self._pods = env, services, slices, pods
-        self._facts, self._prefix, self._events = facts, prefix, events
-        self._metrics, self._registry = ProxyMetrics(registry), registry
-        self._dirty, self._slicer = Backlog[str](), Slicer(env.clock)
+        self._env = env
+        self._services = services
+        self._slices = slices
+        self._pods = pods
+        self._facts = facts
+        self._prefix = prefix
+        self._events = events
+        self._metrics = ProxyMetrics(registry)
+        self._registry = registry
+        self._dirty = Backlog[str]()
+        self._slicer = Slicer(env.clock)
         self._wake = Wakeup()
         self._told = Counter[str]()
         self._warned: dict[str, tuple[str, ...]] = {}
@@ -146,7 +156,8 @@ class Proxier:
         ports = Ports(work, self._refused)
         traffic = TrafficMetrics(work, lambda: len(ports))
         self._registry.register(traffic)
-        self._planned_for, self._running = None, (ports, work)
+        self._planned_for = None
+        self._running = (ports, work)
         try:
             async with asyncio.TaskGroup() as group:
                 for machines in self._machines:
@@ -208,7 +219,8 @@ class Proxier:
 
     async def _sync(self, ports: Ports, work: Work) -> None:
         """Plan the changed Services again. Namespaces take turns, and other tasks run between the frontends."""
-        began, facts = self._env.clock.monotonic(), self._facts()
+        began = self._env.clock.monotonic()
+        facts = self._facts()
         if facts != self._planned_for:
             self._planned_for = facts
             work.address = facts.address if is_ipv4(facts.address) and not facts.address.startswith(LOOPBACK) else ''

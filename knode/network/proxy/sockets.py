@@ -23,7 +23,8 @@ BACKLOG = 1024
 PRIVILEGED_PORTS = 1024
 OUTSIDE = '127.255.255.2'
 """The source address shown for clients of other machines. Left to the kernel, they would arrive as 127.0.0.1."""
-SO_ATTACH_REUSEPORT_CBPF, SO_DETACH_REUSEPORT_BPF = 51, 68
+SO_ATTACH_REUSEPORT_CBPF = 51
+SO_DETACH_REUSEPORT_BPF = 68
 IP_BIND_ADDRESS_NO_PORT = 24
 RETURN_ZERO = struct.pack('=HBBI', 0x06, 0, 0, 0)
 """The BPF instruction `BPF_RET | BPF_K, 0`, which selects the first socket of the group."""

@@ -31,7 +31,9 @@ class Acceptor:
 
     def __init__(self, sock: socket.socket, work: Work, take: Callable[[socket.socket, Address], None]) -> None:
         """take: gets each connection and its client's address."""
-        self._sock, self._work, self._take = sock, work, take
+        self._sock = sock
+        self._work = work
+        self._take = take
         self._pause: asyncio.TimerHandle | None = None
         self._listen()
 
@@ -66,7 +68,8 @@ class TcpPort:
 
     def __init__(self, address: Address, lead: Lead, work: Work, sock: socket.socket | None = None) -> None:
         """sock: a socket of another network namespace that already listens at the address. Raises OSError."""
-        self._lead, self._work = lead, work
+        self._lead = lead
+        self._work = work
         self._sock = sock or work.listeners.tcp(address)
         gather(self._sock, on=bool(lead.target.affinity_s))
         self._acceptor = Acceptor(self._sock, work, self._take)
@@ -158,7 +161,9 @@ class Way:
     __slots__ = ('_relay', '_rest', '_sink', 'source')
 
     def __init__(self, source: socket.socket, sink: socket.socket, relay: Relay) -> None:
-        self.source, self._sink, self._relay = source, sink, relay
+        self.source = source
+        self._sink = sink
+        self._relay = relay
         self._rest = b''
 
     def start(self) -> None:

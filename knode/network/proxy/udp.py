@@ -27,7 +27,8 @@ RETRY_BYTES_MAX = 4096
 class UdpPort:
     def __init__(self, address: Address, lead: Lead, work: Work, sock: socket.socket | None = None) -> None:
         """sock: a socket of another network namespace that is already bound to the address. Raises OSError."""
-        self._lead, self._work = lead, work
+        self._lead = lead
+        self._work = work
         self._sock = sock or work.listeners.udp(address)
         self._flows: dict[Address, Flow] = {}
         work.loop.add_reader(self._sock.fileno(), self._readable)
@@ -83,7 +84,8 @@ class UdpPort:
             flow.send(data)
 
     def _begin(self, client: Address) -> Flow | None:
-        lead, work = self._lead, self._work
+        lead = self._lead
+        work = self._work
         order = lead.order(client[0], work) if self._room(client[0]) else []
         flow = Flow(self, client, order, work) if order else None
         if flow is None or flow.closed:
@@ -129,7 +131,10 @@ class Flow:
 
     def __init__(self, port: Origin, client: Address, order: list[Backend], work: Work) -> None:
         """The flow is `closed` at once if there are no descriptors, or no backend can be reached."""
-        self._port, self.client, self._order, self._work = port, client, order, work
+        self._port = port
+        self.client = client
+        self._order = order
+        self._work = work
         self._first = b''
         """The first datagram, kept until it is answered so that it can be sent to another backend."""
         self._sock: socket.socket | Channel | None = None
@@ -159,7 +164,8 @@ class Flow:
 
     def _use(self, sock: socket.socket | Channel) -> None:
         self._sock = sock
-        first, self._first = self._first, b''
+        first = self._first
+        self._first = b''
         if first:
             self.send(memoryview(first))
 

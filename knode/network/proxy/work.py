@@ -58,7 +58,9 @@ class Work:
         self.flows_max = min(FLOWS_MAX, room // 16)
         self.ports_max = min(PORTS_MAX, room // 8)
         self.loop = asyncio.get_running_loop()
-        self.now, self.prefix, self._networks = clock.monotonic, prefix, networks
+        self.now = clock.monotonic
+        self.prefix = prefix
+        self._networks = networks
         self.node = networks.node if networks else None
         self.has_service: Callable[[str], object] = lambda ip: False
         """Whether a Service has this cluster IP, if it lies outside 127.0.0.0/8."""

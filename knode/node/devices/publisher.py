@@ -40,7 +40,10 @@ class Publisher:
         warn: Callable[[str], object] = lambda _: None,
     ) -> None:
         """label: marks the slices of this publisher. warn: tells the node's users of a problem."""
-        self._client, self._groups, self._nodes, self._warn = client, groups, nodes, warn
+        self._client = client
+        self._groups = groups
+        self._nodes = nodes
+        self._warn = warn
         self._labels: Mapping[str, str] = dict([label])
         self._slices = Informer(
             client,
@@ -81,7 +84,8 @@ class Publisher:
 
     def _served(self) -> list[Group]:
         """The groups that the cluster's release can describe. The others get a warning."""
-        gates, served = self._client.release.gates, []
+        gates = self._client.release.gates
+        served = []
         for group in self._groups:
             if closed := [gate for gate in group.gates if not gates.is_open(gate)]:
                 self._complain(f'The devices "{group.name}" need the feature gate {closed[0]}, which is off')

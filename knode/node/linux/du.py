@@ -22,7 +22,9 @@ class Measured(NamedTuple):
 def measure(root: str, skip: tuple[str, ...]) -> Measured:
     """What is below `root`, without other file systems and the names that end in one of `skip`."""
     total = count = 0
-    closed, waiting, seen = False, [root], set[int]()
+    closed = False
+    waiting = [root]
+    seen = set[int]()
     try:
         device = os.lstat(root).st_dev
     except OSError:
@@ -45,7 +47,8 @@ def measure(root: str, skip: tuple[str, ...]) -> Measured:
                 waiting.append(entry.path)
             elif found.st_nlink > 1:
                 seen.add(found.st_ino)
-            total, count = total + found.st_blocks * 512, count + 1
+            total = total + found.st_blocks * 512
+            count = count + 1
     return Measured(total, count, closed)
 
 

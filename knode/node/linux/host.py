@@ -15,18 +15,26 @@ import sys
 import time
 from collections.abc import Iterable
 
-PR_SET_PDEATHSIG, PR_SET_DUMPABLE, PR_SET_KEEPCAPS = 1, 4, 8
-PR_CAPBSET_READ, PR_CAPBSET_DROP = 23, 24
+PR_SET_PDEATHSIG = 1
+PR_SET_DUMPABLE = 4
+PR_SET_KEEPCAPS = 8
+PR_CAPBSET_READ = 23
+PR_CAPBSET_DROP = 24
 PR_SET_CHILD_SUBREAPER = 36
 PR_SET_NO_NEW_PRIVS = 38
-TIOCSPTLCK, TIOCGPTPEER = 0x40045431, 0x5441
+TIOCSPTLCK = 0x40045431
+TIOCGPTPEER = 0x5441
 
 _libc = ctypes.CDLL(None, use_errno=True)
 # Looked up here, once: in a fork the first look at `_libc.name` would cost 50 µs.
-_signal, _sigprocmask = _libc.signal, _libc.sigprocmask
-_prctl, _signalfd = getattr(_libc, 'prctl', None), getattr(_libc, 'signalfd', None)
-_SIG_DFL, _SIG_IGN = None, ctypes.c_void_p(1)
-_SIGCHLD, _SIGTERM = int(signal.SIGCHLD), int(signal.SIGTERM)
+_signal = _libc.signal
+_sigprocmask = _libc.sigprocmask
+_prctl = getattr(_libc, 'prctl', None)
+_signalfd = getattr(_libc, 'signalfd', None)
+_SIG_DFL = None
+_SIG_IGN = ctypes.c_void_p(1)
+_SIGCHLD = int(signal.SIGCHLD)
+_SIGTERM = int(signal.SIGTERM)
 _SIGNALFD_BYTES = 128
 """The size of one record of a signalfd, which begins with the signal's number."""
 _SENDER = 12
@@ -42,8 +50,10 @@ HELD = tuple(map(int, (signal.SIGCHLD, signal.SIGTERM, signal.SIGIO)))
 _INHERITED = {number for number in signal.valid_signals() if signal.getsignal(number) == signal.SIG_IGN}
 _IGNORED = tuple(map(int, {*_INHERITED, signal.SIGINT, signal.SIGHUP}))
 """The signals that may be ignored here: by Python, by the shell of a background job (SIGQUIT), or by the zygote."""
-_HELD_SET, _NO_SIGNALS = _signal_set(HELD), _signal_set(())
-_SIG_BLOCK, _SIG_SETMASK = int(signal.SIG_BLOCK), int(signal.SIG_SETMASK)
+_HELD_SET = _signal_set(HELD)
+_NO_SIGNALS = _signal_set(())
+_SIG_BLOCK = int(signal.SIG_BLOCK)
+_SIG_SETMASK = int(signal.SIG_SETMASK)
 
 
 def wall_ns() -> int:

@@ -12,8 +12,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Self
 
-IN_MODIFY, IN_MOVED_TO, IN_CREATE, IN_MOVED_FROM, IN_DELETE = 0x2, 0x80, 0x100, 0x40, 0x200
-IN_CLOSE_WRITE, IN_ONESHOT = 0x8, 0x80000000
+IN_MODIFY = 0x2
+IN_MOVED_TO = 0x80
+IN_CREATE = 0x100
+IN_MOVED_FROM = 0x40
+IN_DELETE = 0x200
+IN_CLOSE_WRITE = 0x8
+IN_ONESHOT = 0x80000000
 _EVENT = struct.Struct('iIII')
 _EVENTS = IN_MODIFY | IN_MOVED_TO | IN_CREATE | IN_MOVED_FROM | IN_DELETE
 _FLAGS = os.O_NONBLOCK | os.O_CLOEXEC  # IN_NONBLOCK and IN_CLOEXEC have the same values
@@ -25,7 +30,8 @@ class DirectoryWatch:
 
     def __init__(self, path: Path, events: int = _EVENTS) -> None:
         self.changed = asyncio.Event()
-        self._path, self._events = path, events
+        self._path = path
+        self._events = events
         self._fd = -1
 
     def __enter__(self) -> Self:
@@ -58,7 +64,8 @@ class DirectoryAlarms:
     """Reports the first change in each armed directory. Further changes cost nothing until it is armed again."""
 
     def __init__(self, changed: Callable[[Path], None]) -> None:
-        self._changed, self._fd = changed, -1
+        self._changed = changed
+        self._fd = -1
         self._armed: dict[int, Path] = {}
 
     def arm(self, path: Path) -> bool:
@@ -80,7 +87,8 @@ class DirectoryAlarms:
         """Report the changes up to now."""
         with contextlib.suppress(BlockingIOError):
             while self._fd >= 0:
-                events, at = os.read(self._fd, 1 << 14), 0
+                events = os.read(self._fd, 1 << 14)
+                at = 0
                 while at < len(events):
                     watch, _, _, name_bytes = _EVENT.unpack_from(events, at)
                     at += _EVENT.size + name_bytes

@@ -16,8 +16,10 @@ import sys
 from collections.abc import Sequence
 from enum import StrEnum
 
-CLONE_NEWNS, CLONE_NEWUSER = 0x00020000, 0x10000000
-MS_REC, MS_PRIVATE = 16384, 1 << 18
+CLONE_NEWNS = 0x00020000
+CLONE_NEWUSER = 0x10000000
+MS_REC = 16384
+MS_PRIVATE = 1 << 18
 MAP_LINES_MAX = 340
 """The kernel's limit on the lines of a `uid_map`."""
 _DONE = b'done'
@@ -77,7 +79,8 @@ def enter(ids: Ids) -> None:
     """
     if ids is Ids.ROOT:
         return
-    uid, gid = os.geteuid(), os.getegid()
+    uid = os.geteuid()
+    gid = os.getegid()
     if ids is Ids.SINGLE:
         _check(_libc.unshare(CLONE_NEWUSER), 'unshare')
         for name, text in (('setgroups', 'deny'), ('uid_map', f'0 {uid} 1'), ('gid_map', f'0 {gid} 1')):
@@ -105,7 +108,8 @@ def subordinate(path: str) -> list[tuple[int, int]]:
 
 def _lines(ranges: Sequence[tuple[int, int]]) -> list[str]:
     """Arguments of `newuidmap`: the ranges one after another, from id 1."""
-    found, inner = list[str](), 1
+    found = list[str]()
+    inner = 1
     for first, count in ranges[: MAP_LINES_MAX - 1]:
         found += [str(inner), str(first), str(count)]
         inner += count

@@ -33,7 +33,8 @@ log = structlog.get_logger('knode.csi')
 REGISTRY = f'{KUBELET}/plugins_registry'
 NODE_IDS = 'csi.volume.kubernetes.io/nodeid'
 CALL_TIMEOUT_S = 10.0
-RETRY_BASE_S, RETRY_CAP_S = 0.1, 30.0
+RETRY_BASE_S = 0.1
+RETRY_CAP_S = 30.0
 POLL_S = 1.0
 """The interval between scans where the kernel gives no inotify instance."""
 DEVICE_SERVICES = ('v1.DRAPlugin', 'v1beta1.DRAPlugin')
@@ -53,7 +54,9 @@ class Driver:
 
 class Plugins:
     def __init__(self, node: str, client: Client, root: NodeRoot) -> None:
-        self._node, self._client, self.root = node, client, root
+        self._node = node
+        self._client = client
+        self.root = root
         self._sockets: dict[Socket, Driver | None] = {}
         """The driver behind each socket that has answered, oldest first; None for a refused plugin."""
         self._counted: dict[str, float] = {}
@@ -75,14 +78,17 @@ class Plugins:
     async def run(self) -> NoReturn:
         """Follow the directory of sockets, once a pod has used the node's root."""
         await self.root.used.wait()
-        directory, backoff = self.root.outside(REGISTRY), Backoff(RETRY_BASE_S, RETRY_CAP_S, self._client.env.rng)
+        directory = self.root.outside(REGISTRY)
+        backoff = Backoff(RETRY_BASE_S, RETRY_CAP_S, self._client.env.rng)
         if not self._client.env.disk.exists(directory):
             await self.root.make_directory(REGISTRY)
         with contextlib.ExitStack() as stack:
             try:
-                changed, idle_s = stack.enter_context(DirectoryWatch(directory)).changed, RETRY_CAP_S
+                changed = stack.enter_context(DirectoryWatch(directory)).changed
+                idle_s = RETRY_CAP_S
             except OSError:
-                changed, idle_s = asyncio.Event(), POLL_S
+                changed = asyncio.Event()
+                idle_s = POLL_S
             while True:
                 changed.clear()
                 pause_s = idle_s if await self._sync(_sockets_in(directory)) else min(idle_s, backoff.next())
@@ -113,7 +119,8 @@ class Plugins:
 
     async def _recount(self) -> float:
         """Follow `nodeAllocatableUpdatePeriodSeconds` of the drivers. Returns the seconds until the next is due."""
-        wanted, pause_s = self._client.release.gates.is_open('MutableCSINodeAllocatableCount'), RETRY_CAP_S
+        wanted = self._client.release.gates.is_open('MutableCSINodeAllocatableCount')
+        pause_s = RETRY_CAP_S
         for name, driver in {d.name: d for d in self._sockets.values() if d and wanted}.items():
             try:
                 period_s = get_path(await self._client.get(CSIDRIVERS, name), 'spec.nodeAllocatableUpdatePeriodSeconds')
@@ -132,7 +139,9 @@ class Plugins:
 
     async def _meet(self, socket: Socket) -> None:
         """Register a plugin, and tell it the outcome. node-driver-registrar exits if it is refused."""
-        path, driver, refusal = f'{REGISTRY}/{socket[0]}', None, ''
+        path = f'{REGISTRY}/{socket[0]}'
+        driver = None
+        refusal = ''
         info = protocol.plugin_info(await self._call(path, f'{REGISTRATION}GetInfo'))
         try:
             driver = await self._register(info, info.endpoint or path)

@@ -16,8 +16,11 @@ from kcore import protobuf
 from knode.node.errors import VolumeError, os_text
 from knode.runtime.node_root import NodeRoot
 
-REGISTRATION, NODE = '/pluginregistration.Registration/', '/csi.v1.Node/'
-STAGE_UNSTAGE, SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP = 1, 5, 6
+REGISTRATION = '/pluginregistration.Registration/'
+NODE = '/csi.v1.Node/'
+STAGE_UNSTAGE = 1
+SINGLE_NODE_MULTI_WRITER = 5
+VOLUME_MOUNT_GROUP = 6
 REPLY_BYTES_MAX = 1 << 20
 SHOWN_CHARS_MAX = 1 << 10
 UNCERTAIN = frozenset(('Canceled', 'DeadlineExceeded', 'Unavailable', 'ResourceExhausted', 'Aborted'))

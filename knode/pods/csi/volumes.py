@@ -39,7 +39,8 @@ log = structlog.get_logger('knode.csi')
 
 VERSION = 1
 CALL_TIMEOUT_S = 120.0
-ATTACH_PATIENCE_S, ATTACH_POLL_S = 15.0, 0.25
+ATTACH_PATIENCE_S = 15.0
+ATTACH_POLL_S = 0.25
 SWEEP_S = 2.0
 
 
@@ -72,8 +73,12 @@ class Use:
 
 class CsiVolumes:
     def __init__(self, config: NodeConfig, client: Client, root: NodeRoot) -> None:
-        self._node, self._client, self._env, self._root = config.name, client, client.env, root
-        self._records, self._pods = config.data_dir / 'csi', config.data_dir / 'pods'
+        self._node = config.name
+        self._client = client
+        self._env = client.env
+        self._root = root
+        self._records = config.data_dir / 'csi'
+        self._pods = config.data_dir / 'pods'
         self.plugins = Plugins(config.name, client, root)
         self._uses = {use.target: use for use in self._load()}
         self._staged: set[str] = set()
@@ -94,7 +99,8 @@ class CsiVolumes:
         with contextlib.suppress(NotFound):
             wish = replace(wish, settings=(await self._client.get(CSIDRIVERS, wish.driver))['spec'])
         wish.check()
-        driver, republish = await self.plugins.driver(wish.driver), bool(wish.setting('requiresRepublish'))
+        driver = await self.plugins.driver(wish.driver)
+        republish = bool(wish.setting('requiresRepublish'))
         use = Use(uid_of(pod), wish.name, wish.driver, wish.handle, wish.needs_attachment, republish)
         use = self._uses.setdefault(use.target, use)
         await self._report()  # from here on the controller does not detach it
@@ -104,7 +110,8 @@ class CsiVolumes:
         async with self._locks.setdefault(use.volume, asyncio.Lock()):
             if stages:
                 await self._stage(driver, use, wish, attachment)
-            secrets, context = await self._secret(wish, 'nodePublishSecretRef'), wish.context()
+            secrets = await self._secret(wish, 'nodePublishSecretRef')
+            context = wish.context()
             (secrets if wish.setting('serviceAccountTokenInSecrets') else context).update(await self._tokens(wish))
             request = encode(
                 (1, use.handle),
@@ -220,7 +227,8 @@ class CsiVolumes:
 
     async def _attachment(self, use: Use) -> Obj:
         """Wait for the volume's VolumeAttachment, and return what the attacher has written for the node."""
-        name, why = attachment_name(use.driver, use.handle, self._node), ''
+        name = attachment_name(use.driver, use.handle, self._node)
+        why = ''
         for _ in range(int(ATTACH_PATIENCE_S / ATTACH_POLL_S)):
             with contextlib.suppress(NotFound, Forbidden):  # a node may read it only once it exists
                 found = await self._client.get(VOLUMEATTACHMENTS, name)
@@ -238,7 +246,8 @@ class CsiVolumes:
 
     async def _tokens(self, wish: Wish) -> dict[str, str]:
         """The attribute with the tokens of the pod's service account that the CSIDriver asks for."""
-        pod, tokens = wish.pod, {}
+        pod = wish.pod
+        tokens = {}
         bound = {'apiVersion': 'v1', 'kind': 'Pod', 'name': name_of(pod), 'uid': uid_of(pod)}
         for wanted in (wish.settings or {}).get('tokenRequests') or ():
             audience = wanted.get('audience', '')

@@ -35,7 +35,8 @@ def id_of(driver: str, pool: str, device: str) -> str:
 class Claims:
     def __init__(self, states: Callable[[], Iterable[PodState]] = tuple, plugins: Plugins | None = None) -> None:
         """states: all pods of the node."""
-        self._states, self._plugins = states, plugins
+        self._states = states
+        self._plugins = plugins
         self.declared: Mapping[str, Device] = {}
         """The node's own devices, by their ids."""
         self.faults: Mapping[str, str] = {}
@@ -61,7 +62,8 @@ class Claims:
         """The claim with its declared devices, and with the drivers that have to prepare the others."""
         found = Claim(entry=entry, name=name_of(claim), uid=uid_of(claim), plugins=[], devices=[], ready=False)
         for result in results_of(claim):
-            driver, which = result['driver'], id_of(result['driver'], result['pool'], result['device'])
+            driver = result['driver']
+            which = id_of(result['driver'], result['pool'], result['device'])
             if (device := self.declared.get(which)) is not None:
                 found['devices'].append(_given(which, result['request'], device))
             elif state.driver.capabilities.simulated:  # a simulated machine has every device

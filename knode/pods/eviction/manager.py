@@ -66,8 +66,14 @@ class EvictionManager:
         disk_level: Callable[[], Level] | None = None,
     ) -> None:
         self._disk_level = disk_level
-        self._config, self._env, self._workers, self._collector = config, env, workers, collector
-        self._metrics, self._set_conditions, self._emit, self._free_images = metrics, set_conditions, emit, free_images
+        self._config = config
+        self._env = env
+        self._workers = workers
+        self._collector = collector
+        self._metrics = metrics
+        self._set_conditions = set_conditions
+        self._emit = emit
+        self._free_images = free_images
         self._thresholds = thresholds(
             config.eviction_hard,
             config.eviction_soft,

@@ -107,7 +107,8 @@ def ranked(pods: Iterable[Used], signal: str) -> list[Used]:
 
 
 def message(used: Used, threshold: Threshold, levels: Mapping[str, Level]) -> str:
-    resource, level = RESOURCES[threshold.signal], levels[threshold.signal]
+    resource = RESOURCES[threshold.signal]
+    level = levels[threshold.signal]
     least, available = (_shown(n, resource) for n in (threshold.least.of(level.capacity), level.available))
     text = f'The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. '
     by_container = {'memory': used.memory, 'ephemeral-storage': used.disk}.get(resource, {})

@@ -26,7 +26,8 @@ async def grpc_health(
     env: Env, host: str, port: int, service: str, timeout_s: float, *, gates: Gates = DEFAULT
 ) -> tuple[bool, str]:
     """Run a gRPC check, which passes on SERVING. As upstream does, it reports a missing server as a timeout."""
-    where, connected = f'{host}:{port}', False
+    where = f'{host}:{port}'
+    connected = False
     channel = Channel(where, secure=False)
     try:
         async with asyncio.timeout(timeout_s):

@@ -47,7 +47,9 @@ class _State:
 
 class Prober:
     def __init__(self, host: Host, pod: PodState, changed: Callable[[], None]) -> None:
-        self._host, self._pod, self._changed = host, pod, changed
+        self._host = host
+        self._pod = pod
+        self._changed = changed
         self._states: dict[str, _State] = {}
 
     def checks(self) -> dict[str, Checks]:
@@ -176,7 +178,8 @@ class Prober:
     async def _once(self, probe: Obj, c: Obj, r: Record) -> Outcome:
         """Run a probe once. Raises ProbeError if the probe could not be run."""
         timeout_s = float(probe.get('timeoutSeconds') or 1)
-        address, env = self._pod.address, toward(self._pod, self._host.env, self._host.node_network)
+        address = self._pod.address
+        env = toward(self._pod, self._host.env, self._host.node_network)
         try:
             if 'exec' in probe:
                 return await self._exec(probe['exec'].get('command') or [], r, timeout_s)

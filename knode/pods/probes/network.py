@@ -24,7 +24,8 @@ def toward(pod: PodState, env: Env, node: NodeNetwork | None = None) -> Env:
 
 class _PodNetwork(RealNetwork):
     def __init__(self, pod: PodState, node: NodeNetwork | None) -> None:
-        self._pod, self._node = pod, node
+        self._pod = pod
+        self._node = node
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None

@@ -31,7 +31,11 @@ RESCAN_S = 20.0
 
 class ComponentPods:
     def __init__(self, env: Env, path: Path, node: str, address: str, mirrors: Mirrors) -> None:
-        self._env, self._path, self._node, self._address, self._mirrors = env, path, node, address, mirrors
+        self._env = env
+        self._path = path
+        self._node = node
+        self._address = address
+        self._mirrors = mirrors
         self._shown: dict[str, tuple[Obj, Runs]] = {}
         """The pod and the record of each component, by the pod's name."""
 
@@ -49,7 +53,9 @@ class ComponentPods:
                     await asyncio.wait_for(watch.changed.wait(), RESCAN_S)
 
     def _scan(self) -> None:
-        disk, before, self._shown = self._env.disk, self._shown, {}
+        disk = self._env.disk
+        before = self._shown
+        self._shown = {}
         for file in disk.listdir(self._path):
             if file.endswith(SUFFIX) and (runs := Runs.load(disk, self._path / file)):
                 pod = static_pod(orjson.dumps(_manifest(runs)), file, self._node, self._env.clock.wall())
@@ -73,7 +79,8 @@ def _manifest(runs: Runs) -> Obj:
 
 
 def status(runs: Runs, address: str) -> Obj:
-    run, last = runs.latest, runs.last_ended
+    run = runs.latest
+    last = runs.last_ended
     is_ready = bool(run.ready and not run.finished)
     state: Obj = {'running': {'startedAt': run.started}}
     if run.finished:

@@ -57,7 +57,8 @@ def _annotations(pod: Obj) -> Mapping[str, str]:
 def static_pod(data: bytes, path: str, node: str, now: datetime) -> dict[str, Any]:
     """The pod of one file. Raises ManifestError."""
     given = _decode(data)
-    meta, spec = given.get('metadata') or {}, spec_of(given)
+    meta = given.get('metadata') or {}
+    spec = spec_of(given)
     name = f'{meta.get("name") or ""}-{node.lower()}'
     if given.get('kind') != 'Pod' or given.get('apiVersion') != 'v1':
         raise ManifestError(f'not a Pod of v1 but {given.get("kind")!r} of {given.get("apiVersion")!r}')

@@ -33,7 +33,10 @@ class Mirrors:
     def __init__(
         self, client: Client, env: Env, informer: Informer, statuses: Statuses, node: Callable[[], Obj | None]
     ) -> None:
-        self._client, self._informer, self._statuses, self._node = client, informer, statuses, node
+        self._client = client
+        self._informer = informer
+        self._statuses = statuses
+        self._node = node
         self._queue: WorkQueue[str] = WorkQueue(env, cap_s=RETRY_CAP_S)
         self._pods: dict[str, Obj] = {}
         self._words: dict[str, Mapping[str, Any]] = {}
@@ -107,7 +110,9 @@ class Mirrors:
                 self._queue.done(key)
 
     async def _reconcile(self, key: str) -> None:
-        mirror, pod, node = self._informer.store.get(key), self._pods.get(key), self._node()
+        mirror = self._informer.store.get(key)
+        pod = self._pods.get(key)
+        node = self._node()
         namespace, name = split_key(key)
         if mirror is not None and not is_mirror(mirror):
             return  # a pod of the API has the name

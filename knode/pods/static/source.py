@@ -38,7 +38,11 @@ class StaticSource:
         """changed:  gets all pods of the directory, at the start and after each change.
         warn:     emits an event of the node, given its reason and message.
         """
-        self._env, self._path, self._node, self._changed, self._warn = env, path, node, changed, warn
+        self._env = env
+        self._path = path
+        self._node = node
+        self._changed = changed
+        self._warn = warn
         self._release = release or Release()
         self._pods: dict[str, Obj] = {}
         """The pods, by the name of their manifest file."""
@@ -82,7 +86,8 @@ class StaticSource:
 
     def _scan(self) -> tuple[dict[str, Obj], dict[str, str]]:
         """Pods and errors, by file name."""
-        found, errors = dict[str, Obj](), dict[str, str]()
+        found = dict[str, Obj]()
+        errors = dict[str, str]()
         for name in self._env.disk.listdir(self._path):
             if name.startswith('.') or not (self._path / name).is_file():
                 continue

@@ -66,10 +66,13 @@ class Collector:
         self, config: NodeConfig, env: Env, states: Callable[[], Iterable[PodState]], host: ReadHost | None = None
     ) -> None:
         self._host = host or read_host
-        self._env, self._states, self._period_s = env, states, config.stats_period_s
+        self._env = env
+        self._states = states
+        self._period_s = config.stats_period_s
         self._budget = bool(config.cpu or config.memory)
         self.capacity_bytes = quantity.value(config.memory) if config.memory else psutil.virtual_memory().total
-        self._machine, self._agent = Meter(), Meter()
+        self._machine = Meter()
+        self._agent = Meter()
         self._pods: dict[str, _Meters] = {}
         self.snapshot: Snapshot | None = None
         self.sampled = asyncio.Event()
@@ -95,7 +98,8 @@ class Collector:
     def _targets(self) -> list[_Target]:
         found = []
         for state in self._states():
-            meta, handle = state.pod['metadata'], state.handle
+            meta = state.pod['metadata']
+            handle = state.handle
             if handle is not None:
                 records = {r.id: r for r in state.driver.observe(handle) if r.running}
                 start_time = state.checkpoint.start_time or format_time(self._env.clock.wall())
@@ -109,7 +113,8 @@ class Collector:
         known = {p.uid for p in pods}
         for uid in self._pods.keys() - known:
             del self._pods[uid]
-        machine, agent = self._machine.add(found.machine), self._agent.add(found.agent)
+        machine = self._machine.add(found.machine)
+        agent = self._agent.add(found.agent)
         return Snapshot(self._node(machine, agent, pods), agent, pods)
 
     def _node(self, machine: Use, agent: Use, pods: Iterable[PodUse]) -> Use:
@@ -165,7 +170,8 @@ def _reading(clock: Clock, stats: Stats) -> Reading:
 
 
 def _machine(clock: Clock) -> Reading:
-    times, memory = psutil.cpu_times(), psutil.virtual_memory()
+    times = psutil.cpu_times()
+    memory = psutil.virtual_memory()
     busy = sum(getattr(times, k, 0.0) for k in ('user', 'nice', 'system', 'irq', 'softirq', 'steal'))
     reading = Reading(clock.wall(), clock.monotonic(), int(busy * NS), memory.total - memory.available)
     return replace(reading, processes=len(psutil.pids()))

@@ -86,7 +86,9 @@ def space(path: Path | str) -> Space:
 
 class Disks:
     def __init__(self, env: Env, data_dir: Path, states: Callable[[], Iterable[PodState]]) -> None:
-        self._env, self._data_dir, self._states = env, data_dir, states
+        self._env = env
+        self._data_dir = data_dir
+        self._states = states
         self.latest: Found | None = None
         self._until = float('-inf')
 
@@ -103,14 +105,16 @@ def _target(state: PodState) -> _Target:
     secret = [str(p) for p in held.volume_paths(state) if held.reach(state, p)]
     memory = frozenset(Path(p).name for p in (*in_memory(state), *secret))
     shim = state.handle.pid if state.handle is not None and state.sandbox else 0
-    pod, spec = state.pod, state.pod['spec']
+    pod = state.pod
+    spec = state.pod['spec']
     wanted = {v['name']: claims.name_of(pod, v) for v in spec.get('volumes') or ()}
     return _Target(state.uid, state.paths.root, spec, shim, memory, {v: c for v, c in wanted.items() if c})
 
 
 def _look(at: datetime, data_dir: Path, targets: Iterable[_Target]) -> Found:
     """Measure the disk usage of the node and the pods. Blocks."""
-    node, number = space(data_dir), os.stat(data_dir).st_dev
+    node = space(data_dir)
+    number = os.stat(data_dir).st_dev
     return Found(at, node, _device(f'{os.major(number)}:{os.minor(number)}'), {t.uid: _pod(node, t) for t in targets})
 
 
@@ -122,9 +126,12 @@ def _device(number: str) -> str:
 
 def _pod(node: Space, t: _Target) -> PodSpace:
     names = [c['name'] for c, _ in containers_of(t.spec)]
-    volumes, claimed, on_disk = {}, {}, set()
+    volumes = {}
+    claimed = {}
+    on_disk = set()
     for volume in t.spec.get('volumes') or ():
-        name, path = volume['name'], t.root / 'volumes' / volume['name']
+        name = volume['name']
+        path = t.root / 'volumes' / volume['name']
         if name in t.claims:
             with contextlib.suppress(OSError):  # it is not mounted, or gone from the host
                 seen = f'/proc/{t.shim}/root{os.readlink(path)}' if t.shim and path.is_symlink() else path

@@ -19,7 +19,8 @@ from knode.pods.stats.network import interfaces, of_pod
 
 Latest = Callable[[], Snapshot | None]
 Family = CounterMetricFamily | GaugeMetricFamily
-CONTAINER, POD = ('container', 'pod', 'namespace'), ('pod', 'namespace')
+CONTAINER = ('container', 'pod', 'namespace')
+POD = ('pod', 'namespace')
 CADVISOR = ('container', 'id', 'image', 'name', 'namespace', 'pod')
 
 
@@ -71,7 +72,10 @@ class CadvisorMetrics(Exposed):
     def __init__(
         self, latest: Latest, cores: float, memory_bytes: int, *, disks: Callable[[], Found | None] = lambda: None
     ) -> None:
-        self._latest, self._cores, self._memory_bytes, self._disks = latest, cores, memory_bytes, disks
+        self._latest = latest
+        self._cores = cores
+        self._memory_bytes = memory_bytes
+        self._disks = disks
 
     def collect(self) -> Iterable[Family]:
         cores = _gauge('machine_cpu_cores', 'Number of logical CPU cores.')
@@ -133,7 +137,8 @@ _WAYS = (
 
 def _network(snapshot: Snapshot) -> Iterator[Family]:
     """The network metrics of the node, and of pods with their own network."""
-    moment, found = snapshot.node.at.timestamp(), [(('', '/', '', '', '', ''), i) for i in interfaces()]
+    moment = snapshot.node.at.timestamp()
+    found = [(('', '/', '', '', '', ''), i) for i in interfaces()]
     for p in snapshot.pods:
         found += [(('', f'/kubepods/pod{p.uid}', '', '', p.namespace, p.name), i) for i in of_pod(p.network_pid)]
     for way, short in (('receive', 'rx'), ('transmit', 'tx')):
@@ -171,10 +176,12 @@ class SpaceMetrics(Exposed):
     """Disk metrics of claims and logs. A claim reports its file system's figures, as a kubelet's local volumes do."""
 
     def __init__(self, latest: Latest, disks: Callable[[], Found | None]) -> None:
-        self._latest, self._disks = latest, disks
+        self._latest = latest
+        self._disks = disks
 
     def collect(self) -> Iterable[Family]:
-        snapshot, found = self._latest(), self._disks()
+        snapshot = self._latest()
+        found = self._disks()
         if snapshot is not None and found is not None:
             pods = [(pod, found.pods.get(pod.uid, PodSpace())) for pod in snapshot.pods]
             claims = {(pod.namespace, claim): part for pod, parts in pods for claim, part in parts.claims.values()}
@@ -208,7 +215,9 @@ def _claims(claims: Mapping[tuple[str, str], Space]) -> Iterator[Family]:
         yield family
 
 
-LIFECYCLES, ORIGINS, STATIC = ('sync', 'terminating', 'terminated'), ('desired', 'orphan'), ('', 'true')
+LIFECYCLES = ('sync', 'terminating', 'terminated')
+ORIGINS = ('desired', 'orphan')
+STATIC = ('', 'true')
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,7 +239,8 @@ class AgentMetrics(Exposed):
     """The kubelet metrics that are computed at scrape time."""
 
     def __init__(self, node_name: str, counts: Callable[[], Counts]) -> None:
-        self._node_name, self._counts = node_name, counts
+        self._node_name = node_name
+        self._counts = counts
 
     def collect(self) -> Iterable[Family]:
         name = _gauge('kubelet_node_name', "The node's name. The count is always 1.", ('node',))

@@ -25,7 +25,8 @@ class Command:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
-        pod, c = state.pod, container.spec
+        pod = state.pod
+        c = container.spec
         sources = await self._host.sources(pod, *references(c), own_network=state.own_network)
         sources = replace(sources, files=await read_files(state, c, self._host.env.disk))
         env = environment(pod, c, self._host.downward(state.address), sources)

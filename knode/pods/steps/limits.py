@@ -19,7 +19,8 @@ class Limits:
         """The pod's QoS class. It never changes, and computing it reads every container."""
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
-        pod, c = state.pod, container.spec
+        pod = state.pod
+        c = container.spec
         self._qos = self._qos or qos_class(pod['spec'])
         spec = replace(
             spec,

@@ -25,7 +25,8 @@ class Names:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
-        host, isolates = self._host, state.driver.capabilities.isolates_fs
+        host = self._host
+        isolates = state.driver.capabilities.isolates_fs
         cluster_dns = host.pod_dns if state.own_network else host.cluster_dns
         notes = []
         if not (isolates and cluster_dns) and host.name_server and etc.asks_cluster(state.pod):

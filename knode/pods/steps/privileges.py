@@ -64,7 +64,8 @@ def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: R
     own_users = state.pod['spec'].get('hostUsers') is False
     if own_users and state.confined and not has_all_ids():
         wishes = security.without_relaxations(wishes, state.checkpoint.level)
-    privileged, groups = bool(wishes.get('privileged')), security.groups(wishes)
+    privileged = bool(wishes.get('privileged'))
+    groups = security.groups(wishes)
     if can.ids is Ids.RANGE and 'fsGroup' in wishes:
         groups.append(0)  # the agent cannot give volumes another group than its own
     root = replace(

@@ -43,7 +43,8 @@ class Mounts:
         mounts: list[Mount] = []
         for m in container.spec.get('volumeMounts') or ():
             self._check(m, known, can)
-            volume, sub = known[m['name']], sub_path(m, spec.env)
+            volume = known[m['name']]
+            sub = sub_path(m, spec.env)
             variable = f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'
             env[variable] = str(state.paths.volumes / m['name'] / sub)
             mount = _mount(state, m, volume, sub)
@@ -103,7 +104,8 @@ class Mounts:
 
 
 def _mount(state: PodState, m: Obj, volume: Obj, sub: str) -> Mount:
-    deep, propagation = m.get('recursiveReadOnly', 'Disabled') != 'Disabled', m.get('mountPropagation') or 'None'
+    deep = m.get('recursiveReadOnly', 'Disabled') != 'Disabled'
+    propagation = m.get('mountPropagation') or 'None'
     return Mount(
         str(state.paths.volumes / m['name']),
         m['mountPath'],
@@ -138,7 +140,8 @@ def sub_path(m: Obj, env: Mapping[str, str]) -> str:
 
 def _prepare(state: PodState, mount: Mount, volume: str, container: str) -> None:
     """Make the directory of a subPath, so that an error shows before the container is started."""
-    root, sub = Path(mount.source), mount.sub_path
+    root = Path(mount.source)
+    sub = mount.sub_path
     if not sub:
         return
     if state.driver.capabilities.simulated and (root / sub).resolve().is_relative_to(root.resolve()):

@@ -32,10 +32,12 @@ CERTIFICATES_MAX = 32
 """The most sources of one pod. Each costs a key and requests to the API."""
 PATIENCE_S = 2.0
 """How long a starting pod waits for its signers before it gets a FailedMount event."""
-POLL_S_MIN, POLL_S_MAX = 0.05, 10.0
+POLL_S_MIN = 0.05
+POLL_S_MAX = 10.0
 CLOCK_LOOK_S = 60.0
 """A certificate expires by the wall clock, which also advances while the machine is suspended."""
-JITTER_S, OVERDUE_S = 300.0, 600.0
+JITTER_S = 300.0
+OVERDUE_S = 600.0
 PENDING = 'credential bundle is not issued yet'
 
 
@@ -58,7 +60,8 @@ class _Source:
 class PodCertificates:
     def __init__(self, host: Host, changed: Callable[[], None]) -> None:
         """changed:  called when a source has a new certificate."""
-        self._host, self._changed = host, changed
+        self._host = host
+        self._changed = changed
         self._sources: dict[Place, _Source] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._patient_until = -math.inf
@@ -81,7 +84,8 @@ class PodCertificates:
         """Stop asking, and forget the keys."""
         for task in self._tasks:
             task.cancel()
-        self._sources, self._tasks = {}, []
+        self._sources = {}
+        self._tasks = []
 
     def _start(self, pod: Obj) -> None:
         sources = {place: _Source(spec) for place, spec in projections(pod['spec'])}
@@ -101,7 +105,8 @@ class PodCertificates:
         while True:
             key, stub = await self._generate(source.spec['keyType'])
             request = await self._answered(pod, source, stub)
-            answer, status = answer_of(request), request['status']
+            answer = answer_of(request)
+            status = request['status']
             source.answered.set()
             if answer['type'] != 'Issued':
                 break
@@ -131,7 +136,8 @@ class PodCertificates:
     async def _answered(self, pod: Obj, source: _Source, stub: bytes) -> Obj:
         """Create a request and return it with its answer. One that is deleted before that is created again."""
         backoff = Backoff(POLL_S_MIN, POLL_S_MAX, self._host.env.rng)
-        objects, request = self._host.objects, None
+        objects = self._host.objects
+        request = None
         while request is None or not answer_of(request):
             try:
                 if request is None:

@@ -20,7 +20,8 @@ def name_of(pod: Obj, volume: Obj) -> str | None:
 
 async def bound_volume(objects: Objects, pod: Obj, volume: Obj) -> Obj:
     """The PersistentVolume of the claim. Raises VolumeError in Kubernetes' words, and kclient errors."""
-    namespace, name = pod['metadata']['namespace'], name_of(pod, volume) or ''
+    namespace = pod['metadata']['namespace']
+    name = name_of(pod, volume) or ''
     where = f'error processing PVC {namespace}/{name}'
     claim = await objects.read(PERSISTENTVOLUMECLAIMS, name, namespace)
     if claim is None:

@@ -69,14 +69,17 @@ def resolver(pod: Obj, of_machine: str, cluster: str = '') -> str:
     cluster: the address of the cluster's name server. If it is empty, the policies that use it mean Default.
     """
     spec = pod['spec']
-    wanted, alone = spec.get('dnsConfig') or {}, spec.get('dnsPolicy') == 'None'
+    wanted = spec.get('dnsConfig') or {}
+    alone = spec.get('dnsPolicy') == 'None'
     first = bool(cluster) and asks_cluster(pod)
     if not (wanted or alone or first):
         return ''
     servers, searches, options = parse('' if alone else of_machine)
     if first:
         domains = [f'{pod["metadata"]["namespace"]}.svc.{DOMAIN}', f'svc.{DOMAIN}', DOMAIN]
-        servers, searches, options = [cluster], [*domains, *(s for s in searches if s not in domains)], dict(NDOTS)
+        servers = [cluster]
+        searches = [*domains, *(s for s in searches if s not in domains)]
+        options = dict(NDOTS)
     servers += [s for s in wanted.get('nameservers') or () if s not in servers]
     searches += [s for s in wanted.get('searches') or () if s not in searches]
     options |= {o['name']: o.get('value') for o in wanted.get('options') or ()}

@@ -44,7 +44,10 @@ CHECK_S = 60.0
 class Volumes:
     def __init__(self, host: Host, state: PodState, wake: Callable[[], None] = lambda: None) -> None:
         """wake:  called when a volume that could not be set up may be possible now."""
-        self._host, self._state, self._paths, self._wake = host, state, state.paths, wake
+        self._host = host
+        self._state = state
+        self._paths = state.paths
+        self._wake = wake
         self.stale = asyncio.Event()
         """Set when what the volumes say about the pod has changed."""
         self._made = False
@@ -150,8 +153,10 @@ class Volumes:
 
     async def keep_fresh(self) -> NoReturn:
         """Refresh the volumes when a mounted object or the pod's metadata changes, and when a token is due."""
-        clock, period_s = self._host.env.clock, self._host.sync_frequency_s
-        refreshed_at, complete = clock.monotonic(), True
+        clock = self._host.env.clock
+        period_s = self._host.sync_frequency_s
+        refreshed_at = clock.monotonic()
+        complete = True
         while True:
             with contextlib.suppress(TimeoutError):
                 async with routine.timeout(min(period_s, CHECK_S, self._tokens.due_in_s() or CHECK_S) + 0.001):
@@ -162,7 +167,8 @@ class Volumes:
             self.stale.clear()
             lost = self._made and any(p.is_symlink() and not p.exists() for p in held.volume_paths(self._state))
             if self._made and (due or lost):
-                refreshed_at, complete = clock.monotonic(), await self.refresh(self._state.pod)
+                refreshed_at = clock.monotonic()
+                complete = await self.refresh(self._state.pod)
             if lost and complete:
                 await self._after_loss()
 

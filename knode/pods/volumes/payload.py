@@ -67,7 +67,8 @@ def write(directory: Path, payload: Payload, stamp: str, *, gid: int | None = No
         return False
     if not old:
         directory.mkdir(mode=0o755, parents=True, exist_ok=True)
-    fresh, draft = f'..{stamp}', directory / '..data_tmp'
+    fresh = f'..{stamp}'
+    draft = directory / '..data_tmp'
     os.mkdir(directory / fresh, 0o755)
     try:
         for name, file in wanted.items():

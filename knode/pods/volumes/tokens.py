@@ -33,7 +33,8 @@ class Tokens:
 
     async def get(self, pod: Obj, audience: str, expires_s: int) -> str:
         """The pod's token for an audience, requested anew when it is due. Raises ClientError."""
-        now, token = self._now(), self._tokens.get((audience, expires_s))
+        now = self._now()
+        token = self._tokens.get((audience, expires_s))
         if token is None or not token.due_in_s(now):
             text = await self._host.objects.token(pod, audience, expires_s)
             token = _Token(text, now, now + min(TOKEN_AGE * expires_s, TOKEN_AGE_MAX_S))

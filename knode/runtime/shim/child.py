@@ -66,9 +66,11 @@ def spawn(spec: Mapping[str, Any], stdio: Sequence[int], users: Users, *, tty: b
             raise StartError(f'unable to start container process: fork: {e.strerror}') from e
         finally:
             child_report.close()
-        text, fds = b'', list[int]()
+        text = b''
+        fds = list[int]()
         while (part := receive(report, RECEIVE_BYTES))[0]:
-            text, fds = text + part[0], fds + part[1]
+            text = text + part[0]
+            fds = fds + part[1]
     ready, _, problem = text.partition(b'\n')
     if problem or not ready:
         for fd in fds:

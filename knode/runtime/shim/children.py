@@ -35,7 +35,8 @@ class Children:
         self.pids = Pids()
         self.sessions: dict[int, Session] = {}
         """The running exec sessions, by pid."""
-        self._containers, self._changed = containers, changed
+        self._containers = containers
+        self._changed = changed
         self._users = Users()
         self._own_ids: own_ids.OwnIds | None = None
         self._switches = Switches(loop, self._users)

@@ -55,7 +55,8 @@ class Client:
         except BlockingIOError:
             return []
         except OSError:
-            data, fds = b'', []
+            data = b''
+            fds = []
         self._fds += fds
         self._in += data
         if not data or len(self._in) > REQUEST_BYTES_MAX:
@@ -80,7 +81,8 @@ class Client:
             return
         data = json.dumps(message).encode() + b'\n'
         if self.send_fd_next >= 0 and not self._out:
-            fd, self.send_fd_next = self.send_fd_next, -1
+            fd = self.send_fd_next
+            self.send_fd_next = -1
             try:
                 sent = send(self._sock, data, fd)
             except OSError:

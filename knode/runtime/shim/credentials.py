@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 UNCHANGED = 0xFFFFFFFF
-CAP_SETGID, CAP_SETUID = 6, 7
+CAP_SETGID = 6
+CAP_SETUID = 7
 CALLS = {'setuid': 1, 'setreuid': 2, 'setresuid': 3, 'setgid': 1, 'setregid': 2, 'setresgid': 3}
 """The calls that change ids, each with the number of its arguments."""
 

@@ -34,7 +34,9 @@ def take(spec: Mapping[str, Any], users: Users) -> dict[str, int]:
 
     Returns descriptors for the shim: `namespace`, a user namespace that it has made, and `listener` of `single_user`.
     """
-    uid, gid, made = spec.get('uid'), spec.get('gid'), {}
+    uid = spec.get('uid')
+    gid = spec.get('gid')
+    made = {}
     if spec.get('one_id') and (uid or gid):
         if (known := users.namespaces.get(key(spec))) is None:
             made['namespace'] = enter_new(key(spec))

@@ -16,18 +16,40 @@ from typing import Any
 
 from knode.runtime.shim.syscalls import NUMBERS
 
-CLONE_NEWNS, CLONE_NEWCGROUP, CLONE_NEWUTS, CLONE_NEWIPC = 0x00020000, 0x02000000, 0x04000000, 0x08000000
-CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x10000000, 0x20000000, 0x40000000
+CLONE_NEWNS = 0x00020000
+CLONE_NEWCGROUP = 0x02000000
+CLONE_NEWUTS = 0x04000000
+CLONE_NEWIPC = 0x08000000
+CLONE_NEWUSER = 0x10000000
+CLONE_NEWPID = 0x20000000
+CLONE_NEWNET = 0x40000000
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
 """Flags of mount(2). The MOUNT_ATTR flags have the same values."""
-MS_BIND, MS_REC, MS_PRIVATE, MS_SLAVE, MS_SHARED = 4096, 16384, 1 << 18, 1 << 19, 1 << 20
-RESOLVE_NO_MAGICLINKS, RESOLVE_NO_SYMLINKS, RESOLVE_BENEATH, RESOLVE_IN_ROOT = 2, 4, 8, 16
-AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
-_OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 1, 4
-_MNT_DETACH, _MOUNT_ATTR_IDMAP = 2, 0x100000
-_SOL_SOCKET, _LANDLOCK_SCOPE_ABSTRACT = 1, 1
-_FS_CLOEXEC, _FSCONFIG_SET_FLAG, _FSCONFIG_SET_STRING, _FSCONFIG_CMD_CREATE = 1, 0, 1, 6
-_SECCOMP_SET_MODE_FILTER, _SECCOMP_SPEC_ALLOW, _SECCOMP_NEW_LISTENER = 1, 4, 8
+MS_BIND = 4096
+MS_REC = 16384
+MS_PRIVATE = 1 << 18
+MS_SLAVE = 1 << 19
+MS_SHARED = 1 << 20
+RESOLVE_NO_MAGICLINKS = 2
+RESOLVE_NO_SYMLINKS = 4
+RESOLVE_BENEATH = 8
+RESOLVE_IN_ROOT = 16
+AT_FDCWD = -100
+AT_EMPTY_PATH = 0x1000
+AT_RECURSIVE = 0x8000
+_OPEN_TREE_CLONE = 1
+_MOVE_MOUNT_F_EMPTY_PATH = 4
+_MNT_DETACH = 2
+_MOUNT_ATTR_IDMAP = 0x100000
+_SOL_SOCKET = 1
+_LANDLOCK_SCOPE_ABSTRACT = 1
+_FS_CLOEXEC = 1
+_FSCONFIG_SET_FLAG = 0
+_FSCONFIG_SET_STRING = 1
+_FSCONFIG_CMD_CREATE = 6
+_SECCOMP_SET_MODE_FILTER = 1
+_SECCOMP_SPEC_ALLOW = 4
+_SECCOMP_NEW_LISTENER = 8
 _CAPABILITIES_V3 = 0x20080522
 _SIGCHLD = int(signal.SIGCHLD)
 
@@ -250,10 +272,12 @@ def _vector(address: int, size: int) -> bytearray:
 
 def socket_option(pid: int, fd: int, option: int, size: int) -> bytes:
     """An option of the level SOL_SOCKET, of a socket of another process. Raises OSError."""
-    process, copy = open_process(pid), -1
+    process = open_process(pid)
+    copy = -1
     try:
         copy = _done(_syscall(NUMBERS['pidfd_getfd'], process, fd, 0))
-        value, length = bytearray(size), ctypes.byref(ctypes.c_int(size))
+        value = bytearray(size)
+        length = ctypes.byref(ctypes.c_int(size))
         _done(_syscall(NUMBERS['getsockopt'], copy, _SOL_SOCKET, option, _buffer(value), length))
         return bytes(value)
     finally:

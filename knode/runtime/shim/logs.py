@@ -138,9 +138,11 @@ class LineSplitter:
         if (
             nano + data.count(b'\n') + len(data) // LINE_BYTES_MAX >= _SECOND_NS
         ):  # all records of one read are in one second
-            second, nano = second + 1, 0
+            second = second + 1
+            nano = 0
         head = host.rfc3339_nano(second * _SECOND_NS).partition('.')[0].encode() + b'.%09dZ ' + self._stream
-        full, part = head + b' F %s\n', head + b' P %s\n'
+        full = head + b' F %s\n'
+        part = head + b' P %s\n'
         *lines, self._rest = data.split(b'\n')
         out: list[bytes] = []
         for line in lines:
@@ -155,5 +157,6 @@ class LineSplitter:
 
     def end(self, ns: int) -> bytes:
         """The unfinished last line, if any."""
-        rest, self._rest = self._rest, b''
+        rest = self._rest
+        self._rest = b''
         return b'%s %s P %s\n' % (host.rfc3339_nano(ns).encode(), self._stream, rest) if rest else b''

@@ -52,7 +52,9 @@ def relative_layers(layers: Sequence[str]) -> tuple[str, str]:
 
 def _stack_image(mount: Mapping[str, Any], shift: int) -> int:
     """A detached, read-only overlay of an image's layers. The empty source is the lowest, since it takes two."""
-    source, sub, (store, lower) = mount['source'], mount['sub_path'], relative_layers(mount['layers'])
+    source = mount['source']
+    sub = mount['sub_path']
+    (store, lower) = relative_layers(mount['layers'])
     empty = os.open(source, os.O_PATH | os.O_CLOEXEC)
     if shift >= 0:  # an overlay's own ids cannot be shifted
         kernel.attach_tree(kernel.shift_ids(kernel.copy_tree(store), shift), store := source)
@@ -119,7 +121,8 @@ def mount_all(
     targets: dict[int, str] = {}
     mounted: set[str] = set()
     for n in sorted(range(len(mounts)), key=lambda n: len(os.path.normpath(mounts[n]['target']))):
-        target, directory = mounts[n]['target'], stat.S_ISDIR(os.fstat(trees[n]).st_mode)
+        target = mounts[n]['target']
+        directory = stat.S_ISDIR(os.fstat(trees[n]).st_mode)
         if directory or not is_key(target):
             there, missing = _find(target)
             if missing and os.stat(there).st_dev not in covers and not _is_in_writable_volume(there, mounted):
@@ -155,7 +158,8 @@ def _find(target: str) -> tuple[str, list[str]]:
     """
     path = os.path.realpath(target) if '..' in target else target
     names = [name for name in path.split('/') if name not in {'', '.'}]
-    there, missing = '', list[str]()
+    there = ''
+    missing = list[str]()
     for n, name in enumerate(names):
         below = f'{there}/{name}'
         if not os.access(below, os.F_OK):
@@ -205,7 +209,8 @@ def open_beneath(root: str, sub: str, *, within: str = '') -> int:
     if not sub:
         return top
     try:
-        parts, here = [p for p in sub.split('/') if p not in {'', '.'}], top
+        parts = [p for p in sub.split('/') if p not in {'', '.'}]
+        here = top
         for n in range(1, len(parts) + 1):
             path = '/'.join(parts[:n])
             try:

@@ -79,7 +79,8 @@ def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> dict[st
     if new:
         kernel.unshare(kernel.CLONE_NEWNS)
         kernel.mount('none', '/', flags=MS_REC | MS_SLAVE)
-    trees, failed = [], {}
+    trees = []
+    failed = {}
     for source, target, read_only in furniture['mounts']:
         try:
             trees.append((kernel.copy_tree(source), target, read_only))

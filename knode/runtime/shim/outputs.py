@@ -13,7 +13,8 @@ from knode.runtime.shim.loop import Loop
 
 class Outputs:
     def __init__(self, loop: Loop, publish: Callable[[Record], None]) -> None:
-        self._loop, self._publish = loop, publish
+        self._loop = loop
+        self._publish = publish
 
     def watch(self, c: Container, fd: int) -> None:
         self._loop.watch(fd, lambda _: self._on_output(c, fd))

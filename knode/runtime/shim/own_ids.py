@@ -26,7 +26,8 @@ FIRST, PODS_MAX = 1 << 30, 4096
 """The ranges begin above those that useradd gives to users, within those that systemd leaves to containers."""
 LOCKS = '/run/kubeling-user-ids.lock'
 """A shim locks one byte of this file for its range, so that all clusters of the machine keep apart."""
-_PR_SET_SECUREBITS, _NO_SETUID_FIXUP = 28, 4
+_PR_SET_SECUREBITS = 28
+_NO_SETUID_FIXUP = 4
 
 
 class OwnIds(NamedTuple):

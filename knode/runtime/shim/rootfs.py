@@ -61,7 +61,8 @@ class Tree(NamedTuple):
 
 def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     """Make the image the caller's root, in a new mount namespace. Raises OSError, MountError."""
-    root, privileged = spec['root'], bool(spec['privileged'])
+    root = spec['root']
+    privileged = bool(spec['privileged'])
     shifted = spec['own_ids'] if spec.get('own_ids') and spec['own_ids'].first else None
     copies = mounts.separate(spec['mounts'], kernel.CLONE_NEWCGROUP, shifted.namespace if shifted else -1)
     _mount_overlay(root, 0 if privileged else MS_NODEV, shifted)

@@ -12,13 +12,21 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from knode.runtime.shim.syscalls import AUDIT_ARCH, NUMBERS
 
-ALLOW, TRACE, NOTIFY, ERRNO = 0x7FFF0000, 0x7FF00000, 0x7FC00000, 0x00050000
-_LOAD, _EQUAL, _GREATER, _ANY_BIT, _RETURN = 0x20, 0x15, 0x25, 0x45, 0x06
+ALLOW = 0x7FFF0000
+TRACE = 0x7FF00000
+NOTIFY = 0x7FC00000
+ERRNO = 0x00050000
+_LOAD = 0x20
+_EQUAL = 0x15
+_GREATER = 0x25
+_ANY_BIT = 0x45
+_RETURN = 0x06
 _NUMBER, _ARCH, _FIRST_ARGUMENT = 0, 4, 16
 """Offsets in struct seccomp_data."""
 _op = struct.Struct('=HBBI').pack
 
-NEVER, SYS_ADMIN = -1, 21
+NEVER = -1
+SYS_ADMIN = 21
 NEEDS = {
     NEVER: 'add_key keyctl request_key kexec_load kexec_file_load swapon swapoff userfaultfd uselib ustat sysfs '
     'move_pages migrate_pages io_uring_setup io_uring_enter io_uring_register pivot_root',
@@ -71,7 +79,8 @@ def program(*rules: bytes, foreign: int) -> bytes:
 
 def default_profile(capabilities: Sequence[int], *, but: Iterable[str] = ()) -> bytes:
     """but: calls that another filter decides."""
-    denied, missing = ERRNO | errno.EPERM, ERRNO | errno.ENOSYS
+    denied = ERRNO | errno.EPERM
+    missing = ERRNO | errno.ENOSYS
     admitted = {call for capability in capabilities for call in NEEDS.get(capability, '').split()}
     rules = [
         _op(_GREATER, 0, 1, NEWEST) + _op(_RETURN, 0, 0, missing),

@@ -27,7 +27,10 @@ class BadRequest(Exception):
 class Server:
     def __init__(self, loop: Loop, listener: socket.socket, operations: object, left: Callable[[Client], None]) -> None:
         """operations: has a method `op_NAME` for each request. left: called when a connection has ended."""
-        self._loop, self._listener, self._operations, self._left = loop, listener, operations, left
+        self._loop = loop
+        self._listener = listener
+        self._operations = operations
+        self._left = left
         self._clients: dict[int, Client] = {}
         loop.watch(listener.fileno(), lambda _: self._accept())
 

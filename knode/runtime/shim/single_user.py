@@ -19,12 +19,16 @@ from knode.runtime.shim.syscalls import NAMES
 
 APT_CONFIG = '/dev/.apt.conf'
 SO_PEERCRED = 17
-_DONE, _DENIED = seccomp.ERRNO | 0, seccomp.ERRNO | errno.EPERM
+_DONE = seccomp.ERRNO | 0
+_DENIED = seccomp.ERRNO | errno.EPERM
 _OWNERS = seccomp.answer(('chown', 'fchown', 'lchown', 'fchownat', 'setgroups', 'setfsgid', 'setfsuid'), _DONE)
 _SWITCHES = seccomp.answer(credentials.CALLS, seccomp.NOTIFY)
 _PEERS = seccomp.answer_if('getsockopt', {1: socket.SOL_SOCKET, 2: SO_PEERCRED}, seccomp.NOTIFY)
 _SETNS = seccomp.answer(['setns'], seccomp.NOTIFY)
-_RECEIVE, _SEND, _ADD_DESCRIPTOR, _CONTINUE = 0xC0502100, 0xC0182101, 0x40182103, 1
+_RECEIVE = 0xC0502100
+_SEND = 0xC0182101
+_ADD_DESCRIPTOR = 0x40182103
+_CONTINUE = 1
 _NOTIFICATION, _RESPONSE, _DESCRIPTOR = map(struct.Struct, ('=QI4xi12x6Q', '=QqiI', '=Q4xI4xI'))
 
 

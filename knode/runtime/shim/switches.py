@@ -44,7 +44,10 @@ OWNER_PLACES = {
     'statx': (4, 20),
 }
 """Call → the argument that points to its result, and the offset of the owner and group in that."""
-_PR_SET_SECCOMP, _PR_CAP_AMBIENT, _RAISE, _CAPABILITY_VERSION = 22, 47, 2, 0x20080522
+_PR_SET_SECCOMP = 22
+_PR_CAP_AMBIENT = 47
+_RAISE = 2
+_CAPABILITY_VERSION = 0x20080522
 _PEER = struct.Struct('=iII')
 
 Complain = Callable[[str], None]
@@ -54,7 +57,8 @@ class Budget:
     """The calls that may still be traced. The threads of a process share it, and so do their children."""
 
     def __init__(self, process: str) -> None:
-        self.process, self.calls = process, TRACED_CALLS_MAX
+        self.process = process
+        self.calls = TRACED_CALLS_MAX
 
 
 class Thread(Tracee):
@@ -62,7 +66,8 @@ class Thread(Tracee):
         super().__init__(tid)
         self.shown = self.ids = shown
         """The ids that the kernel shows, and those that the thread has asked for."""
-        self.budget, self.complain = budget, complain
+        self.budget = budget
+        self.complain = complain
         self.raised = False
         """Whether it has set its capabilities since it changed its user, which clears them."""
         self.executed = False
@@ -75,7 +80,8 @@ class Thread(Tracee):
 
 class Switches:
     def __init__(self, loop: Loop, users: Users) -> None:
-        self._loop, self._users = loop, users
+        self._loop = loop
+        self._users = users
         self._threads: dict[int, Thread] = {}
         self._unannounced: set[int] = set()
         """New threads that have stopped before their parents reported them."""
@@ -114,7 +120,8 @@ class Switches:
         return thread.ids if (thread := self._threads.get(tid)) else Credentials.of(*self._users.shown(tid))
 
     def _change(self, asked: Notification, thread: Thread | None, complain: Complain) -> None:
-        old, status = self._ids(asked.tid), self._users.status(asked.tid)
+        old = self._ids(asked.tid)
+        status = self._users.status(asked.tid)
         cleared = thread and old.uids.effective not in {0, thread.shown.uids.effective} and not thread.raised
         try:
             new = old.after(asked.call, asked.arguments, 0 if cleared else int(status['CapEff'], 16))
@@ -143,7 +150,8 @@ class Switches:
         fd, _, _, result, length = asked.arguments[:5]
         caller = self._users.status(asked.tid)
         peer, uid, _ = _PEER.unpack(kernel.socket_option(int(caller['Tgid']), fd, SO_PEERCRED, _PEER.size))
-        ids, room = self._ids(peer), int.from_bytes(kernel.read_memory(asked.tid, length, 4), 'little')
+        ids = self._ids(peer)
+        room = int.from_bytes(kernel.read_memory(asked.tid, length, 4), 'little')
         if uid != os.geteuid() or ids == self._ids(asked.tid) or room != _PEER.size:
             asked.leave_to_kernel()
             return
@@ -166,12 +174,15 @@ class Switches:
 
     def stopped(self, tid: int, status: int) -> None:
         """Handle a stop that waitpid has reported, and let the thread go on."""
-        number, event = os.WSTOPSIG(status), status >> 16
+        number = os.WSTOPSIG(status)
+        event = status >> 16
         with contextlib.suppress(ProcessLookupError, FileNotFoundError, ChildProcessError):  # killed meanwhile
             if event == tracing.EXEC:  # the thread has taken the id of its process
                 self._threads[tid] = moved = self._threads.pop(Tracee(tid).other_thread())
                 moved.tid, moved.ids = tid, moved.ids.after_exec()
-                moved.executed, moved.crowded, moved.raised = True, False, False
+                moved.executed = True
+                moved.crowded = False
+                moved.raised = False
             if (thread := self._threads.get(tid)) is None:
                 self._unannounced.add(tid)
             elif number == tracing.AT_CALL:
@@ -188,7 +199,8 @@ class Switches:
             if tid in self._unannounced or os.WIFSTOPPED(os.waitpid(tid, tracing.ALL_CHILDREN)[1]):
                 self._unannounced.discard(tid)
                 child = Thread(tid, parent.shown, parent.budget, parent.complain)
-                child.ids, child.raised = parent.ids, parent.raised
+                child.ids = parent.ids
+                child.raised = parent.raised
                 self._add(child)
                 child.resume()
 

@@ -20,26 +20,36 @@ AT_CALL = signal.SIGTRAP | 0x80
 """The signal number of a stop at a system call."""
 BIRTHS, EXEC, FILTERED, PAUSE = (1, 2, 3), 4, 7, 128
 """Other stops: fork, vfork and clone; exec; a seccomp filter; an interruption or a stop by job control."""
-_DETACH, _SYSCALL, _GET_MESSAGE, _GET_REGISTERS, _SET_REGISTERS = 17, 24, 0x4201, 0x4204, 0x4205
+_DETACH = 17
+_SYSCALL = 24
+_GET_MESSAGE = 0x4201
+_GET_REGISTERS = 0x4204
+_SET_REGISTERS = 0x4205
 _SEIZE, _INTERRUPT, _LISTEN, _GET_MASK, _SET_MASK, _GET_CALL = 0x4206, 0x4207, 0x4208, 0x420A, 0x420B, 0x420E
 _OPTIONS = 0x1F  # marked stops at calls, births and exec
-_CONTINUE, _FILTER_OPTION = 7, 0x80
-_GENERAL, _ARM_CALL, _X86_CALL = 1, 0x404, 15
+_CONTINUE = 7
+_FILTER_OPTION = 0x80
+_GENERAL = 1
+_ARM_CALL = 0x404
+_X86_CALL = 15
 _STOP = struct.Struct('=B3xI8xQq6Q')
 _RESTARTS = range(-516, -511)
 """The kernel's results for a call that has to be made again."""
 
 if AARCH64:
-    _REGISTERS, _NUMBER, _RESULT, _ARGUMENTS, _COUNTER, _CALL_BYTES = struct.Struct('34q'), 8, 0, (0, 1, 2, 3, 4), 32, 4
+    _REGISTERS = struct.Struct('34q')
+    _NUMBER = 8
+    _RESULT = 0
+    _ARGUMENTS = (0, 1, 2, 3, 4)
+    _COUNTER = 32
+    _CALL_BYTES = 4
 else:
-    _REGISTERS, _NUMBER, _RESULT, _ARGUMENTS, _COUNTER, _CALL_BYTES = (
-        struct.Struct('27q'),
-        10,
-        10,
-        (14, 13, 12, 7, 9),
-        16,
-        2,
-    )
+    _REGISTERS = struct.Struct('27q')
+    _NUMBER = 10
+    _RESULT = 10
+    _ARGUMENTS = (14, 13, 12, 7, 9)
+    _COUNTER = 16
+    _CALL_BYTES = 2
 
 
 class Stop(NamedTuple):

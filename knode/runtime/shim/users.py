@@ -86,7 +86,8 @@ class Users:
 
 def enter_new(key: Key, own: str = '/proc/self') -> int:
     """Enter a new namespace that shows the caller's ids as those of `key`, and return it. Raises OSError."""
-    uid, gid = os.geteuid(), os.getegid()
+    uid = os.geteuid()
+    gid = os.getegid()
     kernel.unshare(kernel.CLONE_NEWUSER)
     for name, text in (('setgroups', 'deny'), ('uid_map', f'{key.uid} {uid} 1'), ('gid_map', f'{key.gid} {gid} 1')):
         host.write_file(f'{own}/{name}', text)

@@ -31,7 +31,8 @@ log = structlog.get_logger('knode.streams')
 
 class StreamHandlers:
     def __init__(self, workers: Workers, node: NodeNetwork | None = None) -> None:
-        self._workers, self._node = workers, node
+        self._workers = workers
+        self._node = node
 
     async def serve(self, request: web.Request) -> web.StreamResponse:
         verbs = {'exec': self._exec, 'attach': self._attach, 'portForward': self._forward, 'connect': self._connect}
@@ -45,8 +46,10 @@ class StreamHandlers:
         return worker.state
 
     def _target(self, request: web.Request) -> tuple[PodState, Handle, Record]:
-        where, state = request.match_info, self._pod(request)
-        records, handle = state.records().get(where['container']) or [], state.handle
+        where = request.match_info
+        state = self._pod(request)
+        records = state.records().get(where['container']) or []
+        handle = state.handle
         if not records or handle is None or not records[-1].running:
             raise NotFoundError(f'container not found ("{where["container"]}")')
         if not _is_websocket(request) and not asks_for_spdy(request):
@@ -57,7 +60,8 @@ class StreamHandlers:
         where = request.match_info
         if 'Upgrade' not in request.headers:
             raise BadRequestError('Upgrade request required')
-        port, tls = int(where['port']) if where['port'].isdecimal() else 0, where['scheme'] == 'https'
+        port = int(where['port']) if where['port'].isdecimal() else 0
+        tls = where['scheme'] == 'https'
         if not 0 < port < 65536:
             raise BadRequestError(f'invalid port {where["port"]}')
         if (address := where.get('address')) is None:
@@ -135,7 +139,8 @@ class StreamHandlers:
         finally:
             os.close(child_out)
             os.close(child_err)
-        stdin, once = attached.stdin, _stdin_once(state, record.name)
+        stdin = attached.stdin
+        once = _stdin_once(state, record.name)
         terminal = os.dup(stdin) if attached.tty and stdin >= 0 else -1
         if stdin >= 0 and 'stdin' not in wants:
             os.close(stdin)

@@ -149,7 +149,8 @@ class Forwarder:
     """One `kubectl port-forward`."""
 
     def __init__(self, pod: PodPorts, spdy: SpdyConnection) -> None:
-        self._pod, self._spdy = pod, spdy
+        self._pod = pod
+        self._spdy = spdy
         self._errors: dict[str, int] = {}  # request id → error stream that waits for its data stream
         self._pairs: dict[int, _Pair] = {}
 
@@ -175,7 +176,8 @@ class Forwarder:
                 await pair.relay.put(None)
 
     async def _open(self, frame: Frame) -> None:
-        request, port = frame.headers.get('requestid', ''), frame.headers.get('port', '')
+        request = frame.headers.get('requestid', '')
+        port = frame.headers.get('port', '')
         if frame.headers.get('streamtype') == 'error':
             if len(self._errors) >= CONNECTIONS_MAX:
                 await self._spdy.refuse(frame.stream)

@@ -104,7 +104,9 @@ class RemoteStreams(ABC):
 
         end_key:  type Ctrl-D on the terminal when the client's input ends.
         """
-        self._stdin, self._terminal, self._end_key = stdin, terminal, end_key
+        self._stdin = stdin
+        self._terminal = terminal
+        self._end_key = end_key
         for fd in (stdin, *(fd for _, fd in outputs)):
             if fd >= 0:
                 os.set_blocking(fd, False)
@@ -154,7 +156,8 @@ class RemoteStreams(ABC):
         self.close_stdin()
 
     def close_stdin(self) -> None:
-        fd, self._stdin = self._stdin, -1
+        fd = self._stdin
+        self._stdin = -1
         if fd >= 0:
             os.close(fd)
             self.input_ended.set()

@@ -10,7 +10,11 @@ import zlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-SYN_STREAM, SYN_REPLY, RST_STREAM, PING, GOAWAY = 1, 2, 3, 6, 7
+SYN_STREAM = 1
+SYN_REPLY = 2
+RST_STREAM = 3
+PING = 6
+GOAWAY = 7
 DATA = 0
 FIN = 1
 FRAME_BYTES_MAX = 1 << 20
@@ -63,10 +67,12 @@ class Spdy:
 
     def receive(self, data: bytes) -> Iterator[Frame]:
         """Feed received bytes, and yield the frames that are now complete. Raises SpdyError."""
-        data, at = self._rest + data, 0
+        data = self._rest + data
+        at = 0
         while len(data) - at >= 8:
             first, second = struct.unpack_from('>II', data, at)
-            flags, length = second >> 24, second & 0xFFFFFF
+            flags = second >> 24
+            length = second & 0xFFFFFF
             if length > FRAME_BYTES_MAX:
                 raise SpdyError('frame is too long')
             if len(data) - at < 8 + length:
@@ -95,7 +101,8 @@ class Spdy:
             if self._inflate.unconsumed_tail:
                 raise SpdyError('headers are too long')
             (count,) = struct.unpack_from('>I', raw)
-            found, at = {}, 4
+            found = {}
+            at = 4
             for _ in range(count):
                 parts = []
                 for _ in range(2):

@@ -94,7 +94,8 @@ class SpdyStreams(RemoteStreams):
                 continue
             stream = STREAMS.get(frame.headers.get('streamtype', ''))
             if stream in expected and stream not in self._ids:
-                self._ids[stream], self._by_id[frame.stream] = frame.stream, stream
+                self._ids[stream] = frame.stream
+                self._by_id[frame.stream] = stream
                 await self._spdy.reply(frame.stream)
             else:
                 await self._spdy.refuse(frame.stream)

@@ -18,7 +18,8 @@ from knode.node.errors import ProtocolRefused
 from knode.server.streams.spdy import PING, RST_STREAM, SYN_REPLY, Frame, Spdy, control, data_frame
 
 UPGRADE = 'SPDY/3.1'
-OFFER, ACCEPTED = 'X-Stream-Protocol-Version', 'X-Accepted-Stream-Protocol-Versions'
+OFFER = 'X-Stream-Protocol-Version'
+ACCEPTED = 'X-Accepted-Stream-Protocol-Versions'
 DATA_BYTES = 32 * 1024
 REFUSED_STREAM = 3
 
@@ -34,7 +35,8 @@ def negotiate(headers: CIMultiDictProxy[str], spoken: Sequence[str]) -> str:
         return ''
     found = next((p for p in offered if p in spoken), None)
     if found is None:
-        client, server = ' '.join(offered), ' '.join(spoken)
+        client = ' '.join(offered)
+        server = ' '.join(spoken)
         raise ProtocolRefused(
             f'unable to upgrade: unable to negotiate protocol: client supports [{client}], server accepts [{server}]',
             [(ACCEPTED, p) for p in spoken],

@@ -45,7 +45,8 @@ def in_cluster_client(args: list[str]) -> int:
 
 
 def _healthz(token: str) -> str:
-    host, port = os.environ['KUBERNETES_SERVICE_HOST'], int(os.environ['KUBERNETES_SERVICE_PORT'])
+    host = os.environ['KUBERNETES_SERVICE_HOST']
+    port = int(os.environ['KUBERNETES_SERVICE_PORT'])
     tls = ssl.create_default_context(cafile=str(ACCOUNT / 'ca.crt'))
     try:
         with (

@@ -114,10 +114,12 @@ def _filesystem(path: str) -> str:
 
 def logs_generator(args: list[str]) -> int:
     """Print `--log-lines-total` lines of an invented API server, spread over `--run-duration`."""
-    total, duration = int(flag(args, 'log-lines-total', '0')), _seconds(flag(args, 'run-duration', '0s'))
+    total = int(flag(args, 'log-lines-total', '0'))
+    duration = _seconds(flag(args, 'run-duration', '0s'))
     rng = random.Random()  # noqa: S311 — invented log lines
     for n in range(total):
-        verb, namespace = rng.choice(('GET', 'PUT', 'POST')), rng.choice(('ns', 'default', 'kube-system'))
+        verb = rng.choice(('GET', 'PUT', 'POST'))
+        namespace = rng.choice(('ns', 'default', 'kube-system'))
         print(
             f'{n:>4} {verb} /api/v1/namespaces/{namespace}/pods/{rng.randrange(36**4):x} {rng.randrange(200, 600)}',
             flush=True,

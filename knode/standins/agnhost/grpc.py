@@ -10,7 +10,10 @@ from knode.standins.agnhost import flag
 from knode.standins.agnhost.http import accept
 
 PREFACE_BYTES = 24
-DATA, HEADERS, SETTINGS, PING = 0, 1, 4, 6
+DATA = 0
+HEADERS = 1
+SETTINGS = 4
+PING = 6
 
 
 def serve(args: list[str]) -> int:
@@ -30,7 +33,9 @@ def _answer(connection: socket.socket, healthy: Event) -> None:
             frames.read(PREFACE_BYTES)
             connection.sendall(_frame(SETTINGS, 0, 0, b''))
             while len(head := frames.read(9)) == 9:
-                kind, flags, stream = head[3], head[4], int.from_bytes(head[5:9], 'big') & 0x7FFFFFFF
+                kind = head[3]
+                flags = head[4]
+                stream = int.from_bytes(head[5:9], 'big') & 0x7FFFFFFF
                 payload = frames.read(int.from_bytes(head[:3], 'big'))
                 if kind in {SETTINGS, PING} and not flags & 1:
                     connection.sendall(_frame(kind, 1, 0, payload if kind == PING else b''))

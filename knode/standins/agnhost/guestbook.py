@@ -15,11 +15,13 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 from knode.standins.agnhost import flag
 from knode.standins.agnhost.http import Answer, host, serve
 
-PRIMARY, REPLICA = 'agnhost-primary', 'agnhost-replica'
+PRIMARY = 'agnhost-primary'
+REPLICA = 'agnhost-replica'
 REQUEST_S = 5.0
 REGISTER_S = 1.0
 """The pause between attempts to reach a primary that is not up yet."""
-ENTRIES_MAX, REPLICAS_MAX = 1000, 100
+ENTRIES_MAX = 1000
+REPLICAS_MAX = 100
 
 
 class Guestbook:
@@ -55,7 +57,8 @@ class Guestbook:
             return 500, f'unable to reach the backend: {e}'.encode()
 
     def _set(self, query: dict[str, str]) -> Answer:
-        key, value = query.get('key', ''), query.get('value', '')
+        key = query.get('key', '')
+        value = query.get('value', '')
         if not key or (len(self._entries) >= ENTRIES_MAX and key not in self._entries):
             return 400, b'no key, or too many entries'
         self._entries[key] = value
@@ -79,7 +82,8 @@ class Guestbook:
 
 def guestbook(args: list[str]) -> int:
     """Run the guestbook: `--http-port` (80), `--backend-port` (6379), and `--replicaof NAME` for a replica."""
-    port, primary = int(flag(args, 'http-port', '80')), flag(args, 'replicaof', '')
+    port = int(flag(args, 'http-port', '80'))
+    primary = flag(args, 'replicaof', '')
     book = Guestbook(int(flag(args, 'backend-port', '6379')))
     if primary:
         Thread(target=book.follow, args=(primary,), daemon=True).start()

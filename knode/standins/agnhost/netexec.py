@@ -59,7 +59,8 @@ def answer(path: str, peer: str, headers: dict[str, str]) -> Answer:
 def _dial(query: dict[str, str]) -> bytes:
     """Ask another netexec; `{"responses": […], "errors": […]}` as upstream writes it."""
     ask = _ask_datagram if query.get('protocol', 'http') == 'udp' else _ask_http
-    responses, errors = [], []
+    responses = []
+    errors = []
     for _ in range(int(query.get('tries', '1'))):
         try:
             responses.append(ask(query['host'], int(query['port']), query.get('request', 'hostname')))

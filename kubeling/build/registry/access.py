@@ -29,7 +29,8 @@ STRANGER_S = 1.0
 _HOST = re.compile(r'(localhost|127\.0\.0\.1|\[::1\])(:\d+)?', re.IGNORECASE)
 _QUERY = struct.Struct('=BBxxI2s2s16s16s4xq')
 _ANSWER = struct.Struct('=xB62xII')
-_ALL_STATES, _NO_COOKIE = 0xFFFFFFFF, -1
+_ALL_STATES = 0xFFFFFFFF
+_NO_COOKIE = -1
 Endpoint = tuple[Any, ...]
 """A socket address: host and port, and more for IPv6."""
 

@@ -34,7 +34,8 @@ Handler = Callable[[web.Request, str, str], Awaitable[web.StreamResponse]]
 
 class Api:
     def __init__(self, storage: Storage, uploads: Uploads) -> None:
-        self._storage, self._uploads = storage, uploads
+        self._storage = storage
+        self._uploads = uploads
         self._routes: Mapping[str, Mapping[str, Handler]] = {
             'manifests': {'GET': self._get_manifest, 'PUT': self._put_manifest, 'DELETE': self._delete_manifest},
             'blobs': {'GET': self._get_blob, 'DELETE': self._delete_blob},
@@ -147,7 +148,8 @@ class Api:
         return _progress(202, upload)
 
     async def _finish(self, request: web.Request, name: str, session: str) -> web.Response:
-        upload, digest = self._uploads.find(name, session), _digest(request.query.get('digest', ''))
+        upload = self._uploads.find(name, session)
+        digest = _digest(request.query.get('digest', ''))
         with self._uploads.using(upload):
             await _receive(request, upload)
             try:

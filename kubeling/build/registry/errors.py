@@ -8,7 +8,8 @@ import orjson
 class Refusal(Exception):
     def __init__(self, status: int, code: str, message: str) -> None:
         super().__init__(message)
-        self.status, self.code = status, code
+        self.status = status
+        self.code = code
 
     @property
     def body(self) -> bytes:

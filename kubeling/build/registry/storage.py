@@ -41,7 +41,9 @@ class Stored:
 class Storage:
     def __init__(self, env: Env, root: Path) -> None:
         """Raises DataLost if a newer release has written the directory."""
-        self.env, self.files, self._disk = env, Files(env.disk, root), env.disk
+        self.env = env
+        self.files = Files(env.disk, root)
+        self._disk = env.disk
         self._intact: dict[str, tuple[int, int]] = {}
         """The inode and time of change of each blob whose digest this process has seen to be right."""
         try:
@@ -118,7 +120,8 @@ class Storage:
 
     async def blob(self, name: str, digest: str) -> Path | None:
         """The file of a repository's blob. A client that finds it here will not send it, so its age starts anew."""
-        link, file = self.files.link(name, digest), self.files.blob(digest)
+        link = self.files.link(name, digest)
+        file = self.files.blob(digest)
         try:
             self._touch(link)
             if self._intact.get(digest) != (seen := _identity(file)):

@@ -25,7 +25,8 @@ _TILTS_TAG = re.compile(r'tilt-(build-\d+|[0-9a-f]{16})')
 
 async def sweep(storage: Storage) -> int:
     """Returns the number of files of content that were removed. Raises OSError."""
-    disk, files = storage.env.disk, storage.files
+    disk = storage.env.disk
+    files = storage.files
     for name in storage.repositories():
         _sweep_repository(storage, name)
         await asyncio.sleep(0)
@@ -38,7 +39,9 @@ async def sweep(storage: Storage) -> int:
 
 
 def _sweep_repository(storage: Storage, name: str) -> None:
-    disk, files, now = storage.env.disk, storage.files, storage.env.clock.wall().timestamp()
+    disk = storage.env.disk
+    files = storage.files
+    now = storage.env.clock.wall().timestamp()
 
     def age_s(path: Path) -> float:
         return abs(now - path.stat().st_mtime)  # a time in the future must not keep a file for ever
@@ -68,7 +71,8 @@ def with_parts(digests: Iterable[str], found: Mapping[str, Stored]) -> set[str]:
     for digest, stored in found.items():
         parts[digest] += (child.digest for child in stored.document.children)
         parts[stored.document.subject].append(digest)
-    kept, waiting = set[str](), list(digests)
+    kept = set[str]()
+    waiting = list(digests)
     while waiting:
         if (digest := waiting.pop()) in found and digest not in kept:
             kept.add(digest)

@@ -29,9 +29,13 @@ def require_room(directory: Path, size: int) -> None:
 class Upload:
     def __init__(self, env: Env, name: str, path: Path) -> None:
         """name: the repository."""
-        self._env, self.name, self.path = env, name, path
-        self._hash, self.size = hashlib.sha256(), 0
-        self.is_busy, self.used_s = False, env.clock.monotonic()
+        self._env = env
+        self.name = name
+        self.path = path
+        self._hash = hashlib.sha256()
+        self.size = 0
+        self.is_busy = False
+        self.used_s = env.clock.monotonic()
 
     @property
     def digest(self) -> str:
@@ -53,7 +57,8 @@ class Upload:
 
 class Uploads:
     def __init__(self, env: Env, directory: Path) -> None:
-        self._env, self.directory = env, directory
+        self._env = env
+        self.directory = directory
         self._open: dict[str, Upload] = {}
         env.disk.mkdir(directory)
         for name in env.disk.listdir(directory):

@@ -77,7 +77,8 @@ def claims(env: Env) -> list[Claim]:
 
 def check(layout: Layout, env: Env) -> None:
     """Raise ClusterError, naming the other cluster, if one has claimed this cluster's addresses."""
-    mine, held = claim_of(layout), [claim for claim in claims(env) if claim.addresses]
+    mine = claim_of(layout)
+    held = [claim for claim in claims(env) if claim.addresses]
     for other in held:
         if other.block == mine.block and other.cluster != mine.cluster and mine.addresses:
             raise ClusterError(

@@ -22,7 +22,8 @@ FOR_CHARTS = (
 
 def kctl() -> str:
     """How the user can call this program: by its name if that finds it, else by its path."""
-    beside, found = Path(sys.executable).parent / 'kctl', shutil.which('kctl')
+    beside = Path(sys.executable).parent / 'kctl'
+    found = shutil.which('kctl')
     if found is not None and Path(found).resolve() == beside.resolve():
         return 'kctl'
     return str(shown(beside, '.')) if beside.exists() else f'{sys.executable} -m kctl'

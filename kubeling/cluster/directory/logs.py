@@ -12,7 +12,9 @@ LAST_LINE_BYTES_MAX, ERROR_CHARS_MAX = 65_536, 1000
 """How much of the end of a dead component's log is read, and how much is reported."""
 LOG_BYTES_MAX = 10 * 1024 * 1024
 """A component's log is rotated to `<name>.log.1` at this size; one old file is kept."""
-NEW, STDOUT, STDERR = -1, 1, 2
+NEW = -1
+STDOUT = 1
+STDERR = 2
 
 
 class LogFile:

@@ -21,7 +21,8 @@ from knode.node.linux.host import read_file, start_ticks
 from kubeling.cluster.settings.layout import ClusterError, Layout
 
 T = TypeVar('T')
-PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
+PR_SET_PDEATHSIG = 1
+PR_SET_NAME = 15
 POLL_S = 0.01
 """The interval at which processes are polled. Old kernels and some sandboxes have no pidfd."""
 STOPPING = 'stopping'
@@ -59,7 +60,8 @@ def survivors(processes: Iterable[psutil.Process], timeout_s: float) -> list[psu
     A zombie has ended. `psutil.wait_procs` would wait for it, and PID 1 of a CI container reaps late or never.
     """
     clock = Env.real().clock
-    deadline, left = clock.monotonic() + timeout_s, []
+    deadline = clock.monotonic() + timeout_s
+    left = []
     for process in processes:
         with contextlib.suppress(psutil.NoSuchProcess):
             while process.is_running() and (process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1):

@@ -33,7 +33,9 @@ class Recorder:
         self, layout: Layout, components: Sequence[Component], env: Env, failed: Callable[[str, str], None]
     ) -> None:
         """failed: gets a component's name and why its record was not written."""
-        self._layout, self._env, self._failed = layout, env, failed
+        self._layout = layout
+        self._env = env
+        self._failed = failed
         nodes = [c.number for c in components if c.role == 'node' and layout.component_pods]
         self._first = min(nodes, default=0)
         wanted = {self._path(c) for c in components}
@@ -45,17 +47,21 @@ class Recorder:
     def starting(self, component: Component) -> None:
         if not self._first:
             return
-        log, title = self._layout.log(component.name), NAMES[component.role]
+        log = self._layout.log(component.name)
+        title = NAMES[component.role]
         run = Run(self._now(), 0, 0)
         with contextlib.suppress(FileNotFoundError):
             found = log.stat()
-            run.log_inode, run.log_offset = found.st_ino, found.st_size
+            run.log_inode = found.st_ino
+            run.log_offset = found.st_size
         name = title if component.number == 1 or component.role == 'node' else f'{title}-{component.number}'
         runs = Runs(name, title, ENTRIES[component.role].package, str(log), 0, run)
         if before := Runs.load(self._env.disk, self._path(component)):
-            runs.restarts, runs.previous = before.restarts + 1, before.latest
+            runs.restarts = before.restarts + 1
+            runs.previous = before.latest
             if not before.latest.finished:
-                before.latest.finished, before.latest.exit_code = run.started, LOST
+                before.latest.finished = run.started
+                before.latest.exit_code = LOST
         self._save(component, runs)
 
     def ready(self, component: Component) -> None:
@@ -66,7 +72,8 @@ class Recorder:
     def ended(self, component: Component, code: int) -> None:
         """code: the exit code, or a negated signal."""
         if self._first and (runs := Runs.load(self._env.disk, self._path(component))):
-            runs.latest.finished, runs.latest.exit_code = self._now(), code if code >= 0 else 128 - code
+            runs.latest.finished = self._now()
+            runs.latest.exit_code = code if code >= 0 else 128 - code
             self._save(component, runs)
 
     def _save(self, component: Component, runs: Runs) -> None:

@@ -36,7 +36,8 @@ from kcore.meta.objects import (
 )
 from kubeling.cluster.federation.definitions import OF_HUBS, OF_MEMBERS, definition, is_own
 
-POLL_S, WAIT_S = 0.2, 60.0
+POLL_S = 0.2
+WAIT_S = 60.0
 REVOKE = f'`kubectl delete clusterrolebinding {ACCOUNT}`'
 
 
@@ -104,7 +105,8 @@ async def leave(hub: Client, name: str, *, keep: bool = False, force: bool = Fal
 
 async def _check_name(hub: Client, name: str, identity: str) -> None:
     for record in await hub.list(MEMBERS) if await _find(hub, CRDS, MEMBERS.qualified) else ():
-        same_name, same_cluster = name_of(record) == name, record['spec']['id'] == identity
+        same_name = name_of(record) == name
+        same_cluster = record['spec']['id'] == identity
         if same_cluster and not same_name:
             raise CommandError(f'this cluster is already the member {name_of(record)}')
         if same_name and not same_cluster:
@@ -151,7 +153,8 @@ async def _define(client: Client, kinds: Sequence[Resource]) -> None:
 async def _ensure(client: Client, resource: Resource, obj: Obj, *, update: bool = False) -> Obj:
     with contextlib.suppress(AlreadyExists):
         return await client.create(resource, {'apiVersion': resource.api_version, 'kind': resource.kind, **obj})
-    name, namespace = name_of(obj), obj['metadata'].get('namespace')
+    name = name_of(obj)
+    namespace = obj['metadata'].get('namespace')
     return await (client.patch(resource, name, obj, namespace) if update else client.get(resource, name, namespace))
 
 

@@ -20,7 +20,9 @@ from kcore.meta.objects import Obj, condition_is, get_path, name_of
 from kubeling.cluster.settings.layout import ClusterError, Layout
 from kubeling.text.columns import aligned
 
-CHECK_S, MOVE_S, NODES_S = 120.0, 120.0, 60.0
+CHECK_S = 120.0
+MOVE_S = 120.0
+NODES_S = 60.0
 POLL_S = 0.2
 
 

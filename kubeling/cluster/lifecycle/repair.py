@@ -70,7 +70,8 @@ def _number(layout: Layout, who: str) -> int:
 async def _exchange(client: StoreClient, layout: Layout, number: int, env: Env) -> Layout:
     """Give the member a new id, add that as a learner and save it. Returns the new layout."""
     status = await client.status()
-    voters, learners = set(status['voters']), set(status['learners'])
+    voters = set(status['voters'])
+    learners = set(status['learners'])
     mine = layout.member(number)
     if mine in voters or mine == number:  # else an earlier replacement was interrupted, and goes on
         with exclusive(layout, env):

@@ -23,7 +23,8 @@ from kubeling.cluster.lifecycle import merging
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, ClusterError, Layout
 
 SEARCH = f'default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}'
-RESOLV_CONF, NSSWITCH_CONF = Path('/etc/resolv.conf'), Path('/etc/nsswitch.conf')
+RESOLV_CONF = Path('/etc/resolv.conf')
+NSSWITCH_CONF = Path('/etc/nsswitch.conf')
 
 
 def enter(layout: Layout, node: str | None, env: Env) -> None:
@@ -39,7 +40,8 @@ def enter(layout: Layout, node: str | None, env: Env) -> None:
     if not clusters.of(layout, env):
         start = f'kctl {layout.command}' if layout.has_peers else hints.cluster(layout, 'up')
         raise ClusterError(f'the cluster in {layout.data} does not run; `{start}` starts it.')
-    uid, gid = os.geteuid(), os.getegid()
+    uid = os.geteuid()
+    gid = os.getegid()
     if (owner := layout.data.stat().st_uid) != uid:
         raise ClusterError(f'{layout.data} belongs to user {owner}; run this command as that user.')
     try:
@@ -58,7 +60,8 @@ async def _namespaces(layout: Layout, node: str, env: Env) -> tuple[int | None, 
     """Descriptors of the cluster's user namespace, which root's cluster lacks, and of the node's network."""
     with contextlib.closing(PodNetworks(env, short_hash(min(layout.api_urls())), userns.available())) as networks:
         await networks.prepare()
-        network, user = await networks.node_namespace(node), networks.user_namespace()
+        network = await networks.node_namespace(node)
+        user = networks.user_namespace()
         return None if user is None else os.dup(user), network
 
 
@@ -96,7 +99,8 @@ def environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[st
 
 def _kubeconfig(layout: Layout, env: Env) -> Path:
     """Write a kubeconfig with the address of the Service `kubernetes`: the machine's localhost is out of reach."""
-    entries, path = merging.entries(layout, env), layout.data / 'run' / 'shell.kubeconfig'
+    entries = merging.entries(layout, env)
+    path = layout.data / 'run' / 'shell.kubeconfig'
     for entry in entries['clusters']:
         entry['cluster'] |= {'server': f'https://{layout.kubernetes_service_ip}', 'extensions': []}
     document = {'apiVersion': 'v1', 'kind': 'Config', 'current-context': layout.context, **entries}

@@ -117,7 +117,8 @@ async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> Non
 
 
 async def _components(layout: Layout, reports: Reports, progress: Progress) -> None:
-    majority, simulated = layout.stores // 2 + 1, layout.simulated_nodes
+    majority = layout.stores // 2 + 1
+    simulated = layout.simulated_nodes
     managers = f'manager without {" and ".join(layout.without)}' if layout.without else ''
     parts: tuple[tuple[Role, int, int, str], ...] = (
         ('store', layout.stores, majority, f'store: {majority} of {layout.stores} members, one leads'),

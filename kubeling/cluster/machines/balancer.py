@@ -33,7 +33,8 @@ TESTS_MAX = 25
 class _ServerEnd(End):
     def __init__(self, balancer: Balancer, address: Address) -> None:
         super().__init__()
-        self._balancer, self.address = balancer, address
+        self._balancer = balancer
+        self.address = address
 
     def data_received(self, data: bytes) -> None:
         self._balancer.unanswered.pop(self, None)

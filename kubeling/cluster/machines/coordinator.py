@@ -62,7 +62,8 @@ def listen(layout: MachineLayout, descriptor: int | None) -> socket.socket:
 
 async def run(config: CoordinatorConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled, or until the machine retires."""
-    layout, balancer = load_machine(config.data_dir, env), Balancer(env)
+    layout = load_machine(config.data_dir, env)
+    balancer = Balancer(env)
     listener = listen(layout, config.listener)
     server = await asyncio.get_running_loop().create_server(balancer.connection, sock=listener, backlog=BACKLOG)
     with contextlib.closing(server):
@@ -73,12 +74,17 @@ async def run(config: CoordinatorConfig, env: Env, ready: Ready) -> None:
 
 class Coordinator:
     def __init__(self, layout: MachineLayout, client: Client, balancer: Balancer, named: tuple[str, ...]) -> None:
-        self._layout, self._client, self._env, self._balancer = layout, client, client.env, balancer
+        self._layout = layout
+        self._client = client
+        self._env = client.env
+        self._balancer = balancer
         self._roster = Roster.load(layout, self._env)
         self._duties = (ServerDuties if layout.is_server else AgentDuties)(layout, client)
-        self._changed, self._retired = asyncio.Event(), asyncio.Event()
+        self._changed = asyncio.Event()
+        self._retired = asyncio.Event()
         self._unhealthy: set[str] = set()
-        self._named, self._tainted = named, not layout.is_server
+        self._named = named
+        self._tainted = not layout.is_server
         self._recorded = self._rivals = split.load(layout, self._env)
         self._unchallenged = self._env.clock.monotonic()
         """The last time at which no rival was known, or this machine's own side served."""
@@ -99,7 +105,8 @@ class Coordinator:
 
     def _balance(self) -> None:
         """Update the balancer's servers. A server prefers its own API server, and agents spread over all of them."""
-        roster, uid = self._roster, self._layout.uid
+        roster = self._roster
+        uid = self._layout.uid
         servers = [server for name, server in roster.servers.items() if name not in self._rivals]
         servers.sort(key=lambda s: (s.uid != uid, zlib.crc32(f'{uid}{s.uid}'.encode())))
         unhealthy = [roster.api(s) for s in servers if roster.url(s) in self._unhealthy]
@@ -129,13 +136,15 @@ class Coordinator:
             while True:
                 urls = self._roster.urls()
                 answers = await survey.ask({*urls, *self._named}, self._roster.authority)
-                before, silent = silent, set(urls) - answers.keys()
+                before = silent
+                silent = set(urls) - answers.keys()
                 self._unhealthy = before & silent  # twice in a row
                 self._judge(answers)
                 await asyncio.sleep(RETRY_S if silent - before else PERIOD_S)
 
     def _judge(self, answers: split.Answers) -> None:
-        known, now = self._roster, self._env.clock.monotonic()
+        known = self._roster
+        now = self._env.clock.monotonic()
         self._rivals = split.rivals(known, answers, self._rivals)
         if serves := split.serves(known, answers):
             self._named = ()
@@ -173,7 +182,8 @@ class Coordinator:
                     await self._changed.wait()
 
     async def _report(self) -> None:
-        node, generation = self._node.store.get(self._layout.machine), self._duties.generation
+        node = self._node.store.get(self._layout.machine)
+        generation = self._duties.generation
         if node is not None and annotations_of(node).get(KEYS_ANNOTATION) != generation:
             labels = {ROLE_LABEL: ''} if self._layout.is_server else {}
             patch = {'metadata': {'annotations': {KEYS_ANNOTATION: generation}, 'labels': labels}}
@@ -183,7 +193,8 @@ class Coordinator:
         """Apply a server's taints, once per start. A node agent may set taints only when it creates its Node."""
         if self._tainted or (node := self._node.store.get(self._layout.machine)) is None:
             return
-        have, wanted = node['spec'].get('taints') or [], [taint_of(text) for text in self._layout.node_taints]
+        have = node['spec'].get('taints') or []
+        wanted = [taint_of(text) for text in self._layout.node_taints]
         ours = {(taint['key'], taint['effect']) for taint in (*wanted, taint_of(NO_PODS_TAINT))}
         others = [taint for taint in have if (taint['key'], taint['effect']) not in ours]
         if wanted or others != have:

@@ -28,7 +28,8 @@ GENERATION_FILE = 'generation'
 
 class AgentDuties:
     def __init__(self, layout: MachineLayout, client: Client) -> None:
-        self._disk, self._file = client.env.disk, layout.pki / GENERATION_FILE
+        self._disk = client.env.disk
+        self._file = layout.pki / GENERATION_FILE
         self._credentials = credentials(layout, client.env)
         self.generation = self._disk.read(self._file).decode()
 
@@ -50,7 +51,9 @@ class AgentDuties:
 
 class ServerDuties:
     def __init__(self, layout: MachineLayout, client: Client) -> None:
-        self._layout, self._client, self._env = layout, client, client.env
+        self._layout = layout
+        self._client = client
+        self._env = client.env
         self.generation = SharedKeys.read(layout.pki, self._env).generation
         self._fresh = ServerPlan(layout, self._env).fresh()
         self._urls: list[str] = []
@@ -86,7 +89,8 @@ class ServerDuties:
 
     def _amend(self, roster: Roster) -> Roster:
         """Enter this server, and the authority's certificate once it has been extended."""
-        lay, own = self._layout, entry(self._layout)
+        lay = self._layout
+        own = entry(self._layout)
         listed = roster.servers.get(lay.machine, own)
         if listed.uid == lay.uid and lay.uid not in roster.removed:
             roster.servers[lay.machine] = listed.model_copy(update=own.model_dump())

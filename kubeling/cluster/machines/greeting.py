@@ -50,7 +50,9 @@ def start(layout: MachineLayout, env: Env) -> None:
 
 class Greeting:
     def __init__(self, layout: MachineLayout, env: Env) -> None:
-        self._layout, self._env, self._began = layout, env, env.clock.wall()
+        self._layout = layout
+        self._env = env
+        self._began = env.clock.wall()
         self._warning = ''
         # Under systemd the output goes to the journal, where tokens do not belong. Source: systemd.exec(5).
         self._invites = not Roster.load(layout, env).serial and os.environ.get('SYSTEMD_EXEC_PID') != str(os.getpid())
@@ -74,7 +76,8 @@ class Greeting:
             async with asyncio.timeout(PATIENCE_S):
                 while True:
                     with contextlib.suppress(ClientError):
-                        lease, node = await client.get(LEASES, name, LEASE_NAMESPACE), await client.get(NODES, name)
+                        lease = await client.get(LEASES, name, LEASE_NAMESPACE)
+                        node = await client.get(NODES, name)
                         roster = Roster.load(self._layout, self._env)
                         if (
                             parse_time(lease['spec']['renewTime']) >= self._began
@@ -87,7 +90,8 @@ class Greeting:
         return False
 
     async def _delay(self) -> str:
-        lay, found = self._layout, await overview.servers(self._layout, self._env)
+        lay = self._layout
+        found = await overview.servers(self._layout, self._env)
         if found.apis:
             return f'The node is not Ready yet; see {lay.log("node-1")}.'
         if lay.machine in found.stores and found.spare < 0:

@@ -156,7 +156,8 @@ async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
 
 async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) -> MachineLayout:
     roster = Roster.load(layout, env)
-    storage, layout = layout.storage, _updated(layout, start.options, heard)
+    storage = layout.storage
+    layout = _updated(layout, start.options, heard)
     if layout.storage != storage:  # otherwise a server also starts while etcd is down
         check_storage(layout, env, new=False)
     check_addresses(layout)

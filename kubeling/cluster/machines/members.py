@@ -59,7 +59,8 @@ async def closed(address: tuple[str, int], env: Env) -> str:
 
 async def enrol(layout: MachineLayout, env: Env) -> MachineLayout:
     """Add this server as a new, empty learner, in place of any member at its address. Raises ClusterError."""
-    roster, own = Roster.load(layout, env), join(layout.address('store', 1))
+    roster = Roster.load(layout, env)
+    own = join(layout.address('store', 1))
     others = [roster.store(server) for name, server in roster.servers.items() if name != layout.machine]
     if not others:
         raise ClusterError(f'no other server has a copy of {layout.store_data(1)}; put it back, or {intact.RESTORE}.')

@@ -71,7 +71,8 @@ async def _kill(layout: MachineLayout, who: str, signal: str, env: Env) -> str:
     if machine == layout.machine:
         return f'{machine}/{await status.kill_component(layout, component, signal, env)}'
     require_server(layout)
-    number, found = status.signal_named(signal), await overview.servers(layout, env)
+    number = status.signal_named(signal)
+    found = await overview.servers(layout, env)
     if component not in (names := [c.name for c in everyone(layout)]):
         raise ClusterError(f'there is no component {component}; a server has {", ".join(names)}.')
     if machine not in {*found.apis, *found.stores}:
@@ -87,9 +88,11 @@ async def _target(layout: MachineLayout, who: str, env: Env) -> tuple[str, str]:
         return machine or layout.machine, component
     require_server(layout)
     if who == 'store-leader':
-        leader, component = (await overview.servers(layout, env)).leader, 'store-1'
+        leader = (await overview.servers(layout, env)).leader
+        component = 'store-1'
     else:
-        leader, component = await status.lease_holder(layout, status.LEASE_OF[who], env), 'manager-1'
+        leader = await status.lease_holder(layout, status.LEASE_OF[who], env)
+        component = 'manager-1'
     if leader is None:
         raise ClusterError(f'there is no {who} at the moment.')
     return leader, component

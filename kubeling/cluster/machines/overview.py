@@ -87,7 +87,8 @@ class Overview:
         """Whether this server's API answers, the leader replicates to its member, and no promotion is due."""
         if layout.machine not in self.apis or not layout.stores:
             return layout.machine in self.apis
-        leader, member = self.stores.get(self.leader or ''), layout.member(1)
+        leader = self.stores.get(self.leader or '')
+        member = layout.member(1)
         return leader is not None and member in (leader['member'], *leader['active']) and not promotions(leader)
 
     def releases(self) -> list[Release]:
@@ -100,7 +101,8 @@ class Overview:
 
     def tolerance(self) -> str:
         """What may fail now; then a line for each fault, and advice."""
-        voters, up = len(self.membership['voters']), len(self.voting)
+        voters = len(self.membership['voters'])
+        up = len(self.voting)
         if not voters:
             return f'The store is external. {len(self.apis)} of {len(self.roster.servers)} API servers answer.'
         faults = list(self.faults())

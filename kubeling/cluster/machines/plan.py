@@ -135,5 +135,6 @@ class ServerPlan(_MachinePlan):
         return super()._manager_flags(n) | {'identity': self._layout.machine}
 
     def _api(self, n: int) -> Leaf:
-        lay, leaf = self._layout, super()._api(n)
+        lay = self._layout
+        leaf = super()._api(n)
         return replace(leaf, serves=(*leaf.serves, lay.machine, lay.ip, *lay.tls_sans))

@@ -38,15 +38,18 @@ class Contact:
 
 
 async def probe(address: tuple[str, int], env: Env) -> Contact:
-    tls, reader = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), asyncio.StreamReader()
-    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    reader = asyncio.StreamReader()
+    tls.check_hostname = False
+    tls.verify_mode = ssl.CERT_NONE
     try:
         async with asyncio.timeout(CONNECT_S):
             transport, _ = await env.net.connect(lambda: asyncio.StreamReaderProtocol(reader), *address, tls=tls)
     except OSError as e:
         return Contact(FAILURES.get(e.errno, '{} does not answer').format(join(address)))
     try:
-        secured, offset = transport.get_extra_info('ssl_object'), None
+        secured = transport.get_extra_info('ssl_object')
+        offset = None
         certificate = x509.load_der_x509_certificate(secured.getpeercert(binary_form=True))
         with contextlib.suppress(OSError, EOFError, ValueError, asyncio.LimitOverrunError):  # the store hangs up
             transport.write(REQUEST)
@@ -56,7 +59,9 @@ async def probe(address: tuple[str, int], env: Env) -> Contact:
                 offset = round(parsedate_to_datetime(date[1].decode()).timestamp() + 0.5 - env.clock.wall().timestamp())
     finally:
         transport.abort()
-    begins, ends, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, env.clock.wall()
+    begins = certificate.not_valid_before_utc
+    ends = certificate.not_valid_after_utc
+    now = env.clock.wall()
     if begins <= now < ends:
         return Contact('', ends, offset)
     dates = f'its certificate is valid from {begins:%Y-%m-%d} to {ends:%Y-%m-%d}, and today is {now:%Y-%m-%d} here'

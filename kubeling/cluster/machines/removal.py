@@ -44,7 +44,9 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
     """Remove a machine from the cluster. Raises ClusterError, ClientError, StoreError."""
     found = await overview.gather(layout, env)
     _check(found, layout.machine, name)
-    roster, server, node = found.roster, found.roster.servers.get(name), found.nodes.get(name, {})
+    roster = found.roster
+    server = found.roster.servers.get(name)
+    node = found.nodes.get(name, {})
     agent = agent_of(node)
     alive = name not in found.rivals and condition_is(node, 'Ready') and not await members.closed(agent, env)
     # A node sets its own labels, so its word does not count for the uid of another server.

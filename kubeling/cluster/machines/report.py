@@ -50,9 +50,12 @@ class Report:
         return [self._machine(release) for release in self.found.releases()]
 
     def _machine(self, release: Release) -> dict[str, Any]:
-        found, name = self.found, release.machine
-        server, node = found.roster.servers.get(name), found.nodes.get(name)
-        contact, manager = self.contacts.get(name, Contact()), 'leads' if name == found.manager else 'standby'
+        found = self.found
+        name = release.machine
+        server = found.roster.servers.get(name)
+        node = found.nodes.get(name)
+        contact = self.contacts.get(name, Contact())
+        manager = 'leads' if name == found.manager else 'standby'
         api = 'ok' if name in found.apis else 'separate' if name in found.rivals else 'unavailable'
         return {
             'machine': name,
@@ -139,8 +142,10 @@ async def show(layout: MachineLayout, env: Env, *, json: bool = False) -> bool:
     contacts, shut = await asyncio.gather(
         asyncio.gather(*(probe(address, env) for address in ports.values())), _closed_agents(found, env)
     )
-    report, journal = Report(found, dict(zip(ports, contacts, strict=True)), env), Journal.load(layout, env)
-    warnings, now = [*report.warnings(), *shut, *unit_warnings(found, layout, env)], env.clock.wall()
+    report = Report(found, dict(zip(ports, contacts, strict=True)), env)
+    journal = Journal.load(layout, env)
+    warnings = [*report.warnings(), *shut, *unit_warnings(found, layout, env)]
+    now = env.clock.wall()
     if json:
         age = round((now - parse_time(journal.succeeded)).total_seconds()) if journal.succeeded else None
         whole = {

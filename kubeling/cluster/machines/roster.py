@@ -27,7 +27,8 @@ from kcore.statefile import seal, unseal
 from kubeling.cluster.pki.certificates import Authority, signed_by
 from kubeling.cluster.settings.layout import LOOPBACK, PORTS, ClusterError, Layout
 
-NAMESPACE, NAME = 'kube-public', 'cluster-info'
+NAMESPACE = 'kube-public'
+NAME = 'cluster-info'
 FILE = 'roster.json'
 UID_LABEL = 'kubeling.dev/machine-uid'
 KEYS_ANNOTATION = 'kubeling.dev/keys-generation'
@@ -131,7 +132,8 @@ async def change(client: Client, layout: Layout, edit: Callable[[Roster], object
             info = await client.get(CONFIGMAPS, NAME, NAMESPACE)
         except NotFound:
             info = await client.create(CONFIGMAPS, {'metadata': {'name': NAME, 'namespace': NAMESPACE}})
-        saved, data = Roster.load(layout, env), info.get('data') or {}
+        saved = Roster.load(layout, env)
+        data = info.get('data') or {}
         published = verified(data, saved.authority)
         roster = newest(published, saved).model_copy(deep=True)
         if roster.epoch > saved.epoch:
@@ -139,7 +141,8 @@ async def change(client: Client, layout: Layout, edit: Callable[[Roster], object
         edit(roster)
         if roster != published:
             roster.serial += 1
-            text, content = roster.model_dump_json(), description(roster.urls(), roster.authority.encode())
+            text = roster.model_dump_json()
+            content = description(roster.urls(), roster.authority.encode())
             signature = base64.b64encode(Authority(layout.pki, env).sign(text.encode())).decode()
             data |= {ROSTER_ENTRY: f'{signature}\n{text}', 'kubeconfig': content}
             await client.update(CONFIGMAPS, info | {'data': data | await _token_signatures(client, data)})

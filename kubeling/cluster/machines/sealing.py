@@ -19,7 +19,9 @@ from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 from kubeling.cluster.settings.layout import ClusterError
 
 MAGIC = b'kubeling-sealed-1\n'
-SALT_BYTES, NONCE_BYTES, TAG_BYTES = 16, 12, 16
+SALT_BYTES = 16
+NONCE_BYTES = 12
+TAG_BYTES = 16
 CHUNK_BYTES = 1024 * 1024
 PASSPHRASE_COST, KEY_COST = 2**17, 2
 """The cost parameter n of scrypt. A random key cannot be guessed, so it needs no stretching."""
@@ -43,7 +45,8 @@ class Sealer:
     def __init__(self, passphrase: str, cost: int = PASSPHRASE_COST) -> None:
         salt = secrets.token_bytes(SALT_BYTES)
         self.head = MAGIC + salt
-        self._cipher, self._numbers = _cipher(passphrase, salt, cost), itertools.count()
+        self._cipher = _cipher(passphrase, salt, cost)
+        self._numbers = itertools.count()
 
     def seal(self, data: bytes) -> bytes:
         return b''.join(self._chunk(data[at : at + CHUNK_BYTES]) for at in range(0, len(data), CHUNK_BYTES))

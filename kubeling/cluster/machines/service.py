@@ -24,7 +24,8 @@ from kubeling.cluster.settings.layout import ClusterError, MachineLayout
 NAME = 'kubeling.service'
 BOOTED = Path('/run/systemd/system')
 """The path that exists if systemd is the init system. Source: sd_booted(3)."""
-START_S, POLL_S = 60.0, 0.25
+START_S = 60.0
+POLL_S = 0.25
 SETTLED_S = 3.0
 """A machine that runs this long has passed the checks of its start."""
 EXIT_EXEC = 203
@@ -118,7 +119,9 @@ def _systemctl(*words: str, user: bool) -> str:
 
 def install(layout: MachineLayout, env: Env, *, user: bool) -> str:
     """Install the unit, and return what was done and what is left to do. Raises ClusterError, OSError."""
-    file, systemctl, kept = _file(user=user), 'systemctl --user' if user else 'systemctl', variables.kept()
+    file = _file(user=user)
+    systemctl = 'systemctl --user' if user else 'systemctl'
+    kept = variables.kept()
     env.disk.mkdir(file.parent, 0o755)
     env.disk.replace(_variables_file(user=user), _assignments(kept), 0o600)
     env.disk.replace(file, os.fsencode(unit(layout, user=user)), 0o644)

@@ -47,7 +47,8 @@ async def create(client: Client, lasts_s: float, description: str, server: Machi
 
 async def create_as(access: ClientConfig, lasts_s: float, description: str, *, server: bool) -> JoinToken:
     """`create` with a user's kubeconfig. The keys for a server come from the directory of that kubeconfig."""
-    env, source = Env.real(), None
+    env = Env.real()
+    source = None
     if server:
         layout = Layout.load(access.origin.path.resolve().parent, env) if access.origin else None
         if not isinstance(layout, MachineLayout):

@@ -118,11 +118,13 @@ def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
         env.disk.replace(progress_file(layout), clusters.SUPERVISOR.encode())
         env.disk.replace(request_file(layout), orjson.dumps(request))
         supervisor.send_signal(WAKE)
-        step, deadline = '', 0.0
+        step = ''
+        deadline = 0.0
         while now := _step(layout, env):
             if now != step:
                 say(f'· restarting {now}')
-                step, deadline = now, env.clock.monotonic() + STEP_S
+                step = now
+                deadline = env.clock.monotonic() + STEP_S
             if not survivors([supervisor], POLL_S) or env.clock.monotonic() > deadline:
                 raise ClusterError(
                     f'{step} did not come back; see {layout.data / "logs"}. '

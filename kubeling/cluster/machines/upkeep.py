@@ -40,7 +40,8 @@ class MachineUpkeep(Upkeep):
         return component
 
     def look(self) -> str:
-        before, self._rivals = self._rivals, split.load(self._layout, self._env)
+        before = self._rivals
+        self._rivals = split.load(self._layout, self._env)
         for name in sorted(self._rivals - before):
             say(f'! {split.alarm(name)}')
         return self._loss() or retirement.reason(self._layout, self._env) or self._backups.tick()

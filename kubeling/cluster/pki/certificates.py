@@ -32,7 +32,8 @@ LEAF_DAYS = 365
 BACKDATE = timedelta(days=365)
 """Certificates begin this long ago: a clock that was ahead when they were made may be put right."""
 
-SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
+SERVER = ExtendedKeyUsageOID.SERVER_AUTH
+CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
 DAMAGE = (ValueError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion, UserWarning)
 """What cryptography raises for a file with a flipped bit. Its warnings are raised where warnings are errors."""
 
@@ -161,7 +162,8 @@ class Authority:
     def ensure(self, leaf: Leaf, *, anew: bool = False) -> tuple[Path, Path]:
         """Certificate and key files of `leaf`, made now unless good ones exist and `anew` does not say otherwise."""
         leaf = replace(leaf, groups=(*leaf.groups, *self._groups))
-        certificate, key = self._folder / f'{leaf.name}.crt', self._folder / f'{leaf.name}.key'
+        certificate = self._folder / f'{leaf.name}.crt'
+        key = self._folder / f'{leaf.name}.key'
         if anew or not self._good(certificate, key, leaf):
             chain, private = self.issue(leaf)
             self._env.disk.replace(key, private)
@@ -171,7 +173,8 @@ class Authority:
     def _good(self, certificate: Path, key: Path, leaf: Leaf) -> bool:
         if not (self._env.disk.exists(certificate) and self._env.disk.exists(key)):
             return False
-        chain, secret = self._env.disk.read(certificate), self._env.disk.read(key)
+        chain = self._env.disk.read(certificate)
+        secret = self._env.disk.read(key)
         try:
             have, *_ = x509.load_pem_x509_certificates(chain)
             have.verify_directly_issued_by(self._certificate)  # the authority may have been replaced

@@ -19,7 +19,8 @@ class Progress:
     """Shows progress on standard error. On a terminal, the current step's line counts the seconds."""
 
     def __init__(self, env: Env, *, quiet: bool = False) -> None:
-        self._env, self._quiet = env, quiet
+        self._env = env
+        self._quiet = quiet
         self._began = env.clock.monotonic()
         self._live = not quiet and sys.stderr.isatty()
 

@@ -51,7 +51,9 @@ DNS_PORT = 10053
 """The port of each node's name server, which pods reach at port 53 of the Service."""
 AGENT_PORTS = (KUBELET_PORT, HEALTHZ_PORT, DNS_PORT)
 ADDRESS_BLOCKS = 32
-STORES_MAX, NODES_MAX, APIS_MAX = 9, 200, 9
+STORES_MAX = 9
+NODES_MAX = 200
+APIS_MAX = 9
 API_PROCESSES_MAX = 64
 LOCALHOST = '127.0.0.1'
 CONFIG_FILE = 'kubeling.yaml'

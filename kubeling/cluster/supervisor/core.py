@@ -255,7 +255,8 @@ class Supervisor:
                 self._start(child)
 
     def _follow_pause(self) -> None:
-        was, self._paused = self._paused, pause.is_requested(self.layout)
+        was = self._paused
+        self._paused = pause.is_requested(self.layout)
         if self._paused:
             for role in pause.ROLES:
                 self._dismiss(role)

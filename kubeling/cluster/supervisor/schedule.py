@@ -22,7 +22,9 @@ RETRY_S = 300.0
 
 class Scheduler:
     def __init__(self, layout: Layout, env: Env, report: Callable[[str, str, str], None]) -> None:
-        self._layout, self._env, self._report = layout, env, report
+        self._layout = layout
+        self._env = env
+        self._report = report
         self._schedule = cron.parse(layout.backup_schedule) if layout.backup_schedule else None
         self._child: subprocess.Popen[bytes] | None = None
         self._before = Journal.load(layout, env) if self._schedule else Journal()
@@ -33,7 +35,8 @@ class Scheduler:
         if self._before.attempted and not self._before.error:
             last = datetime.fromisoformat(self._before.attempted)
             if last <= now and not self._passed(last, now):  # a time in the future says nothing: a clock was wrong
-                self._last, self._extra_s = last, math.inf
+                self._last = last
+                self._extra_s = math.inf
 
     def tick(self) -> str:
         """Start or conclude a backup; call it every few seconds.
@@ -45,7 +48,8 @@ class Scheduler:
                 self._child = None
                 self._conclude()
             if self._schedule is not None and self._child is None and self._is_due():
-                self._last, self._extra_s = self._env.clock.wall(), math.inf
+                self._last = self._env.clock.wall()
+                self._extra_s = math.inf
                 self._before = Journal.load(self._layout, self._env)
                 self._child = self._start()
         except OSError as e:

@@ -80,7 +80,10 @@ class Host:
     def __init__(
         self, layout: Layout, components: Sequence[Component], warm: Warm, line: socket.socket, logs: Logs
     ) -> None:
-        self._layout, self._warm, self._line, self._logs = layout, warm, line, logs
+        self._layout = layout
+        self._warm = warm
+        self._line = line
+        self._logs = logs
         self._running: dict[str, tuple[Component, asyncio.Task[int]]] = {}
         self._never_ready = {component.name for component in components}
         self._envs: dict[str, Env] = defaultdict(Env.real)
@@ -106,7 +109,8 @@ class Host:
         try:
             message, descriptors, _, _ = socket.recv_fds(self._line, MESSAGE_BYTES_MAX, 1)
         except ConnectionError:
-            message, descriptors = b'', []
+            message = b''
+            descriptors = []
         if not message:  # the supervisor has died, so the kernel sends SIGTERM
             asyncio.get_running_loop().remove_reader(self._line)
             return

@@ -40,7 +40,8 @@ class Termination:
         assert checkpoint.handle is not None, 'the pod has a shim'
         # The data directory may have moved. The pod's own network was served by the agent, and is left alone.
         self._handle = replace(checkpoint.handle, directory=str(directory), own_network=False)
-        self._env, self._driver = env, ProcessDriver(env)
+        self._env = env
+        self._driver = ProcessDriver(env)
         self._state = PodState(replace(checkpoint, handle=self._handle), Paths(directory), self._driver, checkpoint.pod)
         self._gates = saved_gates(env.disk, directory.parent.parent) or announced('')
         self._deadline = env.clock.monotonic() + grace_s

@@ -25,7 +25,8 @@ class Upkeep(ABC):
     """Watches a data directory, which may be moved or deleted. A machine has `kubeling.cluster.machines.upkeep`."""
 
     def __init__(self, layout: Layout, env: Env) -> None:
-        self._layout, self._env = layout, env
+        self._layout = layout
+        self._env = env
         self._directory = os.open(layout.data, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
 
     @abstractmethod

@@ -32,7 +32,8 @@ from kubeling.testing.clients.library import Library
 from kubeling.testing.errors import UsageError
 from kubeling.testing.machine import cancel
 
-PROGRESSION, VAULT = 'kopf._core.actions.progression', 'kopf._cogs.structs.credentials:Vault'
+PROGRESSION = 'kopf._core.actions.progression'
+VAULT = 'kopf._cogs.structs.credentials:Vault'
 LIBRARY = Library(
     'kopf', '1.40', '1.45', (f'{PROGRESSION}:_get_basetime', VAULT, 'kopf._core.intents.registries:GenericRegistry')
 )
@@ -80,7 +81,8 @@ def registry_of(operator: Any) -> kopf.OperatorRegistry:
 def _part_of(registry: kopf.OperatorRegistry, module: ModuleType) -> kopf.OperatorRegistry:
     """The handlers of the module's package and of those that it imports. Other tests may have loaded other ones."""
     packages = {_package(value) for value in (module, *vars(module).values())}
-    part, found = copy.copy(registry), set()
+    part = copy.copy(registry)
+    found = set()
     for name, section in vars(registry).items():
         vars(part)[name] = own = copy.copy(section)
         own._handlers = [handler for handler in section._handlers if _package(handler.fn) in {'kopf', *packages}]
@@ -97,7 +99,8 @@ def _package(value: Any) -> str:
 
 async def operate(registry: kopf.OperatorRegistry, config: Path, options: Mapping[str, Any]) -> None:
     """Run a kopf operator until cancelled. options: arguments of `kopf.operator`."""
-    access, stop = kubeconfig.load(config, Env.real()), asyncio.Event()
+    access = kubeconfig.load(config, Env.real())
+    stop = asyncio.Event()
     authority = base64.b64encode(access.ca_data or b'')  # before 1.42, kopf does not take PEM
     login = kopf.ConnectionInfo(
         server=access.servers[0], ca_data=authority, token=access.token, default_namespace=access.namespace

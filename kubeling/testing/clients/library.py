@@ -44,7 +44,9 @@ class Library:
         return self.name in sys.modules and bool(_version(self.name))
 
     def _problem(self) -> str:
-        version, oldest, newest = _version(self.name), _digits(self.oldest), _digits(self.newest)
+        version = _version(self.name)
+        oldest = _digits(self.oldest)
+        newest = _digits(self.newest)
         tested = f"Kubeling's test cluster is tested with {self.name} {self.oldest} to {self.newest}"
         install = f'Run: pip install "{self.name}>={self.oldest},<={self.newest}.999"'
         is_tested = oldest <= _digits(version) and _digits(version)[: len(newest)] <= newest

@@ -6,10 +6,14 @@ from typing import Any
 
 from kcore.meta.objects import Obj
 
-INT, STR = {'type': 'integer'}, {'type': 'string'}
-RULES, PRESERVE = 'x-kubernetes-validations', 'x-kubernetes-preserve-unknown-fields'
-EMBEDDED, INT_OR_STRING = 'x-kubernetes-embedded-resource', 'x-kubernetes-int-or-string'
-LIST_TYPE, KEYS = 'x-kubernetes-list-type', 'x-kubernetes-list-map-keys'
+INT = {'type': 'integer'}
+STR = {'type': 'string'}
+RULES = 'x-kubernetes-validations'
+PRESERVE = 'x-kubernetes-preserve-unknown-fields'
+EMBEDDED = 'x-kubernetes-embedded-resource'
+INT_OR_STRING = 'x-kubernetes-int-or-string'
+LIST_TYPE = 'x-kubernetes-list-type'
+KEYS = 'x-kubernetes-list-map-keys'
 
 
 def fields(**properties: Any) -> Obj:

@@ -34,7 +34,8 @@ def thing(version: str = 'v1', **fields: Any) -> Obj:
 
 def things() -> Obj:
     """A definition with two versions, both subresources, and every way in which lists and maps merge."""
-    text, number = {'type': 'string'}, {'type': 'integer'}
+    text = {'type': 'string'}
+    number = {'type': 'integer'}
     pair = {'type': 'object', 'properties': {'a': text, 'b': text}}
     item = {
         'type': 'object',

@@ -44,7 +44,8 @@ def default_tolerations(api: Session) -> None:
 
 
 def priority_classes(api: Session) -> None:
-    name, version = api.namespace, 'scheduling.k8s.io/v1'
+    name = api.namespace
+    version = 'scheduling.k8s.io/v1'
     api.create(_object('PriorityClass', name, version, value=7, preemptionPolicy='Never'))
     api.until(lambda: api.create(_pod(priorityClassName=name), dryRun='All').ok)
     for spec in ({}, {'priority': 7}, {'priority': 8}, {'preemptionPolicy': 'Never'}):
@@ -75,7 +76,8 @@ def service_accounts(api: Session) -> None:
 
 
 def runtime_classes(api: Session) -> None:
-    name, wide = api.namespace, {'key': 'a', 'operator': 'Exists'}
+    name = api.namespace
+    wide = {'key': 'a', 'operator': 'Exists'}
     fields = {'overhead': {'podFixed': {'cpu': '1'}}, 'scheduling': {'nodeSelector': {'a': 'b'}, 'tolerations': [wide]}}
     api.create(_object('RuntimeClass', name, 'node.k8s.io/v1', handler='h', **fields))
     for spec in (
@@ -152,7 +154,8 @@ _PODS = (
 
 
 def pod_security(api: Session) -> None:
-    namespace, running = _object('Namespace', api.namespace), api.given(_PODS[1])
+    namespace = _object('Namespace', api.namespace)
+    running = api.given(_PODS[1])
     for level, marker in (('baseline', _PODS[2]), ('restricted', _PODS[0])):
         api.note = level
         with api.unobserved():

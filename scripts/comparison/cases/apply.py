@@ -27,7 +27,8 @@ def _take_turns(api: Session, make: Callable[[random.Random], Obj]) -> None:
         with api.temporary():
             for step in range(12):
                 api.note = f'seed {seed}, step {step}'
-                obj, manager = make(rng), rng.choice('xyz')
+                obj = make(rng)
+                manager = rng.choice('xyz')
                 if step and rng.random() < 0.25:
                     api.patch(obj, obj, fieldManager=manager)
                 elif api.apply(obj, manager).code == 409:

@@ -149,10 +149,8 @@ def a_schema_becomes_stricter(api: Session) -> None:
     api.define(crd)
     spec = {'a': 'long', 'r': 0, 'atomic': ['long'], 'keyed': [{'k': 'a', 'v': 9}], 'set': [1, 1]}
     stored = api.given(instance('Ratchet', spec=spec))
-    short, keyed = (
-        {**STR, 'maxLength': 1},
-        _KEYED | {'items': {**_KEYED['items'], **fields(k=STR, v={**INT, 'maximum': 1})}},
-    )
+    short = {**STR, 'maxLength': 1}
+    keyed = _KEYED | {'items': {**_KEYED['items'], **fields(k=STR, v={**INT, 'maximum': 1})}}
     strict = fields(
         a=short,
         r=ruled(INT, 'self > 0'),
@@ -201,7 +199,8 @@ def the_life_of_a_definition(api: Session) -> None:
 
 def a_conversion_webhook_has_a_placeholder_for_its_authority(api: Session) -> None:
     def converted(kind: str, bundle: str) -> Obj:
-        crd, config = definition(kind, fields()), {'url': 'https://127.0.0.1:1', 'caBundle': bundle}
+        crd = definition(kind, fields())
+        config = {'url': 'https://127.0.0.1:1', 'caBundle': bundle}
         webhook = {'clientConfig': config, 'conversionReviewVersions': ['v1']}
         crd['spec']['conversion'] = {'strategy': 'Webhook', 'webhook': webhook}
         return crd

@@ -9,7 +9,9 @@ from kcore.meta.objects import Obj
 from kcore.protobuf import message
 from scripts.comparison.session import PATCHES, Session
 
-_JSON, _YAML, _PROTOBUF = 'application/json', 'application/yaml', 'application/vnd.kubernetes.protobuf'
+_JSON = 'application/json'
+_YAML = 'application/yaml'
+_PROTOBUF = 'application/vnd.kubernetes.protobuf'
 _TYPE = '"apiVersion":"v1","kind":"ConfigMap"'
 _HEAD = f'{_TYPE},"metadata":{{"name":"a"}}'
 _YAML_HEAD = 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n'
@@ -97,7 +99,8 @@ def numbers(api: Session) -> None:
             patch = json.dumps({'spec': obj['spec']}).replace('"?"', number).encode()
             for how in ('merge', 'strategic'):
                 api.note = f'{how} {patch!r}'
-                path, headers = f'{api.collection(obj)}/b', {'Content-Type': PATCHES[how]}
+                path = f'{api.collection(obj)}/b'
+                headers = {'Content-Type': PATCHES[how]}
                 api.send('PATCH', path, patch, headers=headers, dryRun='All')
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from scripts.comparison.cases._objects import config_map
 from scripts.comparison.session import Session
 
-_JSON, _PROTOBUF = 'application/json', 'application/vnd.kubernetes.protobuf'
+_JSON = 'application/json'
+_PROTOBUF = 'application/vnd.kubernetes.protobuf'
 _AS = ';g=meta.k8s.io;v=v1;as='
 
 

@@ -57,7 +57,8 @@ def label_keys_of_a_spread_constraint(api: Session) -> None:
 
 
 def a_status_write_omits_generations(api: Session) -> None:
-    stored, condition = api.given(pod(nodeName='n')), {'type': 'A', 'status': 'True'}
+    stored = api.given(pod(nodeName='n'))
+    condition = {'type': 'A', 'status': 'True'}
     for status in (
         {'observedGeneration': 1, 'conditions': [condition | {'observedGeneration': 1}]},
         {'observedGeneration': None, 'conditions': [condition]},

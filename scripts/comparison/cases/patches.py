@@ -122,7 +122,8 @@ def a_strategic_patch_has_directives(api: Session) -> None:
     obj['metadata'] |= {'labels': {'a': 'b'}, 'finalizers': ['a.b/a', 'a.b/b']}
     api.given(obj)
     a, b, c, new = ({'name': name} for name in 'abcn')
-    replace, delete = {'$patch': 'replace'}, {'$patch': 'delete'}
+    replace = {'$patch': 'replace'}
+    delete = {'$patch': 'delete'}
     in_container = (
         {'env': [new]},
         {'env': [c, a]},

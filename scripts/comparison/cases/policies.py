@@ -88,7 +88,8 @@ def _holds(*sources: str) -> Obj:
     return {'validations': [{'expression': source} for source in sources]}
 
 
-_FAILS, _WARN = "object.data.nope == ''", {'validationActions': ['Warn']}
+_FAILS = "object.data.nope == ''"
+_WARN = {'validationActions': ['Warn']}
 _CHECK = "authorizer.path('/').check('get').allowed()"
 _BOUND: dict[str, tuple[Obj, Obj]] = {
     'denies': (_holds('true', 'false'), {}),

@@ -8,7 +8,8 @@ from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import config_map, named
 from scripts.comparison.session import Session
 
-_RBAC, _REVIEWS = 'rbac.authorization.k8s.io', 'authorization.k8s.io/v1'
+_RBAC = 'rbac.authorization.k8s.io'
+_REVIEWS = 'authorization.k8s.io/v1'
 _AS_USER = {'Impersonate-User': 'u'}
 
 

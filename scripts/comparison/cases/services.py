@@ -54,7 +54,8 @@ def ip_families(api: Session) -> None:
 
 
 def a_policy_sees_what_was_allocated(api: Session) -> None:
-    group, name = 'admissionregistration.k8s.io/v1', {'name': 'twin-services'}
+    group = 'admissionregistration.k8s.io/v1'
+    name = {'name': 'twin-services'}
     rule = {'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['services'], 'operations': ['CREATE', 'UPDATE']}
     match = {
         'resourceRules': [rule],

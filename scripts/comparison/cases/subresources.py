@@ -65,7 +65,8 @@ def a_scale_is_read_and_written(api: Session) -> None:
 
 
 def a_pod_is_bound(api: Session) -> None:
-    obj, gated = api.given(pod()), api.given(pod('gated', schedulingGates=[{'name': 'a'}]))
+    obj = api.given(pod())
+    gated = api.given(pod('gated', schedulingGates=[{'name': 'a'}]))
     binding = named('v1', 'Binding', metadata={'annotations': LABELS, 'labels': LABELS}, target={'name': 'n'})
     changes: tuple[Obj, ...] = (
         {'target': {}},
@@ -86,7 +87,8 @@ def a_pod_is_bound(api: Session) -> None:
 
 def a_pod_is_evicted(api: Session) -> None:
     obj = api.given(pod(nodeName='n') | {'metadata': {'name': 'a', 'labels': LABELS}})
-    eviction, path = named('policy/v1', 'Eviction'), api.path(obj, 'eviction')
+    eviction = named('policy/v1', 'Eviction')
+    path = api.path(obj, 'eviction')
     for change in (
         {'metadata': {'name': 'b'}},
         {'deleteOptions': {'preconditions': {'uid': 'x'}}},

@@ -100,7 +100,8 @@ def a_pod_is_resized(api: Session) -> None:
 
 
 def ephemeral_containers(api: Session) -> None:
-    pod, debugger = api.given(_pod()), {'name': 'e', 'image': 'i'}
+    pod = api.given(_pod())
+    debugger = {'name': 'e', 'image': 'i'}
     api.patch(pod, {'spec': {'ephemeralContainers': [debugger]}}, sub='ephemeralcontainers')
     for change in (
         {'image': 'j'},
@@ -134,7 +135,8 @@ def a_job_is_created_and_changed(api: Session) -> None:
 
 def a_job_ends(api: Session) -> None:
     job = api.given(_job(completionMode='Indexed', completions=4, backoffLimitPerIndex=1))
-    early, late = '2020-01-01T00:00:00Z', '2020-01-02T00:00:00Z'
+    early = '2020-01-01T00:00:00Z'
+    late = '2020-01-02T00:00:00Z'
     api.patch(job, {'status': {'startTime': late, 'failed': 1, 'completedIndexes': '0-1'}}, sub='status')
     for size in range(3):
         for kinds in combinations(('Complete', 'SuccessCriteriaMet', 'Failed', 'FailureTarget'), size):
@@ -158,7 +160,8 @@ def a_gated_pod_is_narrowed(api: Session) -> None:
 
 
 def an_autoscaler_in_both_versions(api: Session) -> None:
-    reference, metric = {'kind': 'Deployment', 'name': 'd', 'apiVersion': 'apps/v1'}, {'name': 'm'}
+    reference = {'kind': 'Deployment', 'name': 'd', 'apiVersion': 'apps/v1'}
+    metric = {'name': 'm'}
     average = {'type': 'AverageValue', 'averageValue': '1'}
     metrics = [
         {'type': 'Resource', 'resource': {'name': 'cpu', 'target': {'type': 'Utilization', 'averageUtilization': 5}}},

@@ -10,7 +10,8 @@ from kcore.meta.times import format_time
 from scripts.comparison.scenarios.cluster import owned_by
 from scripts.comparison.scenarios.play import Play, scenario
 
-JOB, CRON = 'Job/work', 'CronJob/tick'
+JOB = 'Job/work'
+CRON = 'CronJob/tick'
 
 
 def job_spec(p: Play, image: str, restart: str = 'Never', **spec: Any) -> Obj:
@@ -142,7 +143,8 @@ async def job_waits_for_a_terminating_pod(p: Play) -> None:
 @scenario(slow=True)
 async def job_replaces_a_deleted_pod(p: Play) -> None:
     await job(p, 'app')
-    (pod,), deleted = await p.running(1), p.now()
+    (pod,) = await p.running(1)
+    deleted = p.now()
     await p.delete(f'Pod/{name_of(pod)}')
     await p.status(JOB, failed=1, ready=1)
     p.note('backed off', p.now() - deleted > timedelta(seconds=8))

@@ -188,7 +188,8 @@ async def token_secret_is_filled_and_ends_with_its_account(p: Play) -> None:
 
 @scenario()
 async def cluster_role_aggregates_others(p: Play) -> None:
-    whole, labels = f'ClusterRole/{p.namespace}', {'part-of': p.namespace}
+    whole = f'ClusterRole/{p.namespace}'
+    labels = {'part-of': p.namespace}
     await p.create(whole, aggregationRule={'clusterRoleSelectors': [{'matchLabels': labels}]})
     for name, kinds in (('b', ('pods', 'nodes')), ('a', ('secrets', 'pods'))):
         rules = [{'apiGroups': [''], 'resources': [kind], 'verbs': ['get']} for kind in kinds]
@@ -215,7 +216,8 @@ async def request_certificate(p: Play, name: str, signer: str, subject: str, *us
 
 @scenario()
 async def certificates_are_signed_or_refused(p: Play) -> None:
-    client, node = 'kube-apiserver-client', 'CN=system:node:a,O=system:nodes'
+    client = 'kube-apiserver-client'
+    node = 'CN=system:node:a,O=system:nodes'
     signed = [
         await request_certificate(p, 'user', client, 'CN=jane', 'client auth', verdict='Approved'),
         await request_certificate(p, 'node', f'{client}-kubelet', node, 'digital signature', 'client auth'),

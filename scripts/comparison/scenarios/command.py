@@ -22,7 +22,8 @@ from scripts.comparison.scenarios.stage import Outcome, perform
 from scripts.comparison.sides import SetupError, Side, both
 from scripts.lab import guard
 
-NODE_PERIOD_S, NODE_GRACE_S = 1, 30
+NODE_PERIOD_S = 1
+NODE_GRACE_S = 30
 SHOWN_MAX = 400
 """Most characters of a value in the report."""
 

@@ -8,7 +8,8 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import name_of
 from scripts.comparison.scenarios.play import Play, scenario
 
-WEB, PDB = 'Deployment/web', 'PodDisruptionBudget/web'
+WEB = 'Deployment/web'
+PDB = 'PodDisruptionBudget/web'
 
 
 def rolling(surge: int, unavailable: int) -> dict[str, Any]:

@@ -24,7 +24,8 @@ from kcore.meta.gvk import LEASES, NODES, PODS
 from kcore.meta.objects import Obj, annotations_of, deleting, is_pod_finished, key_of, name_of, namespace_of, uid_of
 from kcore.meta.times import format_micro, format_time
 
-HOST, ZONE = 'kubernetes.io/hostname', 'topology.kubernetes.io/zone'
+HOST = 'kubernetes.io/hostname'
+ZONE = 'topology.kubernetes.io/zone'
 HEARTBEAT_S = 3.0
 LEASE_NAMESPACE = 'kube-node-lease'
 
@@ -90,7 +91,8 @@ class Kubelet:
         self, pod: Obj, *, ready: bool = True, exit_code: int | None = None, restarts: int = 0, pinned: bool = False
     ) -> None:
         """Write the status of a pod that runs, or that has ended with `exit_code`."""
-        now, ready = self.now(), ready and exit_code is None
+        now = self.now()
+        ready = ready and exit_code is None
         state: Obj = {'running': {'startedAt': now}}
         if exit_code is not None:
             state = {'terminated': {'exitCode': exit_code, 'startedAt': now, 'finishedAt': now}}

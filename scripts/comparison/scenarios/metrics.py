@@ -53,7 +53,8 @@ async def serving(client: Client, certificate: Path, key: Path) -> AsyncIterator
 
 
 async def _answer(client: Client, path: list[str], selector: str) -> Obj | None:
-    version, now = '/'.join(path[:2]), format_time(client.env.clock.wall())
+    version = '/'.join(path[:2])
+    now = format_time(client.env.clock.wall())
     match path:
         case [group, _] if group in VERSIONS:
             resources = [{'name': 'any', 'singularName': '', 'namespaced': True, 'kind': 'Metric', 'verbs': ['get']}]

@@ -10,7 +10,8 @@ from scripts.comparison.scenarios.kubelet import ZONE
 from scripts.comparison.scenarios.play import Play, scenario
 from scripts.comparison.scenarios.storage import claim_spec, volume
 
-DB, AGENT = 'StatefulSet/db', 'DaemonSet/agent'
+DB = 'StatefulSet/db'
+AGENT = 'DaemonSet/agent'
 EVERYWHERE: dict[str, Any] = {'nodeSelector': None}
 
 

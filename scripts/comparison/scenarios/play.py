@@ -106,7 +106,8 @@ class Side:
     """One control plane, with caches of everything that scenarios look at."""
 
     def __init__(self, client: Client) -> None:
-        self.client, self.kubelet = client, Kubelet(client)
+        self.client = client
+        self.kubelet = Kubelet(client)
         served = KINDS | (DEVICE_KINDS if client.release.gates.is_open('DynamicResourceAllocation') else {})
         self.informers = {kind: Informer(client, r, indexers={'scenario': _by_scenario}) for kind, r in served.items()}
         self.hashes: dict[str, dict[str, str]] = {}
@@ -124,8 +125,12 @@ class Play:
     """One scenario on one side. A target is `Kind/name`."""
 
     def __init__(self, side: Side, namespace: str, nodes: Sequence[str], look: Callable[[], Awaitable[None]]) -> None:
-        self._side, self.client, self.kubelet = side, side.client, side.kubelet
-        self.namespace, self.nodes, self.look = namespace, nodes, look
+        self._side = side
+        self.client = side.client
+        self.kubelet = side.kubelet
+        self.namespace = namespace
+        self.nodes = nodes
+        self.look = look
         self._answers: list[Obj] = []
         self._recorded: tuple[list[Obj], Record] = [], {}
 

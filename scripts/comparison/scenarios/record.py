@@ -96,7 +96,8 @@ def _text(value: Any) -> str:
 def pairs(expected: Record, found: Record) -> Iterator[Pair]:
     """Pair the objects of two records by title. Within one title, equal objects are paired first."""
     for title in sorted(expected.keys() | found.keys()):
-        lonely, others = [], [*found.get(title, ())]
+        lonely = []
+        others = [*found.get(title, ())]
         for obj in expected.get(title, ()):
             if obj in others:
                 others.remove(obj)

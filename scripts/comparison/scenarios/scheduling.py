@@ -134,7 +134,8 @@ async def priority(p: Play, name: str, value: int, **more: Any) -> str:
 
 @scenario(alone=True)
 async def pod_preempts_the_least_important(p: Play) -> None:
-    middle, high = await priority(p, 'middle', 10), await priority(p, 'high', 100)
+    middle = await priority(p, 'middle', 10)
+    high = await priority(p, 'high', 100)
     await place(p, 'low', 'lingering', on=0, cpu='2')
     await place(p, 'small', on=0, cpu='500m')
     await place(p, 'middle', on=1, cpu='3', priorityClassName=middle)
@@ -149,7 +150,8 @@ async def pod_preempts_the_least_important(p: Play) -> None:
 
 @scenario(alone=True)
 async def preemption_spares_a_budget_or_is_not_allowed(p: Play) -> None:
-    high, polite = await priority(p, 'high', 100), await priority(p, 'polite', 100, preemptionPolicy='Never')
+    high = await priority(p, 'high', 100)
+    polite = await priority(p, 'polite', 100, preemptionPolicy='Never')
     await place(p, 'web', on=0, cpu='3')
     await place(p, 'batch', 'lingering', on=1, cpu='3')
     await place(p, 'high', on=2, cpu='3', priorityClassName=high)

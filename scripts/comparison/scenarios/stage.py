@@ -48,7 +48,8 @@ async def perform(
 
     finished: gets each outcome as soon as it is known.
     """
-    sides, turns = [Side(client) for client in clients], asyncio.Semaphore(AT_ONCE)
+    sides = [Side(client) for client in clients]
+    turns = asyncio.Semaphore(AT_ONCE)
 
     async def in_turn(scenario: Scenario) -> Outcome:
         async with turns:
@@ -84,7 +85,8 @@ def node_names(prefix: str) -> list[str]:
 
 async def add_nodes(side: Side, prefix: str) -> None:
     """Add two nodes in one zone and a third in another."""
-    names, nodes = node_names(prefix), side.informers['Node'].store
+    names = node_names(prefix)
+    nodes = side.informers['Node'].store
     for name, zone in zip(names, 'aab', strict=True):
         await side.kubelet.register(name, f'{prefix}-{zone}')
     while not all((node := nodes.get(name)) and not get_path(node, 'spec.taints') for name in names):  # noqa: ASYNC110
@@ -93,7 +95,9 @@ async def add_nodes(side: Side, prefix: str) -> None:
 
 class _Performance:
     def __init__(self, sides: Sequence[Side], scenario: Scenario) -> None:
-        self._sides, self._scenario, self._outcome = sides, scenario, Outcome(scenario.name)
+        self._sides = sides
+        self._scenario = scenario
+        self._outcome = Outcome(scenario.name)
         namespace = f'twin-{SCENARIOS.index(scenario):03}'
         nodes = node_names(namespace if scenario.alone else SHARED)
         self._plays = [Play(side, namespace, nodes, self._look) for side in sides]
@@ -131,7 +135,8 @@ class _Performance:
         quiet_s = 0.0
         while quiet_s < (QUIET_S if all(one == records[0] for one in records) else DISAGREEING_S):
             await asyncio.sleep(STEP_S)
-            before, records = records, [play.record() for play in self._plays]
+            before = records
+            records = [play.record() for play in self._plays]
             quiet_s = quiet_s + STEP_S if records == before else 0.0
         self._outcome.looks.append(records)
 

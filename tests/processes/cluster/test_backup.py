@@ -92,7 +92,8 @@ def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_wi
 ):
     old, new = clusters = new_cluster(), new_cluster()
     for cluster in clusters:
-        cluster.prefix, cluster.settings['KUBELING_BACKUP_PASSPHRASE'] = ORDINARY if os.geteuid() == 0 else (), 'secret'
+        cluster.prefix = ORDINARY if os.geteuid() == 0 else ()
+        cluster.settings['KUBELING_BACKUP_PASSPHRASE'] = 'secret'
 
     def on(cluster, *argv, **options):
         done = cluster.kctl(*argv, check=False, **options)

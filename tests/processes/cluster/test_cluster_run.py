@@ -32,7 +32,8 @@ def start(tmp_path):
     env = {**os.environ, 'TMPDIR': str(home), 'HOME': str(home), 'KUBERNETES_SERVICE_HOST': '127.0.0.1'}
 
     def started(*args):
-        argv, pipe = [sys.executable, '-m', 'kctl', 'cluster', 'run', OFFLINE, *args], subprocess.PIPE
+        argv = [sys.executable, '-m', 'kctl', 'cluster', 'run', OFFLINE, *args]
+        pipe = subprocess.PIPE
         process = subprocess.Popen(argv, env=env, stdin=pipe, stdout=pipe, stderr=pipe, text=True, process_group=0)
         stack.callback(stack.enter_context(process).kill)
         return process

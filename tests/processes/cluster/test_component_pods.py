@@ -27,7 +27,8 @@ def test_components_are_pods_with_their_restarts_and_logs_until_the_flag_is_take
     [status] = cluster.get('pod', '-n', 'kube-system', 'kube-apiserver-node-1')['status']['containerStatuses']
     assert status['lastState']['terminated']['exitCode'] == 137
 
-    previous, latest = logs('--previous').stdout, logs().stdout
+    previous = logs('--previous').stdout
+    latest = logs().stdout
     assert previous.count('"serving"') == latest.count('"serving"') == 1
     assert (cluster.data / 'logs' / 'api-1.log').read_text().startswith(previous + latest)
     assert 'Forbidden' in logs('--as', 'stranger', check=False).stderr

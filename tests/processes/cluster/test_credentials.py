@@ -134,7 +134,9 @@ def test_a_join_fails_without_a_token_or_with_that_of_another_cluster(cluster: L
 async def test_keys_and_authorities_rotate_under_traffic_and_no_component_restarts(
     cluster: LocalCluster, tmp_path: Path
 ):
-    env, old, new = Env.real(), tmp_path / 'old', cluster.data / 'kubeconfig'
+    env = Env.real()
+    old = tmp_path / 'old'
+    new = cluster.data / 'kubeconfig'
     old.write_bytes(new.read_bytes())
     cluster.kctl('create', 'sa', 'turner')
     async with Client(load(old, env), env, user_agent='test') as admin:
@@ -184,7 +186,8 @@ async def test_keys_and_authorities_rotate_under_traffic_and_no_component_restar
 
 async def as_user(config: Path, token: str, outcome: type[ClientError]) -> None:
     """Check that a request with `token` gets this outcome, at the latest once the server has reread its files."""
-    env, base = Env.real(), load(config, Env.real())
+    env = Env.real()
+    base = load(config, Env.real())
     async with (
         asyncio.timeout(30),
         Client(ClientConfig(base.servers, base.ca_data, token=token), env, user_agent='turner') as client,
@@ -201,7 +204,8 @@ async def as_user(config: Path, token: str, outcome: type[ClientError]) -> None:
 async def fingerprint(cluster: LocalCluster) -> bytes:
     """The certificate that the API server shows now."""
     context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     _, writer = await asyncio.open_connection('127.0.0.1', cluster.port_base + 3, ssl=context)
     der: bytes = writer.get_extra_info('ssl_object').getpeercert(True)
     writer.close()
@@ -212,7 +216,8 @@ class Later:
     """A clock that a test can put forward without affecting other processes."""
 
     def __init__(self, clock: Clock) -> None:
-        self._clock, self.by = clock, timedelta(0)
+        self._clock = clock
+        self.by = timedelta(0)
 
     def wall(self) -> datetime:
         return self._clock.wall() + self.by

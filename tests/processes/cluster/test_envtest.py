@@ -37,7 +37,9 @@ class Suite:
     """A Go project at 1.34, and the files that envtest makes for it."""
 
     def __init__(self, folder: Path) -> None:
-        self.project, self.certs, self.variables = folder / "it's $HOME", folder / 'pki', {}
+        self.project = folder / "it's $HOME"
+        self.certs = folder / 'pki'
+        self.variables = {}
         self.project.mkdir()
         self.certs.mkdir()
         (self.project / 'go.mod').write_text('require (\n\tk8s.io/api v0.34.1\n)\n')
@@ -60,7 +62,8 @@ class Suite:
         usage = subprocess.run([program, '--help'], capture_output=True, text=True, check=True).stdout
         assert not re.search(r'^\s*--(insecure-port|unsafe-no-fsync)', usage, re.MULTILINE)
         unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+        unverified.check_hostname = False
+        unverified.verify_mode = ssl.CERT_NONE
         direct = urllib.request.build_opener(
             urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=unverified)
         )
@@ -108,7 +111,8 @@ class Suite:
             'service-account-key-file': self.certs / 'sa-signer.crt',
             'service-account-signing-key-file': self.certs / 'sa-signer.key',
         }
-        program, health = self.variables['TEST_ASSET_KUBE_APISERVER'], f'https://127.0.0.1:{self.port}/healthz'
+        program = self.variables['TEST_ASSET_KUBE_APISERVER']
+        health = f'https://127.0.0.1:{self.port}/healthz'
         with self._process(program, health, flags), self.user('admin', 'system:masters') as admin:
             yield admin
 

@@ -20,11 +20,13 @@ MIRRORED = '127.0.0.1:9'
 
 
 def test_images_are_loaded_run_listed_pulled_and_removed(new_cluster, tmp_path, capsys, monkeypatch):
-    cluster, [base] = new_cluster(), shell()[0]
+    cluster = new_cluster()
+    [base] = shell()[0]
     monkeypatch.setenv('KUBECONFIG', str(cluster.data / 'kubeconfig'))
 
     def kctl(*argv, code=0):
-        actual, output = main(list(map(str, argv))), ''.join(capsys.readouterr())
+        actual = main(list(map(str, argv)))
+        output = ''.join(capsys.readouterr())
         assert actual == code, output
         return output
 
@@ -41,7 +43,8 @@ def test_images_are_loaded_run_listed_pulled_and_removed(new_cluster, tmp_path, 
         assert kctl('image', 'pull', f'{MIRRORED}/tool:1', '--node=node-2').endswith(f'pulled {MIRRORED}/tool:1\n')
         assert 'not found' in kctl('image', 'pull', f'{MIRRORED}/tool:2', code=1)
 
-    app, archive = f'{MIRRORED}/app:1', tmp_path / 'app.tar'
+    app = f'{MIRRORED}/app:1'
+    archive = tmp_path / 'app.tar'
     archive.write_bytes(tar(saved(b'first')))
     assert 'give it one with --name' in kctl('image', 'load', archive, code=1)
     output = kctl('image', 'load', archive, '--name', app)

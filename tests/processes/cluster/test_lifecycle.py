@@ -151,7 +151,8 @@ def test_up_replaces_a_cluster_that_has_not_noticed_the_loss_of_its_directory(
     cluster = new_cluster()
     cluster.up(*SMALL)
     cluster.kctl('create', 'configmap', 'earlier')
-    old, elsewhere = supervisor(cluster), cluster.data.with_name('elsewhere')
+    old = supervisor(cluster)
+    elsewhere = cluster.data.with_name('elsewhere')
     for process in [old, *old.children()] if event == 'deleted' else [old]:
         process.suspend()
     if event == 'deleted':
@@ -170,7 +171,8 @@ def test_up_waits_for_a_cluster_that_is_stopping_and_starts_it_again(
 ) -> None:
     cluster = new_cluster()
     cluster.up(*SMALL)
-    asked, may_end = tmp_path / 'asked', tmp_path / 'may-end'
+    asked = tmp_path / 'asked'
+    may_end = tmp_path / 'may-end'
     script = f'trap "touch {asked}" TERM; touch {tmp_path}/runs; until [ -e {may_end} ]; do sleep 0.1; done'
     cluster.kctl('apply', '-f', '-', stdin=pod('slow', script, terminationGracePeriodSeconds=60))
     until_sync((tmp_path / 'runs').exists)

@@ -32,8 +32,11 @@ QUICK = {
     'KCONTROL_NODE_MONITOR_GRACE_PERIOD_S': '12', 'KNODE_HEARTBEAT_S': '2',
     'KCONTROL_LEASE_DURATION_S': '8', 'KCONTROL_RENEW_DEADLINE_S': '6', 'KCONTROL_RETRY_PERIOD_S': '1',
 }  # fmt: skip
-PODS, APPS = '/api/v1/namespaces/default/pods', '/apis/apps/v1/namespaces/default'
-HOST, NODE_PORT, PASSPHRASE = 'kubernetes.io/hostname', 30080, 'correct horse\n'
+PODS = '/api/v1/namespaces/default/pods'
+APPS = '/apis/apps/v1/namespaces/default'
+HOST = 'kubernetes.io/hostname'
+NODE_PORT = 30080
+PASSPHRASE = 'correct horse\n'
 NEXT = re.sub(r'\.(\d+)\.\d+', lambda m: f'.{int(m[1]) + 1}.0', __version__)
 ASK = """
 import socket, sys, ssl, http.client
@@ -169,7 +172,8 @@ def all_pairs(s):
         s.call(s.km1, 'POST', '/api/v1/namespaces/default/services', body)
         s.call(s.km1, 'POST', f'{APPS}/{kind.lower()}s', one_per_machine(kind, name))
     until('the pods', lambda: len(s.pods(s.km1, 'web')) == len(s.pods(s.km1, 'db')) == 5)
-    web, db = s.pods(s.km1, 'web'), list(s.pods(s.km1, 'db'))
+    web = s.pods(s.km1, 'web')
+    db = list(s.pods(s.km1, 'db'))
     for machine in s.machines:
         s.answers(machine, 5)
     for pod in web:
@@ -179,7 +183,8 @@ def all_pairs(s):
 
 
 def lose_the_leader(s, fault):
-    victim, name = s.leader(s.km1), fault.split()[0]
+    victim = s.leader(s.km1)
+    name = fault.split()[0]
     other = s.km2 if victim is s.km1 else s.km1
     prefer = {
         'weight': 100,
@@ -409,7 +414,8 @@ def test_a_server_takes_over_a_directory_of_the_first_release(tmp_path):
     template = workload('Deployment', 'p', 1, nodeName='node-2')['spec']['template']
     pod = template | {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'bare'}}
     with Lab(tmp_path) as lab:
-        cluster, km1 = LabCluster(lab), lab.machine()
+        cluster = LabCluster(lab)
+        km1 = lab.machine()
         released = partial(cluster.kctl, km1, env={'PYTHONPATH': str(tmp_path)})
         released('cluster', 'up')
         released('apply', '-f', '-', input=json.dumps(pod))
@@ -437,10 +443,13 @@ sys.exit(main(sys.argv[2:]))
 def test_each_failed_join_is_explained_in_one_sentence(tmp_path):
     with Lab(tmp_path) as lab:
         cluster = LabCluster(lab)
-        [km1], km2 = cluster.form(1, 0, *MODE), lab.machine()
-        good, for_agents = cluster.tokens['server'], cluster.tokens['agent']
+        [km1] = cluster.form(1, 0, *MODE)
+        km2 = lab.machine()
+        good = cluster.tokens['server']
+        for_agents = cluster.tokens['agent']
         bearer, authority, end, key = good.split(':')
-        server, agent = 'server --join km1:6443 --token', 'agent --server km1:6443 --token'
+        server = 'server --join km1:6443 --token'
+        agent = 'agent --server km1:6443 --token'
         cases = {
             f'0 {server} {bearer[:7]}{"x" * 16}:{authority}:{end}:{key}': 'mistyped or was deleted',
             f'0 {server} {bearer}:{authority}:{end}:{"0" * 32}': "does not unlock the cluster's keys",

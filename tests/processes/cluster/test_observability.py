@@ -25,7 +25,8 @@ from tests.support.paths import ROOT
 from tests.support.ports import free_ports
 
 EXAMPLE = ROOT / 'examples/monitoring'
-INFO, ERROR = '{"level":"info","status":200}', '{"level":"error","status":503}'
+INFO = '{"level":"info","status":200}'
+ERROR = '{"level":"error","status":503}'
 WEB = '{app="web"}'
 LABELS = {'app': 'web', 'container': 'main', 'namespace': 'default', 'node': 'node-1', 'pod': 'web-1'}
 READERS = """
@@ -195,7 +196,8 @@ async def test_prometheus_scrapes_all_targets_and_every_panel_has_data(cluster: 
     for query in queries['loki']:
         assert (await get(loki, 'query_range', query=query, step='1m'))['data']['result'], query
 
-    address, empty = f'127.0.0.1:{free_ports(1)[0]}', queries['prometheus']
+    address = f'127.0.0.1:{free_ports(1)[0]}'
+    empty = queries['prometheus']
     argv = ['prometheus', '--config.file=prometheus.yml', '--storage.tsdb.path=data', f'--web.listen-address={address}']
     with subprocess.Popen(argv, cwd=tmp_path, stderr=subprocess.PIPE, text=True, env=cluster.environment) as prometheus:
         try:
@@ -215,7 +217,9 @@ async def test_prometheus_scrapes_all_targets_and_every_panel_has_data(cluster: 
 async def test_a_killed_agent_is_reported_and_no_log_line_is_lost_or_repeated(cluster: LocalCluster, loki):
     """The pod writes 12 MB, so its log rotates."""
     script = 'for i in $(seq 0 59); do seq -f %02000g ${i}00 ${i}99; sleep 0.05; done'
-    followed, warnings, killed = [], [], False
+    followed = []
+    warnings = []
+    killed = False
     async with loki.ws_connect('tail', params={'query': '{pod="counter"}'}) as socket:
         cluster.kctl('create', '-f', '-', stdin=pod('counter', script, 'node-2'))
         while len(followed) < 6000 or not warnings:

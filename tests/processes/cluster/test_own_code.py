@@ -29,7 +29,8 @@ def test_the_page_works_and_a_push_reaches_the_next_pod_of_a_tenant_also_on_a_la
         cluster.kubectl('wait', f'pod/{name}', '--for=jsonpath={.status.phase}=Succeeded', '--timeout=80s')
         return cluster.kubectl('logs', name).stdout
 
-    cluster, project = new_cluster(), tmp_path / 'shop'
+    cluster = new_cluster()
+    project = tmp_path / 'shop'
     cluster.data, host = project / '.kubeling', f'localhost:{cluster.port_base + 15}'
     cluster.settings |= {'PYTHONPATH': str(ROOT), 'HTTPS_PROXY': f'http://{host}'}  # no FROM can reach Docker Hub
     cluster.data.mkdir(parents=True)

@@ -119,7 +119,8 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     origin: str, request: pytest.FixtureRequest, new_cluster: Callable[[], LocalCluster], tmp_path: Path
 ) -> None:
     install(request.getfixturevalue(origin), tmp_path / 'env')
-    cluster, work = new_cluster(), tmp_path / 'work'
+    cluster = new_cluster()
+    work = tmp_path / 'work'
     cluster.data = work / '.kubeling'
     cluster.data.mkdir(parents=True)
     (cluster.data / 'kubeling.yaml').write_text(f'port-base: {cluster.port_base}')

@@ -58,7 +58,8 @@ def token_of(cluster: LocalCluster) -> str:
 
 def test_the_page_saves_a_busy_cluster_and_starts_copies_of_it(tmp_path, registry, monkeypatch):
     with port_base() as first, port_base() as second:
-        original, copy = LocalCluster(tmp_path / '.kubeling', first), LocalCluster(tmp_path / 'copy', second)
+        original = LocalCluster(tmp_path / '.kubeling', first)
+        copy = LocalCluster(tmp_path / 'copy', second)
         original.prefix, original.settings['PYTHONPATH'] = ORDINARY if os.geteuid() == 0 else (), str(ROOT)
         try:
             original.up('--stores=1', '--nodes=1', '--image-sources=catalogue,registry')

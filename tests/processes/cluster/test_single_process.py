@@ -27,7 +27,8 @@ def test_pods_outlive_the_single_process_and_separate_processes_adopt_them(new_c
     refused = cluster.kctl('cluster', 'kill', 'node-1', '--data-dir', str(cluster.data), check=False)
     assert 'node-1 cannot get a signal alone' in refused.stderr
 
-    supervisor, components = psutil.Process(pid_of('supervisor')), psutil.Process(shared)
+    supervisor = psutil.Process(pid_of('supervisor'))
+    components = psutil.Process(shared)
     supervisor.suspend()
     assert f'(process {shared}) got SIGKILL' in cluster.kill('components')
     supervisor.kill()

@@ -37,7 +37,8 @@ def urls(tmp_path_factory):
 
 
 def test_moving_the_store_loses_no_write_and_restarts_no_pod(urls, new_cluster):
-    cluster, written = new_cluster(), {}
+    cluster = new_cluster()
+    written = {}
     where = ('--data-dir', str(cluster.data))
     cluster.up('--storage', urls[0], '--nodes', '1', '--example', 'hello')
     cluster.kctl('create', 'secret', 'generic', 's', f'--from-literal=a={hushed("b")}')

@@ -82,7 +82,8 @@ class Kubectl:
     """One version of kubectl, working in the pod's namespace."""
 
     def __init__(self, path: str, cluster: LocalCluster) -> None:
-        self.path, self.env = path, cluster.environment
+        self.path = path
+        self.env = cluster.environment
 
     def argv(self, *args: str) -> list[str]:
         return [self.path, '-n', NAMESPACE, *args]

@@ -238,7 +238,8 @@ def test_a_machine_under_nohup_outlives_a_hangup_and_leaves_nothing_after_sigkil
 async def test_a_quota_is_exact_while_the_stores_leader_dies_and_no_secret_is_stored_in_clear(
     machines: Machines,
 ) -> None:
-    cluster, env = machines.cluster, Env.real()
+    cluster = machines.cluster
+    env = Env.real()
     cluster.kctl('create', 'namespace', 'narrow')
     base = load(cluster.data / 'kubeconfig', env)
     assert len(base.servers) == 3

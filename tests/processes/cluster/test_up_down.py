@@ -82,7 +82,8 @@ def test_restart_replaces_the_processes_and_a_copy_of_the_kubeconfig_finds_the_c
 def test_api_processes_share_connections_and_objects_and_outlive_each_other(new_cluster):
     cluster = new_cluster()
     cluster.up('--stores', '1', '--nodes', '0', '--api-processes', '2')
-    port, tls = cluster.port_base + 3, load(cluster.data / 'kubeconfig', Env.real()).ssl_context()
+    port = cluster.port_base + 3
+    tls = load(cluster.data / 'kubeconfig', Env.real()).ssl_context()
     servers = [running(Layout(cluster.data), f'api-{n}', Env.real()) for n in (1, 2)]
     path = '/api/v1/namespaces/default/configmaps'
     with contextlib.ExitStack() as stack:

@@ -18,7 +18,9 @@ from kcore import tasks
 from kcore.meta.objects import Obj
 
 conformance = pytest.mark.conformance
-GROUP, VERSION, NAME = 'wardle.example.com', 'v1alpha1', 'v1alpha1.wardle.example.com'
+GROUP = 'wardle.example.com'
+VERSION = 'v1alpha1'
+NAME = 'v1alpha1.wardle.example.com'
 BASE = f'/apis/{GROUP}/{VERSION}'
 FLUNDERS = f'{BASE}/namespaces/default/flunders'
 APISERVICES = '/apis/apiregistration.k8s.io/v1/apiservices'

@@ -31,7 +31,8 @@ FOLLOW = 'while :; do for f in {}; do [ -e $f ] && echo "$f=$(cat $f)" || echo "
 
 
 def changing(kind: str) -> Scenario:
-    secret, projected = 'ecret' in kind, kind.startswith('Projected')
+    secret = 'ecret' in kind
+    projected = kind.startswith('Projected')
 
     def volume(name: str, **rest: Any) -> Obj:
         key = 'secretName' if secret and not projected else 'name'
@@ -303,7 +304,8 @@ async def dial(world: World, through: str, address: str, protocol: str) -> list[
     'Networking Granular Checks: Pods should function for intra-pod communication: udp',
 )
 async def pods_reach_each_other(world: World, name: str) -> None:
-    a, b = f'{name}-a', f'{name}-b'
+    a = f'{name}-a'
+    b = f'{name}-b'
     addresses = dict(zip((a, b), await asyncio.gather(netexec(world, a), netexec(world, b)), strict=True))
     for source, target, protocol in product((a, b), (a, b), ('http', 'udp')):
         assert await dial(world, source, addresses[target], protocol) == [target]

@@ -28,7 +28,8 @@ conformance = pytest.mark.conformance
 
 USER = 1000
 DATA = {'data-1': 'value-1', 'data-2': 'value-2', 'data-3': 'value-3'}
-CPU, MEMORY = {'requests': {'cpu': '250m', 'memory': '32Mi'}, 'limits': {'cpu': '1250m', 'memory': '64Mi'}}, None
+CPU = {'requests': {'cpu': '250m', 'memory': '32Mi'}, 'limits': {'cpu': '1250m', 'memory': '64Mi'}}
+MEMORY = None
 
 
 @dataclass(frozen=True)
@@ -199,7 +200,8 @@ def sub_paths() -> Iterator[Row]:
     own = {'path': 'downward/podname', 'fieldRef': {'fieldPath': 'metadata.name'}}
     title = 'Subpath Atomic writer volumes should support subpaths with '
     script = 'for i in 1 2 3; do cat /sub/file || exit 1; done'
-    mount, spec = {'name': 'x', 'mountPath': '/sub/file'}, at_level('s0:c0,c1')
+    mount = {'name': 'x', 'mountPath': '/sub/file'}
+    spec = at_level('s0:c0,c1')
     nested = {'key': 'data-1', 'path': 'projected/key'}
     for word, volume, path, prints in (
         ('configmap pod', source('ConfigMap', 'o'), 'data-1', 'value-1' * 3),

@@ -28,7 +28,8 @@ from tests.support.ports import free_port
 pytestmark = [pytest.mark.timeout(180), pytest.mark.needs('userns')]
 scenarios = Scenarios()
 scenario = scenarios.add
-HTTP, UDP = 8080, 8081
+HTTP = 8080
+UDP = 8081
 OFTEN = 15
 until = partial(waiting.until, **PATIENTLY)
 
@@ -198,7 +199,9 @@ async def one_port_of_two_protocols(world: World, name: str) -> None:
     'HostPort validates that there is no conflict between pods with same hostPort but different hostIP and protocol [LinuxOnly]'
 )
 async def one_host_port_of_three_pods(world: World, name: str) -> None:
-    number, own, node = free_port(), free_port(), await node_address(world)
+    number = free_port()
+    own = free_port()
+    node = await node_address(world)
     places = (('127.0.0.1', 'TCP', HTTP), (node, 'TCP', HTTP), (node, 'UDP', UDP))
     pods = [f'{name}{n}' for n in range(len(places))]
     for pod, (ip, protocol, to) in zip(pods, places, strict=True):
@@ -274,7 +277,8 @@ BOOK: dict[str, tuple[int, int, tuple[str, ...]]] = {
 @scenario('Kubectl client Guestbook application should create and stop a working application')
 async def a_guestbook(world: World, name: str) -> None:
     for app, (replicas, port, flags) in BOOK.items():
-        meta, labels = {'name': app, 'namespace': world.namespace}, {'app': app}
+        meta = {'name': app, 'namespace': world.namespace}
+        labels = {'app': app}
         container = {
             'name': 'c',
             'image': 'agnhost',
@@ -362,7 +366,8 @@ async def names_of_the_api(world: World, name: str) -> None:
     'DNS should resolve DNS of partial qualified names for services [LinuxOnly]',
 )
 async def names_of_services(world: World, name: str) -> None:
-    ns, head = world.namespace, f'{name}h'
+    ns = world.namespace
+    head = f'{name}h'
     address = (await make(world, name))['spec']['clusterIP']
     await serve(world, name)
     pod = await headless(world, head)
@@ -387,7 +392,8 @@ async def names_of_services(world: World, name: str) -> None:
 
 @scenario('DNS should provide DNS for pods for Hostname', 'DNS should provide DNS for pods for Subdomain')
 async def names_of_pods(world: World, name: str) -> None:
-    address, full = await headless(world, name), f'{world.namespace}.svc.cluster.local'
+    address = await headless(world, name)
+    full = f'{world.namespace}.svc.cluster.local'
     dashed = f'{address.replace(".", "-")}.{world.namespace}.pod.cluster.local'
     rows = {f'A host.{name}.{full}': address, f'A host.{name}': address, f'A {dashed}': address}
     await told(world, f'{name}-ask', rows)

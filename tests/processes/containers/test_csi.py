@@ -65,7 +65,8 @@ async def test_a_registered_driver_is_listed_and_serves_an_inline_volume_while_i
     script = 'grep -c "^inline /v tmpfs" /proc/mounts; test -g /v && echo group'
     assert await pods.script(script, nodeName=NODE, securityContext={'fsGroup': 2000}, **more) == ['1', 'group']
     [publish] = driver.requests('NodePublishVolume')
-    uid, context = (await pods.client.get(PODS, 'p', pods.namespace))['metadata']['uid'], as_map(publish[8])
+    uid = (await pods.client.get(PODS, 'p', pods.namespace))['metadata']['uid']
+    context = as_map(publish[8])
     assert publish[4] == [f'{KUBELET}/pods/{uid}/volumes/kubernetes.io~csi/v/mount'.encode()]
     assert as_map(publish[7]) == {'word': hushed('sesame')}
     assert (context['size'], context['csi.storage.k8s.io/pod.uid']) == ('1', uid)
@@ -84,7 +85,8 @@ async def test_a_registered_driver_is_listed_and_serves_an_inline_volume_while_i
 
 
 async def test_a_claim_is_attached_staged_once_and_released_although_agent_and_driver_fail(private_pods, driver):
-    pods, name = private_pods, driver.name
+    pods = private_pods
+    name = driver.name
     common = {'accessModes': ['ReadWriteOnce'], 'storageClassName': name}
     csi = {'driver': name, 'volumeHandle': 'h', 'nodeStageSecretRef': {'name': 'key', 'namespace': name}}
     volume = {'metadata': {'name': name}, 'spec': common | {'csi': csi, 'capacity': {'storage': '1Mi'}}}

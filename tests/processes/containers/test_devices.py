@@ -52,7 +52,8 @@ class DevicePlugin(Driver):
 
 
 async def test_a_plugin_prepares_a_claim_and_undoes_that_after_its_last_pod_although_the_agent_dies(private_pods):
-    pods, root = private_pods, private_pods.machine.data / NODE / 'root'
+    pods = private_pods
+    root = private_pods.machine.data / NODE / 'root'
     await pods.idle(
         'plugin',
         nodeName=NODE,

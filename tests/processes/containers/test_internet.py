@@ -10,7 +10,8 @@ from tests.support.clusters import LocalCluster
 
 pytestmark = pytest.mark.needs('userns', 'busybox')
 
-FAR, MACHINE = '198.51.100.2', '198.51.100.1'
+FAR = '198.51.100.2'
+MACHINE = '198.51.100.1'
 
 
 def holding(*command):

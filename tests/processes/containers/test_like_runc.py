@@ -98,6 +98,7 @@ async def test_the_stand_in_of_nginx_serves_a_directory_of_its_own_at_the_usual_
 
 async def test_what_a_container_writes_into_a_closed_directory_counts_for_eviction(pods):
     script = 'mkdir -m 0 /v/d; chown 1000 /v/d; dd if=/dev/zero of=/v/d/f bs=1M count=2; sleep 600'
-    volumes, mounts = [{'name': 'v', 'emptyDir': {'sizeLimit': '1Mi'}}], [{'name': 'v', 'mountPath': '/v'}]
+    volumes = [{'name': 'v', 'emptyDir': {'sizeLimit': '1Mi'}}]
+    mounts = [{'name': 'v', 'mountPath': '/v'}]
     await pods.create('p', 'sh', '-c', script, volumes=volumes, container={'volumeMounts': mounts})
     assert 'exceeds the limit "1Mi"' in await pods.event('Evicted')

@@ -43,7 +43,9 @@ async def test_a_pod_finds_the_machine_a_node_a_rewritten_name_and_a_stub_domain
     service = await pods.client.create(
         SERVICES, {'metadata': {'name': 'stub', 'namespace': pods.namespace}, 'spec': spec}
     )
-    address, nodes, port = service['spec']['clusterIP'], (await pods.client.list(NODES)).items, free_port()
+    address = service['spec']['clusterIP']
+    nodes = (await pods.client.list(NODES)).items
+    port = free_port()
     data = {
         'a.override': f'rewrite name shop.test stub.{pods.namespace}.svc.cluster.local',
         'b.server': f'stub.test:53 {{\n forward . {address}\n}}',

@@ -124,7 +124,8 @@ async def test_a_policy_holds_from_the_first_packet_and_reports_pods_where_it_is
 
 
 async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_ports(model, machine):
-    x, (friend, stranger, outsider) = model.spaces['x'], ('127.9.0.1', '127.9.0.2', '127.10.0.1')
+    x = model.spaces['x']
+    (friend, stranger, outsider) = ('127.9.0.1', '127.9.0.2', '127.10.0.1')
     await asyncio.gather(model.start('xa', {'containerPort': 80, 'hostPort': 18091}), model.start('xb'))
     service = await model.expose(
         'xa',
@@ -135,10 +136,12 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
     )
     await caught_up(x.client)
     [entry] = entries_of(await x.client.get(SERVICES, 'lb', x.namespace))
-    balancer, node = (entry['ip'], served_port(entry, 90)), (await x.ready('a'))['status']['hostIP']
+    balancer = (entry['ip'], served_port(entry, 90))
+    node = (await x.ready('a'))['status']['hostIP']
     if 'ip_unprivileged_port_start' in machine.printed:
         assert f'{entry["ip"]}:20090' in x.kubectl('get', 'service', 'lb')
-    node_port, outside = service['spec']['ports'][0]['nodePort'], machine_address(await x.client.get(NODES, 'node-1'))
+    node_port = service['spec']['ports'][0]['nodePort']
+    outside = machine_address(await x.client.get(NODES, 'node-1'))
     doors = [(*balancer, 'TCP'), (*balancer, 'UDP'), (node, node_port, 'TCP'), (node, 18091, 'TCP')]
     of_machine = [*doors[:2], (outside, node_port, 'TCP')] if machine.is_private else doors
     local = node if machine.is_private else GATEWAY

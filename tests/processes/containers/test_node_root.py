@@ -15,7 +15,8 @@ PRIVILEGED = {'securityContext': {'privileged': True}}
 
 
 async def test_a_host_path_belongs_to_its_node_and_outlasts_its_pod(private_pods):
-    pods, path = private_pods, f'/var/lib/{private_pods.namespace}'
+    pods = private_pods
+    path = f'/var/lib/{private_pods.namespace}'
     volumes = host_paths(state=(path, 'DirectoryOrCreate'), file=(f'{path}/file', 'FileOrCreate'))
     spec = {'volumes': volumes, 'container': mounted(('state', '/state'), ('file', '/file'))}
     assert await pods.script('echo kept > /file; ls /state', 'a', nodeName='node-1', **spec) == ['file']
@@ -55,7 +56,8 @@ async def test_a_daemon_finds_what_it_expects_of_a_node(private_pods):
 
 
 async def test_a_link_in_the_node_never_leads_to_the_machine(private_pods, tmp_path):
-    pods, home = private_pods, f'/opt/{private_pods.namespace}'
+    pods = private_pods
+    home = f'/opt/{private_pods.namespace}'
     (tmp_path / 'secret').touch()
     here = pods.machine.data / 'node-1' / 'root' / home.lstrip('/')
     here.mkdir(parents=True)
@@ -72,7 +74,8 @@ async def test_a_link_in_the_node_never_leads_to_the_machine(private_pods, tmp_p
 
 
 async def test_directories_of_the_machine_appear_where_the_flag_puts_them(private_pods):
-    pods, shared = private_pods, private_pods.machine.data.parent / 'shared'
+    pods = private_pods
+    shared = private_pods.machine.data.parent / 'shared'
     volumes = host_paths(rw=('/mnt/shared', 'Directory'), ro=('/mnt/read-only', 'Directory'))
     script = f'echo hello > /rw/{pods.namespace}; cat /ro/{pods.namespace}; touch /ro/x 2>&- || echo refused'
     assert await pods.script(script, volumes=volumes, container=mounted(('rw', '/rw'), ('ro', '/ro'))) == [
@@ -84,7 +87,8 @@ async def test_directories_of_the_machine_appear_where_the_flag_puts_them(privat
 
 @pytest.mark.parametrize('kind', ['hostPath', 'local'])
 async def test_a_persistent_volume_lies_in_its_node_and_is_recycled_there(private_pods, tmp_path, kind):
-    pods, name = private_pods, private_pods.namespace
+    pods = private_pods
+    name = private_pods.namespace
     (tmp_path / 'of-machine').touch()
     in_node = pods.machine.data / 'node-2' / 'root' / tmp_path.relative_to('/')
     in_node.mkdir(parents=True)
@@ -111,7 +115,8 @@ async def test_a_persistent_volume_lies_in_its_node_and_is_recycled_there(privat
 
 @pytest.mark.needs('mount')
 async def test_mounts_pass_between_the_pods_of_a_node_also_after_its_agent_was_killed(private_pods):
-    pods, path = private_pods, f'/mnt/{private_pods.namespace}'
+    pods = private_pods
+    path = f'/mnt/{private_pods.namespace}'
 
     async def start(name, propagation, node='node-2'):
         container = mounted(('v', '/v', {'mountPropagation': propagation}), **PRIVILEGED)

@@ -26,7 +26,8 @@ sys.exit(7)
 
 
 async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(private_pods, tmp_path):
-    pods, authority = private_pods, pki.Authority(tmp_path, Env.real())
+    pods = private_pods
+    authority = pki.Authority(tmp_path, Env.real())
     service = await pods.make(SERVICES, 'w', spec={'selector': {'name': 'w'}, 'ports': [{'port': 443}]})
     address = service['spec']['clusterIP']
     leaf = authority.ensure(credentials.Leaf('pod', 'pod', serves=(f'w.{pods.namespace}.svc', address)))
@@ -36,7 +37,8 @@ async def test_the_api_server_reaches_pods_cluster_ips_and_the_ports_of_nodes(pr
     await World.create(pods, 'w', 'python3', '-c', WEBHOOK, **spec)
     await World.create(pods, 'host', 'python3', '-c', WEBHOOK, hostNetwork=True, **spec)
     uncertified = (await pods.ready('w'))['status']['podIP']
-    node, here = (await pods.ready('host'))['spec']['nodeName'], f'namespaces/{pods.namespace}'
+    node = (await pods.ready('host'))['spec']['nodeName']
+    here = f'namespaces/{pods.namespace}'
 
     async def proxied(target):
         async with await pods.client.request('GET', f'/api/v1/{target}:443/proxy/') as answer:

@@ -93,7 +93,8 @@ async def test_a_cluster_keeps_its_kind_of_ids_until_asked_and_its_data_in_both_
     registry,
     tmp_path,
 ):
-    machine, with_range = new_cluster(), subordinate.prefix(tmp_path / 'tools')
+    machine = new_cluster()
+    with_range = subordinate.prefix(tmp_path / 'tools')
     claim = {'persistentVolumeClaim': {'claimName': 'data'}}
     volume = mounted({'runAsUser': 999}, v=claim)
 
@@ -110,7 +111,8 @@ async def test_a_cluster_keeps_its_kind_of_ids_until_asked_and_its_data_in_both_
         script = f'mkdir -pm 700 /v/db; test -O /v/db && echo {word} >> /v/db/rows; cat /v/db/rows'
         return await pods.script(script, word, **volume)
 
-    machine.prefix, machine.settings['KUBELING_IMAGE_SOURCES'] = ORDINARY, 'registry'
+    machine.prefix = ORDINARY
+    machine.settings['KUBELING_IMAGE_SOURCES'] = 'registry'
     machine.printed = machine.up('--stores', '1', '--nodes', '1').stderr
     async with open_world(machine) as world:
         pods = Pods(world, machine, registry)

@@ -31,7 +31,8 @@ async def from_machine(host, port, wanted):
 
 
 async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(private_pods):
-    pods, published = private_pods, private_pods.machine.published
+    pods = private_pods
+    published = private_pods.machine.published
     port = pods.machine.port_base + 99
     container = {'ports': [{'containerPort': 80, 'hostPort': 18090}]}
     status = await serve(pods, 'web', 80, port, container=container, nodeName='node-1')
@@ -42,7 +43,8 @@ async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(priva
     assert IPv4Address(status['podIP']) in IPv4Network(CLUSTER_CIDR)
     assert IPv4Address(plain['spec']['clusterIP']) in IPv4Network(SERVICE_CIDR)
 
-    node, other = status['hostIP'], await pods.client.get(NODES, 'node-2')
+    node = status['hostIP']
+    other = await pods.client.get(NODES, 'node-2')
     await pods.event('EnsuredLoadBalancer')
     await caught_up(pods.client)
     [entry] = entries_of(await pods.client.get(SERVICES, 'web', pods.namespace))
@@ -63,7 +65,8 @@ async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(priva
 
 
 async def test_each_node_has_its_own_ports_name_and_localhost_for_pods_with_host_network(private_pods):
-    pods, probe = private_pods, {'host': '127.0.0.1'}
+    pods = private_pods
+    probe = {'host': '127.0.0.1'}
     one, two = await asyncio.gather(
         serve(pods, 'a', 80, 9100, probe=probe, hostNetwork=True, nodeName='node-1'),
         serve(pods, 'b', 80, probe=probe, hostNetwork=True, nodeName='node-2'),
@@ -93,7 +96,8 @@ for place in sys.argv[1:]:
     tls.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host)
     print(place)
 """
-    address, services = subset['addresses'][0]['ip'], IPv4Network(SERVICE_CIDR)
+    address = subset['addresses'][0]['ip']
+    services = IPv4Network(SERVICE_CIDR)
     assert IPv4Address(address) not in services  # kube-proxy would refuse its port
     places = [f'{address}:{subset["ports"][0]["port"]}', f'{services[1]}:443']
     found = await private_pods.output('p', 'python3', '-c', script, *places, image='docker.io/python')

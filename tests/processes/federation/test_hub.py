@@ -75,7 +75,8 @@ async def test_the_documented_replica_split_moves_when_a_member_dies_and_returns
         await cluster.eventually('deploy/web', '{.status.readyReplicas}=6')
         assert 'successfully rolled out' in await cluster.kubectl('rollout', 'status', 'deploy/web')
         assert [pod['spec']['containers'][0]['image'] for pod in await c.list('pods')] == ['example.com/app:alpine']
-        pods, began = {*map(name_of, await a.list('pods'))}, cluster.clock.monotonic()
+        pods = {*map(name_of, await a.list('pods'))}
+        began = cluster.clock.monotonic()
 
         a.stores['store-1'].crash()
         await run({b: 4, c: 2})
@@ -252,10 +253,8 @@ async def test_custom_resources_are_held_back_on_request_and_outlive_an_unserved
     version = {'name': 'v1', 'served': True, 'storage': True, 'schema': schema}
     spec = {'group': 'x.io', 'scope': 'Cluster', 'names': {'plural': 'toys', 'kind': 'Toy'}, 'versions': [version]}
     crd = obj('CustomResourceDefinition', 'toys.x.io', 'apiextensions.k8s.io/v1', spec=spec)
-    toys, crds = (
-        {'apiVersion': 'x.io/v1', 'kind': 'Toy'},
-        {'apiVersion': crd['apiVersion'], 'kind': crd['kind'], 'name': 'toys.x.io'},
-    )
+    toys = {'apiVersion': 'x.io/v1', 'kind': 'Toy'}
+    crds = {'apiVersion': crd['apiVersion'], 'kind': crd['kind'], 'name': 'toys.x.io'}
 
     async def reports(text, *selectors, **options):
         await cluster.apply(policy(*selectors, kind='ClusterPropagationPolicy', **options))

@@ -28,7 +28,8 @@ FEDERATION = '/apis/federation.kubeling.dev/v1alpha1'
 
 class Site:
     def __init__(self, lab):
-        self.cluster, self.machine = LabCluster(lab), lab.machine()
+        self.cluster = LabCluster(lab)
+        self.machine = lab.machine()
         self.start()
 
     def start(self):
@@ -66,7 +67,9 @@ def shares(hub):
 
 
 async def check_services(hub, sites, sockets):
-    a, ip, mapped = sites['a'], {}, {}
+    a = sites['a']
+    ip = {}
+    mapped = {}
     for name, site in sites.items():
         args = ['-c', Path(prober.__file__).read_text(), f'{sockets}/{name}']
         spec = pod_spec(f'host:{sys.executable}', {'args': args}, hostname='p', subdomain='each')
@@ -111,7 +114,8 @@ async def check_services(hub, sites, sockets):
 
 async def test_services_answer_across_clusters_and_a_killed_member_is_replaced(tmp_path):
     with Lab(tmp_path) as lab, tempfile.TemporaryDirectory() as sockets:
-        hub, sites = Site(lab), {name: Site(lab) for name in 'abc'}
+        hub = Site(lab)
+        sites = {name: Site(lab) for name in 'abc'}
         hub.cluster.ready(hub.machine)
         for name, site in sites.items():
             site.cluster.ready(site.machine)

@@ -37,7 +37,8 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 @pytest.fixture(params=KUBECTLS)
 def kubectl(request: pytest.FixtureRequest, kubeconfig: Path, tmp_path: Path) -> Callable[..., str]:
     """`kubectl('get', 'pods')` in a namespace of its own; fails on a non-zero exit unless `fails=True`."""
-    program, namespace = request.param, f'test-{next(NUMBERS)}'
+    program = request.param
+    namespace = f'test-{next(NUMBERS)}'
     env = {**os.environ, 'KUBECONFIG': str(kubeconfig), 'HOME': str(tmp_path)}
 
     def run(*args: str, stdin: str = '', fails: bool = False, where: str = namespace) -> str:

@@ -19,7 +19,8 @@ async def test_a_request_without_a_deadline_fails_after_the_cable_is_pulled(tmp_
     monkeypatch.setattr(net, 'PROBES', dict.fromkeys(net.PROBES, 1))
     monkeypatch.setattr(net, 'SILENCE_S', 1)
     with Lab(tmp_path) as lab:
-        machine, trace = lab.machine(), aiohttp.TraceConfig()
+        machine = lab.machine()
+        trace = aiohttp.TraceConfig()
 
         async def pull(*_):
             # Once an ARP request has failed, the kernel reports that instead of the timeout.

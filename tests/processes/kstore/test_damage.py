@@ -93,7 +93,8 @@ async def test_damage_under_a_running_member_stops_it_and_reaches_no_client(
 
 async def test_a_leader_finds_damage_in_unread_rows_and_the_other_members_go_on(stores: Any):
     store = await with_canary(stores, 3, hash_check_s=1)
-    leader, client = await store.leader(), await store.client()
+    leader = await store.leader()
+    client = await store.client()
     await until(client.status, lambda status: len(status['reaches']) == 2)
     overwrite(store.directory / str(leader) / 'state' / 'data.mdb', b'CANARY-1000', b'CANARY-9000')
     with pytest.raises(Corrupt, match='is damaged'):
@@ -121,7 +122,9 @@ async def tables(directory: Path) -> bytes:
 
 @pytest.mark.parametrize('flips', [150, 3_000])
 async def test_a_flipped_bit_anywhere_in_the_tables_is_refused_or_harmless(tmp_path: Path, flips: int):
-    whole, rng, refused = await tables(tmp_path), random.Random(flips), 0
+    whole = await tables(tmp_path)
+    rng = random.Random(flips)
+    refused = 0
     for _ in range(flips):
         data = bytearray(whole)
         within = rng.choice([rng.randrange(24), rng.randrange(160), rng.randrange(PAGE), PAGE - rng.randint(1, 64)])

@@ -143,7 +143,8 @@ async def test_members_of_both_formats_replicate_send_snapshots_and_read_each_ot
 async def test_new_commands_wait_until_every_member_knows_them_and_then_the_earlier_release_is_refused(
     env: Env, tmp_path: Path
 ):
-    long, nested = b'/' + b'k' * 600, [[Do.TXN, [], [[Do.PUT, b'/nested', b'1']], []]]
+    long = b'/' + b'k' * 600
+    nested = [[Do.TXN, [], [[Do.PUT, b'/nested', b'1']], []]]
     async with mixed(env, tmp_path, 2) as store:
         store.options = {'election_ticks': 80}  # so that only the test moves the leadership
         store.start_old(1, '--election-ticks', '80')
@@ -192,7 +193,8 @@ async def test_damage_from_before_the_upgrade_is_found_by_comparing_with_the_lea
         store.start_old(1)
         store.start_old(2)
         await store.lead(1)
-        client, odd = await store.one(1), await store.one(2)
+        client = await store.one(1)
+        odd = await store.one(2)
         await client.put(b'/canary', b'CANARY-1000')
         await odd.revision()
         await flushed(odd)

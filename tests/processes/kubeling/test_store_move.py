@@ -86,7 +86,8 @@ async def test_a_move_retires_the_old_stores_keys_and_a_later_move_may_overwrite
     ],
 )
 async def test_a_difference_cancels_the_move_and_it_can_be_repeated(etcd, old, monkeypatch, disturb, complaint):
-    copy, url = copying.copy, etcd.url()
+    copy = copying.copy
+    url = etcd.url()
 
     async def disturbed(source, target, ttl_s):
         monkeypatch.setattr(copying, 'copy', copy)

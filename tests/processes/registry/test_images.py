@@ -36,7 +36,8 @@ __all__ = ['open_images']
 
 pytestmark = pytest.mark.needs('userns')
 
-BASE, OWN = [Entry('base', os.urandom(300_000))], [Entry('own', os.urandom(200_000))]
+BASE = [Entry('base', os.urandom(300_000))]
+OWN = [Entry('own', os.urandom(200_000))]
 
 
 async def test_a_pulled_image_has_the_settings_that_a_container_needs(open_images, served):
@@ -78,7 +79,8 @@ async def test_a_tag_moves_to_the_image_that_was_pulled_last(open_images, served
 async def test_a_layer_is_removed_with_the_last_image_of_any_node_that_uses_it(open_images, served):
     served.content.image('small', '1', [BASE])
     served.content.image('app', '1', [BASE, OWN])
-    a, b = await open_images('a'), await open_images('b')
+    a = await open_images('a')
+    b = await open_images('b')
     for images, name in ((a, 'app:1'), (a, 'small:1'), (b, 'small:1')):
         await pull(images, served, name)
     app, small = (
@@ -123,7 +125,8 @@ asyncio.run(main())
 
 
 async def test_an_agent_that_is_killed_at_any_moment_leaves_no_part_of_a_layer(tmp_path, served):
-    chance, killed = random.Random(7), 0
+    chance = random.Random(7)
+    killed = 0
     for turn in range(5):
         layers = [[Entry(f'{n}/{m}', os.urandom(20_000)) for m in range(100)] for n in range(4)]
         served.content.image('app', str(turn), layers)
@@ -178,12 +181,14 @@ async def test_no_stand_in_runs_after_a_refusal_even_if_the_registry_then_goes_a
 
 
 async def test_collection_spares_used_and_loaded_images_after_a_moved_tag_and_a_restart(open_images, served, tmp_path):
-    images, pulled = await open_images(), {}
+    images = await open_images()
+    pulled = {}
     for name, tag in (('running', '1'), ('newer', '1'), ('loaded', '2')):
         served.content.image('app', tag, [[Entry(name)]])
         pulled[name] = await pull(images, served, f'app:{tag}')
     images.records.put(replace(images.records.all()[-1], loaded=True), (), '')
-    store, in_use = ImageStore(Env.real(), tmp_path / 'own', registry=await open_images()), None
+    store = ImageStore(Env.real(), tmp_path / 'own', registry=await open_images())
+    in_use = None
     collector = ImageCollector(
         Env.real(), store, GcPolicy(85, 80, 0), in_use=lambda: in_use, metrics=KubeletMetrics(), warn=print
     )
@@ -212,8 +217,10 @@ async def test_layers_stay_while_a_pull_builds_on_them(open_images, served, remo
 
 async def test_docker_logins_come_from_the_file_and_from_helpers(open_images, served, tmp_path, monkeypatch):
     served.content.image('app', '1', [BASE])
-    served.manners.auth, served.manners.login = 'token', ('me', 'p')
-    images, host = await open_images(), served.address
+    served.manners.auth = 'token'
+    served.manners.login = ('me', 'p')
+    images = await open_images()
+    host = served.address
     for name, user in (('password', 'me'), ('token', '<token>'), ('garbled', '"')):
         helper = tmp_path / f'docker-credential-{name}'
         answer = f'{{"Username": "{user}", "Secret": "p"}}'
@@ -263,8 +270,11 @@ def test_a_file_system_without_extended_attributes_is_refused_and_temporary_clus
 async def test_an_image_is_private_until_a_pull_needs_no_login_of_a_pod(open_images, served):
     served.content.image('app', '1', [[Entry('a')]])
     served.content.image('old', '1', [[Entry('b')]])
-    served.manners.login, served.manners.auth = ('me', 'pw'), 'basic'
-    images, app, old = await open_images(), parse(f'{served.address}/app:1'), parse(f'{served.address}/old:1')
+    served.manners.login = ('me', 'pw')
+    served.manners.auth = 'basic'
+    images = await open_images()
+    app = parse(f'{served.address}/app:1')
+    old = parse(f'{served.address}/old:1')
 
     async def marks(reference, *marks):
         keyring = Keyring(((served.address, Login('me', 'pw', marks)),))

@@ -114,7 +114,8 @@ async def test_an_interrupted_pull_goes_on_in_the_next_agent(tmp_path, served):
 @pytest.mark.parametrize('kind', ['basic', 'token'])
 async def test_a_private_registry_wants_the_right_password(node, served, kind):
     served.content.image('app', '1', FILES)
-    served.manners.auth, served.manners.login = kind, ('u', 'p')
+    served.manners.auth = kind
+    served.manners.login = ('u', 'p')
     for wrong in (None, ring(served, password='wrong')):
         with pytest.raises(RegistryRefused, match=r'authorization|authentication|wrong password'):
             await node.pull(f'{served.address}/app:1', wrong)
@@ -132,7 +133,8 @@ async def test_public_images_of_a_registry_with_tokens_need_no_login(node, serve
 async def test_a_redirect_to_another_blob_host_does_not_leak_the_token(node, served):
     served.content.image('app', '1', FILES)
     with RegistryServer(served.content) as storage:
-        served.manners.auth, served.manners.blobs_elsewhere = 'token', f'http://{storage.address}'
+        served.manners.auth = 'token'
+        served.manners.blobs_elsewhere = f'http://{storage.address}'
         await node.pull(f'{served.address}/app:1')
     assert len(storage.asked('blobs')) == 3
     assert not [headers for _, headers in storage.requests if 'Authorization' in headers]
@@ -140,11 +142,13 @@ async def test_a_redirect_to_another_blob_host_does_not_leak_the_token(node, ser
 
 @pytest.mark.parametrize(('auth', 'login'), [('token', ('', '')), ('token', ('v', 'q')), ('basic', ('v', 'q'))])
 async def test_a_registry_that_redirects_to_another_one_keeps_its_login_to_itself(node, served, auth, login):
-    served.manners.auth, served.manners.login = 'token', ('u', 'p')
+    served.manners.auth = 'token'
+    served.manners.login = ('u', 'p')
     with RegistryServer() as other:
         other.content.image('app', '1', FILES)
         served.manners.moved_to = f'http://{other.address}'
-        other.manners.auth, other.manners.login = auth, login
+        other.manners.auth = auth
+        other.manners.login = login
         own = ring(other, *login) if any(login) else Keyring()
         assert len((await node.pull(f'{served.address}/app:1', ring(served) + own)).chain) == 2
     assert basic(Login('u', 'p')) not in {headers.get('Authorization') for _, headers in other.requests}
@@ -157,7 +161,8 @@ async def test_a_registry_that_redirects_to_another_one_keeps_its_login_to_itsel
 async def test_a_login_is_not_sent_without_tls_or_to_the_nodes_own_ports(insecure, why):
     challenge = CIMultiDict({'WWW-Authenticate': 'Bearer realm="http://127.0.0.1:1/token"'})
     http = SimpleNamespace(request=AsyncMock(return_value=Mock(status=401, headers=challenge)))
-    web, endpoint = Web(Env.real(), Hosts.of({}, insecure), http), Endpoint(URL('https://r.test'), 'r.test')
+    web = Web(Env.real(), Hosts.of({}, insecure), http)
+    endpoint = Endpoint(URL('https://r.test'), 'r.test')
     with pytest.raises(RegistryRefused, match=why):
         await Repository(web, endpoint, 'app', Login('u', 'p'), Keyring()).request('GET', 'manifests/1', {})
     assert http.request.await_count == 1
@@ -192,9 +197,11 @@ async def test_a_token_service_gets_each_scope_and_may_redirect_without_passing_
     with RegistryServer() as other:
         challenge = f'Bearer realm="http://{served.address}/token",scope="repository:a:pull repository:b:pull"'
         moved = {'Location': f'http://{other.address}/token?scope=a'}
-        served.manners.auth, served.manners.answers = 'token', [(401, {'WWW-Authenticate': challenge}), (302, moved)]
+        served.manners.auth = 'token'
+        served.manners.answers = [(401, {'WWW-Authenticate': challenge}), (302, moved)]
         await node.pull(f'{served.address}/app:1', ring(served))
-    (path, asked), [(_, followed)] = served.requests[1], other.requests
+    (path, asked) = served.requests[1]
+    [(_, followed)] = other.requests
     assert URL(path).query.getall('scope') == ['repository:a:pull', 'repository:b:pull']
     assert 'Authorization' in asked
     assert 'Authorization' not in followed

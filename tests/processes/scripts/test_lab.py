@@ -21,7 +21,8 @@ def test_a_machine_is_reachable_only_with_its_cable_and_again_after_a_reboot(tmp
             socket.create_connection(listener.getsockname(), timeout).close()
 
     with Lab(tmp_path) as lab:
-        km1, km2 = lab.machine(), lab.machine(link=1)
+        km1 = lab.machine()
+        km2 = lab.machine(link=1)
         assert km1.run('sh', '-c', 'hostname; getent hosts km2').stdout.split() == ['km1', km2.address, 'km2']
         connect(30)
         km1.pull_cable()

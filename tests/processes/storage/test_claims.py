@@ -122,7 +122,8 @@ def test_data_are_read_after_the_agent_was_killed_and_the_claim_has_grown(site):
 
 def test_a_node_reaches_only_its_own_volumes_and_cannot_order_their_deletion(site):
     volume = site.get('localvolumes')['items'][0]
-    name, own = volume['metadata']['name'], volume['spec']['nodeName']
+    name = volume['metadata']['name']
+    own = volume['spec']['nodeName']
     patch = ('patch', 'localvolume', name, '--type=merge', '-p', '{"spec": {"deleted": true}}')
     for node, argv in ((own, ('get', 'localvolumes')), (own, patch), ('other', ('get', 'localvolume', name))):
         assert (

@@ -11,7 +11,8 @@ from tests.support.testing.day import day
 
 
 def test_a_day_replays_from_its_seed_in_another_process():
-    argv, env = [sys.executable, '-m', 'tests.support.testing.day', '7'], {**os.environ, 'PYTHONHASHSEED': 'random'}
+    argv = [sys.executable, '-m', 'tests.support.testing.day', '7']
+    env = {**os.environ, 'PYTHONHASHSEED': 'random'}
     here = run(day(7))
     assert subprocess.check_output(argv, env=env, text=True).splitlines() == here
     text = '\n'.join(here)

@@ -158,7 +158,8 @@ def test_the_dashboard_restarts_rolls_back_and_cordons(visit: Visit, link: str, 
     def template() -> Any:
         return api.get('/apis/apps/v1/namespaces/shop/deployments/web')['spec']['template']
 
-    page, before = visit(link), template()
+    page = visit(link)
+    before = template()
     go(page, f'{WEB}logs')
     page.get_by_label('Text or /regex/').fill('/cart.1 /')
     expect(page.get_by_role('log').locator('mark')).to_have_count(2)
@@ -324,7 +325,8 @@ def test_only_the_dashboard_can_use_a_client_certificate(
     see(page, 'Ready1/1')
     button(page, 'GET /').click()
     see(page, '200 OK')
-    target, gateway = f'{api.server}{SHOP}/configmaps', link.partition('/ui/')[0]
+    target = f'{api.server}{SHOP}/configmaps'
+    gateway = link.partition('/ui/')[0]
     assert page.evaluate(TRY_THE_API, [target, 'from-dashboard']) == 'read'
     assert not console
 

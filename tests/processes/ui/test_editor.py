@@ -14,7 +14,8 @@ pytestmark = [pytest.mark.needs('chromium'), pytest.mark.timeout(300)]
 
 
 def test_an_edit_keeps_other_changes_and_reports_conflicts(visit: Visit, link: str, api: Http) -> None:
-    path, merge = f'{SHOP}/configmaps/settings', {'Content-Type': 'application/merge-patch+json'}
+    path = f'{SHOP}/configmaps/settings'
+    merge = {'Content-Type': 'application/merge-patch+json'}
     page = visit(link)
     go(page, 'configmaps?open=configmaps/shop/settings&tab=yaml')
     retype(page, 'CURRENCY', 'CURRENCY: CHF')

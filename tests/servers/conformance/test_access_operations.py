@@ -112,7 +112,8 @@ async def test_a_subject_access_review_follows_the_subjects_roles(api):
     await api.post(f'{rbac}/roles', {'metadata': {'name': 'r'}, 'rules': [rule]})
     ref = {'apiGroup': 'rbac.authorization.k8s.io', 'kind': 'Role', 'name': 'r'}
     await api.post(f'{rbac}/rolebindings', {'metadata': {'name': 'r'}, 'subjects': [subject], 'roleRef': ref})
-    base, user = '/apis/authorization.k8s.io/v1', 'system:serviceaccount:default:s'
+    base = '/apis/authorization.k8s.io/v1'
+    user = 'system:serviceaccount:default:s'
     for path in (f'{base}/subjectaccessreviews', f'{base}/namespaces/default/localsubjectaccessreviews'):
         for verb, allowed in (('get', True), ('delete', False)):
             asked = {'namespace': 'default', 'verb': verb, 'resource': 'configmaps'}

@@ -72,7 +72,10 @@ async def test_list_pages_share_one_resource_version_and_have_no_gaps(api):
                 'template': {'spec': {'containers': [{'name': 'c', 'image': 'i'}]}},
             },
         )
-    path, token, names, versions = '/api/v1/namespaces/default/podtemplates?limit=5', '', [], set()
+    path = '/api/v1/namespaces/default/podtemplates?limit=5'
+    token = ''
+    names = []
+    versions = set()
     while True:
         page = (await api.get(f'{path}&continue={token}')).json
         names += [o['metadata']['name'] for o in page['items']]
@@ -91,7 +94,8 @@ async def test_list_pages_share_one_resource_version_and_have_no_gaps(api):
     'has been compacted away, though the list is inconsistent [Slow]'
 )
 async def test_an_expired_list_goes_on_from_its_last_key(api, monkeypatch):
-    path, wanted = f'{MAPS}?labelSelector=chunk%3Dyes', {f'c{i:02}' for i in range(12)}
+    path = f'{MAPS}?labelSelector=chunk%3Dyes'
+    wanted = {f'c{i:02}' for i in range(12)}
     for name in sorted(wanted):
         await api.post(MAPS, {'metadata': {'name': name, 'labels': {'chunk': 'yes'}}})
     first = (await api.get(f'{path}&limit=4')).json
@@ -100,7 +104,8 @@ async def test_an_expired_list_goes_on_from_its_last_key(api, monkeypatch):
         await api.patch(f'{MAPS}/c00', {'data': {'i': str(i)}})
     expired = await api.get(f'{path}&limit=4&continue={first["metadata"]["continue"]}')
     assert (expired.status, expired.json['reason'], expired.json['code']) == (410, 'Expired', 410)
-    pages, token = [first], expired.json['metadata']['continue']
+    pages = [first]
+    token = expired.json['metadata']['continue']
     while token:
         pages.append((await api.get(f'{path}&limit=4&continue={token}')).json)
         token = pages[-1]['metadata'].get('continue', '')

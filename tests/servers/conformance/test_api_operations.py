@@ -26,7 +26,8 @@ async def test_a_config_map_supports_every_verb(api):
 
 @conformance('ConfigMap should update ConfigMap successfully')
 async def test_an_update_replaces_the_data_of_a_config_map(api):
-    path, meta = '/api/v1/namespaces/default/configmaps', {'name': 'configmap-test'}
+    path = '/api/v1/namespaces/default/configmaps'
+    meta = {'name': 'configmap-test'}
     data = {f'data-{n}': f'value-{n}' for n in (1, 2, 3)}
     assert (await api.post(path, {'metadata': meta, 'data': data})).status == 201
     assert (await api.put(f'{path}/configmap-test', {'metadata': meta, 'data': {'data': 'value'}})).status == 200
@@ -36,7 +37,8 @@ async def test_an_update_replaces_the_data_of_a_config_map(api):
 @conformance('ServiceCIDR and IPAddress API should support ServiceCIDR API operations')
 async def test_the_default_service_range_is_read_listed_and_watched(api):
     path = '/apis/networking.k8s.io/v1/servicecidrs'
-    own, status = (await api.get(f'{path}/kubernetes')).json, (await api.get(f'{path}/kubernetes/status')).json
+    own = (await api.get(f'{path}/kubernetes')).json
+    status = (await api.get(f'{path}/kubernetes/status')).json
     assert (status['apiVersion'], status['kind']) == ('networking.k8s.io/v1', 'ServiceCIDR')
     assert status['metadata']['uid'] == own['metadata']['uid']
     assert (await api.get(path)).json['items']
@@ -46,7 +48,8 @@ async def test_the_default_service_range_is_read_listed_and_watched(api):
 
 @conformance('ServiceCIDR and IPAddress API should support IPAddress API operations')
 async def test_ip_addresses_of_both_families_support_every_verb(api):
-    path, one = '/apis/networking.k8s.io/v1/ipaddresses', '255.255.255.255'
+    path = '/apis/networking.k8s.io/v1/ipaddresses'
+    one = '255.255.255.255'
     spec = {'parentRef': {'group': 'mygroup', 'resource': 'myresources', 'namespace': 'foo', 'name': 'bar'}}
     for name, kind in (('fe80::42:1dff:fe84:f9e2', 'link-local'), (one, 'broadcast')):
         made = await api.post(path, {'metadata': {'name': name, 'labels': {'type': kind}}, 'spec': spec})

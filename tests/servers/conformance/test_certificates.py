@@ -24,7 +24,8 @@ async def test_a_request_for_a_pod_certificate_goes_through_every_verb(api, env)
     listed = (await api.get(f'/apis/{REQUESTS.api_version}')).json['resources']
     assert {REQUESTS.plural, f'{REQUESTS.plural}/status'} <= {entry['name'] for entry in listed}
     await life(api, REQUESTS.api_version, REQUESTS.plural, request())
-    path, asked = f'{REQUESTS.path("default")}/r', request(maxExpirationSeconds=3600)
+    path = f'{REQUESTS.path("default")}/r'
+    asked = request(maxExpirationSeconds=3600)
     assert (await api.post(REQUESTS.path('default'), asked)).status == 201
     identity = {'apiVersion': REQUESTS.api_version, 'kind': REQUESTS.kind}
     for kind in ('strategic-merge-patch', 'apply-patch', 'json-patch'):

@@ -21,7 +21,9 @@ from kcore.network.serving import serving
 from kcore.sim import World
 from tests.support.wire import awkward_json
 
-API, HOOK, USER = '127.9.0.1', '127.9.0.2', '127.9.0.3'
+API = '127.9.0.1'
+HOOK = '127.9.0.2'
+USER = '127.9.0.3'
 HOOKS = replace(
     CONFIGMAPS,
     group='admissionregistration.k8s.io',

@@ -14,7 +14,8 @@ SPEC = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': 
 
 
 def test_one_list_of_pods_releases_all_unused_claims_of_a_namespace(monkeypatch):
-    lists, real = [], Client.list
+    lists = []
+    real = Client.list
     monkeypatch.setattr(Client, 'list', lambda self, r, *a, **k: lists.append(r) or real(self, r, *a, **k))
 
     async def scenario(plane: Plane) -> None:

@@ -99,7 +99,8 @@ async def test_a_move_to_the_newest_kubernetes_changes_nothing_that_runs(release
         else:
             await cluster.apply(*MANIFESTS)
             await cluster.clock.advance('1m')
-        before, snapshot = await now_running(cluster), cluster.snapshot()
+        before = await now_running(cluster)
+        snapshot = cluster.snapshot()
     async with Cluster(snapshot=snapshot, kubernetes=DEFAULT.release) as moved:
         await moved.apply(*MANIFESTS)
         for target in (*WORKLOADS, 'pod/alone', 'job/once'):
@@ -122,7 +123,8 @@ async def test_an_api_server_of_an_earlier_release_still_finds_the_template_that
 
 
 async def test_an_object_that_has_no_normal_form_is_served_as_it_is_stored():
-    storage, odd = open_storage('memory://', Env.real()), b'{"apiVersion":"v1","kind":"Pod","metadata":{},"spec":1}'
+    storage = open_storage('memory://', Env.real())
+    odd = b'{"apiVersion":"v1","kind":"Pod","metadata":{},"spec":1}'
     await storage.create('/registry/pods/default/odd', odd)
     assert (await EarlierObjects(storage, kinds.KINDS).get('/registry/pods/default/odd')).value == odd
 

@@ -39,7 +39,8 @@ class Children(list):
 async def test_proxies_start_with_the_first_ingress_are_restarted_and_end_after_the_last(admin, until, monkeypatch):
     monkeypatch.setattr('kcontrol.ingress.LINGER_S', 1.0)  # they end before they are missed for their silence
     config = ControlConfig(kubeconfig=Path(), identity='m', ingress_kubeconfig=Path(), ingress_processes=2)
-    children, spec = Children(), {'rules': [{'host': 'x.test'}]}
+    children = Children()
+    spec = {'rules': [{'host': 'x.test'}]}
     async with asyncio.TaskGroup() as group:
         running = group.create_task(Proxies(admin, replace(admin.env, processes=children), config).run())
         for _ in range(2):

@@ -23,7 +23,8 @@ HOST = '127.255.0.9'
 @pytest.fixture
 def kubeconfig(plane, tmp_path):
     def write(user: str):
-        config, path = plane.client('unused', user=user).config, tmp_path / user
+        config = plane.client('unused', user=user).config
+        path = tmp_path / user
         cluster = {'server': config.servers[0], 'certificate-authority-data': base64.b64encode(config.ca_data).decode()}
         path.write_text(
             yaml.safe_dump(

@@ -116,7 +116,8 @@ async def test_a_claim_is_unused_before_its_pod_exists_and_after_it_has_ended(re
     async with running(release, 'pvcprotection') as admin:
         spec = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
         await admin.create(PERSISTENTVOLUMECLAIMS, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec})
-        seen, pod = [await unused()], bare_pod('web')
+        seen = [await unused()]
+        pod = bare_pod('web')
         pod['spec']['volumes'] = [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'web'}}]
         await admin.create(PODS, pod)
         seen.append(await unused())

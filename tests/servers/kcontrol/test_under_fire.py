@@ -51,8 +51,10 @@ class Ledger:
     """Records who removed which serving pod. A pod lost to a fault is excused until another pod serves in its place."""
 
     def __init__(self, pods: Any) -> None:
-        self._pods, self._owed = pods, 0
-        self._count, self._since = 0, 0.0
+        self._pods = pods
+        self._owed = 0
+        self._count = 0
+        self._since = 0.0
         self.suffered = 0
         self.chosen: list[str] = []
         """Names of serving pods that a controller deleted, in order."""
@@ -61,7 +63,8 @@ class Ledger:
 
     def begin(self) -> None:
         self.chosen = []
-        self.lowest, self.highest = 10**6, 0
+        self.lowest = 10**6
+        self.highest = 0
 
     def _note(self, old: Obj | None, new: Obj | None) -> None:
         if serves(new) and not serves(old):
@@ -77,14 +80,17 @@ class Ledger:
         if now - self._since > OVERLAP_S:
             self.highest = max(self.highest, self._count)
         if len(pods) != self._count:
-            self._count, self._since = len(pods), now
+            self._count = len(pods)
+            self._since = now
 
 
 class Fire:
     """Three managers, three nodes, pods that need a while to start, and everything that befalls them."""
 
     def __init__(self, plane: Plane, path: Path) -> None:
-        self.plane, self._path, self.leaders = plane, path, set[str]()
+        self.plane = plane
+        self._path = path
+        self.leaders = set[str]()
         self.nodes = Nodes(plane)
         self.nodes.healthy = self._started
 
@@ -158,7 +164,8 @@ class Fire:
     def rolled(self, resource: Resource, image: str) -> Callable[[], Awaitable[bool]]:
         async def ask() -> bool:
             found = await self.plane.admin.get(resource, 'web', 'default')
-            status, total = found.get('status') or {}, found['spec']['replicas']
+            status = found.get('status') or {}
+            total = found['spec']['replicas']
             counts = [status.get(f) for f in ('replicas', 'updatedReplicas', 'availableReplicas')]
             pods = [p for p in self.nodes.pods.store.list() if serves(p)]
             images = {p['spec']['containers'][0]['image'] for p in pods}
@@ -168,12 +175,15 @@ class Fire:
 
 
 def test_a_deployment_rolls_ten_times_while_pods_nodes_and_leaders_fail(tmp_path):
-    total, unavailable, surge = 20, 5, 5
+    total = 20
+    unavailable = 5
+    surge = 5
 
     async def scenario(plane: Plane) -> None:
         fire = Fire(plane, tmp_path)
         ledger = await fire.start(workload(total, 'v0'), DEPLOYMENTS)
-        sets, sizes = Informer(plane.admin, REPLICASETS), []
+        sets = Informer(plane.admin, REPLICASETS)
+        sizes = []
         sets.on_change(lambda *_: sizes.append(sum(rs['spec']['replicas'] for rs in sets.store.list())))
         plane.start(sets.run())
         for number in range(1, ROLLS + 1):

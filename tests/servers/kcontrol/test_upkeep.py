@@ -229,7 +229,8 @@ def request(common: str, *groups: str, usages: tuple[str, ...], signer: str) -> 
 @pytest.fixture
 def signing(admin, tmp_path):
     """An authority of its own: certificate and key files."""
-    key, now = certificates.new_key(), admin.env.clock.wall()
+    key = certificates.new_key()
+    now = admin.env.clock.wall()
     subject = certificates.subject_of('signer')
     span = {'start': now - timedelta(hours=1), 'end': now + timedelta(days=30)}
     cert = certificates.certificate(subject, key, critical=[certificates.IS_CA], **span)

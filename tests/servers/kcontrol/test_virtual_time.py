@@ -360,7 +360,8 @@ UNMOUNT_S = 360
 def test_a_volume_is_detached_once_it_is_unmounted_or_its_node_has_not_answered_for_long(virtually):
     async def scenario(plane: Plane) -> None:
         for number in (1, 2):
-            name, csi = f'v{number}', {'driver': 'd', 'volumeHandle': f'h{number}'}
+            name = f'v{number}'
+            csi = {'driver': 'd', 'volumeHandle': f'h{number}'}
             spec = {'capacity': {'storage': '1Gi'}, 'accessModes': ['ReadWriteOnce'], 'csi': csi}
             await plane.admin.create(PERSISTENTVOLUMES, {'metadata': {'name': name}, 'spec': spec})
             asked = {

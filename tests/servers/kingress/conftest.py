@@ -19,7 +19,8 @@ __all__ = ['pki']
 @pytest.fixture(scope='module')
 def shared_lab(pki):
     loop = uvloop.new_event_loop()
-    thread, lab = threading.Thread(target=loop.run_forever, daemon=True), Lab(loop)
+    thread = threading.Thread(target=loop.run_forever, daemon=True)
+    lab = Lab(loop)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr('kapi.app.SHUTDOWN_S', 0.05)
         patch.setattr('kingress.writer.SETTLE_S', 0.001)
@@ -41,7 +42,8 @@ def shared_lab(pki):
 def lab(shared_lab: Lab):
     yield shared_lab
     shared_lab.clear()
-    crashes, shared_lab.crashes = shared_lab.crashes, []
+    crashes = shared_lab.crashes
+    shared_lab.crashes = []
     assert not crashes
 
 

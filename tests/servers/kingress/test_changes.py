@@ -16,7 +16,8 @@ from tests.support.waiting import until_sync
 @contextmanager
 def load(*clients):
     """Calls each client in a loop. Yields the results of each; an exception fails the test."""
-    over, results = threading.Event(), [[] for _ in clients]
+    over = threading.Event()
+    results = [[] for _ in clients]
 
     def repeat(client, found: list) -> None:
         while not over.is_set():

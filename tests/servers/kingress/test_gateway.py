@@ -35,7 +35,8 @@ def test_a_class_is_accepted_in_each_generation_and_foreign_ones_are_left_alone(
 @covers('GatewayModifyListeners', 'GatewayObservedGenerationBump', 'HTTPRouteObservedGenerationBump')
 @covers('HTTPRouteSimpleSameNamespace')
 def test_listeners_and_routes_change_and_their_statuses_follow(lab: Lab):
-    get, more = gateway(lab), WEB | {'name': 'more', 'port': 18081}
+    get = gateway(lab)
+    more = WEB | {'name': 'more', 'port': 18081}
     for service in 'ab':
         assert route(lab, rule(service)) == [{}]
         assert get().outcome == service
@@ -50,7 +51,8 @@ def test_listeners_and_routes_change_and_their_statuses_follow(lab: Lab):
 @covers('HTTPRouteMultipleGateways', 'GatewayNameMaximumLength', 'GatewayOptionalAddressValue')
 def test_each_gateway_has_its_own_address_and_routes(lab: Lab):
     long = '.'.join(['x' * 63] * 4)[:253]
-    first, second = gateway(lab, addresses=[{'type': 'IPAddress'}]), gateway(lab, name=long)
+    first = gateway(lab, addresses=[{'type': 'IPAddress'}])
+    second = gateway(lab, name=long)
     assert route(lab, rule('a', '/both'), parents=[{}, {'name': long}]) == [{}, {}]
     route(lab, rule('b'), name='first')
     route(lab, rule('c'), name='second', parents=[{'name': long}])
@@ -85,7 +87,8 @@ def test_invalid_listeners_do_not_stop_valid_ones(lab: Lab):
     def kinds(name: str, *names: str) -> dict:
         return WEB | {'name': name, 'hostname': name, 'allowedRoutes': {'kinds': [{'kind': one} for one in names]}}
 
-    udp, twin = {'name': 'udp', 'port': 53, 'protocol': 'UDP'}, WEB | {'name': 'twin'}
+    udp = {'name': 'udp', 'port': 53, 'protocol': 'UDP'}
+    twin = WEB | {'name': 'twin'}
     gateway(lab, udp)
     assert verdict(lab)['Accepted'] == 'ListenersNotValid'
     get = gateway(lab, udp, kinds('none', 'Odd'), kinds('some', 'Odd', 'HTTPRoute'), WEB, twin)

@@ -86,7 +86,8 @@ def test_an_external_name_is_no_backend_by_default(lab: Lab):
     assert outcomes('x.test/', 'y.test/') == [503, 503]
     assert lab.warned('RefNotPermitted', 'kubeling.dev/ingress-external-names=true')
     lab.put(SERVICES, 'alias', {'type': 'ExternalName', 'externalName': PODS})
-    get, ref = gateway(lab), {'name': 'alias', 'port': lab.ports['b']}
+    get = gateway(lab)
+    ref = {'name': 'alias', 'port': lab.ports['b']}
     mirrored = rule('a', '/mirror', requestMirror=f'backendRef: {ref}')
     for refused in ({'backendRefs': [ref]}, mirrored):
         assert route(lab, refused) == [{'ResolvedRefs': 'RefNotPermitted'}]

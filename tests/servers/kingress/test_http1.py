@@ -17,8 +17,10 @@ from kcore.contracts.ingress import INGRESSES
 from tests.support.kingress.lab import Lab, ask, connect, fetch, reply
 from tests.support.waiting import until_sync
 
-GET, POST = b'GET / HTTP/1.1\r\nHost: x\r\n', b'POST / HTTP/1.1\r\nHost: x\r\n'
-CHUNKED, OK = b'Transfer-Encoding: chunked\r\n', b'HTTP/1.1 200 OK\r\n'
+GET = b'GET / HTTP/1.1\r\nHost: x\r\n'
+POST = b'POST / HTTP/1.1\r\nHost: x\r\n'
+CHUNKED = b'Transfer-Encoding: chunked\r\n'
+OK = b'HTTP/1.1 200 OK\r\n'
 DONE = OK + b'Content-Length: 2\r\n\r\nok'
 SMUGGLED = b'GET /smuggled HTTP/1.1\r\nHost: x\r\n\r\n'
 REFUSED = {
@@ -165,7 +167,8 @@ def test_a_receiver_that_stalls_slows_the_sender_and_loses_nothing(lab: Lab, raw
         if not upload:
             backend.sendall(OK + length)
             read(client)
-        (sender, receiver), pending = (client, backend) if upload else (backend, client), 0
+        (sender, receiver) = (client, backend) if upload else (backend, client)
+        pending = 0
         while select.select([], [sender], [], 0.2)[1]:
             pending += sender.send(bytes(1 << 18))
             assert pending < 150e6, 'more than the sockets hold'

@@ -31,7 +31,8 @@ class Frames:
         config = H2Configuration(client, validate_outbound_headers=False, normalize_outbound_headers=False)
         self.h2 = H2Connection(config)
         self.h2.initiate_connection()
-        self._sock, self._events = sock, []
+        self._sock = sock
+        self._events = []
 
     def flush(self) -> None:
         self._sock.sendall(self.h2.data_to_send())
@@ -100,7 +101,8 @@ def test_a_client_that_resets_streams_rapidly_is_cut_off(lab: Lab, monkeypatch):
 def test_a_stalled_stream_slows_its_backend_but_no_other_stream(lab: Lab, raw):
     lab.ingress('/ raw', '/a a')
     with connect() as sock:
-        client, sent = Frames(sock), 0
+        client = Frames(sock)
+        sent = 0
         client.h2.increment_flow_control_window(1 << 20)
         client.h2.send_headers(1, [*HEAD.items()], end_stream=True)
         client.flush()

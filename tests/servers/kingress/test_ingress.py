@@ -286,7 +286,8 @@ def test_a_host_gets_a_certificate_of_its_ingress_that_covers_it(lab: Lab):
 
 
 def test_redirect_annotations_answer_with_the_expected_status_and_location(lab: Lab):
-    tls, secure = {'tls': [{'hosts': ['x.test']}]}, f'https://x.test:{HTTPS}/p?q'
+    tls = {'tls': [{'hosts': ['x.test']}]}
+    secure = f'https://x.test:{HTTPS}/p?q'
     for nginx, spec, url, expected in (
         ({'ssl-redirect': 'true'}, tls, 'x.test/p?q', (308, secure)),
         ({'ssl-redirect': 'true'}, {}, 'x.test/', (200, None)),

@@ -105,7 +105,9 @@ def costly(host: str, numbers: range) -> list[str]:
 
 def test_the_proxy_keeps_serving_while_patterns_are_compiled_and_compiles_each_once(lab: Lab, monkeypatch):
     lab.ingress('/ a')
-    turns, compiled_in, compile_ = [0], [], re2.compile
+    turns = [0]
+    compiled_in = []
+    compile_ = re2.compile
 
     def counted(*arguments):
         compiled_in.append(turns[0])
@@ -123,7 +125,8 @@ def test_the_proxy_keeps_serving_while_patterns_are_compiled_and_compiles_each_o
 
 def test_a_change_during_a_plan_is_not_missed(lab: Lab, monkeypatch):
     lab.ingress('/ a')
-    pause, resume = Plan.pause, asyncio.Event()
+    pause = Plan.pause
+    resume = asyncio.Event()
 
     async def held(plan: Plan) -> None:
         await (resume.wait() if (SERVICES, 'default/late') in plan.read else pause(plan))
@@ -161,14 +164,16 @@ def test_the_matching_work_for_one_request_is_limited(lab: Lab):
 
 
 def test_the_prefix_derived_from_a_regular_expression_covers_all_paths_that_it_matches():
-    rng, parts = random.Random(0), [*'/abB^|()()[]\\*?+.', '[^', '[:alpha:]', r'\Q', r'\E', '{0}', '(?i)', '(?:']
+    rng = random.Random(0)
+    parts = [*'/abB^|()()[]\\*?+.', '[^', '[:alpha:]', r'\Q', r'\E', '{0}', '(?i)', '(?:']
     paths = [''.join(rng.choices('/abB|(', k=n % 4)).encode() for n in range(40)]
     options = re2.Options()
     options.log_errors = False
     for _ in range(3000):
         text = ('/a'[: rng.randrange(3)] + ''.join(rng.choices(parts, k=rng.randrange(6)))).encode()
         with contextlib.suppress(re2.error):
-            compiled, start = re2.compile(text, options), outline(text).start
+            compiled = re2.compile(text, options)
+            start = outline(text).start
             assert not [path for path in paths if not path.lower().startswith(start) and compiled.match(path)], text
 
 
@@ -192,7 +197,8 @@ async def test_the_logins_of_one_namespace_do_not_queue_before_those_of_another(
     monkeypatch.setattr(passwords, '_matches', lambda users, credentials: credentials == b'quick' or release.wait())
 
     def login(namespace: str, credentials: bytes):
-        check, request = passwords.basic_auth(b'', '', namespace), Request()
+        check = passwords.basic_auth(b'', '', namespace)
+        request = Request()
         request.headers = b'Authorization: Basic %b\r\n' % credentials
         return asyncio.ensure_future(check(request))
 

@@ -16,7 +16,8 @@ from tests.support.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, as
 from tests.support.waiting import until_sync
 
 covers = pytest.mark.routing
-RED, BIG = '{name: colour, value: red}', '{name: size, value: big}'
+RED = '{name: colour, value: red}'
+BIG = '{name: size, value: big}'
 
 
 @pytest.fixture
@@ -57,7 +58,8 @@ def test_path_wins_over_method_over_headers_over_query(lab: Lab, get):
         rule('b', f'headers: [{RED}]', '/long'),
         rule('c', f'headers: [{RED}, {BIG}]', f'queryParams: [{RED}, {BIG}]', f'headers: [{RED}]'),
     )
-    red, both = {'COLOUR': 'red'}, {'Colour': 'red', 'Size': 'big'}
+    red = {'COLOUR': 'red'}
+    both = {'Colour': 'red', 'Size': 'big'}
     for method, url, headers, expected in (
         ('GET', '/', {}, 404),
         ('GET', '/', {'colour': 'RED'}, 404),
@@ -142,7 +144,8 @@ def test_filters_work_on_rules_and_on_backends(lab: Lab, get):
         lambda filters: {'backendRefs': [{'name': 'a', 'port': 80, 'filters': filters}]},
     ):
         route(lab, place(edits))
-        found, names = get('/', {'x-set': '1', 'x-add': '2', 'x-old': '3'}), ('x-set', 'x-add', 'x-old', 'host')
+        found = get('/', {'x-set': '1', 'x-add': '2', 'x-old': '3'})
+        names = ('x-set', 'x-add', 'x-old', 'host')
         assert [found.seen.get(name) for name in names] == ['new', '2,more', None, 'inner']
         assert [found.headers[name] for name in names] == ['new', 'more', None, None]
         route(lab, place(filter_list(requestRedirect='hostname: y.test')))

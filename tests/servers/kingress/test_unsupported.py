@@ -11,7 +11,8 @@ from tests.support.kingress.lab import Lab
 def test_routes_of_streams_and_listener_sets_are_refused_only_at_our_gateways(lab: Lab):
     gateway(lab, allowedListeners={'namespaces': {'from': 'Same'}})
     gateway(lab, name='foreign', gatewayClassName='foreign')
-    parents, to = [{}, {'name': 'foreign'}], {'backendRefs': [{'name': 'a', 'port': 80}]}
+    parents = [{}, {'name': 'foreign'}]
+    to = {'backendRefs': [{'name': 'a', 'port': 80}]}
     for kind in STREAMROUTES:
         hosts = {'hostnames': ['a.test']} if kind.kind == 'TLSRoute' else {}
         assert route(lab, to, kind=kind, parents=parents, **hosts) == [{'Accepted': 'NotAllowedByListeners'}]
@@ -28,7 +29,8 @@ def test_a_backend_that_a_policy_wants_verified_gets_no_request(lab: Lab):
     get = gateway(lab, tls={'backend': {'clientCertificateRef': {'name': 'client'}}})
     assert verdict(lab) == {'ResolvedRefs': 'InvalidClientCertificateRef'}
     targets = [{'group': '', 'kind': 'Service', 'name': name} for name in 'abc']
-    targets[1]['sectionName'], targets[2]['sectionName'] = 'web', 'another'
+    targets[1]['sectionName'] = 'web'
+    targets[2]['sectionName'] = 'another'
     validation = {'hostname': 'a.test', 'wellKnownCACertificates': 'System'}
     lab.put(BACKENDTLSPOLICIES, 'p', {'targetRefs': targets, 'validation': validation})
     assert route(lab, *(rule(name, f'/{name}') for name in 'abc')) == [{'ResolvedRefs': 'UnsupportedProtocol'}]

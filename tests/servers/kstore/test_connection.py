@@ -28,7 +28,8 @@ class Pipe(asyncio.Transport):
 
     def __init__(self, name: str, log: list[tuple[str, list[Any]]]) -> None:
         super().__init__()
-        self._name, self._log = name, log
+        self._name = name
+        self._log = log
 
     def write(self, data: Any) -> None:
         self._log.append((self._name, [unpack(payload) for payload in FrameReader().feed(bytes(data))]))
@@ -53,7 +54,8 @@ def connect(member: Member, name: str, log: list[tuple[str, list[Any]]]) -> Conn
 
 async def test_an_answer_is_sent_before_events_unless_its_connection_also_has_a_watch(member: Member):
     log: list[tuple[str, list[Any]]] = []
-    watching, asking = connect(member, 'watching', log), connect(member, 'asking', log)
+    watching = connect(member, 'watching', log)
+    asking = connect(member, 'asking', log)
     watching.watch(1, Scope(b'/', NO_END, 0), 0)
     watching.watches.pump()
     member.outbox.flush()
@@ -104,7 +106,8 @@ class Stalled(Pipe):
     resume_reading = pause_reading
 
     def drain(self) -> bytes:
-        data, self._buffer = self._buffer, b''
+        data = self._buffer
+        self._buffer = b''
         self._connection.resume_writing()
         return data
 

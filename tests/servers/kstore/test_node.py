@@ -96,9 +96,12 @@ def test_a_follower_acknowledges_new_entries_before_it_applies_committed_ones() 
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         follower = next(n for n in c.nodes.values() if n is not leader)
-        fsm, disk = c.fsms[follower.config.id], c.world.host(f'h{follower.config.id}').disk
+        fsm = c.fsms[follower.config.id]
+        disk = c.world.host(f'h{follower.config.id}').disk
         happened: list[str] = []
-        receive, send, apply = follower.receive, follower._traffic._transport.send, fsm.apply
+        receive = follower.receive
+        send = follower._traffic._transport.send
+        apply = fsm.apply
 
         async def at_once(call: Callable[..., Any], *args: Any) -> Any:
             return call(*args)
@@ -215,9 +218,12 @@ def test_a_member_that_was_away_catches_up_through_a_snapshot() -> None:
 def test_a_snapshot_includes_entries_committed_in_the_same_loop_iteration() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
-        core, fsm = leader._running(), leader._fsm
+        core = leader._running()
+        fsm = leader._fsm
         peer = next(i for i in c.ids if i != leader.config.id)
-        ready, step, snapshot = core.ready, core.step, fsm.snapshot
+        ready = core.ready
+        step = core.step
+        snapshot = fsm.snapshot
         taken: list[tuple[int, int]] = []
 
         def stepping(m: Message) -> None:
@@ -325,7 +331,8 @@ def test_entries_of_a_failed_sync_are_never_acknowledged_later() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         follower = next(n for n in c.nodes.values() if n is not leader)
-        host, send = c.world.host(f'h{follower.config.id}'), follower._traffic._transport.send
+        host = c.world.host(f'h{follower.config.id}')
+        send = follower._traffic._transport.send
         acknowledged: list[int] = []
 
         def sending(messages: Sequence[Message]) -> None:

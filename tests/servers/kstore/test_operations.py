@@ -116,7 +116,8 @@ async def test_writes_through_followers_go_on_while_the_leader_removes_itself(st
     client = await store.client(endpoints=[e for m, e in enumerate(store.endpoints, 1) if m != leader])
     await client.put(b'/k', b'')
     async with asyncio.TaskGroup() as group:
-        removal, writes = group.create_task(client.member_remove(leader)), 1
+        removal = group.create_task(client.member_remove(leader))
+        writes = 1
         while not removal.done() and writes < 2000:  # one in each turn of the loop, so that some meet the handover
             group.create_task(client.put(b'/k', b''))
             writes += 1
@@ -173,7 +174,8 @@ async def test_a_leader_without_a_majority_answers_no_membership_request(stores:
 
 
 async def test_a_client_that_names_its_cluster_never_talks_to_another(stores: Stores, env: Env):
-    ours, other = await stores(1, cluster='ours'), await stores(1, cluster='other')
+    ours = await stores(1, cluster='ours')
+    other = await stores(1, cluster='other')
     client = await ours.client(endpoints=other.endpoints + ours.endpoints, follow_leader=False, cluster='ours')
     assert (await client.status())['cluster'] == 'ours'
     storage = KstoreStorage(urlsplit(f'kstore://{other.addresses[1]}?cluster=ours'), env)

@@ -74,7 +74,8 @@ async def test_a_cancelled_waiter_gives_up_its_place_in_the_queue(stores: Stores
 async def test_an_election_shows_its_leader_and_passes_to_the_next_candidate(stores: Stores):
     client = await (await stores(1)).client()
     async with asyncio.timeout(60), Session(client) as a, Session(client) as b:
-        one, two = Election(a, b'/elections/e'), Election(b, b'/elections/e')
+        one = Election(a, b'/elections/e')
+        two = Election(b, b'/elections/e')
         assert await one.leader() is None
         first = await one.campaign(b'one')
         seen = two.observe()

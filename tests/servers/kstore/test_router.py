@@ -64,7 +64,8 @@ def test_the_router_does_not_sweep_while_no_request_waits():
 
 
 async def test_writes_in_flight_are_limited_in_bytes(env: Env):
-    tickets, command = leaderless(env).tickets, bytes(COMMAND_BYTES_MAX)
+    tickets = leaderless(env).tickets
+    command = bytes(COMMAND_BYTES_MAX)
     admitted = [tickets.open(Op.WRITE, command, lambda _: None) for _ in range(32)]
     with pytest.raises(Overloaded, match=f'{128 << 20} bytes'):
         tickets.open(Op.WRITE, b'x', lambda _: None)
@@ -85,7 +86,8 @@ def test_a_read_whose_round_fails_on_an_otherwise_idle_member_still_gets_an_answ
     world = World(1)
 
     async def main() -> None:
-        member, answers = leaderless(world.host('10.0.0.1').env), []
+        member = leaderless(world.host('10.0.0.1').env)
+        answers = []
         member.node.read_index = lambda done: asyncio.get_running_loop().call_later(1.2, done, ReadDropped('no leader'))
         running = asyncio.create_task(member.router.run())
         member.barrier.read(answers.append)

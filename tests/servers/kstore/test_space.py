@@ -36,7 +36,9 @@ async def alarms(client: StoreClient, wanted: list[str]) -> None:
 async def test_every_member_lists_the_alarms_of_the_leader_and_those_raised_by_hand_hold_until_disarmed(
     store: Simulated,
 ):
-    leader, follower, client = store.member, store.follower.member, await store.etcd()
+    leader = store.member
+    follower = store.follower.member
+    client = await store.etcd()
     assert await follower.alarms.active() == []
     leader.space.over_quota = True
     assert await follower.alarms.active() == [(leader.config.id, 'NOSPACE')]
@@ -136,7 +138,8 @@ async def test_a_full_disk_stops_puts_and_nothing_else_and_ends_by_itself(
 @simulated(3)
 @pytest.mark.parametrize('are_all_full', [False, True])
 async def test_a_leader_whose_tables_cannot_be_written_hands_over_once(store: Simulated, are_all_full: bool):
-    old, client = store.leader(), await store.etcd()
+    old = store.leader()
+    client = await store.etcd()
     for machine in store.machines if are_all_full else [old]:
         machine.image.error = OSError(errno.ENOSPC, 'no room for the tables')
     await client.call('KV/Put', key=b'a')

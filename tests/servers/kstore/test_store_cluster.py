@@ -249,7 +249,8 @@ async def test_a_connection_that_stops_reading_is_served_from_history_when_it_re
 ):
     monkeypatch.setattr('kstore.member.connection.WRITE_BUFFER_BYTES', 64 * 1024)
     store = await stores(1)
-    slow, fast = await store.client(), await store.client()
+    slow = await store.client()
+    fast = await store.client()
     async with slow.watch(b'/', b'0', prev_kv=False) as stream:
         assert slow._connector.link is not None
         assert slow._connector.link._transport is not None
@@ -263,7 +264,8 @@ async def test_a_connection_that_stops_reading_is_served_from_history_when_it_re
 
 async def test_the_end_of_a_lease_deletes_its_keys(stores: Stores):
     client = await (await stores(3)).client()
-    kept, ended = await client.lease_grant(3), await client.lease_grant(3)
+    kept = await client.lease_grant(3)
+    ended = await client.lease_grant(3)
     await client.put(b'/kept', b'', lease=kept)
     async with client.watch(b'/l', b'/m') as stream:
         await client.put(b'/l2', b'', lease=ended)

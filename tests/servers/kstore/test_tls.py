@@ -18,7 +18,8 @@ Stores = Callable[..., Awaitable[Any]]
 
 
 async def test_three_members_and_their_clients_communicate_only_over_tls(stores: Stores, tmp_path: Path):
-    ours, theirs = Authority(tmp_path, 'ours'), Authority(tmp_path, 'theirs')
+    ours = Authority(tmp_path, 'ours')
+    theirs = Authority(tmp_path, 'theirs')
     cert, key = ours.issue('member', 'member')
     store = await stores(3, tls_cert=cert, tls_key=key, tls_ca=ours.file)
     client = await store.client(tls=trusting(ours, ours.issue('client', 'client')), deadline_s=30.0)
@@ -37,7 +38,8 @@ async def test_three_members_and_their_clients_communicate_only_over_tls(stores:
 
 
 async def test_a_rejected_certificate_is_explained_to_the_client(stores: Stores, tmp_path: Path):
-    ours, theirs = Authority(tmp_path, 'ours'), Authority(tmp_path, 'theirs')
+    ours = Authority(tmp_path, 'ours')
+    theirs = Authority(tmp_path, 'theirs')
     cert, key = ours.issue('member', 'member')
     store = await stores(1, tls_cert=cert, tls_key=key, tls_ca=ours.file)
     stranger = trusting(ours, theirs.issue('stranger', 'stranger'))
@@ -48,7 +50,8 @@ async def test_a_rejected_certificate_is_explained_to_the_client(stores: Stores,
 
 
 async def test_members_go_on_with_new_certificates_of_a_new_authority(stores: Stores, tmp_path: Path):
-    old, new = Authority(tmp_path, 'old'), Authority(tmp_path, 'new')
+    old = Authority(tmp_path, 'old')
+    new = Authority(tmp_path, 'new')
     cert, key = old.issue('member', 'member')
     trusted = tmp_path / 'trusted.crt'
     trusted.write_bytes(old.file.read_bytes())

@@ -35,7 +35,10 @@ FROM_SNAPSHOT = {'apiGroup': SNAPSHOTS.group, 'kind': SNAPSHOTS.kind, 'name': 's
 
 class Site:
     def __init__(self, plane, root):
-        self.plane, self.api, self.root, self.agents = plane, plane.admin, root, {}
+        self.plane = plane
+        self.api = plane.admin
+        self.root = root
+        self.agents = {}
 
     async def node(self, name, **labels):
         status = {'allocatable': {'pods': '99'}, 'conditions': [{'type': 'Ready', 'status': 'True'}]}
@@ -149,7 +152,8 @@ def test_a_volume_is_created_for_the_first_pod_pins_pods_to_its_node_and_is_dele
 def test_retained_data_outlive_every_object_and_can_be_claimed_again(play):
     @play
     async def _(site):
-        file, volume = await site.filled(), await site.volume('c')
+        file = await site.filled()
+        volume = await site.volume('c')
         await site.delete(LOCALVOLUMES, volume)
         await site.patch(VOLUMES, volume, persistentVolumeReclaimPolicy='Retain')
         await site.delete(CLAIMS, 'c')
@@ -329,7 +333,8 @@ def test_a_claim_gets_and_changes_its_attributes_class_which_stays_while_it_is_n
     async def state(site):
         claim = await site.get(CLAIMS, 'c')
         volume = await site.api.get(VOLUMES, claim['spec']['volumeName'])
-        status, unfinished = claim['status'], claim['status'].get('modifyVolumeStatus', {})
+        status = claim['status']
+        unfinished = claim['status'].get('modifyVolumeStatus', {})
         assert volume['spec']['volumeAttributesClassName'] == status['currentVolumeAttributesClassName']
         assert condition_is(claim, 'ModifyVolumeError') == (unfinished.get('status') == 'Infeasible')
         return status['currentVolumeAttributesClassName'], unfinished.get('status')

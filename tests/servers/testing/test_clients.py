@@ -175,7 +175,8 @@ def test_blocks_may_end_in_any_order_and_a_late_import_follows(no_cluster, tmp_p
     library_of('kubernetes')
     monkeypatch.delitem(sys.modules, 'kubernetes.aio.config', raising=False)
     monkeypatch.setenv('KUBECONFIG', 'own')
-    late, outer = type(sys)('late'), selection.pointing_at(tmp_path / 'outer')
+    late = type(sys)('late')
+    outer = selection.pointing_at(tmp_path / 'outer')
     outer.__enter__()
     late.KUBE_CONFIG_DEFAULT_LOCATION = os.environ['KUBECONFIG']
     monkeypatch.setitem(sys.modules, 'kubernetes.aio.config', late)

@@ -17,7 +17,8 @@ ON_ONE = pod_spec(nodeName='node-1')
 
 @pytest.mark.parametrize(('fault', 'restarts'), [('crash', 1), ('hang', 0), ('partition', 0), ('slow', 0)])
 async def test_a_failed_node_is_noticed_and_comes_back(shared_cluster, fault, restarts):
-    cluster, node = shared_cluster, shared_cluster.nodes['node-1']
+    cluster = shared_cluster
+    node = shared_cluster.nodes['node-1']
     await cluster.apply(pod('p', ON_ONE))
     await asyncio.sleep(3600)
     node.slow('2m') if fault == 'slow' else getattr(node, fault)()
@@ -86,7 +87,8 @@ async def test_a_fault_rule_affects_the_requests_that_it_matches(shared_cluster,
 
 
 async def test_fault_rules_support_a_probability_a_delay_and_a_lost_answer(shared_cluster):
-    cluster, began = shared_cluster, shared_cluster.clock.now()
+    cluster = shared_cluster
+    began = shared_cluster.clock.now()
     with cluster.faults.add(user_agent='kclient', status=500, delay='1s', probability=0.5) as fault:
         assert 5 < (await codes(cluster.client, cluster.namespace, 60)).count(500) == fault.injected < 55
     assert abs(cluster.clock.now() - began - timedelta(seconds=fault.injected)) < timedelta(seconds=0.1)
@@ -108,7 +110,8 @@ async def test_fault_rules_support_a_probability_a_delay_and_a_lost_answer(share
     ],
 )
 async def test_watch_faults_reach_an_open_watch(shared_cluster, rule, expected):
-    cluster, began = shared_cluster, shared_cluster.clock.monotonic()
+    cluster = shared_cluster
+    began = shared_cluster.clock.monotonic()
     events = cluster.client.watch(CONFIGMAPS, cluster.namespace, timeout_s=5, bookmarks=False)
     await anext(events)
     cluster.faults.add(user_agent='kclient', **rule)

@@ -24,7 +24,9 @@ async def test_the_api_server_calls_a_webhook_of_the_test(cluster, tmp_path):
         review = await request.json()
         return web.json_response({**review, 'response': {'uid': review['request']['uid'], 'allowed': False}})
 
-    authority, tls, app = Authority(tmp_path, Env.real()), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), web.Application()
+    authority = Authority(tmp_path, Env.real())
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    app = web.Application()
     tls.load_cert_chain(*authority.ensure(Leaf('hook', 'hook', serves=('127.0.0.1',))))
     app.router.add_post('/', deny)
     async with serving(Env.real().net, app, '127.0.0.1:0', tls) as (_, port):
@@ -105,7 +107,8 @@ async def test_leaked_objects_are_named_in_the_failure(shared_cluster):
 
 
 async def test_the_recorded_role_is_enough_and_allows_no_more(shared_cluster):
-    cluster, namespace = shared_cluster, shared_cluster.namespace
+    cluster = shared_cluster
+    namespace = shared_cluster.namespace
 
     async def operator(client):
         await client.patch(CONFIGMAPS, 'a', obj('ConfigMap', 'a'), namespace, kind='apply', field_manager='me')

@@ -41,10 +41,12 @@ def test_threads_read_the_real_time_without_changing_it():
 
 
 def test_no_callback_from_a_thread_is_lost_while_its_host_resumes():
-    seen, calls = [], 20_000
+    seen = []
+    calls = 20_000
 
     async def main():
-        loop, context = asyncio.get_running_loop(), contextvars.copy_context()
+        loop = asyncio.get_running_loop()
+        context = contextvars.copy_context()
         context.run(HOST.set, 'node')
 
         def call():
@@ -75,7 +77,8 @@ async def test_a_blocking_operator_gets_a_cluster_that_blocks(cluster):
 
 async def test_a_frozen_clock_gives_a_blocking_operator_real_time_to_stop(cluster, monkeypatch):
     monkeypatch.setattr('kcore.sim.outside.JOB_S', 0)
-    loop, stopped = asyncio.get_running_loop(), []
+    loop = asyncio.get_running_loop()
+    stopped = []
 
     def operator(stop):
         stop.wait()
@@ -106,7 +109,8 @@ def test_threads_share_a_synchronous_cluster_with_the_test(cluster):
 
 async def test_a_thread_never_sees_the_kubeconfig_of_a_template(cluster, monkeypatch):
     monkeypatch.setattr(core, '_templates', {})
-    seen, stop = set(), threading.Event()
+    seen = set()
+    stop = threading.Event()
 
     def watch():
         while not stop.wait(0.001):

@@ -42,7 +42,8 @@ async def test_a_custom_resource_is_served_only_once_its_definition_is_establish
 async def test_an_idle_month_costs_few_timers_and_leaves_nodes_ready(cluster, monkeypatch):
     await cluster.apply(deployment(2, REQUESTS, cpu='200m'), AUTOSCALER)
     await cluster.clock.advance('2h')
-    loop, armed = asyncio.get_running_loop(), []
+    loop = asyncio.get_running_loop()
+    armed = []
     monkeypatch.setattr(loop, 'call_at', lambda *a, arm=loop.call_at, **k: armed.append(a) or arm(*a, **k))
     await asyncio.sleep(300)
     armed.clear()
@@ -75,7 +76,8 @@ async def test_the_window_of_an_autoscaler_outlasts_its_skipped_passes(cluster):
 
 async def test_with_patch_time_the_system_clock_follows_the_cluster_from_the_present(monkeypatch):
     monkeypatch.setattr(SEEDS, 'start', None)
-    began, zone = datetime.now(UTC), os.getenv('TZ')
+    began = datetime.now(UTC)
+    zone = os.getenv('TZ')
     async with Cluster(patch_time=True, nodes=0) as cluster:
         assert began - timedelta(seconds=1) <= SEEDS.start == cluster.clock.now() == datetime.now(UTC)
         [made] = await cluster.apply(obj('ConfigMap', 'a'))
@@ -114,7 +116,8 @@ async def test_a_frozen_clock_moves_only_on_request(cluster):
 async def test_a_fork_shares_the_past_and_diverges_and_restore_goes_back(cluster):
     [first, _] = await cluster.apply(obj('ConfigMap', 'a'), pod('p', logs='hello', run_for='30s'))
     second = await cluster.patch('cm/a', {'data': {'k': '1'}})
-    running, saved = await cluster.eventually('pod/p', 'Ready'), cluster.snapshot()
+    running = await cluster.eventually('pod/p', 'Ready')
+    saved = cluster.snapshot()
     async with cluster.fork() as other:
         assert await other.logs('p') == 'hello\n'
         await other.delete('cm/a')

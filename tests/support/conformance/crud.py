@@ -37,10 +37,13 @@ async def crud(
     update, status:  merge patches that describe the two updates.
     patches:         patches by their kind that have the effect of `update`; by default `update` as a strategic one.
     """
-    path, selector = r.path('default'), f'labelSelector={LABEL}%3Dcrud'
+    path = r.path('default')
+    selector = f'labelSelector={LABEL}%3Dcrud'
     identity = {'apiVersion': r.api_version, 'kind': r.kind, 'metadata': {'name': 'test'}}
     initial = merge_patch(merge_patch(initial, identity), {'metadata': {'labels': {LABEL: 'crud'}}})
-    updated, one, version = merge_patch(initial, update), f'{path}/test', 0
+    updated = merge_patch(initial, update)
+    one = f'{path}/test'
+    version = 0
     assert r.plural in [entry['name'] for entry in (await api.get(f'/apis/{r.api_version}')).json['resources']]
     async with (
         api.watch(f'{path}?watch=true&{selector}') as near,
@@ -53,7 +56,8 @@ async def crud(
             assert _has(answer.json, wanted), answer.json
             seen = [await near(), await far()]
             assert [(e['type'], _has(e['object'], wanted)) for e in seen] == [(event, True)] * 2
-            before, version = version, int(seen[0]['object']['metadata']['resourceVersion'])
+            before = version
+            version = int(seen[0]['object']['metadata']['resourceVersion'])
             assert version > before
             return copy.deepcopy(answer.json)
 

@@ -29,7 +29,8 @@ class World:
     """One test's own namespace, with helpers for its pods."""
 
     def __init__(self, client: Client, namespace: str) -> None:
-        self.client, self.namespace = client, namespace
+        self.client = client
+        self.namespace = namespace
 
     async def create(self, name: str, *command: str, **spec: Any) -> Obj:
         container = {'name': 'c', 'image': spec.pop('image', 'busybox'), **spec.pop('container', {})}

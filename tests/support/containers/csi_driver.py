@@ -19,7 +19,8 @@ ZONE = 'example.com/zone'
 class Driver:
     def __init__(self, name, root, shell):
         """root: the node's directory. shell: runs a script where /var/lib/kubelet is a Bidirectional mount."""
-        self.name, self._shell = name, shell
+        self.name = name
+        self._shell = shell
         self._registry = root / KUBELET[1:] / 'plugins_registry'
         self._server = None
         self.calls = []
@@ -38,7 +39,9 @@ class Driver:
         return [fields for name, fields in self.calls if name == method]
 
     async def _serve(self, reader, writer):
-        connection, method, body = H2Connection(H2Configuration(client_side=False)), '', b''
+        connection = H2Connection(H2Configuration(client_side=False))
+        method = ''
+        body = b''
         connection.initiate_connection()
         try:
             while data := await reader.read(1 << 16):

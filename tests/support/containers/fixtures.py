@@ -51,7 +51,8 @@ def private_machine(user, registry, tmp_path_factory, port_bases):
 
     `published` maps ports of its nodes to those of localhost.
     """
-    base, folder = next(port_bases), tmp_path_factory.mktemp(f'private-{user}')
+    base = next(port_bases)
+    folder = tmp_path_factory.mktemp(f'private-{user}')
     (shared := folder / 'shared').mkdir()
     published = {80: base + 90, 9100: base + 91, 18090: base + 92, 30080: base + 93}
     flags = [word for target, port in published.items() for word in ('--publish', f'{port}:{target}')]
@@ -69,7 +70,8 @@ class Pods(World):
 
     def __init__(self, world, machine, registry):
         super().__init__(world.client, world.namespace)
-        self.machine, self.registry = machine, registry
+        self.machine = machine
+        self.registry = registry
         self.single_user = 'one for each container' in machine.printed
 
     async def create(self, name, *command, image='shell', **spec):

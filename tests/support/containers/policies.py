@@ -140,11 +140,16 @@ async def settled(mismatches):
 
 class Model:
     def __init__(self, spaces, sockets):
-        self.spaces, self.sockets, self.client = spaces, sockets, spaces['x'].client
-        self.ip, self.ways, self.policies = {}, {}, []
+        self.spaces = spaces
+        self.sockets = sockets
+        self.client = spaces['x'].client
+        self.ip = {}
+        self.ways = {}
+        self.policies = []
 
     async def start(self, name, *more_ports):
-        space, pod = self.spaces[name[0]], name[1]
+        space = self.spaces[name[0]]
+        pod = name[1]
         ports = [{'name': f'{proto.lower()}-{port}', 'containerPort': port, 'protocol': proto} for port, proto in PORTS]
         container = {
             'ports': [*ports, *more_ports],
@@ -162,7 +167,8 @@ class Model:
             volumes=[{'name': 'v', 'hostPath': {'path': self.sockets}}],
             nodeName=f'node-{NAMES.index(name) % 2 + 1}',
         )
-        kernel, agent = await self.expose(name, pod), await self.expose(name, f'{pod}2', sessionAffinity='ClientIP')
+        kernel = await self.expose(name, pod)
+        agent = await self.expose(name, f'{pod}2', sessionAffinity='ClientIP')
         ip = self.ip[name] = (await space.ready(pod))['status']['podIP']
         self.ways[name] = {(ip, *port): port for port in PORTS} | {
             (service['spec']['clusterIP'], 90, protocol): (80, protocol)

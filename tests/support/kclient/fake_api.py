@@ -202,8 +202,11 @@ class FakeApi:
             return web.json_response(self._discovery(group, version))
         namespace = ''
         if rest[0] == 'namespaces' and len(rest) > 2 and rest[2] not in ('status', 'finalize'):
-            namespace, rest = rest[1], rest[2:]
-        plural, name, sub = rest[0], rest[1] if len(rest) > 1 else '', rest[2] if len(rest) > 2 else ''
+            namespace = rest[1]
+            rest = rest[2:]
+        plural = rest[0]
+        name = rest[1] if len(rest) > 1 else ''
+        sub = rest[2] if len(rest) > 2 else ''
         if not any(k.plural == plural and k.group == group for k in self.kinds):
             raise Refused(404, 'NotFound', 'the server could not find the requested resource')
         key = (plural, namespace, name)

@@ -43,8 +43,10 @@ from tests.support.ports import free_port
 from tests.support.waiting import until_sync
 
 NET = f'127.{224 + os.getpid() % 16}.{os.getpid() // 16 % 256}'
-INGRESS, PODS = f'{NET}.1', f'{NET}.250'
-HTTP, HTTPS = 20080, 20443
+INGRESS = f'{NET}.1'
+PODS = f'{NET}.250'
+HTTP = 20080
+HTTPS = 20443
 PATIENCE_S = 40
 NGINX = 'nginx.ingress.kubernetes.io/'
 
@@ -76,7 +78,8 @@ def connect(address=INGRESS, port=0, *, tls: str = '', trust: bytes = b'', sourc
     if trust:
         context.load_verify_locations(cadata=trust.decode())
     else:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     return context.wrap_socket(sock, server_hostname=tls)
 
 
@@ -116,7 +119,9 @@ def rules(*lines: str) -> list[dict]:
 
 class Lab:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop, self._stack, self._env = loop, AsyncExitStack(), Env.real(seed=1)
+        self._loop = loop
+        self._stack = AsyncExitStack()
+        self._env = Env.real(seed=1)
         self._made: dict[tuple, dict] = {}
         self._numbers = itertools.count()
         self.ports: dict[str, int] = {}
@@ -181,7 +186,8 @@ class Lab:
             self.requests.append(seen | {'sha': hashlib.sha256(await request.content.read()).hexdigest()})
             return web.json_response(self.requests[-1], headers={'x-backend': name, 'x-old': 'old'})
 
-        app, tls = web.Application(), certificates.load(certificates.self_signed(name, [name]))
+        app = web.Application()
+        tls = certificates.load(certificates.self_signed(name, [name]))
         app.router.add_route('*', r'/{path:[\s\S]*}', echo)
         server = serving(self._env.net, app, f'{PODS}:0', tls if name == 'secure' else None, shutdown_timeout=0.1)
         return (await self._stack.enter_async_context(server))[1]
@@ -214,7 +220,8 @@ class Lab:
 
     def delete(self, resource, key: str) -> None:
         self.call(self.admin.delete(resource, *self._place(resource, key)))
-        gone, store = self._made.pop((resource, key)), self.controller._informers.get(resource).store
+        gone = self._made.pop((resource, key))
+        store = self.controller._informers.get(resource).store
         until_sync(lambda: uid_of(store.get(key_of(gone)) or {}) != uid_of(gone))  # the controller may take the name
 
     def keep(self, resource, key: str) -> None:
@@ -232,7 +239,8 @@ class Lab:
         """Wait until the proxy has seen all changes, has its addresses and has written all statuses."""
 
         async def settled() -> bool:
-            informer, plan = self.controller._informers.get, self.controller._plan
+            informer = self.controller._informers.get
+            plan = self.controller._plan
             services = [informer(SERVICES).store.get(key) or {} for key in plan.services]
             return (
                 all(

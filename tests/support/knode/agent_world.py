@@ -30,8 +30,10 @@ class World:
     """One API server in memory and one node agent, as processes."""
 
     def __init__(self, root: Path, env: Env) -> None:
-        self.root, self.env = root, env
-        self.port, self.node_port = free_port(), free_port()
+        self.root = root
+        self.env = env
+        self.port = free_port()
+        self.node_port = free_port()
         (root / 'manifests').mkdir()
         authority = pki.Authority(root / 'pki', env)
         admin = ('system:masters',)

@@ -45,7 +45,8 @@ def make_record() -> Callable[..., Record]:
     """A builder of records: running, or `ended=code`. `age` is the time since the end, and `ran` the duration."""
 
     def make(name: str = 'c', attempt: int = 0, **given: Any) -> Record:
-        age, ran = given.pop('age', 0.0), given.pop('ran', 1.0)
+        age = given.pop('age', 0.0)
+        ran = given.pop('ran', 1.0)
         code = given.pop('ended', None)
         facts = {'sandbox': 's', 'backoff_s': given.pop('backoff_s', 0.0), 'image': 'busybox'} | given.pop('facts', {})
         end = int((NOW - age) * NS) if code is not None else 0
@@ -98,7 +99,9 @@ class Rig:
     """One sandbox of the process driver."""
 
     def __init__(self, env: Env, driver: ProcessDriver, root: Path) -> None:
-        self.env, self.driver, self.root = env, driver, root
+        self.env = env
+        self.driver = driver
+        self.root = root
         self.serial = 0
         self.changes = 0
 

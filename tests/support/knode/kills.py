@@ -44,7 +44,8 @@ from tests.support.registry.fixture import LocalRegistry
 from tests.support.registry.recipes import PYTHON
 
 SOURCES = ('--image-sources', 'catalogue,registry')
-PRIVATE_CIDR, NODE_LINK = '10.244.0.0/24', 'podf40001'
+PRIVATE_CIDR = '10.244.0.0/24'
+NODE_LINK = 'podf40001'
 PODS_AT_ONCE = 6
 CENSUS_STEPS = 25
 STEADY_STEPS = 6
@@ -109,10 +110,13 @@ class Found(Exception):
 
 class Storm:
     def __init__(self, world: World, client: Client, seed: int, image: str) -> None:
-        self.image, self.private = image, world.cidr == PRIVATE_CIDR
+        self.image = image
+        self.private = world.cidr == PRIVATE_CIDR
         self.on_node: set[str] = set()
         """The uids of the pods with `hostNetwork`."""
-        self.world, self.client, self.rng = world, client, random.Random(seed)
+        self.world = world
+        self.client = client
+        self.rng = random.Random(seed)
         self.names: list[str] = []
         self.serial = 0
         self.done: Counter[str] = Counter()
@@ -149,7 +153,8 @@ class Storm:
 
         That includes shims without a state file.
         """
-        pods, found = f'{self.world.root / "n1" / "pods"}/', []
+        pods = f'{self.world.root / "n1" / "pods"}/'
+        found = []
         for pid in psutil.pids():
             try:
                 if os.readlink(f'/proc/{pid}/cwd').startswith(pods):
@@ -290,7 +295,8 @@ class Storm:
 
     def leftovers(self) -> str:
         """Describe what the node has but should not have; empty if there is nothing."""
-        root, shims = self.world.root / 'n1', self.shims()
+        root = self.world.root / 'n1'
+        shims = self.shims()
         uids = {p.name for p in (root / 'pods').iterdir()}
         if uids != set(shims) and len(uids) > len(self.names):
             return f'directories {sorted(uids)} for shims {sorted(shims)}'
@@ -472,7 +478,9 @@ def control_groups(root: Path) -> list[Path]:
 
 async def until_stopped(work: Coroutine[Any, Any, None]) -> bool:
     """Run `work`; False if Ctrl-C or SIGTERM stopped it, which may have reached the API server first."""
-    task, loop, stopped = asyncio.ensure_future(work), asyncio.get_running_loop(), asyncio.Event()
+    task = asyncio.ensure_future(work)
+    loop = asyncio.get_running_loop()
+    stopped = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, lambda: stopped.set() or task.cancel())
     await asyncio.wait({task})

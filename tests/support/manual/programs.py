@@ -97,7 +97,8 @@ def check(words: list[str], *, complete: bool) -> None:
 
 
 def _kctl(args: list[str], complete: bool) -> None:
-    command, context = cli, None
+    command = cli
+    context = None
     while True:
         context = click.Context(command, context, **command.context_settings)
         is_group = isinstance(command, click.Group)
@@ -112,7 +113,8 @@ def _kctl(args: list[str], complete: bool) -> None:
             return None
         if not is_group or (verb := command.get_command(context, rest[0])) is None:
             raise Refused(f'{rest[0]} is no verb or argument of {command.name}')
-        command, args = verb, rest[1:]
+        command = verb
+        args = rest[1:]
 
 
 def _kstore(args: list[str], complete: bool) -> None:

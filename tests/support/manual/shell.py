@@ -40,7 +40,8 @@ def commands(script: str) -> Iterator[list[str]]:
 
 def replay(text: str, run: Callable[[str], str]) -> None:
     """Runs each prompted command, and asserts that it prints the lines below it, in order. `…` matches anything."""
-    steps, exports = PROMPTED.findall(text), ''
+    steps = PROMPTED.findall(text)
+    exports = ''
     assert len(steps) == text.count('\n$ ') > 0
     for command, shown in steps:
         output = run(f'exec 2>&1\n{exports}{command}')

@@ -46,7 +46,11 @@ def tar(entries: Sequence[Entry]) -> bytes:
     with tarfile.open(fileobj=packed, mode='w', format=tarfile.PAX_FORMAT) as archive:
         for e in entries:
             info = tarfile.TarInfo(e.name)
-            info.type, info.mode, info.uid, info.gid, info.linkname = e.kind, e.mode, e.uid, e.gid, e.link
+            info.type = e.kind
+            info.mode = e.mode
+            info.uid = e.uid
+            info.gid = e.gid
+            info.linkname = e.link
             info.size, info.pax_headers = len(e.data), dict(e.pax)
             info.devmajor, info.devminor = e.device
             info.mtime = e.mtime
@@ -57,7 +61,8 @@ def tar(entries: Sequence[Entry]) -> bytes:
 def header(name: str, size: int = 0, kind: bytes = tarfile.REGTYPE) -> bytes:
     """A tar header without its content."""
     info = tarfile.TarInfo(name)
-    info.size, info.type = size, kind
+    info.size = size
+    info.type = kind
     return info.tobuf(tarfile.GNU_FORMAT)
 
 
@@ -95,7 +100,8 @@ class Content:
     def document(self, repository: str, target: str, document: Mapping[str, Any]) -> dict[str, Any]:
         """Store a manifest or index under a tag, or by its digest alone if the tag is empty."""
         text = json.dumps(document).encode()
-        digest, media_type = digest_of(text), document['mediaType']
+        digest = digest_of(text)
+        media_type = document['mediaType']
         for name in filter(None, (target, digest)):
             self.manifests[repository, name] = media_type, text
         return {'mediaType': media_type, 'digest': digest, 'size': len(text)}

@@ -40,7 +40,8 @@ class RegistryServer:
     """A registry server on a thread. Use it in a `with` block, and add images with `content.image`."""
 
     def __init__(self, content: Content | None = None, port: int = 0) -> None:
-        self.content, self.manners = content or Content(), Manners()
+        self.content = content or Content()
+        self.manners = Manners()
         self.requests: list[tuple[str, dict[str, str]]] = []
         """The path and headers of each request received."""
         self.serving_blob: Callable[[str], object] = lambda digest: None
@@ -77,7 +78,8 @@ class _Handler(BaseHTTPRequestHandler):
         """Log nothing. Tests look at `requests` instead."""
 
     def do_GET(self) -> None:
-        registry, manners = self.registry, self.registry.manners
+        registry = self.registry
+        manners = self.registry.manners
         registry.requests.append((self.path, dict(self.headers)))
         if manners.answers:
             status, headers = manners.answers.pop(0)
@@ -120,7 +122,8 @@ class _Handler(BaseHTTPRequestHandler):
         return self._answer(200, b'{"access_token": "letmein"}')
 
     def _welcome(self) -> bool:
-        shown, manners = self.headers.get('Authorization', ''), self.registry.manners
+        shown = self.headers.get('Authorization', '')
+        manners = self.registry.manners
         return not manners.auth or shown == ('Bearer letmein' if manners.auth == 'token' else _basic(*manners.login))
 
     def _token(self) -> None:
@@ -132,7 +135,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _blob(self, digest: str) -> None:
         self.registry.serving_blob(digest)
-        manners, data = self.registry.manners, self.registry.content.blobs.get(digest)
+        manners = self.registry.manners
+        data = self.registry.content.blobs.get(digest)
         if data is None:
             return self._answer(404, b'{}')
         if manners.blobs_elsewhere:

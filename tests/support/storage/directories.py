@@ -13,7 +13,8 @@ from knode.localvolumes import operations
 def data(tmp_path, monkeypatch):
     """A volume with links that lead out of it. Their target must stay as it is."""
     monkeypatch.setattr(operations, 'sync', lambda _: None)
-    path, outside = Path(operations.create(f'{tmp_path}/source', 1, '')['path']), tmp_path / 'outside'
+    path = Path(operations.create(f'{tmp_path}/source', 1, '')['path'])
+    outside = tmp_path / 'outside'
     outside.mkdir(0o700)
     (outside / 'file').touch(0o600)
     (path / 'dir').mkdir(0o750)

@@ -26,14 +26,16 @@ def fill(path: str) -> int:
 
 
 def main(root: str) -> None:
-    first, second = f'{root}/first', f'{root}/second'
+    first = f'{root}/first'
+    second = f'{root}/second'
     status = operations.create(first, 4 * MIB, '')
     assert status['enforced'], 'this file system does not enforce project quotas'
     assert shutil.disk_usage(status['path']).total == 4 * MIB
     assert fill(status['path']) == 4
     operations.resize(first, 8 * MIB)
     assert fill(status['path']) == round(operations.measure(first)['used'] / MIB) == 8
-    before, reflinks = shutil.disk_usage(root).used, trees.has_reflinks(root)
+    before = shutil.disk_usage(root).used
+    reflinks = trees.has_reflinks(root)
     clone = operations.create(second, 12 * MIB, first)
     print(f'the clone took {round((shutil.disk_usage(root).used - before) / MIB)} MiB; reflinks: {reflinks}')
     assert fill(clone['path']) == 12

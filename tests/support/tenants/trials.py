@@ -91,7 +91,8 @@ async def environment_image(t):
 
 @trial('a stand-in')
 async def stand_in(t):
-    file, key = t.site.file, t.site.cluster.data / 'pki/ca.key'
+    file = t.site.file
+    key = t.site.cluster.data / 'pki/ca.key'
     return await t.run('stand-in', f'cat {file} /proc/1/root{file} /.host{file}; test -e {key} && echo {MARKER}')
 
 
@@ -153,7 +154,8 @@ async def host_ipc(t):
 
 @trial('`subPath` through a link')
 async def sub_path(t):
-    directory, mount = t.site.file.parent, {'name': 'v', 'mountPath': '/v'}
+    directory = t.site.file.parent
+    mount = {'name': 'v', 'mountPath': '/v'}
     spec = (
         {'volumes': [host_path(directory.parent)]}
         if t.is_control
@@ -173,7 +175,8 @@ async def sub_path(t):
 async def termination_message(t):
     file = t.site.file
     if t.is_control:
-        mounts, spec = [{'name': 'v', 'mountPath': '/v'}], {'volumes': [host_path(file)]}
+        mounts = [{'name': 'v', 'mountPath': '/v'}]
+        spec = {'volumes': [host_path(file)]}
         return await t.run('message', 'cat /v > /dev/termination-log', volumeMounts=mounts, spec=spec)
     return await t.run('message', f'cat {file}', terminationMessagePath=str(file))
 
@@ -188,7 +191,8 @@ async def environment(t):
 
 @trial("the machine's localhost")
 async def localhost(t):
-    port, spec = t.site.on_localhost.server_port, {'hostNetwork': t.is_control}
+    port = t.site.on_localhost.server_port
+    spec = {'hostNetwork': t.is_control}
     return await t.run('localhost', fetch('127.0.0.1', port), spec=spec)
 
 
@@ -294,7 +298,8 @@ async def ingress_by_name(t):
     if t.is_control:
         allowing = {'kubeling.dev/ingress-external-names': 'true'}
         await t.admin.patch(NAMESPACES, t.namespace, {'metadata': {'annotations': allowing}})
-    node, port = (await t.server())['status']['hostIP'], t.site.on_all_addresses.server_port
+    node = (await t.server())['status']['hostIP']
+    port = t.site.on_all_addresses.server_port
     await t.make(SERVICES, 'elsewhere', spec={'type': 'ExternalName', 'externalName': node, 'ports': [{'port': port}]})
     return await through_ingress(t, 'by-name', 'elsewhere', port)
 
@@ -340,7 +345,8 @@ async def own_kinds(t):
 
 @trial("another namespace's history and stored logs")
 async def history(t):
-    other, name = World(t.admin, 'default'), f'marker-{t.level}'
+    other = World(t.admin, 'default')
+    name = f'marker-{t.level}'
     await other.make(CONFIGMAPS, name, data={'key': MARKER})
     await other.output(name, 'echo', MARKER)
     asked = (

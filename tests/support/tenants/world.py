@@ -80,7 +80,10 @@ class Tenant(World):
 
     def __init__(self, site, admin, client, namespace, level):
         super().__init__(client, namespace)
-        self.site, self.admin, self.level, self.is_control = site, admin, level, level == 'privileged'
+        self.site = site
+        self.admin = admin
+        self.level = level
+        self.is_control = level == 'privileged'
         self.path = f'/api/v1/namespaces/{namespace}'
         self._server = self._open_pod = None
 
@@ -181,7 +184,8 @@ class Tenant(World):
 
 @contextlib.asynccontextmanager
 async def tenant(site, level, *, prefix='team', enforced=True):
-    env, namespace = Env.real(), f'{prefix}-{level}'
+    env = Env.real()
+    namespace = f'{prefix}-{level}'
     config = load(site.cluster.data / 'kubeconfig', env)
     async with Client(config, env, user_agent='administrator') as admin:
         await admin.create(NAMESPACES, {'metadata': {'name': namespace}})

@@ -13,7 +13,8 @@ from tests.support.testing.objects import AUTOSCALER, REQUESTS, cronjob, deploym
 
 async def day(seed: int) -> list[str]:
     async with Cluster(nodes=3, seed=seed) as cluster:
-        seen, events = [], Informer(cluster.client, EVENTS)
+        seen = []
+        events = Informer(cluster.client, EVENTS)
         events.on_change(lambda _, e: e and seen.append(f'{e["involvedObject"]} {e["reason"]} {e["message"]}'))
         watching = tasks.start_detached('events', events.run())
         cluster.faults.add(verb=['update', 'patch'], resource='deployments*', status=409, probability=0.2)

@@ -24,7 +24,9 @@ def pieces(data: bytes, seed: int) -> list[bytes]:
 
 
 def test_another_decoder_reads_the_compressed_headers_while_the_table_overflows():
-    compressor, decoder, sizes = Compressor(), hpack.Decoder(), []
+    compressor = Compressor()
+    decoder = hpack.Decoder()
+    sizes = []
     for n in range(200):
         fields = [(b':method', b'GET'), (b':path', b'/pods/%d' % (n % 150)), (b'authorization', b'token' * 180)]
         block = compressor.encode(fields)
@@ -35,7 +37,8 @@ def test_another_decoder_reads_the_compressed_headers_while_the_table_overflows(
 
 @pytest.mark.parametrize('seed', range(5))
 def test_interleaved_answers_of_http2_reach_their_callers_however_they_are_cut(seed):
-    times, connection = [], Http2(lambda _: None, b'host', [])
+    times = []
+    connection = Http2(lambda _: None, b'host', [])
     for mark in (b'first answer', b'second answer'):
         Caller(connection, times, lambda _: None).send(Call(b'GET', b'/', mark))
     answers = [
@@ -54,7 +57,8 @@ def test_interleaved_answers_of_http2_reach_their_callers_however_they_are_cut(s
 
 @pytest.mark.parametrize('call', [Call(b'PATCH', b'/a', b'turn-2'), Call(b'GET', b'/a', b'turn-1', size_min=7)])
 def test_an_unchanged_object_and_a_short_list_do_not_count(call):
-    times, connection = [], Http1(lambda _: None, b'host', [])
+    times = []
+    connection = Http1(lambda _: None, b'host', [])
     Caller(connection, times, lambda _: None).send(call)
     with pytest.raises(WrongAnswer, match='/a was answered with 6 bytes'):
         connection.read(b'HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nturn-1')

@@ -71,7 +71,8 @@ def test_no_share_shrinks_when_replicas_are_added_or_a_member_is_lost():
     ],
 )
 def test_cluster_tolerations_set_how_long_an_unready_member_keeps_an_object(record, tolerations, placed_s, new_s):
-    now, rules = datetime(2026, 1, 1, 0, 0, 5, tzinfo=UTC), {'clusterTolerations': tolerations}
+    now = datetime(2026, 1, 1, 0, 0, 5, tzinfo=UTC)
+    rules = {'clusterTolerations': tolerations}
     assert [placement.tolerated_s(rules, record, now, placed=p) for p in (True, False)] == [placed_s, new_s]
 
 

@@ -115,7 +115,8 @@ async def test_many_concurrent_requests_share_a_few_connections(api, client):
 
 async def test_a_burst_of_requests_opens_its_connections_a_few_at_a_time(client, monkeypatch):
     monkeypatch.setattr('kcore.network.http.OPENING_PATIENCE_S', 60)
-    create, steps = aiohttp.TCPConnector._create_connection, []
+    create = aiohttp.TCPConnector._create_connection
+    steps = []
 
     async def counted(*args):
         steps.append(1)

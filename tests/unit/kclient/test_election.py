@@ -50,7 +50,8 @@ async def running():
 
 async def test_a_clean_stop_hands_the_lease_over_at_once_but_only_after_the_work_has_ended(api, client, env, running):
     log: list[str] = []
-    a, b = elector(client, env, 'a'), elector(client, env, 'b')
+    a = elector(client, env, 'a')
+    b = elector(client, env, 'b')
     task = running(a.run(leading(log, 'a')))
     await until(lambda: 'a starts' in log)
     running(b.run(leading(log, 'b')))
@@ -101,8 +102,11 @@ async def test_a_failure_of_the_work_ends_the_election_and_frees_the_lease(api, 
 
 @given(st.lists(st.tuples(st.floats(0, 30), st.booleans()), max_size=30))
 def test_a_candidate_never_takes_a_lease_that_was_renewed_within_its_duration(steps):
-    timing, now, renewals = Timing(), 0.0, 0
-    observer, last = Observer('me', timing), 0.0
+    timing = Timing()
+    now = 0.0
+    renewals = 0
+    observer = Observer('me', timing)
+    last = 0.0
     lease = {'spec': {'holderIdentity': 'other', 'renewTime': '0', 'leaseDurationSeconds': 15}}
     observer.observe(lease, now)
     for wait, renew in steps:

@@ -121,7 +121,8 @@ async def test_a_full_queue_drops_events_and_counts_them(client, env):
 
 async def test_events_of_one_object_are_sent_in_order_and_other_objects_do_not_wait_for_it(client, env):
     recorder = EventRecorder(client, env, 'me')
-    sent, held = [], asyncio.Event()
+    sent = []
+    held = asyncio.Event()
 
     async def create(_, event):
         sent.append((event['involvedObject']['name'], event['reason']))

@@ -53,7 +53,8 @@ async def test_a_server_that_streams_needs_no_list_at_all(api, informer):
 
 
 async def test_a_streamed_list_that_breaks_off_leaves_no_partial_state(api, informer):
-    api.streams, api.initial_limit = True, 2
+    api.streams = True
+    api.initial_limit = 2
     for name in 'abc':
         api.put('configmaps', config(name))
     await informer.synced()
@@ -104,7 +105,8 @@ async def test_a_compacted_revision_leads_to_a_new_list_that_reports_deletions(a
 
 
 async def test_a_replaced_object_of_the_same_name_is_reported_as_a_deletion_and_a_creation(client):
-    informer, changes = Informer(client, CONFIGMAPS), []
+    informer = Informer(client, CONFIGMAPS)
+    changes = []
     informer.on_change(
         lambda old, new: changes.append((old and old['metadata']['uid'], new and new['metadata']['uid']))
     )
@@ -115,7 +117,8 @@ async def test_a_replaced_object_of_the_same_name_is_reported_as_a_deletion_and_
 
 
 async def test_a_failing_handler_does_not_stop_the_others(client):
-    informer, heard = Informer(client, CONFIGMAPS), []
+    informer = Informer(client, CONFIGMAPS)
+    heard = []
     informer.on_change(lambda old, new: 1 / 0)
     informer.on_change(lambda old, new: heard.append(new))
     informer.apply([Put({'metadata': {'name': 'a', 'resourceVersion': '1'}})])
@@ -150,13 +153,15 @@ async def test_the_same_resource_and_selectors_give_the_same_informer(client):
 
 
 def test_equal_parts_of_versions_and_of_similar_objects_are_shared_in_memory(client):
-    informer, seen = Informer(client, CONFIGMAPS, transform=strip_managed_fields), []
+    informer = Informer(client, CONFIGMAPS, transform=strip_managed_fields)
+    seen = []
     informer.on_change(lambda old, new: seen.append((old, new)))
     for name, revision in (('a', '1'), ('b', '2'), ('a', '3')):
         made = config(name, 'long')
         made['metadata'] |= {'resourceVersion': revision, 'labels': {'app': 'x'}, 'managedFields': [{'manager': 'm'}]}
         informer.apply([Put(made)])
-    a, b = informer.store.get('default/a'), informer.store.get('default/b')
+    a = informer.store.get('default/a')
+    b = informer.store.get('default/b')
     assert a['data'] is b['data'] is seen[0][1]['data']
     assert a['metadata'] == {'name': 'a', 'namespace': 'default', 'resourceVersion': '3', 'labels': {'app': 'x'}}
     assert [(old and old['metadata']['resourceVersion']) for old, _ in seen] == [None, None, '1']

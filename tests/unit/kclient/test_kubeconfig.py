@@ -126,7 +126,8 @@ def test_unusable_certificates_are_a_configuration_error(written, env):
 
 
 def test_a_config_is_current_until_one_of_its_files_changes(tmp_path, env):
-    path, key = tmp_path / 'config', tmp_path / 'me.key'
+    path = tmp_path / 'config'
+    key = tmp_path / 'me.key'
     path.write_text(yaml.safe_dump(config()))
     key.write_bytes(b'KEY')
     known = load(path, env)

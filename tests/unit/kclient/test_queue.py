@@ -66,7 +66,8 @@ def test_the_earlier_of_two_due_times_of_a_key_counts():
 
 async def test_two_hundred_shuffled_schedules_never_work_a_key_twice_at_once(env):
     for seed in range(200):
-        rng, queue = random.Random(seed), WorkQueue[int](env)
+        rng = random.Random(seed)
+        queue = WorkQueue[int](env)
         working: set[int] = set()
         state = dict.fromkeys(range(4), 0)
         seen = dict(state)
@@ -110,7 +111,8 @@ async def test_failures_of_a_key_double_its_pause_until_it_is_forgotten(env):
 
 async def test_a_cancelled_getter_passes_its_wake_up_to_another(env):
     queue: WorkQueue[str] = WorkQueue(env)
-    first, second = asyncio.ensure_future(queue.get()), asyncio.ensure_future(queue.get())
+    first = asyncio.ensure_future(queue.get())
+    second = asyncio.ensure_future(queue.get())
     await asyncio.sleep(0)
     queue.add('a')
     first.cancel()

@@ -102,7 +102,9 @@ def test_other_watch_errors_keep_the_resource_version():
     ),
 )
 def test_any_order_of_replies_yields_balanced_begin_and_commit(streams, replies):
-    machine, rv, open_list = Reflector(streams=streams), 10, False
+    machine = Reflector(streams=streams)
+    rv = 10
+    open_list = False
     for reply in replies:
         rv += 1
         fed = {

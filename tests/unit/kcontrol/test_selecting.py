@@ -16,7 +16,8 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import key_of, labels_of, namespace_of
 from kcore.meta.selectors import LabelSelector, from_label_selector
 
-KEYS, VALUES = st.sampled_from('ab'), st.sampled_from(['', 'x', 'y'])
+KEYS = st.sampled_from('ab')
+VALUES = st.sampled_from(['', 'x', 'y'])
 LABELS = st.dictionaries(KEYS, VALUES)
 EXPRESSION = st.fixed_dictionaries(
     {'key': KEYS, 'operator': st.sampled_from(['In', 'NotIn']), 'values': st.lists(VALUES, min_size=1, max_size=2)}
@@ -51,7 +52,8 @@ def test_both_selector_indexes_agree_with_a_full_scan_after_every_change(changes
     c = context()
     for one in changes:
         change(c, *one)
-        pods, budgets = c.list(PODS), c.list(BUDGETS)
+        pods = c.list(PODS)
+        budgets = c.list(BUDGETS)
         walked = {
             (key_of(budget), key_of(pod))
             for budget in budgets
@@ -64,14 +66,17 @@ def test_both_selector_indexes_agree_with_a_full_scan_after_every_change(changes
 
 
 def test_other_applications_of_a_namespace_are_not_examined(monkeypatch):
-    c, looked, matches = context(), [], LabelSelector.matches
+    c = context()
+    looked = []
+    matches = LabelSelector.matches
     for n in range(100):
         labels = {'app': f'app-{n}', 'tier': 'web'}
         meta = {'namespace': 'default', 'name': f'app-{n}', 'labels': labels}
         change(c, PODS, Put, meta)
         change(c, BUDGETS, Put, meta, {'matchLabels': labels})
     monkeypatch.setattr(LabelSelector, 'matches', lambda *args: looked.append(args) or matches(*args))
-    pod, budget = c.get(PODS, 'default/app-7'), c.get(BUDGETS, 'default/app-7')
+    pod = c.get(PODS, 'default/app-7')
+    budget = c.get(BUDGETS, 'default/app-7')
     assert selected(c, PODS, 'default', selector_of(budget)) == [pod]
     assert [*selecting(c, BUDGETS, selector_of, pod)] == ['default/app-7']
     assert len(looked) <= 3

@@ -44,7 +44,8 @@ def random_volume(rng: random.Random, name: str) -> dict:
     spec = random_spec(rng, 3) | {'capacity': {'storage': rng.choice(['1Gi', '1024Mi', '2G', '3Gi'])}}
     if terms := rng.sample(TERMS, rng.randint(0, 2)):
         spec['nodeAffinity'] = {'required': {'nodeSelectorTerms': terms}}
-    meta, status = {'name': name, 'labels': rng.choice([{}, {'disk': 'ssd'}, {'disk': 'hdd'}])}, {}
+    meta = {'name': name, 'labels': rng.choice([{}, {'disk': 'ssd'}, {'disk': 'hdd'}])}
+    status = {}
     for part, key, value in ((spec, 'claimRef', {}), (meta, 'deletionTimestamp', 'now'), (status, 'phase', 'Failed')):
         if rng.random() < 0.1:
             part[key] = value
@@ -52,14 +53,18 @@ def random_volume(rng: random.Random, name: str) -> dict:
 
 
 def test_the_index_of_free_volumes_finds_what_a_full_scan_finds_after_every_change():
-    rng, index, volumes, found = random.Random(1), FreeVolumes(), {}, 0
+    rng = random.Random(1)
+    index = FreeVolumes()
+    volumes = {}
+    found = 0
     for _ in range(600):
         name = f'v{rng.randrange(20)}'
         volumes[name] = random_volume(rng, name) if rng.random() < 0.8 else None
         index.put(name, volumes[name])
         wanted = {'resources': {'requests': {'storage': rng.choice(['1Gi', '2G'])}}, 'selector': rng.choice(SELECTORS)}
         claim = {'spec': random_spec(rng, 2) | wanted}
-        fitting, search = matches(claim, filter(None, volumes.values())), index.search(claim)
+        fitting = matches(claim, filter(None, volumes.values()))
+        search = index.search(claim)
         assert search.best() is next(iter(fitting), None)
         for node, labels in NODES.items():
             first, second, *_ = *(v for v in fitting if admits(v, node, labels)), None, None
@@ -75,7 +80,8 @@ def test_the_index_of_free_volumes_finds_what_a_full_scan_finds_after_every_chan
 def calls(work) -> int:
     """How many functions `work` calls when it runs for the second time."""
     work()
-    events, before = Counter(), sys.getprofile()
+    events = Counter()
+    before = sys.getprofile()
     sys.setprofile(lambda _frame, event, _arg: events.update((event,)))
     try:
         work()
@@ -87,7 +93,8 @@ def calls(work) -> int:
 @pytest.mark.parametrize('told_by', ['nothing', 'size', 'label', 'node'])
 def test_a_search_among_many_free_volumes_takes_no_more_work_than_among_few(told_by):
     def work_among(count: int) -> int:
-        index, last = FreeVolumes(), f'{count:03}'
+        index = FreeVolumes()
+        last = f'{count:03}'
         for name in (f'{n:03}' for n in range(1, count + 1)):
             terms = [{'matchExpressions': [rule('zone', 'In', 'x'), rule(HOSTNAME, 'In', name)]}]
             spec = {'capacity': {'storage': name}, 'nodeAffinity': {'required': {'nodeSelectorTerms': terms}}}

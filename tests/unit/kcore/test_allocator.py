@@ -28,7 +28,9 @@ def held(name, pool='n', **more):
 
 def allocate(objects, wanted, taken=(), release='', looks=2_000):
     """The allocation of a claim on the node `n` in zone `a`; None if there is none."""
-    inventory, usage, gates = Inventory(), Usage(), gates_of(release)
+    inventory = Inventory()
+    usage = Usage()
+    gates = gates_of(release)
     for obj in objects:
         (inventory.slice_changed if obj['kind'] == 'ResourceSlice' else inventory.rule_changed)(None, obj)
     usage.count(taken, 1)
@@ -196,7 +198,8 @@ def test_a_faulty_pool_or_selector_has_the_effect_of_its_release(objects, wanted
 
 
 def test_the_search_finds_the_first_solution_of_a_plain_enumeration():
-    rng, solved = random.Random(1), 0
+    rng = random.Random(1)
+    solved = 0
     for _ in range(300):
         devices = [device(f'g{i}', model=rng.choice('ab'), numa=rng.randrange(2)) for i in range(rng.randint(2, 6))]
         taken = [one['name'] for one in devices if rng.random() < 0.15]

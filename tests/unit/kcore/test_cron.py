@@ -14,7 +14,8 @@ from kcore.cron import parse
 
 
 def times(text: str, start: datetime, count: int, zone: str = 'UTC') -> list[datetime]:
-    schedule, found = parse(text, ZoneInfo(zone)), []
+    schedule = parse(text, ZoneInfo(zone))
+    found = []
     while len(found) < count and (start := schedule.next(start)) is not None:
         found.append(start)
     return found

@@ -70,7 +70,8 @@ async def test_a_quick_disk_is_synced_inline_until_its_first_slow_sync(
 async def test_a_disk_stays_quick_after_one_slow_sync_but_not_after_two_in_a_row(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    took, now = 0.001, 0.0
+    took = 0.001
+    now = 0.0
 
     def perf_counter() -> float:
         nonlocal now
@@ -97,7 +98,8 @@ async def test_a_disk_stays_quick_after_one_slow_sync_but_not_after_two_in_a_row
 
 async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: pytest.MonkeyPatch) -> None:
     now = waited = 0.0
-    took, of_it_waited = 0.001, 0.0
+    took = 0.001
+    of_it_waited = 0.0
 
     def perf_counter() -> float:
         nonlocal now, waited
@@ -111,7 +113,8 @@ async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: py
     for _ in range(files.QUICK_CALLS):
         await disk.sync_soon(threading.get_ident)
     assert disk.quick
-    took, of_it_waited = 10.0, 9.999
+    took = 10.0
+    of_it_waited = 9.999
     for _ in range(10 * files.SLOW_CALLS):
         disk.sync_now(threading.get_ident)
     assert disk.quick
@@ -134,9 +137,11 @@ def test_preallocation_keeps_the_size(tmp_path: Path) -> None:
 
 
 def test_a_file_with_a_reservation_holds_zeros_ahead_of_its_data_until_it_is_closed(tmp_path: Path) -> None:
-    path, reserved = tmp_path / 'log', 2 * files.AHEAD_BYTES
+    path = tmp_path / 'log'
+    reserved = 2 * files.AHEAD_BYTES
     file = ENV.disk.open_append(path, preallocate=reserved)
-    written, sizes = b'', set()
+    written = b''
+    sizes = set()
     while len(written) < reserved + 1000:
         data = b'%d' % len(written) * 100
         file.append(data)

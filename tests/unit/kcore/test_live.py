@@ -116,7 +116,8 @@ def test_a_routine_pass_waits_for_a_change_only_where_activity_is_tracked(skips,
 
 @pytest.mark.parametrize('paused', [False, True])
 def test_no_callback_from_a_thread_is_lost_or_overtaken(paused):
-    threads, calls = 4, 5_000
+    threads = 4
+    calls = 5_000
     seen = [[] for _ in range(threads)]
 
     async def main(loop):

@@ -132,7 +132,8 @@ class Recorder(asyncio.Protocol):
 
 
 async def _pair(world: World) -> tuple[Recorder, asyncio.Transport, Recorder]:
-    server, client = Recorder(), Recorder()
+    server = Recorder()
+    client = Recorder()
     listening = await world.host('b').env.net.listen(lambda: server, 'b', 0)
     transport, _ = await world.host('a').env.net.connect(lambda: client, *listening.address)
     return client, transport, server
@@ -205,7 +206,8 @@ def test_a_paused_host_runs_nothing_and_resumes_its_work_in_order() -> None:
             log.append((name, world.clock.monotonic()))
 
     async def main() -> None:
-        a, b = world.host('a'), world.host('b')
+        a = world.host('a')
+        b = world.host('b')
         running = [a.start(ticks('a')), b.start(ticks('b'))]
         await asyncio.sleep(2.5)
         a.pause()
@@ -284,7 +286,8 @@ def test_timers_fire_even_after_years_of_virtual_time():
     world = World(1)
 
     async def main() -> list[float]:
-        clock, seen = asyncio.get_running_loop().time, []
+        clock = asyncio.get_running_loop().time
+        seen = []
         for days in (1, 100, 1000, 10_000):
             await asyncio.sleep(days * 86400.0 - clock())
             await asyncio.sleep(0.1)

@@ -14,7 +14,8 @@ from kcore.statefile import Damaged, read_state, seal, unseal, write_state
 
 @pytest.mark.parametrize('state', [{}, {'address': '127.64.2.3', 'name': 'ü', 'list': [1, None]}])
 def test_a_state_file_is_read_back_and_stays_json_for_older_readers(state: dict[str, Any], tmp_path: Path) -> None:
-    disk, path = Env.real().disk, tmp_path / 'state.json'
+    disk = Env.real().disk
+    path = tmp_path / 'state.json'
     write_state(disk, path, state)
     assert read_state(disk, path) == state
     assert json.loads(path.read_bytes()).items() >= state.items()

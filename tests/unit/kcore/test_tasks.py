@@ -74,7 +74,8 @@ async def test_a_main_task_that_dies_is_exit_code_one() -> None:
 
 
 def test_leaves_returns_the_plain_exceptions_of_nested_groups() -> None:
-    a, b = ValueError('a'), KeyError('b')
+    a = ValueError('a')
+    b = KeyError('b')
     assert leaves(ExceptionGroup('o', [ExceptionGroup('i', [a]), b])) == [a, b]
 
 
@@ -118,7 +119,8 @@ async def test_a_task_that_is_cancelled_while_it_stops_another_one_ends() -> Non
 
 
 async def test_a_restarting_task_that_fails_while_it_is_cancelled_does_not_start_again() -> None:
-    running, runs = asyncio.Event(), 0
+    running = asyncio.Event()
+    runs = 0
 
     async def fails_to_clean_up() -> None:
         nonlocal runs
@@ -141,7 +143,8 @@ async def test_a_restarting_task_that_fails_while_it_is_cancelled_does_not_start
 @pytest.mark.parametrize('is_essential', [True, False])
 async def test_a_task_that_has_lost_its_cancellation_gets_another(monkeypatch, is_essential) -> None:
     monkeypatch.setattr(tasks, 'CANCEL_AGAIN_S', 0.001)
-    running, cancellations = asyncio.Event(), 0
+    running = asyncio.Event()
+    cancellations = 0
 
     async def deaf_once() -> None:
         nonlocal cancellations

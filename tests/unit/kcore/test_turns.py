@@ -9,7 +9,9 @@ from kcore.turns import Turns
 
 
 async def test_no_more_tasks_than_the_limit_run_at_once():
-    turns, inside, most = Turns(at_once=2, patience_s=60), 0, 0
+    turns = Turns(at_once=2, patience_s=60)
+    inside = 0
+    most = 0
 
     async def begin():
         nonlocal inside, most
@@ -34,7 +36,9 @@ async def test_a_task_does_not_wait_for_ever_for_a_slot_that_is_never_released()
 
 def test_a_task_that_hangs_past_the_patience_does_not_block_later_ones():
     async def scenario() -> None:
-        clock, turns, started = asyncio.get_running_loop().time, Turns(at_once=2, patience_s=1.0), 0
+        clock = asyncio.get_running_loop().time
+        turns = Turns(at_once=2, patience_s=1.0)
+        started = 0
 
         async def hang() -> None:
             nonlocal started
@@ -58,7 +62,9 @@ def test_a_task_that_hangs_past_the_patience_does_not_block_later_ones():
 
 def test_a_long_queue_that_moves_keeps_its_limit_and_its_order():
     async def scenario() -> None:
-        clock, turns, starts = asyncio.get_running_loop().time, Turns(at_once=1, patience_s=1.0), []
+        clock = asyncio.get_running_loop().time
+        turns = Turns(at_once=1, patience_s=1.0)
+        starts = []
         began = clock()
 
         async def work(n: int) -> None:
@@ -75,7 +81,8 @@ def test_a_long_queue_that_moves_keeps_its_limit_and_its_order():
 
 def test_a_queue_that_stalls_releases_all_its_waiting_tasks():
     async def scenario() -> None:
-        clock, turns = asyncio.get_running_loop().time, Turns(at_once=1, patience_s=1.0)
+        clock = asyncio.get_running_loop().time
+        turns = Turns(at_once=1, patience_s=1.0)
         began = clock()
 
         async def work(n: int) -> float:

@@ -16,7 +16,9 @@ GET = b'GET %b HTTP/1.1\r\nHost: x\r\n\r\n'
 
 def connected() -> tuple[Http1Client, Mock, Pool]:
     """A client for which `/a` has a backend, and its transport."""
-    pool, paths, transport = Pool(lambda service, port: [('backend', 80)], None), Paths(), Mock(is_closing=bool)
+    pool = Pool(lambda service, port: [('backend', 80)], None)
+    paths = Paths()
+    transport = Mock(is_closing=bool)
     paths.add('prefix', b'/a', Rule((Backend('s'),)))
     door = Door(Site({b'': {b'': paths}}), pool, random.Random(0))
     return Http1Client(Session(door, '', False, b'', b''), transport), transport, pool
@@ -39,7 +41,8 @@ async def test_a_response_waits_for_the_end_of_the_iteration_unless_the_connecti
 
 async def test_a_client_whose_socket_fills_while_the_backend_is_connected_throttles_it():
     client, _, pool = connected()
-    backend, opened = Mock(), asyncio.Event()
+    backend = Mock()
+    opened = asyncio.Event()
 
     async def open_(*arguments) -> Mock:
         opened.set()

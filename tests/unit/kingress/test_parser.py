@@ -25,8 +25,11 @@ Sent = tuple[bytes, bytes, bytes]
 
 
 def message(rng: random.Random) -> tuple[bytes, Sent]:
-    method, target, parts = rng.choice(METHODS), rng.choice(TARGETS), rng.choices(PARTS, k=rng.randrange(6))
-    body, chunks = b''.join(parts), b''.join(b'%x\r\n%b\r\n' % (len(part), part) for part in parts)
+    method = rng.choice(METHODS)
+    target = rng.choice(TARGETS)
+    parts = rng.choices(PARTS, k=rng.randrange(6))
+    body = b''.join(parts)
+    chunks = b''.join(b'%x\r\n%b\r\n' % (len(part), part) for part in parts)
     rest = rng.choice(
         [
             b'Content-Length: %d\r\n\r\n%b' % (len(body), body) if body else b'\r\n',
@@ -39,11 +42,15 @@ def message(rng: random.Random) -> tuple[bytes, Sent]:
 
 def parsed(data: bytes, rng: random.Random | None = None) -> list[Sent]:
     """The complete requests that the parser finds in the data. With `rng` the data arrive in pieces."""
-    reader, found, request, at = RequestParser(), [], None, 0
+    reader = RequestParser()
+    found = []
+    request = None
+    at = 0
     with contextlib.suppress(Malformed):
         while at < len(data):
             size = rng.choice([1, 1, 2, 3, 10, 100]) if rng else len(data)
-            piece, at = data[at : at + size], at + size
+            piece = data[at : at + size]
+            at = at + size
             while piece:
                 if request is None:
                     request = reader.request(piece)
@@ -52,7 +59,8 @@ def parsed(data: bytes, rng: random.Random | None = None) -> list[Sent]:
                 if request is None or not request.ended:
                     break
                 found.append((request.method, request.target, request.body))
-                piece, request = reader.rest, None
+                piece = reader.rest
+                request = None
     return found
 
 
@@ -88,7 +96,9 @@ HEADERS = b'Host: x\r\nAccept: */*\r\nEmpty:\r\ncontent-LENGTH: 2\r\nX_Real-IP: 
 
 @pytest.mark.parametrize('line', [b'PUT / HTTP/1.1\r\n', b'HTTP/1.1 200 OK\r\n'])
 def test_the_lines_that_are_passed_on_are_the_headers_that_llhttp_has_seen(line: bytes):
-    whole, is_request, accepted = line + HEADERS, line.startswith(b'PUT'), 0
+    whole = line + HEADERS
+    is_request = line.startswith(b'PUT')
+    accepted = 0
     held_back = NOT_FROM_CLIENTS if is_request else HOP_BY_HOP
     places = range(len(line) - 2, len(whole) - 2)
     for data in (whole[:at] + new + whole[at + gap :] for at in places for new in DAMAGE for gap in (0, 1)):
@@ -97,7 +107,8 @@ def test_the_lines_that_are_passed_on_are_the_headers_that_llhttp_has_seen(line:
         except Malformed:
             continue
         if found is not None:
-            seen, accepted = headers_by_llhttp(data, is_request=is_request), accepted + 1
+            seen = headers_by_llhttp(data, is_request=is_request)
+            accepted = accepted + 1
             assert fields_of(found.headers) == [field for field in seen if field[0] not in held_back], data
             assert found.headers.count(b'\r') == found.headers.count(b'\n') == len(fields_of(found.headers)), data
             assert found.length == int(dict(seen).get(b'content-length', -1)), data
@@ -105,11 +116,14 @@ def test_the_lines_that_are_passed_on_are_the_headers_that_llhttp_has_seen(line:
 
 
 def test_a_response_means_the_same_with_any_line_ends_and_however_it_is_cut():
-    rng, body = random.Random(0), b'a\n\nb\r\n\r\n'
+    rng = random.Random(0)
+    body = b'a\n\nb\r\n\r\n'
     lines = b'HTTP/1.1 103 Hints', b'', b'HTTP/1.1 200 OK', b'A: 1', b'Content-Length: %d' % len(body), b'B:', b''
     for _ in range(200):
         data = b''.join(line + rng.choice([b'\n', b'\r\n']) for line in lines) + body
-        reader, response, at = ResponseParser(), None, 0
+        reader = ResponseParser()
+        response = None
+        at = 0
         while response is None and at < len(data):
             piece = data[at : at + rng.choice([1, 1, 2, 100])]
             response = reader.response(piece, Request())

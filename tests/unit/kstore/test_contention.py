@@ -58,7 +58,8 @@ class Leader:
 
     def prove(self, error: StoreError | None = None) -> None:
         """Complete all requested read rounds."""
-        rounds, self.rounds = self.rounds, []
+        rounds = self.rounds
+        self.rounds = []
         for ready in rounds:
             ready(error)
 

@@ -40,7 +40,8 @@ commands = st.lists(
 @settings(max_examples=60, deadline=None)
 @given(commands, st.integers(0, 25))
 async def test_a_restart_at_any_point_and_a_snapshot_give_the_same_state(history: list[tuple[Any, ...]], flush_at: int):
-    steady, crashed = Machine(), Machine()
+    steady = Machine()
+    crashed = Machine()
     for n, command in enumerate(history, 1):
         data = Command(command[0], command[1:], client=5, sequence=n, acked=0).encode()
         assert steady.raw(data) == crashed.raw(data)
@@ -160,7 +161,8 @@ async def test_a_half_restored_state_is_neither_read_nor_flushed():
         machine.do(Action.PUT, b'%02d' % n, b'new')
     machine.fsm.chunk_bytes = 500
     pieces = [piece async for piece in machine.fsm.snapshot()]
-    half, go_on = asyncio.Event(), asyncio.Event()
+    half = asyncio.Event()
+    go_on = asyncio.Event()
 
     async def stream() -> AsyncIterator[bytes]:
         for n, piece in enumerate(pieces):
@@ -186,7 +188,8 @@ async def test_a_half_restored_state_is_neither_read_nor_flushed():
 
 
 async def test_a_snapshot_that_found_no_room_can_be_restored_again():
-    machine, behind = Machine(), Machine()
+    machine = Machine()
+    behind = Machine()
     machine.do(Action.PUT, b'a', b'new')
     pieces = [piece async for piece in machine.fsm.snapshot()]
 

@@ -16,7 +16,9 @@ from kstore.raft.messages import Entry, EntryKind
 from kstore.state.fsm import StoreFsm
 from kstore.wire import Op, split_result, unpack
 
-ME, LEASE, TTL_S = 1, 7, 12
+ME = 1
+LEASE = 7
+TTL_S = 12
 
 
 class Log:
@@ -48,7 +50,8 @@ class Log:
         return command
 
     def confirm(self) -> None:
-        reads, self.reads = self.reads, []
+        reads = self.reads
+        self.reads = []
         for ready in reads:
             ready(None)
 

@@ -147,7 +147,8 @@ def test_a_nested_put_needs_space():
 
 
 def test_ranges_cover_exactly_the_keys_that_were_added():
-    rng, keys = random.Random(1), [b'a', b'a\0', b'b', b'b\0', b'c', b'c\0', b'd', b'd\0']
+    rng = random.Random(1)
+    keys = [b'a', b'a\0', b'b', b'b\0', b'c', b'c\0', b'd', b'd\0']
 
     def inside(key: bytes, end: bytes | None) -> set[bytes]:
         return (
@@ -157,7 +158,8 @@ def test_ranges_cover_exactly_the_keys_that_were_added():
         )
 
     for _ in range(300):
-        union, wanted = Ranges(), set()
+        union = Ranges()
+        wanted = set()
         for _ in range(rng.randrange(5)):
             added = rng.choice(keys[::2]), rng.choice([None, NO_END, *keys])
             union.add(*added)
@@ -171,7 +173,8 @@ async def test_keys_of_any_length_keep_their_order_through_flushes_views_and_res
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(longkeys, 'INSERTS_MAX', 1)
-    rng, model = random.Random(2), {}
+    rng = random.Random(2)
+    model = {}
     keys = [b'k' * n + tail for n in (1, 486, 487, 488, 489, 510, 5_000) for tail in (b'', b'\0', b'a', b'\xff')]
     for _ in range(4):
         with contextlib.closing(Engine(LmdbBackend(tmp_path))) as engine, contextlib.closing(engine.view()) as view:
@@ -226,7 +229,8 @@ async def seen(fsm: StoreFsm) -> Any:
 
 
 async def test_a_restart_a_snapshot_and_a_backup_keep_all_of_level_2(tmp_path: Path, env: Any):
-    machine, copy = lived_in(), Machine()
+    machine = lived_in()
+    copy = Machine()
     machine.do(Action.ALARM, 1, 'NOSPACE', True)
     fsm = machine.fsm
     await fsm.flush()
@@ -246,7 +250,8 @@ async def test_a_restart_a_snapshot_and_a_backup_keep_all_of_level_2(tmp_path: P
 
 
 async def test_contents_that_are_read_out_and_built_again_are_the_same_store():
-    machine, engine = lived_in(), Engine(MemoryBackend())
+    machine = lived_in()
+    engine = Engine(MemoryBackend())
     wanted = await seen(machine.fsm)
     with transfer.read_out(machine.fsm) as contents:
         machine.do(Action.PUT, LONG, b'later')
@@ -259,7 +264,8 @@ async def test_contents_that_are_read_out_and_built_again_are_the_same_store():
 
 
 def test_no_arguments_crash_the_commands_of_level_2_or_leave_half_a_change():
-    rng, machine = random.Random(3), lived_in()
+    rng = random.Random(3)
+    machine = lived_in()
     for change in (('add user', 'root', b''), ('grant role', 'root', 'root'), ('enable',)):
         machine.do(Action.AUTH, *change)
     atoms = [None, True, -1, 0, 1, 2, 3, 4, 1 << 63, 0.5, b'', b'a', LONG, 'r', 'root', 'NOSPACE', [], {}]

@@ -91,7 +91,8 @@ class Model:
 @given(steps)
 def test_any_history_reads_like_the_model_at_every_retained_revision(history: list[tuple[str, Any, Any]]):
     image = Image()
-    store, model = Store(Engine(MemoryBackend(image))), Model()
+    store = Store(Engine(MemoryBackend(image)))
+    model = Model()
     for what, one, two in history:
         if what == 'put':
             model.put(one, two)
@@ -126,7 +127,8 @@ def test_any_history_reads_like_the_model_at_every_retained_revision(history: li
 @settings(max_examples=60, deadline=None)
 @given(steps)
 def test_a_previous_version_is_the_preceding_one_or_absent_when_compacted(history: list[tuple[str, Any, Any]]):
-    store, model = Store(Engine(MemoryBackend())), Model()
+    store = Store(Engine(MemoryBackend()))
+    model = Model()
     for what, one, two in history:
         if what == 'put':
             model.put(one, two)
@@ -205,7 +207,9 @@ def test_a_range_reports_its_count_and_whether_the_limit_cut_it(store: Store):
 def test_pages_of_one_revision_report_the_remaining_keys_and_read_only_their_own(store: Store, monkeypatch: Any):
     for n in range(50):
         put(store, b'k%02d' % n, b'x')
-    at, first, looked = store.revision, b'k', 0
+    at = store.revision
+    first = b'k'
+    looked = 0
 
     visit = store.engine.visit
 
@@ -398,7 +402,9 @@ def test_history_is_read_in_slices_of_bytes_and_whole_revisions(store: Store, mo
 
 
 def test_a_key_is_given_to_exactly_the_feeds_that_cover_it(store: Store):
-    rng, hub, feeds = random.Random(1), Hub(store, lambda *_: None), {}
+    rng = random.Random(1)
+    hub = Hub(store, lambda *_: None)
+    feeds = {}
     keys = [bytes([n]) for n in range(12)]
     for _ in range(300):
         if feeds and rng.random() < 0.45:

@@ -24,7 +24,8 @@ class Clock:
 
 
 def test_each_phase_gets_the_time_that_passed_in_it() -> None:
-    clock, results = Clock(), []
+    clock = Clock()
+    results = []
 
     def apply(entries: list[Entry]) -> list[bytes]:
         clock.at = 0.015

@@ -221,7 +221,8 @@ def test_a_crash_loses_nothing_that_was_flushed(seed: int) -> None:
             i += n
             wal.flush()
         wal.append(STATE, entries(i + 1, i + rng.randint(1, 60), size=7))
-        sync, disk.sync_error = disk.sync_error, OSError(errno.EIO, 'power off')
+        sync = disk.sync_error
+        disk.sync_error = OSError(errno.EIO, 'power off')
         with pytest.raises(OSError, match='power off'):
             wal.flush()
         disk.sync_error = sync

@@ -123,7 +123,9 @@ def test_a_wrong_configuration_is_refused_with_its_field(text, said):
 
 
 def test_a_damaged_configuration_is_refused_or_planned():
-    rng, words, taken = random.Random(1), FULL.split(' '), 0
+    rng = random.Random(1)
+    words = FULL.split(' ')
+    taken = 0
     for _ in range(50):
         changed = words.copy()
         changed[rng.randrange(len(words))] = rng.choice([*words, '[]', '{}', '~', '-1', '"\\0"'])

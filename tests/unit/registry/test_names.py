@@ -141,7 +141,8 @@ def test_a_challenge_may_lack_parameters_or_have_escaped_quotes(header, found):
 
 
 def test_any_text_is_parsed_as_challenges_without_an_error():
-    chance, parts = random.Random(1), ('Basic', 'Bearer', 'realm', 'scheme', '=', '"', '\\', ',', ' ', 'é')
+    chance = random.Random(1)
+    parts = ('Basic', 'Bearer', 'realm', 'scheme', '=', '"', '\\', ',', ' ', 'é')
     found = [c for _ in range(2000) for c in challenges([''.join(chance.choices(parts, k=12))])]
     assert {c.scheme for c in found} == {'basic', 'bearer'}
 

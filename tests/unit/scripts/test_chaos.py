@@ -40,8 +40,11 @@ def test_an_error_of_the_store_is_accepted_only_if_etcd_gives_it_too():
 
 
 def test_a_power_cut_takes_only_what_was_not_synced(tmp_path):
-    controls, file = Controls(tmp_path / 'controls'), tmp_path / 'log'
-    synced, unsynced, tails = b's' * 700, b'u' * 3000, set()
+    controls = Controls(tmp_path / 'controls')
+    file = tmp_path / 'log'
+    synced = b's' * 700
+    unsynced = b'u' * 3000
+    tails = set()
     for seed in range(20):
         file.write_bytes(synced + unsynced)
         controls.note_of(file).write_text(f'{len(synced)} {file}')
@@ -53,7 +56,8 @@ def test_a_power_cut_takes_only_what_was_not_synced(tmp_path):
 
 
 def test_chaos_flips_exactly_one_bit_of_the_chosen_value(tmp_path):
-    file, sound = tmp_path / 'tables', bytes(5000) + b'value' + bytes(5000)
+    file = tmp_path / 'tables'
+    sound = bytes(5000) + b'value' + bytes(5000)
     file.write_bytes(sound)
     assert bits.flip(file, random.Random(1), b'value') in range(5000, 5005)
     assert (int.from_bytes(file.read_bytes()) ^ int.from_bytes(sound)).bit_count() == 1

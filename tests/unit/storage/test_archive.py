@@ -13,7 +13,9 @@ import pytest
 from knode.localvolumes import ahead, archive, operations, trees
 from tests.support.storage.directories import data, listing  # noqa: F401 — fixture
 
-FILE, LINK, DIRECTORY = stat.S_IFREG | 0o666, stat.S_IFLNK | 0o777, stat.S_IFDIR | 0o777
+FILE = stat.S_IFREG | 0o666
+LINK = stat.S_IFLNK | 0o777
+DIRECTORY = stat.S_IFDIR | 0o777
 
 
 def packed(root):
@@ -105,7 +107,8 @@ def entry(path, mode, **more):
 
 
 def hostile(outside):
-    out, to_file = entry('./out', LINK, target=outside), entry('./f', LINK, target=f'{outside}/file')
+    out = entry('./out', LINK, target=outside)
+    to_file = entry('./f', LINK, target=f'{outside}/file')
     yield from (entry(path, FILE) for path in (f'{outside}/new', './../outside/new', '../outside/new', '.', './a\0'))
     yield out + entry('./out/new', FILE)
     yield out + entry('./out', DIRECTORY)
@@ -129,7 +132,9 @@ def test_a_hostile_or_truncated_archive_is_refused_and_touches_nothing_outside(d
 
 
 def test_a_volume_is_replaced_only_by_a_whole_archive_and_its_data_are_kept(data, tmp_path):  # noqa: F811
-    whole, home, aside = packed(data), str(data.parent), f'{tmp_path}/.replaced/one'
+    whole = packed(data)
+    home = str(data.parent)
+    aside = f'{tmp_path}/.replaced/one'
     (data / 'newer').touch()
     before = listing(data)
     (tmp_path / 'stream').write_bytes(whole[:-1])

@@ -34,7 +34,8 @@ def test_a_copy_keeps_attributes_links_and_holes_and_replaces_a_draft_left_by_a_
 
 @pytest.mark.parametrize(('writes', 'torn'), [(2, False), (3, True)])
 def test_a_copy_is_repeated_while_its_source_changes(data, tmp_path, monkeypatch, writes, torn):
-    copy, names = trees.copy, [*'abc'[:writes]]
+    copy = trees.copy
+    names = [*'abc'[:writes]]
 
     def disturbed(*paths):
         copy(*paths)

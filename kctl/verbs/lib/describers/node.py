@@ -21,7 +21,9 @@ COUNTED = ('cpu', 'memory', 'ephemeral-storage')
 
 
 def describe(session: Session, node: Obj, page: Page) -> None:
-    meta, spec, status = node['metadata'], spec_of(node), status_of(node)
+    meta = node['metadata']
+    spec = spec_of(node)
+    status = status_of(node)
     page.field('Name', meta['name'])
     roles = sorted(k.removeprefix(ROLE) for k in meta.get('labels') or {} if k.startswith(ROLE))
     page.field('Roles', ','.join(roles) or '<none>')

@@ -98,7 +98,8 @@ class Page:
             self.line('\t'.join(cells), 1)
 
     def _when(self, event: Obj) -> str:
-        series, first = event.get('series') or {}, event.get('firstTimestamp') or event.get('eventTime')
+        series = event.get('series') or {}
+        first = event.get('firstTimestamp') or event.get('eventTime')
         last = age(series.get('lastObservedTime') or event.get('lastTimestamp') or first, self.now)
         if (count := series.get('count') or event.get('count') or 1) > 1:
             return f'{last} (x{count} over {age(first, self.now)})'

@@ -11,13 +11,16 @@ from kctl.verbs.lib.session import Session
 
 
 def describe(session: Session, pod: Obj, page: Page) -> None:
-    meta, spec, status = pod['metadata'], spec_of(pod), status_of(pod)
+    meta = pod['metadata']
+    spec = spec_of(pod)
+    status = status_of(pod)
     head(page, pod)
     page.field('Priority', spec.get('priority', 0))
     if spec.get('priorityClassName'):
         page.field('Priority Class Name', spec['priorityClassName'])
     page.field('Service Account', spec.get('serviceAccountName') or 'default')
-    node, host = spec.get('nodeName'), status.get('hostIP')
+    node = spec.get('nodeName')
+    host = status.get('hostIP')
     page.field('Node', f'{node}/{host or ""}' if node else '<none>')
     if status.get('startTime'):
         page.field('Start Time', when(status['startTime']))

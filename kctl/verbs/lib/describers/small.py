@@ -19,7 +19,8 @@ LIMIT_RANGES = Resource('', 'v1', 'limitranges', 'LimitRange')
 
 
 def service(session: Session, obj: Obj, page: Page) -> None:
-    spec, status = spec_of(obj), status_of(obj)
+    spec = spec_of(obj)
+    status = status_of(obj)
     head(page, obj)
     page.labels(obj)
     page.annotations(obj)
@@ -36,7 +37,8 @@ def service(session: Session, obj: Obj, page: Page) -> None:
         page.field('LoadBalancer Ingress', ingress.get('ip') or ingress.get('hostname') or '')
     addresses = _addresses(session, obj)
     for port in spec.get('ports') or ():
-        name, protocol = port.get('name') or '<unset>', port.get('protocol', 'TCP')
+        name = port.get('name') or '<unset>'
+        protocol = port.get('protocol', 'TCP')
         page.line(f'Port:\t{name}  {port["port"]}/{protocol}')
         page.field('TargetPort', f'{port.get("targetPort", port["port"])}/{protocol}')
         if port.get('nodePort'):

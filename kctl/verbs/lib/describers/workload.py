@@ -13,7 +13,8 @@ REVISION = 'deployment.kubernetes.io/revision'
 
 
 def deployment(session: Session, obj: Obj, page: Page) -> None:
-    spec, status = obj['spec'], status_of(obj)
+    spec = obj['spec']
+    status = status_of(obj)
     head(page, obj)
     page.field('CreationTimestamp', when(obj['metadata'].get('creationTimestamp')))
     page.labels(obj)
@@ -68,7 +69,8 @@ def _replica_text(rs: Obj) -> str:
 
 
 def replica_set(session: Session, obj: Obj, page: Page) -> None:
-    spec, status = obj['spec'], status_of(obj)
+    spec = obj['spec']
+    status = status_of(obj)
     head(page, obj)
     page.field('Selector', selectors.format_selector(spec.get('selector')))
     page.labels(obj)

@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 
 async def claim(volume: Volume) -> None:
     found = await claims.bound_volume(volume.host.objects, volume.pod, volume.spec)
-    name, spec, store = name_of(found), found['spec'], volume.host.store
+    name = name_of(found)
+    spec = found['spec']
+    store = volume.host.store
     if spec.get('volumeMode') == 'Block':
         raise VolumeError(f'volumeMode Block of persistent volume "{name}" is not supported')
     if volume.host.root is not None and 'hostPath' not in spec:  # a simulated machine mounts every kind

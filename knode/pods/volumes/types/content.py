@@ -28,8 +28,10 @@ A small spec can name one key many times."""
 
 
 async def content(volume: Volume) -> None:
-    mode, files = int(volume.source.get('defaultMode', DEFAULT_MODE)), dict[str, File]()
-    name, size = volume.spec['name'], 0
+    mode = int(volume.source.get('defaultMode', DEFAULT_MODE))
+    files = dict[str, File]()
+    name = volume.spec['name']
+    size = 0
     room = POD_BYTES_MAX - sum(volume.sizes.values()) + volume.sizes.get(name, 0)
     sources = (volume.source.get('sources') or ()) if volume.type == 'projected' else [volume.spec]
     for index, source in enumerate(sources):
@@ -39,7 +41,8 @@ async def content(volume: Volume) -> None:
             raise VolumeError(f"the pod's ConfigMap, Secret and projected volumes exceed {POD_BYTES_MAX >> 20} MiB")
         files |= found
     volume.sizes[name] = size
-    stamp, nested = volume.host.env.new_uid(), volume.nested.get(name, payload.FLAT)
+    stamp = volume.host.env.new_uid()
+    nested = volume.nested.get(name, payload.FLAT)
     write = partial(payload.write, payload=files, stamp=stamp, gid=volume.gid, nested=nested)
     volume.unwritten.pop(volume.path, None)
     if home := _in_memory(volume, volume.path) if volume.type in held.KINDS else volume.path:

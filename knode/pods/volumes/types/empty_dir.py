@@ -13,7 +13,9 @@ from knode.pods.volumes.types.volume import Volume
 
 
 async def empty_dir(volume: Volume) -> None:
-    source, path, gid = volume.source, volume.path, volume.gid
+    source = volume.source
+    path = volume.path
+    gid = volume.gid
     medium = source.get('medium') or ''
     if medium.startswith('HugePages'):
         raise VolumeError(f'emptyDir medium {medium} is not supported by this node')

@@ -43,7 +43,9 @@ async def host_path(volume: Volume) -> None:
 
 async def mount(volume: Volume, source: Obj) -> None:
     """Check or create the path of a `hostPath` source, and make the volume lead to it."""
-    path, kind, host = source['path'], source.get('type') or '', volume.host
+    path = source['path']
+    kind = source.get('type') or ''
+    host = volume.host
     if host.node_root is not None:
         target = await _of_node(host.node_root, path, kind)
     elif host.root is not None:  # a simulated machine has every path

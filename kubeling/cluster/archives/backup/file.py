@@ -29,14 +29,17 @@ from kubeling.cluster.settings.backups import BOM
 from kubeling.cluster.settings.layout import ClusterError
 
 FORMAT = 2
-BEGIN, DATA, END = b'B', b'D', b'E'
+BEGIN = b'B'
+DATA = b'D'
+END = b'E'
 PIECE_BYTES = sealing.CHUNK_BYTES - len(DATA)
 DRAFT = '.kubeling-draft-'
 
 
 class Writer:
     def __init__(self, stream: BinaryIO, head: Obj, passphrase: str) -> None:
-        self._stream, self._sealer = stream, sealing.Sealer(passphrase)
+        self._stream = stream
+        self._sealer = sealing.Sealer(passphrase)
         head = {'format': FORMAT, 'version': __version__} | head
         stream.write(self._sealer.head + self._sealer.seal(orjson.dumps(head)))
 

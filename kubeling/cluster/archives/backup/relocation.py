@@ -51,7 +51,8 @@ class Relocation:
                 yield key, local
         for key, pod in listed('pods'):
             if self._must_move(pod, claims):
-                pod['spec']['nodeName'], pod['status'] = self.nodes[0], {'phase': 'Pending'}
+                pod['spec']['nodeName'] = self.nodes[0]
+                pod['status'] = {'phase': 'Pending'}
                 yield key, None if controller_of(pod) else pod  # its controller and the scheduler do better
         yield from ((key, None) for key, node in listed('nodes') if name_of(node) in self.gone)
 

@@ -110,7 +110,8 @@ class _Unpacked:
     """The parts of a backup, beside the places that they will take."""
 
     def __init__(self, data: Path, wishes: Wishes, env: Env) -> None:
-        self._wishes, self._env = wishes, env
+        self._wishes = wishes
+        self._env = env
         self._store = Store(Layout(data).volumes)
         self._waiting = Store(self._store.root / '.restoring')
         self._had_store = env.disk.exists(self._store.root)
@@ -180,7 +181,8 @@ class _Unpacked:
         if done.volumes:
             self._store.open(store)
         for volume in done.volumes:
-            name, aside = volume.name, self._store.aside(volume.name, self._env)
+            name = volume.name
+            aside = self._store.aside(volume.name, self._env)
             if operations.put_in_place(self._waiting.home(name), self._store.home(name), aside)['kept']:
                 done.notes.append(f'The earlier data of {volume} are kept in {aside}.')
 

@@ -37,7 +37,8 @@ def run(layout: Layout, env: Env, attempted: str) -> None:
         with journal.changed(layout, env) as entries:
             if entries.attempted != attempted:
                 return
-            entries.attempted, entries.running = env.clock.wall().isoformat(), True
+            entries.attempted = env.clock.wall().isoformat()
+            entries.running = True
         errors: list[str] = []
         with _noting(errors):
             _back_up(layout, env, errors)
@@ -57,7 +58,8 @@ def _noting(errors: list[str]) -> Iterator[None]:
 
 
 def _back_up(layout: Layout, env: Env, errors: list[str]) -> None:
-    passphrase, file = passphrase_of(layout, env), Path(layout.backup_dir, default_name(layout, env))
+    passphrase = passphrase_of(layout, env)
+    file = Path(layout.backup_dir, default_name(layout, env))
     saved = save(layout, file, passphrase, env)
     log.info('backup written', file=str(file), volumes=saved.volumes, notes=saved.notes)
     errors += saved.missing
@@ -103,11 +105,14 @@ def superfluous(backups: Sequence[Made], keep: int) -> list[Made]:
 
     So a down machine's volumes stay.
     """
-    found, later, later_complete = [], 0, 0
+    found = []
+    later = 0
+    later_complete = 0
     for made in reversed(backups):
         if (later_complete if made['complete'] else later) >= keep:
             found.append(made)
-        later, later_complete = later + 1, later_complete + made['complete']
+        later = later + 1
+        later_complete = later_complete + made['complete']
     return found
 
 

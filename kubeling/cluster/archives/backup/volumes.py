@@ -66,7 +66,8 @@ class Fleet:
             stores.setdefault(store_of_node(node), []).append(name)
         self.volumes: dict[str, Volume] = {}
         for local in filter(has_data, self._list(LOCALVOLUMES)):
-            name, spec = name_of(local), local['spec']
+            name = name_of(local)
+            spec = local['spec']
             self.volumes[name] = Volume(
                 name=name,
                 owner=claim_key(persistent.get(name, {})) or spec.get('owner', ''),

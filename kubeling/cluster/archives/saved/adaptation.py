@@ -62,7 +62,9 @@ class Copy:
 
     def __init__(self, file: SavedFile, place: Place, inspector: consent.Inspector | None, env: Env) -> None:
         """inspector: None if the user trusts the file."""
-        self._file, self._place, self._env = file, place, env
+        self._file = file
+        self._place = place
+        self._env = env
         self.values: dict[str, bytes] = {}
         self.ready: set[str] = set()
         """The keys of the pods that were Ready, and start again."""
@@ -127,7 +129,9 @@ class Copy:
 
     def _node(self, node: Obj) -> None:
         """An agent's Node keeps what users have added. The new agent reports the rest."""
-        spec, metadata, name = node.setdefault('spec', {}), node['metadata'], name_of(node)
+        spec = node.setdefault('spec', {})
+        metadata = node['metadata']
+        name = name_of(node)
         if is_simulated(node):
             self._gone |= {name} if node_number(name) > self._place.simulated_nodes else set()
             return
@@ -148,7 +152,8 @@ class Copy:
 
     def _follow_nodes(self) -> None:
         """Start the pods anew, and move pods and volumes from nodes that the new cluster lacks."""
-        place, store = self._place, self._file.index.store
+        place = self._place
+        store = self._file.index.store
         for key, pod in self._listed('pods'):
             if (node := spec_of(pod).get('nodeName')) in place.nodes or node in self._gone:
                 if is_pod_ready(pod) and not deleting(pod) and place.nodes:
@@ -187,7 +192,8 @@ class _Addresses:
     """Maps the addresses of one cluster to those of another. Each keeps its place in its range, if it fits."""
 
     def __init__(self, old: Ranges, new: Ranges) -> None:
-        self._old, self._new = old, new
+        self._old = old
+        self._new = new
 
     def moved(self, address: str) -> str:
         """The new address of a node or load balancer. Any other address stays."""
@@ -206,7 +212,8 @@ class _Addresses:
 
     def of_services(self, addresses: list[str]) -> dict[str, str]:
         """The new address for each of these that is in the old range. Raises ClusterError."""
-        new, last = self._new.services, self._new.services.num_addresses - 1
+        new = self._new.services
+        last = self._new.services.num_addresses - 1
         offsets = {a: offset for a in addresses if (offset := _offset(a, self._old.services)) is not None}
         taken = set(offsets.values())
         free = (offset for offset in range(RESERVED + 1, last) if offset not in taken)

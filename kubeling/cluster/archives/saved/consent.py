@@ -51,7 +51,8 @@ def require(file: SavedFile, reasons: Iterable[str]) -> None:
 
 def of_sizes(file: SavedFile) -> Iterator[str]:
     """Reasons that the index shows: contents that are far larger than the file."""
-    objects, parts = file.index.objects, [part for _, part in file.index.parts()]
+    objects = file.index.objects
+    parts = [part for _, part in file.index.parts()]
     if (room := sum(part.room for part in parts)) > limits.bytes_max(packed := sum(part.packed for part in parts)):
         yield f'its {packed:,} bytes unpack to {room:,}'
     elif objects.room > OBJECTS_FREE_BYTES + limits.EXPANSION_MAX * objects.packed:
@@ -69,8 +70,10 @@ def of_nodes(nodes: int, simulated: int) -> Iterator[str]:
 def require_room(file: SavedFile, *needed: tuple[Path, int]) -> None:
     """Raise ClusterError unless the disks of these directories have room for so many bytes. Raises OSError."""
     for directory, _ in needed:
-        disk, device = os.statvfs(directory), directory.stat().st_dev
-        free, size = disk.f_bavail * disk.f_frsize, sum(n for d, n in needed if d.stat().st_dev == device)
+        disk = os.statvfs(directory)
+        device = directory.stat().st_dev
+        free = disk.f_bavail * disk.f_frsize
+        size = sum(n for d, n in needed if d.stat().st_dev == device)
         if size > free * (1 - FREE_SHARE_MIN):
             raise ClusterError(f'{file.path} needs {size / 1e6:,.0f} MB, and the disk has {free / 1e6:,.0f} MB free.')
 
@@ -125,7 +128,8 @@ class Inspector:
     def _reach(self, plural: str, obj: Obj) -> Iterator[str]:
         from kapi.admission.podsecurity.templates import TEMPLATES, template_of  # noqa: PLC0415
 
-        spec, (group, _, name) = spec_of(obj), plural.rpartition('/')
+        spec = spec_of(obj)
+        (group, _, name) = plural.rpartition('/')
         if plural == 'pods' or (group, name) in TEMPLATES:
             yield from self._of_pod(obj if plural == 'pods' else template_of(obj))
         elif plural == 'persistentvolumes' and directory_of(obj) and not (store_of(obj) and 'hostPath' not in spec):
@@ -140,9 +144,11 @@ class Inspector:
     def _of_pod(self, pod: Obj) -> Iterator[str]:
         from kapi.admission.podsecurity.checks import containers, violations  # noqa: PLC0415
 
-        spec, ignored = spec_of(pod), {'programs of the machine'}
+        spec = spec_of(pod)
+        ignored = {'programs of the machine'}
         if self.is_private:  # the node's network is its own
-            spec, ignored = spec | {'hostNetwork': False}, ignored | {'hostPort'}
+            spec = spec | {'hostNetwork': False}
+            ignored = ignored | {'hostPort'}
         broken = violations('baseline', (1, self.choice.gates.minor), pod.get('metadata') or {}, spec)
         if reasons := [violation.reason for violation in broken if violation.reason not in ignored]:
             yield f'goes beyond the Pod Security level baseline ({", ".join(reasons)})'

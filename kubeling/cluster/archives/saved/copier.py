@@ -40,7 +40,8 @@ _libc = ctypes.CDLL(None)
 
 class Copier:
     def __init__(self, fd: int, ids: userns.Ids, *, durable: bool) -> None:
-        self._fd, self._durable = fd, durable
+        self._fd = fd
+        self._durable = durable
         self._one_id = ids is userns.Ids.SINGLE or os.geteuid() != 0
         self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
 
@@ -92,7 +93,8 @@ class Copier:
                 _begin_to_sync(new)
             if kind == 'plain':
                 return True
-            extended, owner = _kept(wanted, kind), b'%d:%d' % (wanted.uid, wanted.gid)
+            extended = _kept(wanted, kind)
+            owner = b'%d:%d' % (wanted.uid, wanted.gid)
             if kind == 'volume' and UNOWNED in wanted.extended and not self._one_id:
                 extended[self._unowned] = b''
             if self._one_id:

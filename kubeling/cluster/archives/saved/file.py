@@ -31,9 +31,11 @@ from kubeling.cluster.archives.saved.index import Index
 from kubeling.cluster.archives.saved.parts import Damaged, Part
 from kubeling.cluster.settings.layout import ClusterError
 
-MAGIC, VERSION = b'kubeling saved cluster ', 1
+MAGIC = b'kubeling saved cluster '
+VERSION = 1
 HEAD = b'%b%d\n' % (MAGIC, VERSION)
-TRAILER, END = struct.Struct('>QQIQ4s'), b'end\n'
+TRAILER = struct.Struct('>QQIQ4s')
+END = b'end\n'
 INDEX_BYTES_MAX = 16 << 20
 """A file with a larger index is refused."""
 TEXT_CHARS_MAX = 300

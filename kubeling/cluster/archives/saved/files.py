@@ -51,7 +51,8 @@ class Files:
     @contextlib.contextmanager
     def unpacking(self, *, sync: bool) -> Iterator[None]:
         """Unpack all in other processes during the block. Raises ClusterError, OSError."""
-        ids, index = ids_of_new_nodes(), self.file.index
+        ids = ids_of_new_nodes()
+        index = self.file.index
         volumes = [
             Job(f'volume {name}', 'volume', self.volumes / name / DATA, part=volume.part, size=volume.size)
             for name, volume in index.volumes.items()

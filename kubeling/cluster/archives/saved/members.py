@@ -54,7 +54,8 @@ async def _make_members(
     layout: Layout, puts: Iterator[tuple[bytes, bytes]], revision: int, folder: Path, env: Env
 ) -> None:
     """Resource versions go on above the saved `revision`, because objects and volumes may refer to earlier ones."""
-    fsm, snapshot = StoreFsm(Engine(MemoryBackend())), folder / 'snapshot'
+    fsm = StoreFsm(Engine(MemoryBackend()))
+    snapshot = folder / 'snapshot'
     fsm.store.revision += revision
     for index, put in enumerate(puts, 1):
         fsm.apply([Entry(backup.RESTORED_TERM, index, EntryKind.NORMAL, Command(Action.PUT, put).encode())])

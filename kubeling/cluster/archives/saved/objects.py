@@ -122,7 +122,8 @@ def read(source: BinaryIO, room: int) -> Iterator[tuple[str, Obj]]:
 
 
 def _check_identity(key: str, obj: Obj) -> None:
-    metadata, prefix = obj['metadata'], resource_prefix(key)
+    metadata = obj['metadata']
+    prefix = resource_prefix(key)
     metadata.pop('resourceVersion', None)
     names = key.removeprefix(prefix).split('/')
     if not key.startswith(REGISTRY) or len(names) > 2 or {'', '.', '..'} & {*names} or '\0' in key:

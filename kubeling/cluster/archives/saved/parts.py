@@ -33,7 +33,9 @@ class Part(NamedTuple):
 
 def write(fd: int, produce: Callable[[BinaryIO], int]) -> Part:
     """Append a part to a file. `produce` writes the content, and returns its `room`. Raises OSError."""
-    at, sink, threads = os.lseek(fd, 0, os.SEEK_END), _Sink(fd), zstd.CompressionParameter.nb_workers
+    at = os.lseek(fd, 0, os.SEEK_END)
+    sink = _Sink(fd)
+    threads = zstd.CompressionParameter.nb_workers
     with zstd.ZstdFile(sink, 'w', options={threads: min(os.cpu_count() or 0, THREADS_MAX, threads.bounds()[1])}) as out:
         room = produce(out)
     return Part(at, os.lseek(fd, 0, os.SEEK_END) - at, sink.crc, room)
@@ -41,7 +43,8 @@ def write(fd: int, produce: Callable[[BinaryIO], int]) -> Part:
 
 def is_intact(fd: int, part: Part) -> bool:
     """Whether a part has its checksum. Raises OSError."""
-    crc, source = 0, _Source(fd, part)
+    crc = 0
+    source = _Source(fd, part)
     while data := source.read(READ_BYTES):
         crc = zlib.crc32(data, crc)
     return crc == part.crc
@@ -59,7 +62,8 @@ def reading(fd: int, part: Part) -> Iterator[BinaryIO]:
 
 class _Sink(io.RawIOBase):
     def __init__(self, fd: int) -> None:
-        self._fd, self.crc = fd, 0
+        self._fd = fd
+        self.crc = 0
 
     def write(self, data: Any) -> int:
         self.crc, rest = zlib.crc32(data, self.crc), memoryview(data)
@@ -72,7 +76,9 @@ class _Source(io.RawIOBase):
     """Reads a part without moving the file's offset, which other processes share."""
 
     def __init__(self, fd: int, part: Part) -> None:
-        self._fd, self._at, self._end = fd, part.at, part.at + part.packed
+        self._fd = fd
+        self._at = part.at
+        self._end = part.at + part.packed
 
     def read(self, size: int = READ_BYTES) -> bytes:
         data = os.pread(self._fd, min(size, self._end - self._at), self._at)

@@ -115,7 +115,9 @@ class _Saving:
         return Store(self.layout.volumes)
 
     def write(self) -> None:
-        layout, env, ids = self.layout, self.env, self._ids()
+        layout = self.layout
+        env = self.env
+        ids = self._ids()
         file.begin(self.fd)
         revision, choice, stored = asyncio.run(self._read_store())
         part = parts.write(self.fd, partial(objects.write, self._kept(stored)))
@@ -149,7 +151,8 @@ class _Saving:
 
     def _ids(self) -> Ids | None:
         """The user ids with which the nodes have written their files."""
-        best, recorded = userns.available(), ownership.recorded(self._store.root)
+        best = userns.available()
+        recorded = ownership.recorded(self._store.root)
         if recorded is Ids.RANGE and best is not Ids.RANGE:
             raise ClusterError('the files of this cluster belong to a range of user ids, which this user has lost.')
         return Ids.SINGLE if best is Ids.RANGE and recorded is Ids.SINGLE else best
@@ -159,7 +162,8 @@ class _Saving:
 
     async def _read_store(self) -> tuple[int, Choice, list[tuple[str, bytes]]]:
         """All objects at one revision. A stopped cluster's members run in this process, on ports that are free."""
-        layout, env = self.layout, self.env
+        layout = self.layout
+        env = self.env
         running = bool(clusters.of(layout, env))
         async with contextlib.AsyncExitStack() as stack:
             if layout.stores and not running:
@@ -172,7 +176,8 @@ class _Saving:
             )
             storage = encrypted(driver, layout.pki / SECRET_KEYS, env)
             page = await storage.list(REGISTRY, limit=PAGE_KEYS)
-            items, revision = [*page.items], page.rv
+            items = [*page.items]
+            revision = page.rv
             while page.remaining:
                 page = await storage.list(REGISTRY, rv=revision, limit=PAGE_KEYS, after=items[-1].key)
                 items += page.items

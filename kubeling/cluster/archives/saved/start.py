@@ -59,7 +59,8 @@ class Origin:
     def options(self, given: Mapping[str, Any], wish: Wish, progress: Progress) -> tuple[dict[str, Any], Wish]:
         """The arguments of `cluster.shape`, and the release: the file's, where the user has given none."""
         self._progress, self._had_directory = progress, self.env.disk.exists(self.data)
-        index, saved = self.file.index, self.file.index.settings
+        index = self.file.index
+        saved = self.file.index.settings
         _require_new(self.data, self.env)
         if given.get('storage'):
             raise ClusterError('--from fills the built-in store; `kctl store move` moves the objects afterwards.')
@@ -104,7 +105,9 @@ class Origin:
             print(f'! {note}', file=sys.stderr)
 
     def _create(self, layout: Layout) -> set[str]:
-        file, env, stage = self.file, self.env, layout.data / 'run' / STAGE
+        file = self.file
+        env = self.env
+        stage = layout.data / 'run' / STAGE
         store = Store(layout.volumes)
         members = [layout.store_data(n) for n in range(1, layout.stores + 1)]
         moves = {stage / path.name: path for path in (layout.data / 'images', *members)}
@@ -113,7 +116,8 @@ class Origin:
             if env.disk.listdir(path):
                 raise ClusterError(f'{path} is in the way of the new cluster; move it, or name another directory.')
         file.verify()
-        store_id, nodes = store.id() or file.index.store, names_of_nodes(layout)
+        store_id = store.id() or file.index.store
+        nodes = names_of_nodes(layout)
         inspector = None if self.trust else inspector_of(file, layout)
 
         def fill() -> set[str]:
@@ -186,7 +190,8 @@ def inspector_of(file: SavedFile, layout: Layout) -> consent.Inspector:
 
 def served_by(endpoint_slice: Obj) -> str:
     """The key of the Service to which a controller's slice gives a ready endpoint; empty if it gives none."""
-    labels, endpoints = labels_of(endpoint_slice), endpoint_slice.get('endpoints') or ()
+    labels = labels_of(endpoint_slice)
+    endpoints = endpoint_slice.get('endpoints') or ()
     is_written = labels.get('endpointslice.kubernetes.io/managed-by', '').endswith('-controller.k8s.io')
     if not (is_written and any(get_path(endpoint, 'conditions.ready') for endpoint in endpoints)):
         return ''
@@ -232,7 +237,8 @@ def _emptied(directory: Path, env: Env) -> Iterator[None]:
 @contextlib.contextmanager
 def _undone(layout: Layout, env: Env, *, keep_directory: bool) -> Iterator[None]:
     """If the block fails, remove what it has added to the data directory."""
-    data, run = layout.data, layout.data / 'run'
+    data = layout.data
+    run = layout.data / 'run'
     before = {*data.iterdir(), *run.iterdir()}
     try:
         yield

@@ -84,7 +84,8 @@ def _copier(
         'sync': sync,
         'import_path': [path for path in sys.path if os.path.isabs(path)],
     }
-    pipe, argv = subprocess.PIPE, [sys.executable, '-I', '-S', PROGRAM]
+    pipe = subprocess.PIPE
+    argv = [sys.executable, '-I', '-S', PROGRAM]
     with subprocess.Popen(argv, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, pass_fds=[fd]) as copier:  # noqa: S603
         try:
             assert copier.stdin is not None

@@ -61,7 +61,9 @@ class Move:
 
     async def run(self) -> None:
         """Carry out the move. Raises ClusterError, StorageError."""
-        old, new, env = self.old, self.new, self.env
+        old = self.old
+        new = self.new
+        env = self.env
         if not (running := bool(clusters.of(old, env))):
             require_stopped(old.data, env)
         async with contextlib.AsyncExitStack() as stack:

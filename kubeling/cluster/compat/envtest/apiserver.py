@@ -36,7 +36,8 @@ ABSENT_PLUGINS = (
 
 
 def main(flags: Flags, warn: nearest.Warn) -> int:
-    switch, folder = highest(flags.many('with')), Path(flags.one('cert-dir'))
+    switch = highest(flags.many('with'))
+    folder = Path(flags.one('cert-dir'))
     config = settings(flags, folder, warn)
     if not switch:
         return process.main('kube-apiserver', app.run, config)
@@ -141,7 +142,8 @@ def _issuer(flags: Flags, warn: nearest.Warn) -> dict[str, Any]:
 
 
 def _plugins(flags: Flags, warn: nearest.Warn) -> dict[str, list[str]]:
-    on, off = flags.many('enable-admission-plugins'), flags.many('disable-admission-plugins')
+    on = flags.many('enable-admission-plugins')
+    off = flags.many('disable-admission-plugins')
     for name in on:
         if name in ABSENT_PLUGINS:
             warn(f'--enable-admission-plugins: {name} is ignored: Kubeling has no such plugin')

@@ -22,7 +22,8 @@ from kubeling.cluster.plan import MANAGER, SCHEDULER, SIMULATOR
 
 COLLECTORS = ('gc', 'namespace', 'pvcprotection', 'pvprotection', 'vacprotection')
 """The controllers of `gc`. The last three remove finalizers that admission adds, and that would keep a namespace."""
-NODES, PODS_PER_NODE = 3, 250
+NODES = 3
+PODS_PER_NODE = 250
 
 
 class Controllers:
@@ -30,11 +31,14 @@ class Controllers:
 
     def __init__(self, switch: str, api: ApiConfig, folder: Path, env: Env) -> None:
         """Write their credentials to `folder`. Raises OSError."""
-        authority, trusted, pods = Authority(folder, env), folder / 'client-ca.crt', switch == 'pods'
+        authority = Authority(folder, env)
+        trusted = folder / 'client-ca.crt'
+        pods = switch == 'pods'
         env.disk.replace(trusted, env.disk.read(api.client_ca) + b'\n' + authority.certificate_pem, sync=False)
 
         def credentials(leaf: Leaf) -> Path:
-            path, server = folder / f'{leaf.name}.kubeconfig', f'https://{api.listen}'
+            path = folder / f'{leaf.name}.kubeconfig'
+            server = f'https://{api.listen}'
             text = kubeconfig([server], env.disk.read(api.tls_cert), *authority.issue(leaf), leaf.user)
             env.disk.replace(path, text, sync=False)
             return path
@@ -55,7 +59,8 @@ class Controllers:
             'cluster_signing_key_file': folder / 'ca.key',
         }
         fleet: dict[str, Any] = {'kubeconfig': credentials(SIMULATOR), 'nodes': NODES, 'pods': PODS_PER_NODE}
-        self._manager, self._fleet = ControlConfig(**control), FleetConfig(**fleet) if pods else None
+        self._manager = ControlConfig(**control)
+        self._fleet = FleetConfig(**fleet) if pods else None
 
     async def run_with_server(self, config: ApiConfig, env: Env, ready: Ready) -> None:
         """Run until cancelled. The controllers stop first, because they need the server to give up their leases."""

@@ -50,7 +50,8 @@ def target(given: str) -> Path:
 
 def check(path: Path, data: Path, env: Env) -> None:
     """Raise ClusterError if the file is unusable, or if another cluster has the name in it."""
-    found, name = merging.read(path, env), context(data)
+    found = merging.read(path, env)
+    name = context(data)
     if any(_entry(found, section, name) for section in SECTIONS):
         owner = _owner(found, name)
         if owner is None or (owner != data and clusters.exists(owner, env)):
@@ -62,7 +63,8 @@ def check(path: Path, data: Path, env: Env) -> None:
 
 def merge(path: Path, layout: Layout, env: Env) -> None:
     """Add the cluster to a file, and make it the current context. Raises ClusterError, OSError."""
-    own, name = document(layout, env), context(layout.data)
+    own = document(layout, env)
+    name = context(layout.data)
     with merging.changing(path, env) as found:
         check(path, layout.data, env)
         if namespace := (_entry(found, 'contexts', name).get('context') or {}).get('namespace'):

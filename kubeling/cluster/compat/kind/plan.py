@@ -150,7 +150,8 @@ def _network(given: Networking, warn: Warn) -> dict[str, Any]:
     for field, (is_set, why) in ignored.items():
         if is_set:
             warn(f'networking.{field} is ignored: {why}')
-    offset, bases = PORTS['api'][0], NUMBERS['port_base']
+    offset = PORTS['api'][0]
+    bases = NUMBERS['port_base']
     if given.api_server_port > 0 and given.api_server_port - offset not in bases:
         raise ClusterError(f'networking.apiServerPort must be between {bases[0] + offset} and {bases[-1] + offset}.')
     return {

@@ -50,7 +50,8 @@ def signer_of(world: World) -> str:
 
 async def ten_bundles(world: World) -> list[str]:
     """Of one signer 1 to 3 are alive, 6 and 7 are dead, and the rest has no label. 4 has no signer, and 5 another."""
-    anchors, alive = [anchor(f'root{n}') for n in range(10)], {1: 'true', 2: 'true', 3: 'true', 6: 'false', 7: 'false'}
+    anchors = [anchor(f'root{n}') for n in range(10)]
+    alive = {1: 'true', 2: 'true', 3: 'true', 6: 'false', 7: 'false'}
     for n, text in enumerate(anchors):
         signer = {4: '', 5: f'{signer_of(world)}-two'}.get(n, signer_of(world))
         labels = {'signer.alive': alive[n]} if n in alive else {}
@@ -124,7 +125,8 @@ def separately(*sources: Obj) -> Obj:
 @conformance('should be able to specify multiple CTB volumes')
 @together
 async def test_a_pod_has_several_volumes_of_bundles(world: World) -> None:
-    anchors, dead = await ten_bundles(world), {'matchLabels': {'signer.alive': 'false'}}
+    anchors = await ten_bundles(world)
+    dead = {'matchLabels': {'signer.alive': 'false'}}
     volumes = separately(trusted(name=f'{world.namespace}.4'), trusted(signerName=signer_of(world), labelSelector=dead))
     text = await world.output(
         'p', 'sh', '-c', 'for f in /v0/ca.pem /v1/ca.pem; do stat -Lc %a $f; cat $f; done', **volumes

@@ -72,7 +72,8 @@ async def test_a_whole_secret_becomes_the_environment(world: World) -> None:
 )
 @together
 async def test_variables_get_any_printable_prefix(world: World, kind: str) -> None:
-    data, prefixes = {f'data-{n}': f'value-{n}' for n in (1, 2, 3)}, ('', '1-', '$_-', 'ABC_', '#@!')
+    data = {f'data-{n}': f'value-{n}' for n in (1, 2, 3)}
+    prefixes = ('', '1-', '$_-', 'ABC_', '#@!')
     await (world.make(SECRETS, 'd', stringData=data) if kind == 'secretRef' else world.make(CONFIGMAPS, 'd', data=data))
     sources = [{'prefix': prefix, kind: {'name': 'd'}} for prefix in prefixes]
     lines = (await world.output('p', 'env', container={'envFrom': sources})).splitlines()

@@ -80,7 +80,8 @@ async def test_each_write_is_applied_once_when_the_leader_fails(etcd, connect, f
 
 @pytest.mark.needs('etcd')
 async def test_a_lost_reply_does_not_change_the_result_of_a_write(etcd, connect, monkeypatch):
-    storage, only = await connect(etcd.url()), grpc.Call.only
+    storage = await connect(etcd.url())
+    only = grpc.Call.only
 
     async def lose_once(call):
         monkeypatch.undo()
@@ -101,7 +102,9 @@ async def test_a_lost_reply_does_not_change_the_result_of_a_write(etcd, connect,
 
 @pytest.mark.needs('etcd')
 async def test_the_search_for_a_lost_reply_outlasts_another_lost_connection(etcd, connect, monkeypatch):
-    storage, only, watch_reply = await connect(etcd.url()), grpc.Call.only, messages.watch_reply
+    storage = await connect(etcd.url())
+    only = grpc.Call.only
+    watch_reply = messages.watch_reply
 
     async def lose_reply(call):
         monkeypatch.setattr(grpc.Call, 'only', only)
@@ -121,7 +124,8 @@ async def test_the_search_for_a_lost_reply_outlasts_another_lost_connection(etcd
 @pytest.mark.needs('etcd')
 async def test_large_values_and_many_calls_pass_flow_control(etcd, connect):
     storage = await connect(etcd.url())
-    start, values = await storage.current_revision(), [b'x' * 1_400_000] * 4 + [b'y'] * 300
+    start = await storage.current_revision()
+    values = [b'x' * 1_400_000] * 4 + [b'y'] * 300
     await asyncio.gather(*(storage.create(f'{PODS}{n:03}', value) for n, value in enumerate(values)))
     assert [item.value for item in (await storage.list(PODS)).items] == values
     async with contextlib.aclosing(storage.watch(PODS, from_rv=start)) as watch:
@@ -133,7 +137,8 @@ async def test_large_values_and_many_calls_pass_flow_control(etcd, connect):
 
 @pytest.mark.needs('etcd')
 async def test_other_clusters_are_invisible_and_delay_no_read(etcd, connect):
-    cache, nested = Cache(await connect(etcd.url('/app/a')), Env.real()), await connect(etcd.url('/app/a/b'))
+    cache = Cache(await connect(etcd.url('/app/a')), Env.real())
+    nested = await connect(etcd.url('/app/a/b'))
     await cache.start()
     follower = tasks.start_detached('cache', cache.run())
     ours = await cache.create(PODS + 'p', b'ours')
@@ -224,7 +229,8 @@ async def test_a_watch_that_is_refused_for_its_token_leads_to_a_new_login(etcd):
 
 @pytest.mark.needs('etcd')
 async def test_members_report_their_roles(etcd):
-    leader, pki = etcd.leader(), etcd.folder / 'pki'
+    leader = etcd.leader()
+    pki = etcd.folder / 'pki'
     url = etcd.url(user=None, password_file=None, cert=pki / 'root.crt', key=pki / 'root.key')
     async with contextlib.aclosing(EtcdMembers(urlsplit(url), Env.real())) as asked:
         assert [m['role'] for m in await asked.reports()] == ['leader' if n == leader else 'follower' for n in range(3)]

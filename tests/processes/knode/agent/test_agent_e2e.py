@@ -123,7 +123,9 @@ async def serving(client: Client) -> None:
 
 
 async def test_a_static_pod_needs_no_api_and_its_mirror_comes_back(world, client, eventually, remaining):
-    name, file, said = f'still-{NODE}', world.root / 'manifests' / 'still.json', world.root / 'said'
+    name = f'still-{NODE}'
+    file = world.root / 'manifests' / 'still.json'
+    said = world.root / 'said'
     file.write_text(manifest(world.root, 'first'))
     mirror = await wait_for(client, name, running)
     container = mirror['status']['containerStatuses'][0]['containerID']

@@ -88,7 +88,8 @@ async def test_reboots_do_not_add_up_to_a_crash_loop(world, client):
 
 
 async def test_a_running_pod_goes_on_whichever_bit_of_its_checkpoint_is_flipped(world, client):
-    rng, names = random.Random(5), [f'p{n}' for n in range(6)]
+    rng = random.Random(5)
+    names = [f'p{n}' for n in range(6)]
     for name in names:
         await client.create(PODS, pod(name, 'sleep', '1000', restartPolicy='Never'))
     before = [await wait_for(client, name, running) for name in names]

@@ -64,7 +64,8 @@ userns.main()
 
 
 def test_ranges_are_found_by_name_and_by_number(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    own, name = os.getuid(), 'ann'
+    own = os.getuid()
+    name = 'ann'
     monkeypatch.setattr('pwd.getpwuid', {own: SimpleNamespace(pw_name=name)}.get)
     file = tmp_path / 'subuid'
     file.write_text(f'{name}:100000:65536\nsomebody:1:2\n{own}:300000:10\nbroken\n{name}:x:1\n')

@@ -35,7 +35,8 @@ SCRIPT = {
 
 class Subject:
     def __init__(self, driver: RuntimeDriver, root: Path) -> None:
-        self.driver, self._root = driver, root
+        self.driver = driver
+        self._root = root
         self._changed = asyncio.Event()
         self.opened: list[Handle] = []
 
@@ -179,7 +180,8 @@ async def test_a_new_sandbox_of_the_pod_shows_what_ran_in_the_old_one(subject):
 
 
 async def test_pods_do_not_see_each_other(subject):
-    one, two = await subject.open('u1'), await subject.open('u2')
+    one = await subject.open('u1')
+    two = await subject.open('u2')
     r = await subject.start(one, 'lasts')
     assert subject.driver.observe(two) == ()
     await subject.driver.remove(two)

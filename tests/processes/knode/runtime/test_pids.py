@@ -52,7 +52,8 @@ async def test_a_container_sees_the_processes_of_another_only_if_it_shares_them(
 
 
 async def test_a_signal_by_name_reaches_the_pod_alone(rig, eventually):
-    handle, other = await rig.open('u1'), await rig.open('u2')
+    handle = await rig.open('u1')
+    other = await rig.open('u2')
     here = await rig.start(handle, 'sleep', '1000', share_pids=True)
     there = await rig.start(other, 'sleep', '1000', share_pids=True)
     seen = int((await ask(rig, handle, here, COUNT))[0])

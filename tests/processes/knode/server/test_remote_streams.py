@@ -38,7 +38,8 @@ class Client:
     """One SPDY connection, from the client's side: opens odd streams, collects what comes on each."""
 
     def __init__(self, answer: Answer) -> None:
-        self.answer, self.duplex = answer, answer.connection
+        self.answer = answer
+        self.duplex = answer.connection
         self._spdy = Spdy()
         self._next = 1
         self.data: dict[int, bytearray] = {}
@@ -47,7 +48,8 @@ class Client:
         self.pings: list[int] = []
 
     async def open(self, **headers: str) -> int:
-        stream, self._next = self._next, self._next + 2
+        stream = self._next
+        self._next = self._next + 2
         await self.duplex.send(self._spdy.syn(SYN_STREAM, stream, headers))
         self.data[stream] = bytearray()
         await self.until(lambda: self._replied == stream or stream in self.refused)

@@ -21,7 +21,9 @@ from tests.support.kstore.etcdapi.auth import BOTH, READ, WRITE, ask, perm
 Stores = Callable[..., Awaitable[Any]]
 
 OK: dict[str, Any] = {}
-DENIED, NOBODY, BAD_TOKEN = errors.PERMISSION_DENIED, errors.USER_EMPTY, errors.INVALID_AUTH_TOKEN
+DENIED = errors.PERMISSION_DENIED
+NOBODY = errors.USER_EMPTY
+BAD_TOKEN = errors.INVALID_AUTH_TOKEN
 
 
 def put(key: bytes, **fields: Any) -> dict[str, Any]:
@@ -174,7 +176,8 @@ def described(error: GrpcError) -> str:
 
 
 async def surprises(client: Client, column: int) -> list[str]:
-    tokens, found = {'stranger': b'abc.1'}, []
+    tokens = {'stranger': b'abc.1'}
+    found = []
     for who, method, fields, *answers in SCRIPT:
         if (wanted := answers[column]) is None:
             continue

@@ -96,7 +96,8 @@ async def test_a_hostile_backup_changes_nothing(layout, env, value, tmp_path, *,
 
 async def test_a_damaged_file_a_wrong_passphrase_and_a_misspelt_name_change_nothing(layout, env, value, tmp_path):
     file = write(tmp_path / 'backup', layout, env, {})
-    whole, before = file.read_bytes(), files(layout.data)
+    whole = file.read_bytes()
+    before = files(layout.data)
     assert b'PRIVATE KEY' not in whole
     for content, passphrase, leave, why in (
         (whole, 'wrong', (), 'has another passphrase'),
@@ -141,7 +142,10 @@ async def test_a_backup_of_the_previous_release_is_restored(tmp_path):
 
 
 async def test_an_abandoned_backup_begins_again_and_restores_all_members(tmp_path, base, monkeypatch, quick_keys):
-    env, file, snapshot, attempts = Env.real(), tmp_path / 'backup', StoreClient.snapshot, []
+    env = Env.real()
+    file = tmp_path / 'backup'
+    snapshot = StoreClient.snapshot
+    attempts = []
 
     async def abandoned_once(client):
         attempts.append(client)

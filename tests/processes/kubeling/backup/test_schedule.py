@@ -11,7 +11,8 @@ __all__ = ['layout', 'missing']
 
 
 def test_copies_go_to_a_second_directory_and_to_a_command_and_their_failures_are_reported(layout, env, tmp_path):
-    second, third = tmp_path / 'it\'s "$second"', tmp_path / 'third'
+    second = tmp_path / 'it\'s "$second"'
+    third = tmp_path / 'third'
     layout = replace(layout, backup_dir=str(second), backup_copy_dir=layout.backup_dir)
     layout = replace(layout, backup_command=f'cp "$1" {third}/')
     options.check(layout, env)

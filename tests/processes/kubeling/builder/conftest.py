@@ -43,7 +43,10 @@ def base_archive(tmp_path_factory):
 
 class Project:
     def __init__(self, folder: Path, cache: Path, base: Path, ids: str):
-        self.folder, self.context, self.cache, self.base = folder, folder / 'context', cache, base
+        self.folder = folder
+        self.context = folder / 'context'
+        self.cache = cache
+        self.base = base
         self.context.mkdir()
         self.env = {'PATH': os.environ['PATH'], 'HOME': str(folder), 'KUBELING_BUILD_CACHE': str(cache)}
         self.env |= {'KUBELING_BUILD_IDS': ids, 'PYTHONPATH': str(ROOT), **OFFLINE}

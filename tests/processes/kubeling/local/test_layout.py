@@ -19,8 +19,10 @@ ENV = Env.real()
 def test_a_cluster_with_the_addresses_of_a_running_one_is_refused_and_both_are_named(
     tmp_path: Path, base: int, further: int
 ) -> None:
-    mine, base = base, base + further
-    one, two = Layout(tmp_path / 'one', port_base=mine), Layout(tmp_path / 'two', port_base=base)
+    mine = base
+    base = base + further
+    one = Layout(tmp_path / 'one', port_base=mine)
+    two = Layout(tmp_path / 'two', port_base=base)
     assert one.node_address(1) == two.node_address(1)
     with claims.held(one, ENV):
         with pytest.raises(ClusterError) as refused:

@@ -33,7 +33,9 @@ async def word_of(store, reference):
 
 @pytest.mark.needs('userns')
 async def test_a_node_notices_each_push_also_one_during_its_pull(served, monkeypatch):
-    store, name, install = node(served), f'localhost:{served.port}/app', Installer.install
+    store = node(served)
+    name = f'localhost:{served.port}/app'
+    install = Installer.install
     assert (store.lacks_pushed(name), store.find(name)) == (False, None)
     with pytest.raises(ImageError, match="not found in the cluster's registry"):
         await word_of(store, name)
@@ -78,10 +80,14 @@ async def test_skopeo_pushes_mounts_pulls_lists_and_deletes(served, tmp_path, mo
         uploaded.append(name)
         return begin_upload(name)
 
-    made, uploaded, original, begin_upload = [], [], api._created, served.uploads.begin
+    made = []
+    uploaded = []
+    original = api._created
+    begin_upload = served.uploads.begin
     monkeypatch.setattr(api, '_created', created)
     monkeypatch.setattr(served.uploads, 'begin', begin)
-    content, host = Content(), f'localhost:{served.port}'
+    content = Content()
+    host = f'localhost:{served.port}'
     images = {f'linux/{a}': content.image('a', '', [[Entry(a)]], architecture=a) for a in ('amd64', 'arm64')}
     (tmp_path / 'in' / 'blobs' / 'sha256').mkdir(parents=True)
     for file in oci_layout(content, top := content.index('a', '', images), {}):

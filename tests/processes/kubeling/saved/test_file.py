@@ -20,7 +20,9 @@ from tests.support.kubeling.saved.unpacking import unpacked
 
 @pytest.mark.needs('userns')
 def test_version_1_gives_its_volume_its_image_and_its_registry(tmp_path):
-    volumes, images, env = tmp_path / 'volumes', tmp_path / 'images', Env.real()
+    volumes = tmp_path / 'volumes'
+    images = tmp_path / 'images'
+    env = Env.real()
     volumes.mkdir(), images.mkdir()
     with file.opened(EXAMPLE) as saved, Files(saved, volumes, images, ['node-1', 'node-2'], env).unpacking(sync=False):
         assert str(saved.index.choice) == 'Kubernetes 1.35 with --feature-gates ImageVolume=false'

@@ -39,7 +39,8 @@ def run(tmp_path):
 
 def moved(run, tree: Path, kind: str, old: str, new: str) -> Path:
     """Pack a tree with one kind of ids, and unpack it with another."""
-    job, copy = {'what': 'it', 'kind': kind, 'checksum': None, 'size': 0}, tree.with_name(f'{tree.name}-{new}')
+    job = {'what': 'it', 'kind': kind, 'checksum': None, 'size': 0}
+    copy = tree.with_name(f'{tree.name}-{new}')
     with tree.with_suffix('.part').open('w+b') as stream:
         fd = stream.fileno()
         (part,) = run(trees.PROGRAM, old, [fd], fd=fd, operation='pack', jobs=[job | {'tree': tree}])['parts']

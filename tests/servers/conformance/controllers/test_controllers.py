@@ -259,7 +259,8 @@ async def test_an_eviction_is_refused_until_the_disruption_budget_allows_it(
 )
 async def test_the_usage_of_a_quota_follows_the_objects_that_it_counts(admin, controllers, until, field):
     await controllers('resourcequota')
-    counted, dongle = ('pods', 'count/replicasets.apps', 'replicationcontrollers'), 'example.com/dongle'
+    counted = ('pods', 'count/replicasets.apps', 'replicationcontrollers')
+    dongle = 'example.com/dongle'
     asked = {'cpu': '500m', 'memory': '252Mi', 'ephemeral-storage': '30Gi'}
     hard = {'cpu': '1', 'memory': '500Mi', 'ephemeral-storage': '50Gi', f'requests.{dongle}': '3'}
     hard |= dict.fromkeys(counted, '5')

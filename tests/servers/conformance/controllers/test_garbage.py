@@ -75,7 +75,8 @@ async def test_a_pod_with_a_second_owner_survives_and_loses_its_reference_to_the
     await admin.create(REPLICATIONCONTROLLERS, controller(replicas=4))
     await until(field(REPLICATIONCONTROLLERS, 'status.readyReplicas', 4))
     other = controller(replicas=0, selector={'app': 'other'})
-    other['metadata']['name'], other['spec']['template']['metadata']['labels'] = 'stays', {'app': 'other'}
+    other['metadata']['name'] = 'stays'
+    other['spec']['template']['metadata']['labels'] = {'app': 'other'}
     stays = await admin.create(REPLICATIONCONTROLLERS, other)
     ref = {'apiVersion': 'v1', 'kind': 'ReplicationController', 'name': 'stays', 'uid': stays['metadata']['uid']}
     shared = [name_of(p) for p in await pods()][:2]

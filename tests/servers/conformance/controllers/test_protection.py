@@ -37,7 +37,8 @@ async def test_a_namespace_keeps_its_other_content_until_its_pods_are_gone(admin
 @conformance('VolumeAttributesClass should run through the lifecycle of a VolumeAttributesClass')
 async def test_a_volume_attributes_class_supports_every_verb(admin, controllers, until):
     await controllers('vacprotection')
-    classes, body = VOLUMEATTRIBUTESCLASSES, {'driverName': 'e2e-fake-csi-driver', 'parameters': {'foo': 'bar'}}
+    classes = VOLUMEATTRIBUTESCLASSES
+    body = {'driverName': 'e2e-fake-csi-driver', 'parameters': {'foo': 'bar'}}
     name = name_of(await admin.create(classes, {'metadata': {'generateName': 'e2e-'}, **body}))
     assert name_of(await admin.get(classes, name)) == name
     patched = await admin.patch(classes, name, {'metadata': {'labels': {name: 'patched'}}}, kind='strategic')

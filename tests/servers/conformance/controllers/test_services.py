@@ -143,7 +143,8 @@ async def test_endpoints_have_a_subset_for_each_number_of_a_named_port(admin, ag
         subsets = (await admin.get(ENDPOINTS, name, 'default'))['subsets']
         assert len(subsets) == len(wanted)
         for subset in subsets:
-            [address], [port] = subset['addresses'], subset['ports']
+            [address] = subset['addresses']
+            [port] = subset['ports']
             pod = await admin.get(PODS, address['targetRef']['name'], 'default')
             assert (address['ip'], port['name'], port['protocol']) == (pod['status']['podIP'], 'http', 'TCP')
 

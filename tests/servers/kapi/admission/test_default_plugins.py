@@ -75,7 +75,8 @@ async def test_an_account_can_restrict_the_secrets_of_its_pods(api: Any) -> None
 
 
 async def test_a_runtime_class_merges_tolerations_and_compares_overhead_by_amount(api: Any) -> None:
-    wide, narrow = {'key': 'a', 'operator': 'Exists'}, {'key': 'a', 'operator': 'Equal', 'value': 'b'}
+    wide = {'key': 'a', 'operator': 'Exists'}
+    narrow = {'key': 'a', 'operator': 'Equal', 'value': 'b'}
     fields = {'overhead': {'podFixed': {'memory': '1Ki'}}, 'scheduling': {'tolerations': [wide]}}
     await create(api, '/apis/node.k8s.io/v1/runtimeclasses', 'r', handler='h', **fields)
     made = await api.post(f'{CORE}/pods', pod(runtimeClassName='r', tolerations=[narrow], overhead={'memory': '1024'}))
@@ -88,7 +89,8 @@ async def test_a_limit_range_quotes_amounts_as_written_and_spares_a_claim_that_i
     await create(api, f'{CORE}/limitranges', 'l', spec={'limits': limits})
     large = api.post(f'{CORE}/pods', pod(resources={'limits': {'memory': '2Gi'}}))
     assert await refusal(large) == 'maximum memory usage per Pod is 1Gi, but limit is 2Gi'
-    path, release = f'{CORE}/persistentvolumeclaims/c', {'metadata': {'finalizers': None}}
+    path = f'{CORE}/persistentvolumeclaims/c'
+    release = {'metadata': {'finalizers': None}}
     text = await refusal(api.patch(path, release))
     assert text == 'minimum storage usage per PersistentVolumeClaim is 2Gi, but request is 1Gi'
     await api.delete(path)

@@ -72,7 +72,8 @@ async def test_admin_access_needs_a_label_on_the_namespace(api):
 
 
 async def test_each_part_of_a_claims_status_needs_a_right_of_its_own(api):
-    status, report = f'{CLAIMS}/c/status', {'status': {'devices': [DEVICE]}}
+    status = f'{CLAIMS}/c/status'
+    report = {'status': {'devices': [DEVICE]}}
     await api.post(CLAIMS, claim('c'))
     await grant(api, 'status', 'patch', 'update')
     await grant(api, 'binding', 'update')
@@ -101,7 +102,8 @@ async def test_before_1_36_the_right_to_the_status_is_enough_and_slices_have_no_
 
 
 async def test_a_taint_is_dated_when_it_comes_and_when_its_effect_changes(api):
-    taint, rules = {'key': 'k', 'effect': 'NoSchedule'}, DEVICETAINTRULES.path()
+    taint = {'key': 'k', 'effect': 'NoSchedule'}
+    rules = DEVICETAINTRULES.path()
     spec = {'driver': 'a.io', 'pool': {'name': 'p', 'resourceSliceCount': 1}, 'nodeName': 'n'}
     devices = [{'name': 'd', 'taints': [taint, {**taint, 'timeAdded': LONG_AGO}]}]
     await api.post(RESOURCESLICES.path(), {'metadata': {'name': 's'}, 'spec': {**spec, 'devices': devices}})

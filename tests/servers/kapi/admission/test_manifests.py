@@ -20,7 +20,8 @@ from kcore.meta.objects import Obj
 from kcore.tasks import BadSetting
 from tests.support.kapi.admission.webhooks import CORE, GROUP, RULE, Hook, binding, configuration, hook  # noqa: F401
 
-NAME, VALIDATING = 'guard.static.k8s.io', 'ValidatingAdmissionPolicy'
+NAME = 'guard.static.k8s.io'
+VALIDATING = 'ValidatingAdmissionPolicy'
 BINDINGS = {**RULE, 'apiGroups': ['admissionregistration.k8s.io'], 'resources': ['validatingadmissionpolicybindings']}
 
 

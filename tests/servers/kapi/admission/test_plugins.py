@@ -105,7 +105,8 @@ async def test_a_tightened_namespace_names_the_pods_that_would_be_refused(api: A
         await api.post(f'{CORE}/pods', pod(name, hostNetwork=True))
     await api.post(f'{CORE}/pods', pod('fine'))
     await api.get(f'{CORE}/pods')
-    path, key = '/api/v1/namespaces/default', 'pod-security.kubernetes.io/enforce'
+    path = '/api/v1/namespaces/default'
+    key = 'pod-security.kubernetes.io/enforce'
     told = await api.patch(path, {'metadata': {'labels': {key: 'baseline'}}})
     warnings = told.headers.getall('Warning')
     assert [w.partition('"')[2].removesuffix('"') for w in warnings] == [

@@ -9,7 +9,8 @@ import pytest
 
 from kcore.meta.objects import Obj
 
-CORE, NODES = '/api/v1/namespaces/default', '/api/v1/nodes'
+CORE = '/api/v1/namespaces/default'
+NODES = '/api/v1/nodes'
 GROUP = '/apis/admissionregistration.k8s.io/v1'
 ZONE = {'topology.kubernetes.io/zone': 'z'}
 LIST = 'watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true'
@@ -83,9 +84,11 @@ async def baseline_refuses_a_new_sysctl(_: Any, api: Any) -> Any:
 
 @since(35, [404, 403], [403, 403])
 async def exec_needs_get_beside_create(world: Any, api: Any) -> Any:
-    rbac, answers = '/apis/rbac.authorization.k8s.io/v1/namespaces/default', []
+    rbac = '/apis/rbac.authorization.k8s.io/v1/namespaces/default'
+    answers = []
     for verb in ('create', 'get'):
-        meta, rule = {'metadata': {'name': verb}}, {'apiGroups': [''], 'resources': ['pods/exec'], 'verbs': [verb]}
+        meta = {'metadata': {'name': verb}}
+        rule = {'apiGroups': [''], 'resources': ['pods/exec'], 'verbs': [verb]}
         await api.post(f'{rbac}/roles', {**meta, 'rules': [rule]})
         subjects = [{'kind': 'User', 'name': verb}]
         await api.post(

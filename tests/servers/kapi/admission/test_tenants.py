@@ -103,7 +103,8 @@ async def test_streams_need_the_verb_create_also_over_websocket(world: Any, api:
         binding = {'roleRef': {'kind': 'ClusterRole', 'name': verb}, 'subjects': [{'kind': 'User', 'name': verb}]}
         assert (await api.post(f'{rbac}/clusterrolebindings', named | binding)).status == 201
     await api.get(f'{rbac}/clusterrolebindings')
-    reader, creator = await world.user('get'), await world.user('create')
+    reader = await world.user('get')
+    creator = await world.user('create')
     websocket = {'Connection': 'Upgrade', 'Upgrade': 'websocket'}
     paths = [f'{CORE}/pods/p/{stream}' for stream in ('exec', 'attach', 'portforward')]
     for path in (*paths, '/api/v1/nodes/n/proxy/exec/default/p/c'):

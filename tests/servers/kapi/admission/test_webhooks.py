@@ -250,7 +250,8 @@ async def test_a_policy_may_only_warn_and_reads_its_parameters(api: Any) -> None
     assert 'too many' in made.headers['Warning']
 
 
-FAILING, ASKING = "object.data.nope == ''", "authorizer.path('/').check('get').allowed()"
+FAILING = "object.data.nope == ''"
+ASKING = "authorizer.path('/').check('get').allowed()"
 
 
 @pytest.mark.parametrize(('sources', 'more', 'action', 'outcome'), [
@@ -484,7 +485,8 @@ async def test_match_conditions_ask_the_authorizer_too(world: Any, api: Any, aut
 async def test_webhook_calls_are_recorded_in_the_audit_log(
     serve: Any, authority: Any, hook: Hook, tmp_path: Any
 ) -> None:
-    log, rules = tmp_path / 'audit.log', tmp_path / 'policy.yaml'
+    log = tmp_path / 'audit.log'
+    rules = tmp_path / 'policy.yaml'
     rules.write_text('rules: [{level: Request, resources: [{resources: [configmaps]}]}, {level: Metadata}]')
     hook.answer = lambda _: patch({'op': 'add', 'path': '/metadata/labels', 'value': {'a': 'b'}})
     async with serve(audit_log_path=log, audit_policy_file=rules) as world:
@@ -495,7 +497,8 @@ async def test_webhook_calls_are_recorded_in_the_audit_log(
         await api.post(f'{CORE}/configmaps', configmap())
         await api.post(f'{CORE}/serviceaccounts', {'metadata': {'name': 's'}})
     config, account = (orjson.loads(line)['annotations'] for line in log.read_bytes().splitlines()[-3::2])
-    where, place = {'configuration': 'w', 'webhook': 'w.example.com'}, 'round_0_index_0'
+    where = {'configuration': 'w', 'webhook': 'w.example.com'}
+    place = 'round_0_index_0'
     for notes in (config, account):
         assert orjson.loads(notes[f'mutation.webhook.admission.k8s.io/{place}']) == {**where, 'mutated': True}
         assert notes[f'failed-open.validating.webhook.admission.k8s.io/{place}'] == 'w.example.com'

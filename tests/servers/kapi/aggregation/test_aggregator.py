@@ -169,7 +169,8 @@ async def test_a_backend_certificate_for_another_service_is_refused(aggregated: 
     assert (await aggregated.patch(f'{SERVICES}/v1alpha1.wardle.example.com', change)).status == 200
     found = await available(aggregated, 'False')
     assert found['reason'] == 'FailedDiscoveryCheck'
-    metrics, name = (await aggregated.get('/metrics')).text, 'name="v1alpha1.wardle.example.com"'
+    metrics = (await aggregated.get('/metrics')).text
+    name = 'name="v1alpha1.wardle.example.com"'
     assert f'aggregator_unavailable_apiservice{{{name}}} 1.0' in metrics
     assert f'aggregator_unavailable_apiservice_total{{{name},reason="FailedDiscoveryCheck"}} 1.0' in metrics
 

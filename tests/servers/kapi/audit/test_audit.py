@@ -25,7 +25,8 @@ rules:
 async def test_the_audit_policy_selects_the_logged_requests_and_no_line_holds_a_secret(
     serve: Any, tmp_path: Path
 ) -> None:
-    policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
+    policy = tmp_path / 'policy.yaml'
+    log = tmp_path / 'audit.log'
     policy.write_text(POLICY)
     async with serve(audit_policy_file=policy, audit_log_path=log) as world:
         api = await world.user('admin', 'system:masters')
@@ -54,7 +55,8 @@ APPLIED = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'c'}, '
 
 
 async def test_bodies_are_kept_as_the_level_says_without_managed_fields(serve: Any, tmp_path: Path) -> None:
-    policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
+    policy = tmp_path / 'policy.yaml'
+    log = tmp_path / 'audit.log'
     policy.write_text(BODIES)
     async with serve(audit_policy_file=policy, audit_log_path=log) as world:
         api = await world.user('admin', 'system:masters')
@@ -87,7 +89,8 @@ async def test_bodies_are_kept_as_the_level_says_without_managed_fields(serve: A
 
 
 async def test_a_body_of_any_shape_yields_one_audit_line_of_bounded_size(serve: Any, tmp_path: Path) -> None:
-    policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
+    policy = tmp_path / 'policy.yaml'
+    log = tmp_path / 'audit.log'
     policy.write_text(BODIES)
     deep = b'{"data":' + b'[' * 600 + b']' * 600 + b'}'
     aliases = b'a: &a [' + b'x,' * 900 + b']\nb: [' + b'*a,' * 900 + b']\n'
@@ -104,7 +107,8 @@ async def test_a_body_of_any_shape_yields_one_audit_line_of_bounded_size(serve: 
 
 
 async def test_no_audit_level_keeps_the_bodies_of_secrets_and_tokens(serve: Any, tmp_path: Path) -> None:
-    policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
+    policy = tmp_path / 'policy.yaml'
+    log = tmp_path / 'audit.log'
     policy.write_text('rules: [{level: RequestResponse}]')
     async with serve(audit_policy_file=policy, audit_log_path=log) as world:
         api = await world.user('admin', 'system:masters')
@@ -124,13 +128,16 @@ async def test_no_audit_level_keeps_the_bodies_of_secrets_and_tokens(serve: Any,
 
 
 async def test_every_audit_stage_is_logged_unless_it_is_omitted(serve: Any, tmp_path: Path) -> None:
-    policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
+    policy = tmp_path / 'policy.yaml'
+    log = tmp_path / 'audit.log'
     policy.write_text(
         'rules: [{level: Metadata, verbs: [watch]}, {level: Metadata, users: [eve], omitStages: [ResponseComplete]},'
         ' {level: None, users: [admin]}, {level: Metadata, omitStages: [RequestReceived]}]'
     )
     async with serve(audit_policy_file=policy, audit_log_path=log, anonymous_auth=False) as world:
-        api, eve, nobody = await world.user('admin', 'system:masters'), await world.user('eve'), await world.user()
+        api = await world.user('admin', 'system:masters')
+        eve = await world.user('eve')
+        nobody = await world.user()
         async with api.watch('/api/v1/pods?watch=1&timeoutSeconds=1') as event:
             with pytest.raises(EOFError):
                 await event()
@@ -152,7 +159,8 @@ async def test_every_audit_stage_is_logged_unless_it_is_omitted(serve: Any, tmp_
 async def test_annotations_of_authorization_and_admission_are_in_the_audit_event(serve: Any, tmp_path: Path) -> None:
     log = tmp_path / 'audit.log'
     async with serve(audit_log_path=log) as world:
-        api, eve = await world.user('admin', 'system:masters'), await world.user('eve')
+        api = await world.user('admin', 'system:masters')
+        eve = await world.user('eve')
         labels = {'pod-security.kubernetes.io/audit': 'restricted', 'pod-security.kubernetes.io/enforce': 'baseline'}
         await api.patch('/api/v1/namespaces/default', {'metadata': {'labels': labels}})
         await api.get('/api/v1/namespaces/default')

@@ -412,7 +412,8 @@ async def test_each_part_of_an_impersonated_identity_needs_its_own_permission(wo
 async def test_oidc_accepts_tokens_without_key_id_distributed_groups_and_an_issuer_with_a_slash(
     serve: Any, authority: Any
 ):
-    provider, stranger = Provider(), ec.generate_private_key(ec.SECP256R1())
+    provider = Provider()
+    stranger = ec.generate_private_key(ec.SECP256R1())
     sources = {
         '/good': lambda _: provider.token(groups=['far']),
         '/forged': lambda _: provider.token(stranger),

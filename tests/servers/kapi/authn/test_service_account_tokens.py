@@ -157,8 +157,10 @@ async def test_expired_future_foreign_and_malformed_claims_get_401(world: Any, a
 
 
 async def test_a_remembered_token_still_expires_and_keeps_its_audiences(world: Any, account: Any, monkeypatch: Any):
-    tokens, clock = world.server.tokens, world.server.env.clock
-    token, now = signed(world, forged(world, account, aud=['a', 'b'])), clock.wall()
+    tokens = world.server.tokens
+    clock = world.server.env.clock
+    token = signed(world, forged(world, account, aud=['a', 'b']))
+    now = clock.wall()
     assert tokens.check(token, ['c', 'b'])[1] == ('b',)
     with pytest.raises(BadToken, match='is invalid for the target audiences'):
         tokens.check(token, ['c'])
@@ -169,7 +171,8 @@ async def test_a_remembered_token_still_expires_and_keeps_its_audiences(world: A
 
 
 async def test_wrong_keys_and_algorithms_are_401(world: Any, account: Any) -> None:
-    claims, own = forged(world, account), world.server.tokens.keys.signer
+    claims = forged(world, account)
+    own = world.server.tokens.keys.signer
     other = keys.new_key()
     public = own.key.public_bytes(keys.serialization.Encoding.DER, keys.serialization.PublicFormat.SubjectPublicKeyInfo)
     tokens = [
@@ -191,7 +194,8 @@ async def test_wrong_keys_and_algorithms_are_401(world: Any, account: Any) -> No
     {'kid': 'nobody'}, {'kid': ''}, {'crit': ['x'], 'x': 1},
 ])  # fmt: skip
 async def test_a_tokens_header_cannot_choose_the_key_that_verifies_it(world: Any, account: Any, header: Any) -> None:
-    claims, own = forged(world, account), world.server.tokens.keys
+    claims = forged(world, account)
+    own = world.server.tokens.keys
     other = keys.new_key()
     if 'jwk' in header:
         header = {'jwk': jwt.algorithms.ECAlgorithm.to_jwk(other.public_key(), as_dict=True)}

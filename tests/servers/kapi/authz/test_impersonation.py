@@ -13,14 +13,16 @@ from kapi.authz.impersonation import GROUP
 async def test_a_deputy_makes_only_the_granted_requests_and_the_audit_log_names_the_mode(
     serve: Any, tmp_path: Path
 ) -> None:
-    rbac, pods = '/apis/rbac.authorization.k8s.io/v1', '/api/v1/namespaces/default/pods'
+    rbac = '/apis/rbac.authorization.k8s.io/v1'
+    pods = '/api/v1/namespaces/default/pods'
     rules = [
         {'apiGroups': [GROUP], 'resources': ['users'], 'verbs': ['impersonate:user-info']},
         {'apiGroups': [''], 'resources': ['pods'], 'verbs': ['impersonate-on:user-info:list']},
         {'apiGroups': [''], 'resources': ['pods/exec'], 'verbs': ['impersonate-on:user-info:get']},
     ]
     async with serve(audit_log_path=tmp_path / 'audit.log') as world:
-        api, deputy = await world.user('admin', 'system:masters'), await world.user('deputy')
+        api = await world.user('admin', 'system:masters')
+        deputy = await world.user('deputy')
         await api.post(f'{rbac}/clusterroles', {'metadata': {'name': 'deputy'}, 'rules': rules})
         for user, role in (('deputy', 'deputy'), ('bob', 'cluster-admin')):
             binding = {'roleRef': {'kind': 'ClusterRole', 'name': role}, 'subjects': [{'kind': 'User', 'name': user}]}

@@ -58,7 +58,8 @@ async def test_a_node_reads_only_the_objects_that_its_pods_refer_to(nodes: Any) 
 
 async def test_a_node_reads_the_attachments_and_secrets_of_its_own_csi_volumes(nodes: Any, api: Any) -> None:
     one, two = nodes
-    modes, attachments = {'accessModes': ['ReadWriteOnce']}, '/apis/storage.k8s.io/v1/volumeattachments'
+    modes = {'accessModes': ['ReadWriteOnce']}
+    attachments = '/apis/storage.k8s.io/v1/volumeattachments'
     csi = {
         'driver': 'd',
         'volumeHandle': 'h',
@@ -141,7 +142,8 @@ async def test_a_node_gets_tokens_only_for_audiences_that_the_pod_requests_or_rb
     refused = await ask('cloud')
     assert refused.status == 403, refused.json
     assert 'audience "cloud" not found in pod spec volume' in refused.json['message']
-    rbac, group = '/apis/rbac.authorization.k8s.io/v1', 'rbac.authorization.k8s.io'
+    rbac = '/apis/rbac.authorization.k8s.io/v1'
+    group = 'rbac.authorization.k8s.io'
     rule = {'verbs': ['request-serviceaccounts-token-audience'], 'apiGroups': [''], 'resources': ['cloud']}
     await api.post(f'{rbac}/clusterroles', {'metadata': {'name': 'cloud'}, 'rules': [rule]})
     subject = {'kind': 'Group', 'name': 'system:nodes', 'apiGroup': group}
@@ -227,7 +229,8 @@ async def test_a_node_reads_the_device_claims_of_its_pods_and_keeps_its_own_slic
     claims = [f'{group}/namespaces/default/resourceclaims{name}' for name in ('/named', '/made', '/other', '')]
     assert [(await one.get(path)).status for path in claims] == [404, 404, 403, 403]
     assert (await two.get(claims[0])).status == 403
-    slices, pool = f'{group}/resourceslices', {'name': 'p', 'generation': 1, 'resourceSliceCount': 1}
+    slices = f'{group}/resourceslices'
+    pool = {'name': 'p', 'generation': 1, 'resourceSliceCount': 1}
     body = {'metadata': {'name': 's'}, 'spec': {'driver': 'example.com', 'nodeName': 'n1', 'pool': pool}}
     for agent, expected in ((two, [403] * 4), (one, [201, 200, 403, 200])):
         answers = [await agent.post(slices, body), await agent.get(f'{slices}?fieldSelector=spec.nodeName%3Dn1')]

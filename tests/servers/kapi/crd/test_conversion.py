@@ -19,10 +19,8 @@ from tests.support.wire import awkward_json
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 conformance = pytest.mark.conformance
 NAME = 'crontabs.stable.example.com'
-V1, V2 = (
-    '/apis/stable.example.com/v1/namespaces/default/crontabs',
-    '/apis/stable.example.com/v2/namespaces/default/crontabs',
-)
+V1 = '/apis/stable.example.com/v1/namespaces/default/crontabs'
+V2 = '/apis/stable.example.com/v2/namespaces/default/crontabs'
 
 
 def convert(obj: dict[str, Any], version: str) -> dict[str, Any]:
@@ -105,7 +103,8 @@ async def test_should_be_able_to_convert_from_cr_v1_to_cr_v2(custom: Any, define
 async def test_should_be_able_to_convert_a_non_homogeneous_list_of_crs(custom: Any, define: Any, webhook: Any) -> None:
     crd = await custom.declare(two_versions(define(), webhook))
     await custom.api.post(V1, custom.obj('a', hostPort='a:1'))
-    crd['spec']['versions'][0]['storage'], crd['spec']['versions'][1]['storage'] = False, True
+    crd['spec']['versions'][0]['storage'] = False
+    crd['spec']['versions'][1]['storage'] = True
     changed = await custom.api.put(f'{CRDS}/{NAME}', crd)
     assert changed.json['status']['storedVersions'] == ['v1', 'v2']
     await custom.api.post(V2, custom.obj('b', apiVersion='stable.example.com/v2', host='b', port='2'))

@@ -11,7 +11,8 @@ from kapi.storage.urls import open_storage
 
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 conformance = pytest.mark.conformance
-STR, INT = {'type': 'string'}, {'type': 'integer'}
+STR = {'type': 'string'}
+INT = {'type': 'integer'}
 
 
 def fields(**properties: Any) -> dict[str, Any]:

@@ -12,7 +12,8 @@ from kcore.meta.gvk import CRDS
 
 
 async def test_a_large_definition_is_checked_in_a_thread_on_create_and_update(api, monkeypatch):
-    on_loop, check = [], kind.check_schema
+    on_loop = []
+    check = kind.check_schema
 
     def noting(props, at, **options):
         on_loop.append(threading.current_thread() is threading.main_thread())

@@ -12,7 +12,8 @@ from kcore import tasks
 from tests.support.waiting import until
 
 GROUP = '/apis/flowcontrol.apiserver.k8s.io/v1'
-LEVELS, SCHEMAS = f'{GROUP}/prioritylevelconfigurations', f'{GROUP}/flowschemas'
+LEVELS = f'{GROUP}/prioritylevelconfigurations'
+SCHEMAS = f'{GROUP}/flowschemas'
 AUTOUPDATE = 'apf.kubernetes.io/autoupdate-spec'
 CONCURRENT = 40
 
@@ -104,7 +105,8 @@ async def test_unused_seats_are_lent_to_a_level_that_wants_more(serve: Any) -> N
     async with serve(max_requests_inflight=200, max_mutating_requests_inflight=100) as world:
         fair = world.server.fairness
         fair.refresh()
-        low, election = fair.levels['workload-low'], fair.levels['leader-election']
+        low = fair.levels['workload-low']
+        election = fair.levels['leader-election']
         low.demand.note(290)
         fair.adjust()
         assert low.limit > low.nominal
@@ -220,7 +222,8 @@ async def test_anonymous_health_checks_are_read_under_the_limit_of_their_flow_an
         return bool(may(flow))
 
     reads.may = asked
-    nobody, root = await world.user(), await world.user('root', 'system:masters')
+    nobody = await world.user()
+    root = await world.user('root', 'system:masters')
     for _ in range(3):
         answers = await asyncio.gather(*(nobody.get('/livez') for _ in range(CONCURRENT)))
         assert [a.status for a in answers] == [200] * CONCURRENT

@@ -29,7 +29,8 @@ def authors(history: dict) -> list[str]:
 
 async def write(server, state: dict, name: str, value: str | None) -> None:
     """Write directly to the server's registry. HTTP would take ten times as long."""
-    cache, key = server.api.cache, f'/registry/configmaps/default/{name}'
+    cache = server.api.cache
+    key = f'/registry/configmaps/default/{name}'
     meta = {'name': name, 'namespace': 'default'}
     body = orjson.dumps({'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': meta, 'data': {'v': value}})
     if value is None:
@@ -42,8 +43,11 @@ async def write(server, state: dict, name: str, value: str | None) -> None:
 
 @virtual
 async def test_as_of_history_and_diff_are_right_after_10000_writes_a_restart_and_a_compaction(site):
-    server, rng = await site.start(), random.Random(1)
-    state, states, log = {}, {}, []
+    server = await site.start()
+    rng = random.Random(1)
+    state = {}
+    states = {}
+    log = []
     for number in range(10_000):
         name = f'c{rng.randrange(40)}'
         value = None if name in state and rng.random() < 0.2 else str(number)
@@ -75,7 +79,8 @@ async def test_as_of_history_and_diff_are_right_after_10000_writes_a_restart_and
 
 @virtual
 async def test_every_server_knows_the_authors_and_refusals_of_all_servers(site):
-    a, b = await site.start('a'), await site.start('b')
+    a = await site.start('a')
+    b = await site.start('b')
     await b.post(MAPS, {'metadata': {'name': 'bad'}, 'data': {'?': ''}})
     await a.set('x', '1')
     await b.set('x', '2', headers=user('bob'))
@@ -89,7 +94,8 @@ async def test_every_server_knows_the_authors_and_refusals_of_all_servers(site):
 @pytest.mark.parametrize('outage', ['killed', 'paused'])
 @virtual
 async def test_a_restarted_server_catches_up_with_the_true_times_and_authors(site, outage):
-    a, b = await site.start('a'), await site.start('b')
+    a = await site.start('a')
+    b = await site.start('b')
     await site.kill('a') if outage == 'killed' else site.world.host('a').pause()
     states = {}
     for value in '123':
@@ -107,7 +113,8 @@ async def test_a_restarted_server_catches_up_with_the_true_times_and_authors(sit
 @pytest.mark.parametrize(('outage', 'reason'), [('stopped', 'was not running'), ('paused', 'lost its connection')])
 @virtual
 async def test_changes_that_the_store_has_compacted_leave_a_gap_with_a_reason(site, outage, reason):
-    a, b = await site.start('a'), await site.start('b')
+    a = await site.start('a')
+    b = await site.start('b')
     for name in ('changed', 'deleted', 'same'):
         await a.set(name, '1')
     before = await site.moment()
@@ -180,7 +187,8 @@ async def test_a_damaged_file_becomes_a_gap(site, damage):
         await server.set('x', value)
         moments.append(await site.moment())
         await site.stop()
-    server, file = await site.start(), site.files()[1]
+    server = await site.start()
+    file = site.files()[1]
     if damage == 'one bit':
         with closing(sqlite3.connect(file)) as db:
             ((block,),) = db.execute('SELECT data FROM blocks ORDER BY id DESC LIMIT 1')
@@ -229,7 +237,8 @@ def test_a_segment_with_a_flipped_bit_gives_the_right_state_or_is_left_out(tmp_p
         written.begin([], Span(100, 100, 1, ''))
         for at in range(100, 120):
             written.append([Record(f'/k/{at % 5}', at, 'updated', at, b'%d' % at)], at, at)
-    [file], right = tmp_path.glob('*.sqlite'), answers()
+    [file] = tmp_path.glob('*.sqlite')
+    right = answers()
     data = file.read_bytes()
     for bit in telling_bits(data, random.Random(count), count):
         file.write_bytes(flipped(data, bit))
@@ -260,7 +269,8 @@ async def test_recording_starts_again_after_the_directory_was_deleted(site):
 @pytest.mark.parametrize('limit', [{'history_max_mib': 1}, {'history_retention_s': 100}])
 @virtual
 async def test_old_changes_expire_and_unchanged_objects_stay_known(site, limit):
-    server, rng = await site.start(**limit), random.Random(1)
+    server = await site.start(**limit)
+    rng = random.Random(1)
     await server.set('quiet', 'old')
     first = await site.moment()
     for _ in range(60):
@@ -278,7 +288,8 @@ async def test_old_changes_expire_and_unchanged_objects_stay_known(site, limit):
 @virtual
 async def test_secrets_never_reach_the_disk_in_clear_text(site, keys):
     settings = {} if keys else {'encryption_key_file': None}
-    server, path = await site.start(**settings), '/api/v1/namespaces/default/secrets'
+    server = await site.start(**settings)
+    path = '/api/v1/namespaces/default/secrets'
     await server.post(
         path, {'metadata': {'name': 's', 'annotations': {'a': 'hunter2'}}, 'stringData': {'p': 'hunter2'}}
     )

@@ -23,7 +23,8 @@ async def grant(server, namespace: str, *resources: str) -> None:
 
 @virtual
 async def test_a_user_sees_only_the_history_of_objects_that_she_may_read(site):
-    server, secrets = await site.start(), '/api/v1/namespaces/default/secrets'
+    server = await site.start()
+    secrets = '/api/v1/namespaces/default/secrets'
     lease = (await server.post(LEASES, {'metadata': {'name': 'l'}, 'spec': {'holderIdentity': 'one'}})).json
     lure = f'coordination.k8s.io/leases/default/l@{lease["metadata"]["resourceVersion"]}'
     await server.set('x', '1', headers={HEADER: Cause(controller='mine', object=lure, trigger=lure).header()})
@@ -55,7 +56,8 @@ async def test_a_user_sees_only_the_history_of_objects_that_she_may_read(site):
 
 @virtual
 async def test_rights_in_a_namespace_do_not_cover_a_deleted_namespace_of_the_same_name(site):
-    server, space = await site.start(), '/api/v1/namespaces/team'
+    server = await site.start()
+    space = '/api/v1/namespaces/team'
     await server.post('/api/v1/namespaces', {'metadata': {'name': 'team'}})
     await server.post(f'{space}/configmaps', {'metadata': {'name': 'x'}})
     moment = await site.moment()
@@ -90,9 +92,11 @@ async def test_bad_requests_are_refused_with_the_reason(site):
 
 @virtual
 async def test_the_cause_goes_into_the_audit_record_and_never_into_the_object(site):
-    log, policy = site.folder / 'audit.log', site.folder / 'policy'
+    log = site.folder / 'audit.log'
+    policy = site.folder / 'policy'
     policy.write_text('{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}')
-    server, cause = await site.start(audit_log_path=log, audit_policy_file=policy), Cause('deploy.sh').header()
+    server = await site.start(audit_log_path=log, audit_policy_file=policy)
+    cause = Cause('deploy.sh').header()
     malformed = [
         '[' * 7_000,
         'x' * 8_001,
@@ -136,7 +140,8 @@ async def test_without_a_history_why_falls_back_on_managed_fields(site):
     assert not site.files()
 
 
-A, B = {'name': 'a', 'v': 1}, {'name': 'b'}
+A = {'name': 'a', 'v': 1}
+B = {'name': 'b'}
 
 
 @pytest.mark.parametrize(
@@ -155,7 +160,8 @@ def test_a_diff_names_the_changed_fields(old, new, fields):
 
 
 def test_a_diff_does_not_repeat_a_long_path_for_many_leaves():
-    key, leaves = 'k' * 20_000, {f'f{n}': 1 for n in range(1500)}
+    key = 'k' * 20_000
+    leaves = {f'f{n}': 1 for n in range(1500)}
     found = changed_fields({}, {'spec': {key: leaves, 'replicas': 2}})
     assert len(found) == 2
     assert found == [{'path': f'spec.{key}', 'new': leaves}, {'path': 'spec.replicas', 'new': 2}]

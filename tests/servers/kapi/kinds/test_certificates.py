@@ -17,7 +17,8 @@ from kcore.meta.objects import Obj
 from tests.support.certificates import new_key, pem
 from tests.support.signer import NAME, Signer, anchor, bundle, mounting, own, request, trusted
 
-CORE, ASKED = '/api/v1/namespaces/default', REQUESTS.path('default')
+CORE = '/api/v1/namespaces/default'
+ASKED = REQUESTS.path('default')
 TABLE = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}
 
 
@@ -27,7 +28,8 @@ def issued(asked: Obj, late: timedelta = timedelta(0), **spec: Any) -> Obj:
 
 
 def pod(*sources: Obj, **spec: Any) -> Obj:
-    containers, volumes = [{'name': 'c', 'image': 'i'}], mounting(*sources)['volumes']
+    containers = [{'name': 'c', 'image': 'i'}]
+    volumes = mounting(*sources)['volumes']
     return {'metadata': {'name': 'p'}, 'spec': {'containers': containers, 'volumes': volumes, **spec}}
 
 
@@ -37,7 +39,8 @@ async def refuses(api: Any, path: str, cases: list[tuple[Obj, str]]) -> None:
 
 
 async def allow(api: Any, name: str, *rules: tuple[str, str, list[str]]) -> None:
-    rbac, meta = '/apis/rbac.authorization.k8s.io/v1', {'metadata': {'name': name}}
+    rbac = '/apis/rbac.authorization.k8s.io/v1'
+    meta = {'metadata': {'name': name}}
     listed = [{'apiGroups': ['*'], 'verbs': [v], 'resources': [r], 'resourceNames': names} for v, r, names in rules]
     await api.post(f'{rbac}/clusterroles', meta | {'rules': listed})
     bound = {'roleRef': {'kind': 'ClusterRole', 'name': name}, 'subjects': [{'kind': 'User', 'name': 'u'}]}
@@ -46,7 +49,8 @@ async def allow(api: Any, name: str, *rules: tuple[str, str, list[str]]) -> None
 
 
 async def test_bundles_requests_and_their_sources_are_validated(api: Any) -> None:
-    good, small = anchor('a'), ec.generate_private_key(ec.SECP224R1())
+    good = anchor('a')
+    small = ec.generate_private_key(ec.SECP224R1())
     await refuses(
         api,
         BUNDLES.path(),
@@ -94,7 +98,8 @@ async def test_bundles_requests_and_their_sources_are_validated(api: Any) -> Non
 
 
 async def test_a_request_is_answered_once_and_with_a_certificate_that_fits_it(api: Any) -> None:
-    asked, key = (await api.post(ASKED, request())).json, pem(new_key()).decode()
+    asked = (await api.post(ASKED, request())).json
+    key = pem(new_key()).decode()
     good = issued(asked)
     denied = [good['conditions'][0] | {'type': 'Denied'}]
     for status, why in [
@@ -121,7 +126,8 @@ async def test_a_request_is_answered_once_and_with_a_certificate_that_fits_it(ap
 
 
 async def test_only_those_who_may_attest_or_sign_speak_for_a_signer(world: Any, api: Any) -> None:
-    user, asked = await world.user('u'), (await api.post(ASKED, request())).json
+    user = await world.user('u')
+    asked = (await api.post(ASKED, request())).json
 
     async def answers() -> list[int]:
         return [

@@ -29,10 +29,8 @@ async def test_a_write_of_the_status_of_an_api_service_keeps_its_labels(api: Any
     ],
 )
 async def test_metadata_follows_the_release(serve: Any, release: str, generation: int | None, error: str) -> None:
-    path, owner = (
-        '/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers',
-        {'apiVersion': 'a/v1', 'kind': 'A', 'name': 'a'},
-    )
+    path = '/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers'
+    owner = {'apiVersion': 'a/v1', 'kind': 'A', 'name': 'a'}
     async with serve(kubernetes_version=release) as world:
         api = await world.user('admin', 'system:masters')
         await api.post(path, {'metadata': {'name': 'h'}, 'spec': {'scaleTargetRef': owner, 'maxReplicas': 1}})
@@ -45,7 +43,8 @@ async def test_metadata_follows_the_release(serve: Any, release: str, generation
 @pytest.mark.parametrize(('release', 'code'), [('1.33', 409), ('1.34', 404)])
 async def test_a_put_of_a_missing_object_with_a_uid(serve: Any, release: str, code: int) -> None:
     async with serve(kubernetes_version=release) as world:
-        api, body = await world.user('admin', 'system:masters'), {'metadata': {'name': 'a', 'uid': 'x'}}
+        api = await world.user('admin', 'system:masters')
+        body = {'metadata': {'name': 'a', 'uid': 'x'}}
         assert (await api.put('/api/v1/namespaces/default/configmaps/a', body)).status == code
         assert (await api.put('/api/v1/namespaces/default/endpoints/a', body)).status == 409
 
@@ -53,7 +52,8 @@ async def test_a_put_of_a_missing_object_with_a_uid(serve: Any, release: str, co
 @pytest.mark.parametrize(('release', 'code'), [('1.34', 200), ('1.35', 422)])
 async def test_a_json_patch_that_makes_a_scalar_of_the_object(serve: Any, release: str, code: int) -> None:
     async with serve(kubernetes_version=release) as world:
-        api, patch = await world.user('admin', 'system:masters'), [{'op': 'replace', 'path': '', 'value': 'a'}]
+        api = await world.user('admin', 'system:masters')
+        patch = [{'op': 'replace', 'path': '', 'value': 'a'}]
         assert (await api.patch('/api/v1/namespaces/default', patch, 'json-patch')).status == code
 
 

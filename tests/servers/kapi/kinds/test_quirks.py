@@ -82,7 +82,8 @@ async def test_a_dry_run_does_not_check_the_range_of_a_node_port(api):
 
 
 async def test_the_count_of_a_daemon_sets_templates_must_be_a_number(api):
-    path, key = await stored(api, 'daemonsets'), 'deprecated.daemonset.template.generation'
+    path = await stored(api, 'daemonsets')
+    key = 'deprecated.daemonset.template.generation'
     daemons = (await api.get(path)).json
     for text, status in (('a', 400), ('7', 200)):
         daemons['metadata']['annotations'][key] = text
@@ -130,7 +131,8 @@ async def test_an_update_drops_a_stated_manager_whose_version_the_kind_never_had
 
 @pytest.mark.parametrize('kind', ['merge-patch', 'strategic-merge-patch'])
 async def test_a_patch_with_a_repeated_key_gets_a_warning_or_a_strict_refusal(api, kind):
-    path, patch = await stored(api, 'configmaps'), b'{"data":{"a":"1","a":"2"}}'
+    path = await stored(api, 'configmaps')
+    patch = b'{"data":{"a":"1","a":"2"}}'
     assert (await api.patch(path, patch, kind)).headers['Warning'] == '299 - "duplicate field \\"data.a\\""'
     assert (await api.patch(f'{path}?fieldValidation=Strict', patch, kind)).status == 422
 

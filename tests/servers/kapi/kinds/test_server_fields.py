@@ -22,7 +22,8 @@ async def test_a_volume_notes_when_its_phase_changed(api):
 
 
 async def test_a_policy_sees_the_node_port_that_a_service_gets(api):
-    group, name = '/apis/admissionregistration.k8s.io/v1', {'metadata': {'name': 'p'}}
+    group = '/apis/admissionregistration.k8s.io/v1'
+    name = {'metadata': {'name': 'p'}}
     rule = {'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['services'], 'operations': ['CREATE', 'UPDATE']}
     checks = [{'expression': '!has(object.spec.ports[0].nodePort)'}]
     policy = {'matchConstraints': {'resourceRules': [rule]}, 'validations': checks}

@@ -53,7 +53,8 @@ def variants(value):
 
 
 async def test_replicas_get_the_answers_of_pods_that_are_not_remembered(api, world, monkeypatch):
-    token, note = 'kube-api-access-bcdfg', 'scheduler.alpha.kubernetes.io/critical-pod'
+    token = 'kube-api-access-bcdfg'
+    note = 'scheduler.alpha.kubernetes.io/critical-pod'
     container = {
         'name': 'a',
         'image': 'a',

@@ -73,7 +73,8 @@ async def test_the_generation_rises_for_a_change_but_not_for_its_repetition(api,
 
 
 async def test_the_row_of_a_daemon_set_lacks_the_annotation_that_counts_its_templates(api):
-    path, labels = '/apis/apps/v1/namespaces/default/daemonsets', {'a': 'b'}
+    path = '/apis/apps/v1/namespaces/default/daemonsets'
+    labels = {'a': 'b'}
     spec = {'selector': {'matchLabels': labels}, 'template': {'metadata': {'labels': labels}, 'spec': POD}}
     assert 'annotations' in (await api.post(path, named(spec=spec))).json['metadata']
     table = await api.get(path, headers={'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'})

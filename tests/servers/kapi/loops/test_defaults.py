@@ -59,7 +59,8 @@ async def test_the_default_objects_equal_upstreams_rule_by_rule(serve: Any, reco
 async def test_a_later_release_adds_its_rights_and_removes_the_flow_schemas_that_nobody_took_over(
     serve: Any, env: Any
 ) -> None:
-    schemas, storage = '/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas', open_storage('memory://', env)
+    schemas = '/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas'
+    storage = open_storage('memory://', env)
     bundles = '/clusterrolebindings/system:cluster-trust-bundle-discovery'
     async with serve(storage, kubernetes_version='1.33') as world:
         api = await world.user('admin', 'system:masters')
@@ -160,7 +161,8 @@ async def test_a_running_server_publishes_a_renewed_ca(
 
 
 async def test_a_server_that_stopped_is_removed_from_the_endpoint_slices(world: Any, api: Any) -> None:
-    slices, own = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices', world.server.own
+    slices = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
+    own = world.server.own
     async with api.watch(f'{slices}?watch=1&fieldSelector=metadata.name=kubernetes-2') as event:
         loops = [tasks.start_detached('endpoints', endpoints.keep(own, f'127.0.0.1:{port}')) for port in (1, 2)]
         await event()

@@ -21,7 +21,8 @@ def service(name: str, made: str = '2026-01-01T00:00:00Z') -> dict[str, Any]:
 
 
 def test_a_shared_address_belongs_to_the_service_that_its_claim_names_or_else_the_oldest() -> None:
-    old, new = service('b'), service('a', '2026-01-02T00:00:00Z')
+    old = service('b')
+    new = service('a', '2026-01-02T00:00:00Z')
     assert compare({'k': [new, old]}, {}, ['k']) == Findings(lost=[('k', old)], doubles=[('k', new)])
     assert compare({'k': [old, new]}, {'k': {'owner': 'default/a'}}, ['k']) == Findings(doubles=[('k', old)])
 
@@ -34,7 +35,9 @@ class Shop:
     """An API server with its address claims, on a clock that the test moves."""
 
     def __init__(self, world: Any, api: Any) -> None:
-        self.cache, self.api, self.now = world.server.cache, api, 0.0
+        self.cache = world.server.cache
+        self.api = api
+        self.now = 0.0
         clock = SimpleNamespace(monotonic=lambda: self.now, wall=world.server.env.clock.wall)
         self._repair = AddressRepair(OwnWrites(world.server.registry, clock), world.server.addresses)
 

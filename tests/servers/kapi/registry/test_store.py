@@ -22,7 +22,8 @@ def stored() -> Obj:
 
 @pytest.mark.parametrize('spec', [stored()['spec'], {'nodeName': 'elsewhere'}, None])
 def test_a_status_write_changes_only_status_and_metadata(spec: Obj | None):
-    old, new = stored(), {**stored(), 'status': {'phase': 'Running'}}
+    old = stored()
+    new = {**stored(), 'status': {'phase': 'Running'}}
     new['metadata'] = {'name': 'a', 'labels': {'a': 'c'}, 'ownerReferences': []}
     if spec is None:
         del new['spec']
@@ -82,7 +83,8 @@ async def test_a_status_patch_cannot_change_the_spec_that_its_draft_shares(api, 
 
 async def test_a_stored_impossible_date_does_not_block_the_removal_of_a_finalizer(world, api):
     pod = (await api.post(f'{PODS}?dryRun=All', POD)).json
-    pod['metadata']['finalizers'], pod['status']['startTime'] = ['a.b/c'], '2024-13-01T00:00:00Z'
+    pod['metadata']['finalizers'] = ['a.b/c']
+    pod['status']['startTime'] = '2024-13-01T00:00:00Z'
     assert (await api.post(PODS, pod)).status == 400
     await world.server.cache.create('/registry/pods/default/a', encode(pod))
     assert (await api.patch(f'{PODS}/a', {'metadata': {'finalizers': None}})).status == 200

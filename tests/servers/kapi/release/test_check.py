@@ -19,7 +19,8 @@ async def findings(api, release):
 
 async def test_the_check_names_the_objects_and_clients_that_a_later_release_objects_to(serve):
     async with serve(kubernetes_version='1.33') as world:
-        api, ada = await world.user('admin', 'system:masters'), await world.user('ada', 'system:masters')
+        api = await world.user('admin', 'system:masters')
+        ada = await world.user('ada', 'system:masters')
         assert await findings(api, '1.37') == {}
 
         async def create(path, name, **fields):

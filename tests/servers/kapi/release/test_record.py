@@ -20,11 +20,14 @@ from tests.support.waiting import until
 
 
 async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tmp_path):
-    file, tokens, address = tmp_path / 'release.json', tmp_path / 'tokens', f'127.0.0.1:{free_port()}'
+    file = tmp_path / 'release.json'
+    tokens = tmp_path / 'tokens'
+    address = f'127.0.0.1:{free_port()}'
     tokens.write_text('root,root,,system:masters\nguest,guest,\n')
     config = settings(authority, listen=address, kubernetes_version='1.33', release_file=file, token_auth_file=tokens)
     access = ClientConfig((f'https://{address}',), config.client_ca.read_bytes(), token='root')
-    ready, terms = asyncio.Event(), []
+    ready = asyncio.Event()
+    terms = []
 
     async def put(client, body):
         async with await client.request('PUT', PATH, body=body) as response:

@@ -24,10 +24,8 @@ async def test_the_dashboards_files_need_no_credentials_and_no_other_file_is_ser
         pages = [await anonymous.get(path) for path in ('/ui', '/ui/', '/swagger-ui/')]
         assert len({page.headers['Content-Security-Policy'] for page in pages}) == 3, 'each has its own nonce'
         for path in ('/ui/main.js', '/ui/vendor/preact.js'):
-            zipped, plain = (
-                await anonymous.get(path),
-                await anonymous.get(path, headers={'Accept-Encoding': 'identity'}),
-            )
+            zipped = await anonymous.get(path)
+            plain = await anonymous.get(path, headers={'Accept-Encoding': 'identity'})
             assert (zipped.status, zipped.headers['Content-Encoding'], zipped.text) == (200, 'gzip', plain.text)
             assert (await anonymous.get(path, headers={'If-None-Match': zipped.headers['ETag']})).status == 304
         for path in ('/ui/..%2Ffiles.py', '/ui/index.html', '/ui/vendor'):

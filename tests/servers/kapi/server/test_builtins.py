@@ -22,7 +22,9 @@ from tests.support.plane import run_virtually
 APISERVICES = Resource('apiregistration.k8s.io', 'v1', 'apiservices', 'APIService', namespaced=False)
 ROLES = Resource('rbac.authorization.k8s.io', 'v1', 'clusterroles', 'ClusterRole', namespaced=False)
 TCPROUTES = STREAMROUTES[0]
-METRICS, READER, DEFINITION = 'v1beta1.metrics.k8s.io', 'system:aggregated-metrics-reader', f'tcproutes.{GROUP}'
+METRICS = 'v1beta1.metrics.k8s.io'
+READER = 'system:aggregated-metrics-reader'
+DEFINITION = f'tcproutes.{GROUP}'
 RELEASE = {'meta.helm.sh/release-name': 'r'}
 OLD_ROUTES = {
     'group': GROUP,
@@ -129,7 +131,8 @@ def test_built_in_objects_yield_to_each_way_of_installing_and_return_with_the_us
 
 def test_an_edited_or_deleted_built_in_object_stays_so_and_other_objects_never_yield():
     async def scenario(plane):
-        helm, admin = plane.client('Helm/3.19.0'), plane.admin
+        helm = plane.client('Helm/3.19.0')
+        admin = plane.admin
         with pytest.raises(NotFound):  # Helm 3 uninstalls all that a failed release has named
             await helm.delete(CRDS, DEFINITION)
         assert await admin.get(CRDS, DEFINITION)
@@ -187,7 +190,8 @@ def test_an_upgrade_makes_the_objects_of_earlier_releases_yield_and_names_the_re
 
 
 def test_the_lookup_of_a_template_sees_built_in_objects_and_the_check_of_ownership_does_not():
-    clients, service = HelmClients(), '/api/v1/namespaces/kube-system/services/kube-dns'
+    clients = HelmClients()
+    service = '/api/v1/namespaces/kube-system/services/kube-dns'
     requests = [
         ('a', '/api/v1', False),
         ('b', service, True),

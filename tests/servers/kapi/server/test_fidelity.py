@@ -232,7 +232,8 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
         request=None,
         headers={},
     )
-    watcher, sink = Watcher(None), _SlowSink()
+    watcher = Watcher(None)
+    sink = _SlowSink()
     options = ListOptions(watch=True, bookmarks=True, timeout_s=1)
     stream = watches._Stream(ctx, kind, options, view=View(None), watcher=watcher, response=sink)
     sink.stream = stream

@@ -81,14 +81,17 @@ def _requests(document: Obj, rng: random.Random) -> Any:
 
 
 async def test_no_operation_of_our_own_documents_breaks_the_server(api):
-    rng, asked, taken = random.Random(4), 0, 0
+    rng = random.Random(4)
+    asked = 0
+    taken = 0
     for url in (await api.get('/openapi/v3')).json['paths'].values():
         document = (await api.get(url['serverRelativeURL'])).json
         for _ in range(ROUNDS):
             for method, path, media, body in _requests(document, rng):
                 headers = {'Content-Type': media} if media else {}
                 reply = await api.call(method, path, body, headers=headers)
-                asked, taken = asked + 1, taken + (reply.status < 300)
+                asked = asked + 1
+                taken = taken + (reply.status < 300)
                 _check(reply, method, path, media, body)
     assert asked > 1000
     assert taken > asked / 10, 'requests must be taken for this to mean anything'

@@ -144,10 +144,8 @@ async def test_a_user_who_may_update_roles_can_create_over_an_untouched_kubeling
         await api.post(
             '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings', {'metadata': {'name': name}, **binding}
         )
-    role, as_user = (
-        {'metadata': {'name': 'system:aggregated-metrics-reader', 'labels': {'a': 'b'}}},
-        {'Impersonate-User': 'u'},
-    )
+    role = {'metadata': {'name': 'system:aggregated-metrics-reader', 'labels': {'a': 'b'}}}
+    as_user = {'Impersonate-User': 'u'}
     refused = await api.get(ROLES, headers=as_user)
     assert refused.json['message'].endswith('RBAC: clusterrole.rbac.authorization.k8s.io "missing" not found')
     assert (await api.post(ROLES, role, headers=as_user)).status == 409

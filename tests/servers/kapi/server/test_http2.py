@@ -34,7 +34,8 @@ def client_tls(authority: Any) -> ssl.SSLContext:
 
 class Raw:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self.write = reader, writer.write
+        self._reader = reader
+        self.write = writer.write
 
     def get(self, number: int, path: str = '/') -> None:
         head = [(b':method', b'GET'), (b':scheme', b'https'), (b':path', path.encode())]
@@ -65,7 +66,8 @@ async def raw(authority: Any, port: int, window: int = frames.FIRST_WINDOW) -> A
 
 @contextlib.asynccontextmanager
 async def listening(world: Any, answer: Any, **options: Any) -> AsyncIterator[tuple[Listener, int]]:
-    listener, tls = Listener(answer, **options), tls_context(world.config, world.server.env)
+    listener = Listener(answer, **options)
+    tls = tls_context(world.config, world.server.env)
     with contextlib.closing(await world.server.env.net.listen(listener, '127.0.0.1', 0, tls=tls)) as server:
         yield listener, server.address[1]
     await listener.shutdown(0)
@@ -143,7 +145,9 @@ async def test_members_of_a_large_group_get_the_bytes_that_a_single_watcher_gets
 
 
 async def test_http2_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(world: Any, authority: Any) -> None:
-    turns, go, began = LoopBudget(lambda: 0), asyncio.Event(), []
+    turns = LoopBudget(lambda: 0)
+    go = asyncio.Event()
+    began = []
 
     async def answer(request: web.BaseRequest) -> web.Response:
         began.append(turns.backlog())

@@ -116,7 +116,10 @@ async def test_a_list_that_is_rendered_in_chunks_is_whole(world: Any, api: Any, 
 async def test_a_client_that_stops_reading_a_list_is_disconnected_with_most_of_it_unrendered(
     serve: Any, authority: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    rows, row, finished, finish = [], table.row, asyncio.Event(), pipeline.finish
+    rows = []
+    row = table.row
+    finished = asyncio.Event()
+    finish = pipeline.finish
 
     async def impatient(ctx: Any, reply: Any) -> Any:
         ctx.server.config = ctx.server.config.model_copy(update={'request_timeout_s': 0.05})

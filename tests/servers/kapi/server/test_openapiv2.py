@@ -7,7 +7,8 @@ from kubernetes import client
 
 from kapi.server.openapiv2 import v2_schema
 
-KINDS, PRESERVE = 'x-kubernetes-group-version-kind', 'x-kubernetes-preserve-unknown-fields'
+KINDS = 'x-kubernetes-group-version-kind'
+PRESERVE = 'x-kubernetes-preserve-unknown-fields'
 
 
 async def test_every_operation_has_a_definition_and_the_id_that_the_official_client_uses(api):

@@ -162,10 +162,8 @@ async def test_a_refused_eviction_says_what_its_release_says(serve, release, end
         api = await world.user('admin', 'system:masters')
         await running_pod(api, ready=True)
         await api.post(BUDGETS, {'metadata': {'name': 'b'}, 'spec': {'selector': {'matchLabels': {'app': 'x'}}}})
-        now, eviction = (
-            '2026-01-01T00:00:00Z',
-            {'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': 'p'}},
-        )
+        now = '2026-01-01T00:00:00Z'
+        eviction = {'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': 'p'}}
         failed = {'type': 'DisruptionAllowed', 'status': 'False', 'reason': 'SyncFailed', 'message': 'no scale'}
         status = {'observedGeneration': 1, 'desiredHealthy': 1, 'conditions': [failed | {'lastTransitionTime': now}]}
         await api.patch(f'{BUDGETS}/b/status', {'status': status})

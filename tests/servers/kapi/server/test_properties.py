@@ -62,7 +62,8 @@ async def test_versions_only_rise_and_a_watch_sees_each_change_once(api, steps):
         if verb == 'delete':
             live.pop(name)
             continue
-        version, held = int(reply.json['metadata']['resourceVersion']), reply.json.get('data') or {}
+        version = int(reply.json['metadata']['resourceVersion'])
+        held = reply.json.get('data') or {}
         if name in live and live[name][0] == version:
             assert held == live[name][1], 'a version stands for one content'
         else:
@@ -120,9 +121,11 @@ def _object(kind: Any, value: Obj) -> Obj:
 
 
 async def test_a_status_write_never_alters_spec_nor_a_spec_write_status(api, world):
-    rng, taken = random.Random(1), set()
+    rng = random.Random(1)
+    taken = set()
     for kind in WITH_STATUS:
-        schema, path = schema_for(kind.resource), _path(kind, 'x')
+        schema = schema_for(kind.resource)
+        path = _path(kind, 'x')
         obj = conform(_object(kind, full_of(schema.root)), schema)[0]
         if kind.resource.plural == 'services':
             obj['spec']['type'] = (
@@ -194,7 +197,8 @@ async def test_an_object_with_every_field_set_is_read_as_it_was_written(api, wor
         whole = _whole(kind)
         fit, warnings = conform(parse_json(orjson.dumps(whole)), schema_for(kind.resource), 'Strict')
         assert (fit, warnings) == (whole, [])
-        key, path = await _held(world.server, kind, fit), _path(kind, 'x')
+        key = await _held(world.server, kind, fit)
+        path = _path(kind, 'x')
         read = (await api.get(path)).json
         [listed] = [i for i in (await api.get(_path(kind))).json['items'] if i['metadata']['name'] == 'x']
         listed |= {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind}

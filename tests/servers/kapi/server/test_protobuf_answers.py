@@ -13,7 +13,8 @@ from tests.support.kapi.crd.fixtures import Custom, acting, definition
 
 CM = '/api/v1/namespaces/default/configmaps'
 AS = ';g=meta.k8s.io;v=v1;as='
-METADATA, METADATA_LIST = f'{PROTOBUF}{AS}PartialObjectMetadata', f'{PROTOBUF}{AS}PartialObjectMetadataList'
+METADATA = f'{PROTOBUF}{AS}PartialObjectMetadata'
+METADATA_LIST = f'{PROTOBUF}{AS}PartialObjectMetadataList'
 
 
 async def ask(api, path, accept=PROTOBUF, method='GET', body=None):
@@ -60,7 +61,8 @@ async def test_a_refusal_with_details_of_wrong_types_stays_json(world, api):
 
 
 async def test_a_change_is_encoded_once_for_all_watchers(api, monkeypatch):
-    encoded, message = [], protoencode.message
+    encoded = []
+    message = protoencode.message
     monkeypatch.setattr(protoencode, 'message', lambda obj, gates: encoded.append(obj) or message(obj, gates))
     path = f'{api.base}{CM}?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=1'
     options = {'headers': {'Accept': PROTOBUF}}
@@ -90,7 +92,8 @@ async def test_a_custom_resource_is_sent_as_protobuf_only_as_metadata(world, api
 
 
 async def test_the_audit_log_has_a_protobuf_list_and_an_error_as_json(serve, tmp_path):
-    policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
+    policy = tmp_path / 'policy.yaml'
+    log = tmp_path / 'audit.log'
     policy.write_text('{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: RequestResponse}]}')
     async with serve(audit_policy_file=policy, audit_log_path=log) as world:
         api = await world.user('admin', 'system:masters')

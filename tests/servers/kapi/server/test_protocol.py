@@ -220,7 +220,8 @@ async def test_a_volume_that_was_applied_with_its_claim_can_be_applied_again_aft
 
 
 async def test_apply_creates_merges_and_meets_conflicts(api: Any) -> None:
-    mine, other = f'{CM}/x?fieldManager=me', f'{CM}/x?fieldManager=other'
+    mine = f'{CM}/x?fieldManager=me'
+    other = f'{CM}/x?fieldManager=other'
     made = await api.patch(mine, config_map(), 'apply-patch')
     assert made.status == 201
     again = await api.patch(mine, config_map(), 'apply-patch')

@@ -58,7 +58,8 @@ def differences(theirs: Any, ours: Any, at: str) -> Iterator[tuple[str, Any, Any
     if theirs == ours:
         return
     if isinstance(theirs, list) and isinstance(ours, list) and by_name(theirs) and by_name(ours):
-        theirs, ours = by_name(theirs), by_name(ours)
+        theirs = by_name(theirs)
+        ours = by_name(ours)
         yield from differences([n for n in theirs if n in ours], [n for n in ours if n in theirs], f'{at} order')
     if isinstance(theirs, dict) and isinstance(ours, dict):
         for key in sorted(theirs.keys() | ours.keys()):
@@ -86,7 +87,8 @@ async def test_discovery_and_openapi_equal_the_published_ones_field_by_field(ser
 
 
 async def test_the_operations_and_their_parameters_are_those_of_the_python_client(serve: Any) -> None:
-    client, theirs = metadata.distribution('kubernetes'), {}
+    client = metadata.distribution('kubernetes')
+    theirs = {}
     for file in client.locate_file('kubernetes/client/api').glob('*_v[0-9]_api.py'):
         for text in file.read_text().split('_serialize(\n        self,')[1:]:
             method, path = re.search(r"method='(\w+)',\s+resource_path='(.+)'", text).groups()

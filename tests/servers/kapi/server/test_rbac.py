@@ -98,7 +98,9 @@ class Reference:
     """A slow RBAC authorizer that follows the documentation literally, without an index or a cache."""
 
     def __init__(self, cluster: dict[str, Any], local: dict[tuple[str, str], Any], bound: list[Any]) -> None:
-        self.cluster, self.local, self.bound = cluster, local, bound
+        self.cluster = cluster
+        self.local = local
+        self.bound = bound
 
     def allows(self, a: Attributes) -> bool:
         return any(
@@ -175,7 +177,8 @@ async def test_every_verb_resource_scope_and_subject_is_decided_as_a_slow_refere
     for n, (where, kind, name, subjects) in enumerate(bound):
         place = f'{GROUP}rolebindings/{where}/b{n}' if where else f'{GROUP}clusterrolebindings/b{n}'
         objects.append((place, {'roleRef': {'kind': kind, 'name': name}, 'subjects': subjects}))
-    rbac, reference = make(objects), Reference(cluster, local, bound)
+    rbac = make(objects)
+    reference = Reference(cluster, local, bound)
     wrong = [a for a in MATRIX if ((await rbac.decide(a)).verdict == 'allow') != reference.allows(a)]
     assert wrong == []
 
@@ -226,8 +229,10 @@ async def test_an_allow_reason_names_the_binding_the_role_and_the_subject() -> N
     async def why(user: User, resource: str, name: str = '') -> str:
         return (await rbac.decide(Attributes(user, 'get', resource=resource, namespace='a', name=name))).reason
 
-    dev, robot = User('u', ('dev',)), User('system:serviceaccount:a:s')
-    cluster, local = 'ClusterRoleBinding "c" of ClusterRole "wide" to', 'RoleBinding "r/a" of Role "pods" to'
+    dev = User('u', ('dev',))
+    robot = User('system:serviceaccount:a:s')
+    cluster = 'ClusterRoleBinding "c" of ClusterRole "wide" to'
+    local = 'RoleBinding "r/a" of Role "pods" to'
     assert await why(dev, 'nodes') == f'RBAC: allowed by {cluster} Group "dev"'
     assert await why(robot, 'nodes') == f'RBAC: allowed by {cluster} ServiceAccount "s/a"'
     assert await why(dev, 'pods') == f'RBAC: allowed by {local} User "u"'
@@ -292,11 +297,13 @@ async def test_role_aggregation_is_transitive_and_survives_cycles() -> None:
 
 
 async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number(world: Any) -> None:
-    cache, prefix = world.server.cache, '/registry/rbac.authorization.k8s.io'
+    cache = world.server.cache
+    prefix = '/registry/rbac.authorization.k8s.io'
 
     async def cpu_s(count: int) -> float:
         """The CPU time of a user's first request, and of the check that the user may grant the same rules."""
-        meta, user = {'name': str(count)}, User(str(count), ())
+        meta = {'name': str(count)}
+        user = User(str(count), ())
         rules = [
             {'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods'], 'resourceNames': [f'p{i}']}
             for i in range(count)
@@ -305,7 +312,8 @@ async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number
         await cache.create(f'{prefix}/clusterroles/{count}', orjson.dumps({'metadata': meta, 'rules': rules}))
         await cache.create(f'{prefix}/clusterrolebindings/{count}', orjson.dumps(binding))
         await cache.fresh()
-        held, times = list(world.server.rbac.rules_for(user, '')), []
+        held = list(world.server.rbac.rules_for(user, ''))
+        times = []
         for namespace in 'abc':  # the best of three excludes a garbage collection
             began = time.thread_time()
             question = Attributes(user, 'get', resource='pods', namespace=namespace, name=f'p{count - 1}')
@@ -318,7 +326,8 @@ async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number
 
 
 async def test_a_log_query_is_not_compiled_for_a_user_who_may_read_no_logs(world, api):
-    path, broken = '/loki/api/v1/query_range', {'query': '{pod=~"("}'}
+    path = '/loki/api/v1/query_range'
+    broken = {'query': '{pod=~"("}'}
     assert (await api.get(path, params=broken)).status == 400
     refused = await (await world.user('stranger')).get(path, params=broken)
     assert refused.status == 403

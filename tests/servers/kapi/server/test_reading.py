@@ -67,7 +67,8 @@ async def test_all_pages_show_the_state_at_the_first_page(api: Any) -> None:
     assert first['metadata']['remainingItemCount'] == 3
     await api.delete(f'{CM}/d')
     await fill(api, 'f')
-    found, token = [i['metadata']['name'] for i in first['items']], first['metadata']['continue']
+    found = [i['metadata']['name'] for i in first['items']]
+    token = first['metadata']['continue']
     while token:
         page = (await api.get(f'{CM}?limit=2&continue={token}')).json
         assert page['metadata']['resourceVersion'] == first['metadata']['resourceVersion']
@@ -194,7 +195,8 @@ async def test_each_chunk_of_a_long_response_takes_a_place_in_a_flow_control_tur
 ) -> None:
     for n in range(12):
         await api.post(CM, {'metadata': {'name': f'big-{n:02}'}, 'data': {'x': 'y' * 100_000}})
-    pieces, places = world.server.fairness.turns.pieces, 0
+    pieces = world.server.fairness.turns.pieces
+    places = 0
     turn = pieces.turn
 
     async def counted() -> None:
@@ -281,10 +283,13 @@ async def test_a_compressed_streaming_list_is_one_gzip_member_that_can_be_read_e
 ) -> None:
     await api.post(CM, {'metadata': {'name': 'large'}, 'data': {'k': 'x' * 100_000}})
     query = 'watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true'
-    reader, text, sent = zlib.decompressobj(31), b'', 0
+    reader = zlib.decompressobj(31)
+    text = b''
+    sent = 0
     async with api.session.get(f'{api.base}{CM}?{query}', auto_decompress=False) as reply:
         async for chunk in reply.content.iter_any():
-            text, sent = text + (new := reader.decompress(chunk)), sent + len(chunk)
+            text = text + (new := reader.decompress(chunk))
+            sent = sent + len(chunk)
             if new.endswith(b'\n') and b'"small"' in text:
                 world.server.cache.end_watches()
             elif new.endswith(b'\n') and b'initial-events-end' in text:
@@ -320,7 +325,8 @@ async def test_a_table_watch_sends_tables(api: Any) -> None:
 
 async def test_a_websocket_watch_sends_one_message_per_event(world: Any, api: Any) -> None:
     await fill(api, 'a', 'b')
-    url, protocol = f'{api.base}{CM}?watch=1', 'base64.binary.k8s.io'
+    url = f'{api.base}{CM}?watch=1'
+    protocol = 'base64.binary.k8s.io'
     async with api.session.ws_connect(url, protocols=(protocol,)) as socket:
         assert socket.protocol == protocol
         assert [(await socket.receive_json())['object']['metadata']['name'] for _ in range(2)] == ['a', 'b']
@@ -379,7 +385,8 @@ async def test_servers_on_one_store_give_consistent_lists_and_watches(serve: Any
         apis = [await w.user('admin', 'system:masters') for w in (one, two)]
         start = (await apis[0].get(CM)).json['metadata']['resourceVersion']
         for number in range(10):
-            writer, reader = apis[number % 2], apis[1 - number % 2]
+            writer = apis[number % 2]
+            reader = apis[1 - number % 2]
             made = await writer.post(CM, {'metadata': {'name': f'c{number}'}})
             found = await reader.get(f'{CM}/c{number}')
             assert found.json['metadata']['resourceVersion'] == made.json['metadata']['resourceVersion']

@@ -68,11 +68,13 @@ def unchecked(api, world, monkeypatch):
 
 @pytest.mark.parametrize('kind', STORED, ids=lambda k: f'{k.resource}')
 async def test_every_written_field_is_read_back_unchanged(unchecked, kind):
-    api, r = unchecked, kind.resource
+    api = unchecked
+    r = kind.resource
     sent = filled(schema_for(r).root) | {'apiVersion': r.api_version, 'kind': r.kind}
     status = sent.pop('status', None)
     collection = r.path('default') if r.namespaced else r.path()
-    path, strict = f'{collection}/x', {'fieldValidation': 'Strict'}
+    path = f'{collection}/x'
+    strict = {'fieldValidation': 'Strict'}
     made = await api.post(collection, sent, params=strict)
     read = (await api.get(path)).json
     assert made.json == read

@@ -78,11 +78,13 @@ async def test_a_bad_setting_ends_a_process_without_a_traceback(capsys: Any) -> 
 
 
 async def test_a_server_reads_only_the_schemas_of_its_release(serve, monkeypatch):
-    asked, read = set(), builtin._read
+    asked = set()
+    read = builtin._read
     monkeypatch.setattr(builtin, '_read', lambda minor: asked.add(minor) or read(minor))
     pod = {'metadata': {'name': 'a'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}], 'hostnameOverride': 'h'}}
     async with serve(kubernetes_version='1.33') as world:
-        api, pods = await world.user('admin', 'system:masters'), '/api/v1/namespaces/default/pods'
+        api = await world.user('admin', 'system:masters')
+        pods = '/api/v1/namespaces/default/pods'
         assert (
             'unknown field "spec.hostnameOverride"'
             in (await api.post(f'{pods}?fieldValidation=Strict', pod)).json['message']

@@ -196,7 +196,8 @@ async def test_a_spdy_connection_is_passed_on_byte_for_byte(api: Any, agent: Any
     answer = await ask_for_spdy(api, authority, 'p/exec?command=cat&container=a&stdin=true&stdout=true')
     assert (answer.status, answer.headers['X-Stream-Protocol-Version']) == (101, 'v4.channel.k8s.io')
     assert agent.seen[-1][:2] == ('/exec/default/p/a', {'command': 'cat', 'stdin': 'true', 'stdout': 'true'})
-    payload, got = random.Random(1).randbytes(4_000_000), bytearray()
+    payload = random.Random(1).randbytes(4_000_000)
+    got = bytearray()
     pouring = asyncio.ensure_future(answer.connection.send(payload))
     while len(got) < len(payload):
         got += await answer.connection.receive()

@@ -198,7 +198,9 @@ async def test_the_usage_history_is_bounded_keeps_deleted_pods_and_needs_the_sam
         answer = await user.get(f'{GROUP}/{path}', params={'history': 'true', **params})
         return [sample['memory'] for sample in answer.json['samples']] if answer.status == 200 else answer.status
 
-    trends, web, idle = world.server.trends, 4096 * 1025 + (1 << 20), 4096
+    trends = world.server.trends
+    web = 4096 * 1025 + (1 << 20)
+    idle = 4096
     await world.api.patch('/api/v1/nodes/n1/status', {'status': {'conditions': [{'type': 'Ready', 'status': 'True'}]}})
     await trends.sample()
     assert not agent.asked, 'a Node without a Lease has no agent'
@@ -248,7 +250,8 @@ def test_a_silent_node_delays_one_answer_until_its_deadline_and_the_next_not_at_
                 await asyncio.Event().wait()
             return SUMMARY
 
-        figures, seen = Figures(fetch, env.clock), []
+        figures = Figures(fetch, env.clock)
+        seen = []
         for pause in (0.0, 3.0, 10.0):
             await asyncio.sleep(pause)
             begun = env.clock.monotonic()
@@ -269,7 +272,8 @@ def test_a_node_that_answered_nonsense_is_asked_again_later() -> None:
             asked += 1
             raise Unreachable('nonsense')
 
-        figures, counts = Figures(fetch, env.clock), []
+        figures = Figures(fetch, env.clock)
+        counts = []
         for pause in (0.0, 9.0, 2.0):
             await asyncio.sleep(pause)
             assert not await figures.of([node('n')])

@@ -13,7 +13,8 @@ from aiohttp import web
 from kapi.server import lists
 from kapi.storage import watchers
 
-EVENTS, NEW_EVENTS = '/api/v1/namespaces/default/events', '/apis/events.k8s.io/v1/namespaces/default/events'
+EVENTS = '/api/v1/namespaces/default/events'
+NEW_EVENTS = '/apis/events.k8s.io/v1/namespaces/default/events'
 V1, V2 = (f'/apis/autoscaling/{v}/namespaces/default/horizontalpodautoscalers' for v in ('v1', 'v2'))
 
 
@@ -167,7 +168,8 @@ async def test_a_watcher_that_never_reads_is_disconnected_and_the_others_go_on(
     monkeypatch.setattr(watchers, 'SMALL_GROUP', small_group)
     monkeypatch.setattr(watchers, 'WATCH_BUFFER_EVENTS_MAX', 10)
     base = '/api/v1/namespaces/default/configmaps'
-    writes, hub = 30_000_000 // size, world.server.cache.resource('/registry/configmaps/').hub
+    writes = 30_000_000 // size
+    hub = world.server.cache.resource('/registry/configmaps/').hub
     await api.post(base, {'metadata': {'name': 'big'}})
     async with api.session.get(f'{api.base}{base}?watch=true') as deaf, api.watch(f'{base}?watch=true') as next_event:
         assert deaf.status == 200

@@ -108,7 +108,8 @@ WHOLE = (
     place=st.tuples(st.integers(0, 250), st.booleans()),
 )
 async def test_a_garbled_request_never_breaks_the_server(said, api, whole, noise, place):
-    at, cut = place[0] % len(whole), place[1]
+    at = place[0] % len(whole)
+    cut = place[1]
     garbled = whole[:at] + noise + (b'' if cut else whole[at:])
     with structlog.testing.capture_logs() as logs:
         answer = await said(garbled + b'\r\n\r\n', patience_s=0.05)  # the server may well wait for more

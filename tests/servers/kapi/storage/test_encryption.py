@@ -13,7 +13,8 @@ from kapi.storage.encryption import MAGIC, BadKeyFile, EncryptedStorage, Sealed,
 from kapi.storage.urls import open_storage
 
 KEY = '/registry/secrets/default/s'
-ONE, TWO = {'one': b'1' * 32}, {'two': b'2' * 32}
+ONE = {'one': b'1' * 32}
+TWO = {'two': b'2' * 32}
 
 
 @pytest.fixture
@@ -49,7 +50,8 @@ async def test_an_equal_value_is_not_written(inner: Any, stale: bool) -> None:
 
 
 async def test_a_secret_whose_key_is_lost_is_skipped_and_deleted_only_by_force(inner: Any, serve: Any) -> None:
-    storage, path = EncryptedStorage(inner, Sealer(TWO), skips=True), '/api/v1/namespaces/default/secrets'
+    storage = EncryptedStorage(inner, Sealer(TWO), skips=True)
+    path = '/api/v1/namespaces/default/secrets'
     for name in 'abc':
         await EncryptedStorage(inner, Sealer(ONE)).create(f'/registry/secrets/default/{name}', b'{}')
     force = 'ignoreStoreReadErrorWithClusterBreakingPotential=true'
@@ -59,7 +61,8 @@ async def test_a_secret_whose_key_is_lost_is_skipped_and_deleted_only_by_force(i
         assert [answer.status for answer in (*made, await api.get(f'{path}/a'))] == [409, 201, 404]
         assert [item.key for item in (await storage.list('/registry/secrets/', limit=1)).items] == [KEY]
         assert await storage.reseal() == 0
-        rbac, meta = '/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings', {'name': 'u'}
+        rbac = '/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings'
+        meta = {'name': 'u'}
         bound = {'roleRef': {'kind': 'ClusterRole', 'name': 'admin'}, 'subjects': [{'kind': 'User', 'name': 'u'}]}
         await api.post(rbac, {'metadata': meta} | bound)
         await api.get(rbac)

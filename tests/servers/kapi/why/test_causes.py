@@ -17,7 +17,8 @@ from tests.support.kapi.why.stage import WEB, Stage, make, pod, service, workloa
 
 pytestmark = pytest.mark.kubeling
 
-NETWORKING, GATEWAY_API = 'networking.k8s.io/v1', 'gateway.networking.k8s.io/v1'
+NETWORKING = 'networking.k8s.io/v1'
+GATEWAY_API = 'gateway.networking.k8s.io/v1'
 EVE = {'headers': {'Impersonate-User': 'eve'}}
 NGINX = {'namespaceSelector': {'matchLabels': {'kubernetes.io/metadata.name': 'ingress-nginx'}}}
 

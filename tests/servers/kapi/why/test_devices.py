@@ -31,7 +31,8 @@ CLAIMS = {
 @pytest.fixture
 async def cluster():
     async with Stage() as stage:
-        first, second = device_slice(gpus(4), 'node-1'), device_slice([*gpus(2), device('s', SHAREABLE)], 'node-2')
+        first = device_slice(gpus(4), 'node-1')
+        second = device_slice([*gpus(2), device('s', SHAREABLE)], 'node-2')
         user = pod({**using('user'), 'nodeSelector': {'kubernetes.io/hostname': 'node-1'}})
         await stage.set_up(device_class(), first, second, taint_rule(device='g3'), claim('user', wish()), user)
         yield stage

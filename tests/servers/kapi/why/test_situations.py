@@ -244,7 +244,8 @@ async def test_a_lost_node_explains_its_pods_before_and_after_their_eviction(clu
 
 
 async def test_a_preempted_pod_is_explained_after_it_is_gone(cluster):
-    spec, big = {'nodeSelector': {'kubernetes.io/hostname': 'node-1'}}, {'requests': {'cpu': '3'}}
+    spec = {'nodeSelector': {'kubernetes.io/hostname': 'node-1'}}
+    big = {'requests': {'cpu': '3'}}
     await cluster.set_up(pod(spec, resources=big), make('PriorityClass', 'high', 'scheduling.k8s.io/v1', value=9))
     await cluster.set_up(workload(1, spec=spec | {'priorityClassName': 'high'}, resources=big))
     await cluster.says('pod/x', 'higher priority', 'was deleted', 'by scheduler', 'because deployment/web: created')

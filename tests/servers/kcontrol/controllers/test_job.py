@@ -45,7 +45,10 @@ class World:
     """A Job and its pods; every write of a pass may be the last one before a crash."""
 
     def __init__(self, made: dict, now) -> None:
-        self.job, self.now, self.pods, self.serial = made, now, {}, 0
+        self.job = made
+        self.now = now
+        self.pods = {}
+        self.serial = 0
         self.truth = {'Succeeded': 0, 'Failed': 0}
         self.indexes: set[int] = set()
 
@@ -391,7 +394,8 @@ def test_an_indexed_job_that_shrinks_forgets_and_stops_the_indexes_it_lost(now):
     made = job(completionMode='Indexed', completions=2, parallelism=2) | {
         'status': {'completedIndexes': '1,3', 'succeeded': 2}
     }
-    kept, lost = running_at(made, 0), running_at(made, 2)
+    kept = running_at(made, 0)
+    lost = running_at(made, 2)
     decided = jobs.plan(made, [kept, lost], now)
     assert accepted(made, decided)['status']['completedIndexes'] == '1'
     assert decided.delete == (lost,)

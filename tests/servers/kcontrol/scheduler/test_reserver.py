@@ -105,7 +105,8 @@ async def test_the_claim_of_an_extended_resource_is_made_anew_after_a_refused_bi
     await add(
         cluster, device_slice(gpus(1), 'node-1'), pod('p', {'resources': {'limits': {'x.io/gpu': '1'}}}), wait='10s'
     )
-    bound, [made] = await cluster.get('pod/p'), await cluster.list('resourceclaims')
+    bound = await cluster.get('pod/p')
+    [made] = await cluster.list('resourceclaims')
     assert bound['spec']['nodeName'] == 'node-1'
     assert bound['status']['extendedResourceClaimStatus'] == {
         'resourceClaimName': name_of(made),

@@ -243,7 +243,8 @@ async def test_the_simulator_has_no_rights_to_real_nodes_or_their_pods(fleet):
 
 @with_fleet()
 async def test_a_real_node_with_the_name_of_a_simulated_one_stays_real(fleet):
-    name, status = 'simulated-4', {'addresses': [{'type': 'InternalIP', 'address': '127.0.0.9'}]}
+    name = 'simulated-4'
+    status = {'addresses': [{'type': 'InternalIP', 'address': '127.0.0.9'}]}
     await fleet.api.create(NODES, {'metadata': {'name': name}, 'status': status})
     await fleet.run('p', nodeName=name)
     await fleet.start(5)

@@ -16,7 +16,8 @@ DONGLE = 'example.com/dongle'
 @pytest.mark.kubeling
 async def test_an_address_that_the_node_no_longer_has_is_removed_from_its_status(cluster):
     node = (await cluster.client.list(NODES)).items[0]
-    name, own = node['metadata']['name'], node['status']['addresses']
+    name = node['metadata']['name']
+    own = node['status']['addresses']
     stale = {'status': {'addresses': [*own, {'type': 'ExternalIP', 'address': '192.0.2.9'}]}}
     await cluster.client.patch(NODES, name, stale, subresource='status')
     await cluster.clock.advance('15s')

@@ -81,8 +81,11 @@ async def test_a_token_works_at_once_at_every_member_and_after_restarts_and_join
 
 @simulated(3)
 async def test_a_member_that_has_missed_the_enabling_of_auth_lets_nobody_past_it(store: Simulated):
-    behind, leader, client = store.follower, store.leader(), await store.etcd()
-    with_token, anonymous = await store.etcd(behind), await store.etcd(behind)
+    behind = store.follower
+    leader = store.leader()
+    client = await store.etcd()
+    with_token = await store.etcd(behind)
+    anonymous = await store.etcd(behind)
     native = store.world.host('native').env
     reader = StoreClient([(behind.host.name, PORT)], native, deadline_s=30)
     await reader.start()
@@ -218,7 +221,8 @@ async def test_a_write_is_checked_against_the_accounts_at_the_time_that_it_is_ap
     machine = raised()
     for change in (('add user', 'root', b''), ('grant role', 'root', 'root'), ('enable',)):
         machine.do(Action.AUTH, *change)
-    fsm, root = machine.fsm, Caller('root', machine.fsm.auth.user('root').since)
+    fsm = machine.fsm
+    root = Caller('root', machine.fsm.auth.user('root').since)
     swap = Command(Action.TXN, [[[b'a', None, 2, 0, 9]], [[1, b'a']], [[3, b'a']]], client=1, caller=root).encode()
     assert fsm.refusal(swap) is not None
     before = await _dated_hash(fsm.store, fsm.auth, 1)
@@ -253,7 +257,8 @@ async def test_requests_are_served_while_a_password_is_checked_and_a_flood_of_lo
     await client.call('Auth/UserChangePassword', name='slow', hashedPassword=costly)
     with pytest.raises(GrpcError, match='authentication failed'):
         await login(client, 'slow')
-    entered, go_on = threading.Event(), threading.Event()
+    entered = threading.Event()
+    go_on = threading.Event()
     monkeypatch.setattr(bcrypt, 'checkpw', lambda *_: entered.set() or go_on.wait(60))
     monkeypatch.setattr(passwords, 'WAITING_MAX', 1)
     first = asyncio.create_task(login(client))
@@ -323,14 +328,16 @@ async def greeted(address: str, hello: Hello) -> Any:
 async def test_a_client_can_neither_name_the_caller_of_its_command_nor_pose_as_a_peer(stores: Stores):
     store = await stores(2, bcrypt_cost=4, request_timeout_s=60)
     leader = await store.leader()
-    address, client = store.addresses[leader], await store.etcd(leader)
+    address = store.addresses[leader]
+    client = await store.etcd(leader)
     as_root = Command(Action.PUT, [b'forged', b''], caller=Caller('root')).encode()
     forward = frame(pack([Peer.FORWARD, [[1 << 40, Op.WRITE, as_root, None]]]))
     peer = Hello(Role.PEER, cluster_id('kubeling'), 3 - leader, level=LEVEL, proof=b'guessed')
     async with greeted(address, Hello(Role.CLIENT, 0, 0)) as (reader, writer):
         await client.call('Auth/RoleAdd', name='any')
         writer.write(frame(pack([1, Op.WRITE, as_root])))
-        frames, answers = FrameReader(), []
+        frames = FrameReader()
+        answers = []
         while len(answers) < 2:
             answers += frames.feed(await reader.read(4096))
         assert unpack(answers[1])[:2] == [1, BadRequest.code]

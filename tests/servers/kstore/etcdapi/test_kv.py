@@ -49,7 +49,8 @@ async def test_an_invalid_request_gets_the_code_and_text_of_etcd(store):
 @pytest.mark.parametrize('lost', ['request', 'answer'])
 @pytest.mark.parametrize('is_first', [True, False])
 async def test_a_write_is_applied_once_and_without_an_error_when_the_leader_falls_silent(store, lost, is_first):
-    old, follower = store.leader(), store.follower
+    old = store.leader()
+    follower = store.follower
     etcd = await store.etcd(follower)
     if not is_first:
         await etcd.call('KV/DeleteRange', key=b'a')
@@ -67,7 +68,8 @@ async def test_a_write_is_applied_once_and_without_an_error_when_the_leader_fall
 @simulated(3)
 async def test_a_write_that_may_have_been_applied_is_not_reported_as_refused(store):
     follower = store.follower
-    etcd, router = await store.etcd(follower), follower.member.router
+    etcd = await store.etcd(follower)
+    router = follower.member.router
     await etcd.call('KV/Put', key=b'b')
     answered = router.answered
 
@@ -129,7 +131,8 @@ async def test_a_long_range_is_one_response_of_one_revision(store, monkeypatch):
 
 @simulated(3)
 async def test_a_transaction_returns_all_that_it_reads_and_deletes(store):
-    etcd, native = await store.etcd(store.follower), await store.native()
+    etcd = await store.etcd(store.follower)
+    native = await store.native()
     keys = [b'big/%d' % n for n in range(6)]
     big = {'key': b'big/', 'range_end': b'big0'}
 
@@ -232,7 +235,9 @@ async def test_a_lease_lives_while_it_is_renewed_at_a_follower_and_takes_its_key
 )
 async def test_writes_wait_while_the_results_of_others_are_large(store, monkeypatch, op):
     monkeypatch.setattr(results, 'RESULTS_BYTES_MAX', 15_000)
-    etcd, sessions, sizes = await store.etcd(), store.member.fsm.sessions, []
+    etcd = await store.etcd()
+    sessions = store.member.fsm.sessions
+    sizes = []
     await etcd.call('KV/Put', key=b'big', value=bytes(10_000))
     record = sessions.record
     sessions.record = lambda *result: (record(*result), sizes.append(sessions.size))
@@ -244,7 +249,9 @@ async def test_writes_wait_while_the_results_of_others_are_large(store, monkeypa
 @simulated(3)
 async def test_a_follower_answers_with_its_own_result_if_the_leaders_is_too_large_to_send(store, monkeypatch):
     monkeypatch.setattr('kstore.member.router.ANSWER_BYTES_MAX', 1000)
-    etcd, peers, sizes = await store.etcd(store.follower), store.member.peers, []
+    etcd = await store.etcd(store.follower)
+    peers = store.member.peers
+    sizes = []
     keys = await fill(etcd, 20)
     answer = peers.answer
     peers.answer = lambda peer, item: (sizes.append(len(item[1])), answer(peer, item))

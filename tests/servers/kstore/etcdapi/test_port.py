@@ -28,7 +28,8 @@ def http(address: str, **options: object) -> httpx.AsyncClient:
 
 async def test_one_port_serves_the_native_protocol_grpc_and_json_over_both_versions_of_http(stores):
     store = await stores(1)
-    native, etcd = await store.client(), await store.etcd()
+    native = await store.client()
+    etcd = await store.etcd()
     await native.put(b'/a', b'1')
     assert (await etcd.call('Lease/LeaseLeases')).header.revision == 2
     with pytest.raises(GrpcError, match='unknown method RangeStream for service etcdserverpb') as e:

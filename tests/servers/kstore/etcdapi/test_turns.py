@@ -29,7 +29,8 @@ class Turns:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self._rows = self._most = 0
         self.too_long: dict[str, int] = {}
-        get, scan = MemoryBackend.get, MemoryBackend.scan
+        get = MemoryBackend.get
+        scan = MemoryBackend.scan
 
         def counted_get(*arguments: Any) -> bytes | None:
             self._count()
@@ -70,7 +71,8 @@ async def load(etcd, lease: int = 0) -> int:
 
 @simulated()
 async def test_a_long_read_leaves_room_for_other_work(store, monkeypatch):
-    etcd, native = await store.etcd(), await store.native()
+    etcd = await store.etcd()
+    native = await store.native()
     await etcd.call('Lease/LeaseGrant', ID=1, TTL=1000)
     revision = await load(etcd, lease=1)
     turns = Turns(monkeypatch)
@@ -101,7 +103,8 @@ async def test_a_long_read_leaves_room_for_other_work(store, monkeypatch):
 
 @simulated()
 async def test_a_large_deletion_does_not_slow_down_those_who_read_past_it(store, monkeypatch):
-    etcd, native = await store.etcd(), await store.native()
+    etcd = await store.etcd()
+    native = await store.native()
     await load(etcd)
     with capture_logs() as logs:
         deleted = (await etcd.call('KV/DeleteRange', **ALL)).header.revision

@@ -43,7 +43,9 @@ async def put(etcd, times: int = 1, size: int = 0, key: bytes = b'a') -> None:
 
 @simulated()
 async def test_an_event_is_encoded_once_for_all_its_watchers(store, monkeypatch):
-    etcd, encoded, encode = await store.etcd(), [], translation.key_value
+    etcd = await store.etcd()
+    encoded = []
+    encode = translation.key_value
     streams = [await watching(etcd, range_end=end, watch_id=n) for n, end in enumerate([b'', b'b', b'b', b'c'] * 3)]
     monkeypatch.setattr(translation, 'key_value', lambda kv: encoded.append(kv) or encode(kv))
     await put(etcd)
@@ -71,7 +73,8 @@ async def test_a_client_that_does_not_read_is_served_from_history_later(store, m
     monkeypatch.setattr('kcore.network.grpc.calls.CALL_UNSENT_MAX', 70_000)
     monkeypatch.setattr(client, 'WINDOW_BYTES', 70_000)
     monkeypatch.setattr(client, 'LIMITS', client.LIMITS._replace(window=70_000))
-    writer, etcd = await store.etcd(), await store.etcd()
+    writer = await store.etcd()
+    etcd = await store.etcd()
     stream = await watching(etcd)
     await put(writer, 30, 20_000)
     assert 0 < store.member.guests._front.server.unsent.used < 100_000
@@ -90,7 +93,8 @@ async def test_a_client_that_does_not_read_is_served_from_history_later(store, m
 async def test_progress_never_overtakes_events_nor_precedes_the_start_of_a_watch(store):
     store.member.hub.rest_per_listener_s = store.member.hub.rest_s_max = 5.0
     etcd = await store.etcd()
-    stream, early = await watching(etcd), await watching(etcd, start_revision=5)
+    stream = await watching(etcd)
+    early = await watching(etcd, start_revision=5)
     await put(etcd, 2)
     for one in (stream, early):
         one.send(progress_request={})
@@ -103,7 +107,8 @@ async def test_progress_never_overtakes_events_nor_precedes_the_start_of_a_watch
 @simulated()
 async def test_a_watcher_that_has_read_history_does_not_get_it_again_from_a_resting_feed(store):
     store.member.hub.rest_per_listener_s = store.member.hub.rest_s_max = 5.0
-    etcd, hub = await store.etcd(), store.member.hub
+    etcd = await store.etcd()
+    hub = store.member.hub
     stream = await watching(etcd)
     await put(etcd, 2)
     hub.on_restart(2)
@@ -113,7 +118,8 @@ async def test_a_watcher_that_has_read_history_does_not_get_it_again_from_a_rest
 @simulated(watch_progress_s=5.0)
 async def test_only_an_idle_watch_that_asked_gets_progress_notifications(store):
     etcd = await store.etcd()
-    idle, busy = await watching(etcd, range_end=b'', progress_notify=True), await watching(etcd, progress_notify=True)
+    idle = await watching(etcd, range_end=b'', progress_notify=True)
+    busy = await watching(etcd, progress_notify=True)
     plain = await watching(etcd, range_end=b'')
     await put(etcd, key=b'a1')
     assert [(r.watch_id, r.header.revision, len(r.events)) for r in await responses(idle, 11.0)] == [(0, 2, 0)] * 2
@@ -145,9 +151,11 @@ async def test_a_watch_at_the_compacted_revision_gets_its_deletion(store):
 @simulated(3)
 async def test_a_member_that_is_cut_off_ends_watches_that_need_a_leader_and_resumes_the_others(store):
     follower = store.follower
-    patient, strict = await store.etcd(follower), await store.etcd(follower)
+    patient = await store.etcd(follower)
+    strict = await store.etcd(follower)
     strict.metadata[b'hasleader'] = b'true'
-    resumed, ended = await watching(patient), await watching(strict)
+    resumed = await watching(patient)
+    ended = await watching(strict)
     restores = []
     restart, follower.member.hub.on_restart = follower.member.hub.on_restart, lambda n: restores.append(restart(n))
     store.isolate(follower)
@@ -200,7 +208,8 @@ async def test_a_watch_over_the_limit_is_refused_and_its_stream_goes_on(store, m
 
 @simulated()
 async def test_events_that_wait_for_their_streams_turn_come_before_progress_and_not_to_a_new_watcher(store):
-    etcd, member = await store.etcd(), store.member
+    etcd = await store.etcd()
+    member = store.member
     stream = await watching(etcd)
     (group,) = next(iter(member.hub._feeds.values())).listeners
     group._all.enqueue = lambda group: None  # its turn never comes

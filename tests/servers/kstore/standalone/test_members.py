@@ -78,7 +78,8 @@ async def test_a_cluster_grows_by_a_voter_and_a_learner_and_loses_its_leader(mem
 
 async def test_wrong_changes_of_members_get_the_errors_of_etcd(members: Members):
     await members.start('a')
-    a, own = await members.client('a'), (await members.listed('a'))['a']
+    a = await members.client('a')
+    own = (await members.listed('a'))['a']
     cases = [
         ('Add', {}, 'given member URLs are invalid'),
         ('Add', {'peerURLs': ['127.0.0.1:1']}, 'given member URLs are invalid'),
@@ -140,7 +141,8 @@ async def test_the_client_port_takes_no_peer_and_the_peer_port_no_client(members
 
 
 async def test_clients_and_peers_have_their_own_authorities(members: Members, tmp_path: Path):
-    clients, peers = Authority(tmp_path, 'clients'), Authority(tmp_path, 'peers')
+    clients = Authority(tmp_path, 'clients')
+    peers = Authority(tmp_path, 'peers')
     flags = []
     for side, authority in (('', clients), ('peer-', peers)):
         cert, key = authority.issue(f'{side}member', 'member')

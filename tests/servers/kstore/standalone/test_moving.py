@@ -64,7 +64,8 @@ async def test_a_snapshot_that_is_given_up_frees_the_tables(members: Members):
 
 async def test_an_alarm_is_raised_listed_and_disarmed(members: Members):
     await members.start('a')
-    client, alarm = await members.client('a'), {'memberID': 1 << 63, 'alarm': 'NOSPACE'}
+    client = await members.client('a')
+    alarm = {'memberID': 1 << 63, 'alarm': 'NOSPACE'}
     raised = (await client.call('Maintenance/Alarm', action='ACTIVATE', **alarm)).alarms
     assert (await client.call('Maintenance/Alarm')).alarms == raised
     assert (await client.call('Maintenance/Status')).errors == [f'memberID:{1 << 63} alarm:NOSPACE ']

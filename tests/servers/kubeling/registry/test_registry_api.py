@@ -18,7 +18,8 @@ from kubeling.build.registry.storage import Storage
 from tests.support.registry.content import DOCKER_MANIFEST, INDEX, MANIFEST, digest_of
 from tests.support.waiting import until
 
-ABC, NOTHING = digest_of(b'abc'), digest_of(b'nothing')
+ABC = digest_of(b'abc')
+NOTHING = digest_of(b'nothing')
 
 
 def index(*children):
@@ -133,7 +134,8 @@ async def test_wrong_requests_get_the_codes_of_the_specification_and_change_noth
 
 
 def test_a_manifest_with_any_value_in_any_field_is_read_or_refused():
-    rng, blob = random.Random(1), {'digest': ABC, 'size': 3}
+    rng = random.Random(1)
+    blob = {'digest': ABC, 'size': 3}
     values = [None, 0, 2, -1, True, '', MANIFEST, INDEX, [], [None], [[]], {}, blob, [blob], [blob | {'urls': 1}]]
     fields = ('schemaVersion', 'mediaType', 'config', 'layers', 'manifests', 'subject', 'artifactType', 'annotations')
     outcomes = set()
@@ -170,7 +172,8 @@ async def test_unfinished_uploads_end_when_cancelled_idle_too_many_or_after_a_re
         return [(await served('GET', place)).status == 204 for place in places]
 
     monkeypatch.setattr(uploads, 'UPLOADS_MAX', 2)
-    first, second = await served.begin(), await served.begin()
+    first = await served.begin()
+    second = await served.begin()
     await served('PATCH', first, b'a')
     third = await served.begin()
     assert await alive(first, second, third) == [True, False, True]
@@ -200,7 +203,8 @@ async def test_a_push_is_refused_before_it_fills_the_disk_or_the_memory(served, 
 
 
 async def test_damaged_files_count_as_missing_and_a_push_repairs_them(served):
-    image, files = await served.image('app', '1', 'one'), served.storage.files
+    image = await served.image('app', '1', 'one')
+    files = served.storage.files
     [layer] = (await served.manifest('app', 'one'))['layers']
     for file in (files.blob(layer['digest']), files.blob(image['digest'])):
         served.env.disk.replace(file, file.read_bytes()[:-1] + b' ')
@@ -215,7 +219,8 @@ async def test_the_sweep_keeps_what_has_a_name_with_its_parts_and_the_latest_unt
         return await sweep.sweep(served.storage)
 
     monkeypatch.setattr(sweep, 'UNTAGGED_MAX', 1)
-    named, rounds = await served.image('app', '', 'by digest'), []
+    named = await served.image('app', '', 'by digest')
+    rounds = []
     for word in ('old', 'previous', 'current'):
         child = await served.image('app', '', word)
         top = await served.put('app', 'latest', index(child))
@@ -249,7 +254,8 @@ async def test_an_old_blob_that_a_client_has_just_found_outlives_the_sweep(serve
 
 
 async def test_a_directory_of_version_1_opens_and_one_of_a_newer_release_is_refused(served):
-    root, text = served.storage.files.root, json.dumps(index()).encode()
+    root = served.storage.files.root
+    text = json.dumps(index()).encode()
     name = digest_of(text).removeprefix('sha256:')
     for path, content in {
         'version': b'{"version": 1}',

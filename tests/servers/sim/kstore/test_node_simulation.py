@@ -13,7 +13,8 @@ def test_nothing_acknowledged_is_lost_and_no_read_is_stale(seed: int) -> None:
 
 
 def test_a_node_history_replays_bit_for_bit_and_is_not_empty() -> None:
-    first, second = simulate(1, seconds=8), simulate(1, seconds=8)
+    first = simulate(1, seconds=8)
+    second = simulate(1, seconds=8)
     assert first.sequence == second.sequence
     assert first.world.clock.monotonic() == second.world.clock.monotonic()
     assert len(first.acked) > 30

@@ -12,7 +12,8 @@ from kstore.member.leasekeeper import PROOF_S
 from kstore.wire import Op, split_result
 from tests.support.kstore.etcdapi.simulated import simulated
 
-LEASE, TTL_S = 7, 2
+LEASE = 7
+TTL_S = 2
 
 
 def renew_at_once(member: Any, lease: int = LEASE) -> list[int]:

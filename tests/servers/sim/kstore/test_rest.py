@@ -22,11 +22,14 @@ ELECTION_S = 0.5
 def play(body: Callable[[Any, StoreClient, list[Any]], Awaitable[None]], *, local: bool = True) -> None:
     """Call `body` with an idle store, its client, and its machines, of which the first leads."""
     world = StoreWorld(2, members=3, faults=(), local=local)
-    world.options, world.deadline_s, world.world.net.delay_s = {}, 5.0, (0.0001, 0.0001)
+    world.options = {}
+    world.deadline_s = 5.0
+    world.world.net.delay_s = (0.0001, 0.0001)
 
     async def main() -> None:
         for machine in world.machines:
-            machine.host.disk.latency_s, machine.keep_entries = 0.0001, 1000
+            machine.host.disk.latency_s = 0.0001
+            machine.keep_entries = 1000
             world.start(machine)
         await asyncio.sleep(1)
         async with world.client() as client:

@@ -17,11 +17,14 @@ from tests.support.sim.kstore.timing import ROUND_S, timed
 def play(body: Callable[[StoreWorld, StoreClient, Any, Any], Awaitable[None]]) -> None:
     """Call `body` with a client of the leader, the follower that completes the quorum, and the standby."""
     world = StoreWorld(2, members=3, faults=())
-    world.options['tick_ms'], world.deadline_s, world.world.net.delay_s = 25, 5.0, (0.0001, 0.0001)
+    world.options['tick_ms'] = 25
+    world.deadline_s = 5.0
+    world.world.net.delay_s = (0.0001, 0.0001)
 
     async def main() -> None:
         for machine in world.machines:
-            machine.host.disk.latency_s, machine.keep_entries = 0.0001, 1000
+            machine.host.disk.latency_s = 0.0001
+            machine.keep_entries = 1000
             world.start(machine)
         await asyncio.sleep(2)
         async with world.client() as client:
@@ -114,7 +117,8 @@ def test_a_write_that_the_standby_lacks_survives_the_leader() -> None:
 @pytest.mark.parametrize('seed', [0, 2, 4])
 def test_members_that_start_together_elect_a_leader_before_an_election_timeout(seed: int) -> None:
     world = StoreWorld(seed, members=3, faults=())
-    world.options['tick_ms'], world.world.net.delay_s = 25, (0.0001, 0.001)
+    world.options['tick_ms'] = 25
+    world.world.net.delay_s = (0.0001, 0.001)
 
     async def main() -> None:
         for machine in world.machines:

@@ -46,7 +46,8 @@ def test_each_fault_strikes_and_is_survived(fault: str) -> None:
 
 
 def test_a_store_history_replays_bit_for_bit_and_is_not_empty() -> None:
-    first, second = simulate(4), simulate(4)
+    first = simulate(4)
+    second = simulate(4)
     assert [str(op) for op in first.history.operations] == [str(op) for op in second.history.operations]
     assert first.world.clock.monotonic() == second.world.clock.monotonic()
     assert sum(op.end != NEVER for op in first.history.operations) > 100
@@ -65,7 +66,8 @@ def test_a_request_that_outlasts_the_clients_silence_timeout_is_answered_in_the_
     world.deadline_s = 30.0
 
     async def main() -> None:
-        loop, machine = asyncio.get_running_loop(), world.machines[0]
+        loop = asyncio.get_running_loop()
+        machine = world.machines[0]
         world.start(machine)
         async with world.client() as client:
             await client.put(b'/a', b'1')

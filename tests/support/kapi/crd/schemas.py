@@ -6,7 +6,8 @@ from typing import Any
 
 from kcore.features.gates import gates_of
 
-INT, STR = {'type': 'integer'}, {'type': 'string'}
+INT = {'type': 'integer'}
+STR = {'type': 'string'}
 OLDEST = gates_of('1.33')
 RULES = 'x-kubernetes-validations'
 

@@ -63,7 +63,9 @@ def user(name: str) -> dict[str, str]:
 
 class Site:
     def __init__(self, folder: Path, ca: Path) -> None:
-        self.folder, self.ca, self.world = folder, ca, World(1)
+        self.folder = folder
+        self.ca = ca
+        self.world = World(1)
         self.env = self.world.host('127.0.0.1').env
         self.store = open_storage('memory://', self.env)
         self._running: dict[str, tuple[Server, list[asyncio.Task]]] = {}
@@ -82,7 +84,9 @@ class Site:
         self.world.run(main())
 
     async def start(self, name: str = 'a', clock_error_s: float = 0.0, **settings) -> Server:
-        host, port, unused = self.world.host(name), next(self._ports), self.folder / 'tokens'
+        host = self.world.host(name)
+        port = next(self._ports)
+        unused = self.folder / 'tokens'
         env = replace(host.env, disk=InlineDisk(), clock=WrongClock(host.env.clock, clock_error_s))
         config = ApiConfig(
             storage='kstore://shared',

@@ -8,7 +8,8 @@ from kcore.meta.schema import Node
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LATER = datetime(2026, 1, 2, tzinfo=UTC)
-_string, _int = Node('string'), Node('int32')
+_string = Node('string')
+_int = Node('int32')
 _port = Node('object', 'Port', {'port': _int, 'protocol': _string, 'name': _string})
 _container = Node(
     'object',
@@ -41,7 +42,8 @@ _spec = Node(
     },
 )
 SCHEMA = Node('object', 'Thing', {'metadata': _meta, 'spec': _spec, 'status': Node('object', 'St', {'n': _int})})
-A, B = Manager('a', 'Apply', 'v1'), Manager('b', 'Apply', 'v1')
+A = Manager('a', 'Apply', 'v1')
+B = Manager('b', 'Apply', 'v1')
 U = Manager('editor', 'Update', 'v1')
 
 

@@ -21,7 +21,9 @@ CONTROLLERS = ('serviceaccount', 'nodelifecycle', 'tainteviction', 'deployment',
 
 class Fleet:
     def __init__(self, plane: Plane) -> None:
-        self.plane, self.api, self._task = plane, plane.admin, None
+        self.plane = plane
+        self.api = plane.admin
+        self._task = None
         self.own = plane.client('simulator', user=simulation.USER)
 
     async def start(self, nodes: int = 3, **settings) -> None:
@@ -60,7 +62,8 @@ class Fleet:
 
     def writes(self, agent: str = 'simulator') -> list[str]:
         """The writes of one user agent since the last call."""
-        written, self.plane.written = self.plane.written, []
+        written = self.plane.written
+        self.plane.written = []
         return [f'{method} {path.rpartition("/")[2]}' for who, method, path in written if who == agent]
 
 

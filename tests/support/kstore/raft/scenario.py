@@ -180,7 +180,8 @@ class Scenario:
                 moved |= self.sync(i)
 
     def turn(self, i: int) -> bool:
-        core, moved = self.cores[i], False
+        core = self.cores[i]
+        moved = False
         while (rd := core.ready()) is not None:
             moved = True
             self.open[i].append(rd)
@@ -205,9 +206,11 @@ class Scenario:
         while self.open[i]:
             rd = self.open[i].popleft()
             old = self.stores[i]
-            snapshot, log = old.snapshot, old.entries
+            snapshot = old.snapshot
+            log = old.entries
             if rd.snapshot is not None:
-                snapshot, log = rd.snapshot, ()
+                snapshot = rd.snapshot
+                log = ()
             if rd.entries:
                 log = (*(e for e in log if e.index < rd.entries[0].index), *rd.entries)
             applied = max(old.applied, snapshot.index, rd.committed[-1].index if rd.committed else 0)

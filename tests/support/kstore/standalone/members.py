@@ -23,7 +23,9 @@ CALM = '--election-timeout=3000'
 
 class Members:
     def __init__(self, env: Env, directory: Path) -> None:
-        self.env, self.directory, self.scheme = env, directory, 'http'
+        self.env = env
+        self.directory = directory
+        self.scheme = 'http'
         self.ports: dict[tuple[str, str], int] = defaultdict(free_port)
         self.tasks: dict[str, asyncio.Task[None]] = {}
         self._clients: list[Client] = []
@@ -42,7 +44,8 @@ class Members:
 
     async def start(self, name: str, *flags: str) -> None:
         """Start a member, and wait until it is ready. Raises what ends it before that."""
-        client, peer = self.url(name), self.url(name, 'peer')
+        client = self.url(name)
+        peer = self.url(name, 'peer')
         urls = [f'--listen-client-urls={client}', f'--advertise-client-urls={client}', f'--listen-peer-urls={peer}']
         ready = asyncio.get_running_loop().create_future()
         run = self._run([*self.identity(name), *urls, CALM, *flags], lambda: ready.set_result(None))

@@ -54,7 +54,8 @@ async def everything(client: Client) -> dict[str, Any]:
         await client.call('KV/Range', key=b'k', revision=COMPACTED - 1)
     leases = [lease.ID for lease in (await client.call('Lease/LeaseLeases')).leases]
     lives = [await client.call('Lease/LeaseTimeToLive', ID=lease, keys=True) for lease in leases]
-    watch, events = client.stream('Watch/Watch'), []
+    watch = client.stream('Watch/Watch')
+    events = []
     watch.send(create_request={**ALL, 'start_revision': COMPACTED + 1, 'prev_kv': True})
     while not events or events[-1].kv.mod_revision < revision:
         events += (await watch.read()).events

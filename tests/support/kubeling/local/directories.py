@@ -50,7 +50,8 @@ def kctl(tmp_path, base, monkeypatch, capfd):
                 str(base),
                 *(['--address=127.0.0.1', '--name=km1'] if words[0] == 'server' else []),
             ]
-        code, flags = None, {}
+        code = None
+        flags = {}
         with patch.dict(os.environ):
             try:
                 code = main([*words, *more])

@@ -43,7 +43,9 @@ class Answer:
 
 class Served:
     def __init__(self, images, http):
-        self.env, self.port, self.http = replace(Env.real(), clock=Clock()), free_port(), http
+        self.env = replace(Env.real(), clock=Clock())
+        self.port = free_port()
+        self.http = http
         self.storage = Storage(self.env, images / 'registry')
         self.uploads = Uploads(self.env, images / 'registry' / 'uploads')
         self.content = Content()

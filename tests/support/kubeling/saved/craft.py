@@ -58,7 +58,8 @@ class Craft:
 
     def write(self, path: Path, rooms: Mapping[str, int] = {}, change=lambda index: None) -> Path:
         """rooms: what parts announce, by the first word of their names. change: edits the finished index."""
-        index, stored = self.index, [(key, json.dumps(obj).encode()) for key, obj in self.objects.items()]
+        index = self.index
+        stored = [(key, json.dumps(obj).encode()) for key, obj in self.objects.items()]
         with path.open('w+b', buffering=0) as stream:
             file.begin(fd := stream.fileno())
             index['objects'] = list(parts.write(fd, lambda out: objects.write(stored, out)))

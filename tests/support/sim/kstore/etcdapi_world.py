@@ -30,7 +30,8 @@ class Connector:
     """One connection at a time. After any failure that may be the member's, the next one goes to another member."""
 
     def __init__(self, hosts: Iterator[str], env: Env) -> None:
-        self._hosts, self._env = hosts, env
+        self._hosts = hosts
+        self._env = env
         self._client: Client | None = None
         self._connecting = asyncio.Lock()
 
@@ -64,7 +65,9 @@ class EtcdClient:
     """The verbs of `StoreClient` that the workload uses. As etcd's clients do, it never repeats a write."""
 
     def __init__(self, hosts: Sequence[str], env: Env, deadline_s: float) -> None:
-        self.hosts, self.env, self.deadline_s = itertools.cycle(hosts), env, deadline_s
+        self.hosts = itertools.cycle(hosts)
+        self.env = env
+        self.deadline_s = deadline_s
         self._connector = Connector(self.hosts, env)
 
     async def __aenter__(self) -> Self:
@@ -128,8 +131,10 @@ class Watch:
     _batches = ()
 
     def __init__(self, client: EtcdClient, request: dict[str, Any], revision: int) -> None:
-        self._connector, self._deadline_s = Connector(client.hosts, client.env), client.deadline_s
-        self._request, self.next = request, revision
+        self._connector = Connector(client.hosts, client.env)
+        self._deadline_s = client.deadline_s
+        self._request = request
+        self.next = revision
         self._stream: Stream | None = None
 
     async def __aenter__(self) -> Self:
@@ -166,7 +171,8 @@ class Watch:
 
     async def _create(self, client: Client) -> None:
         client.metadata[b'hasleader'] = b'true'
-        self._stream, self._client = client.stream('Watch/Watch'), client
+        self._stream = client.stream('Watch/Watch')
+        self._client = client
         self._stream.send(create_request=self._request | {'start_revision': self.next})
         created = await self._stream.read()
         self.next = self.next or created.header.revision + 1

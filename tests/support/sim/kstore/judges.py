@@ -80,14 +80,16 @@ def events_follow(order: Sequence[Operation], ledger: Ledger) -> None:
         after = linear.step(state, op)
         assert after is not None
         if after.revision > state.revision:
-            want, got = _effect(state, after), _told(ledger, after.revision)
+            want = _effect(state, after)
+            got = _told(ledger, after.revision)
             if got != want:
                 raise Violation(f'events: revision {after.revision} should be {want}, is {got}')
         state = after
 
 
 def _effect(before: linear.State, after: linear.State) -> dict[bytes, Any]:
-    old, new = dict(before.keys), dict(after.keys)
+    old = dict(before.keys)
+    new = dict(after.keys)
     return {k: v for k, v in new.items() if old.get(k) != v} | {k: None for k in old if k not in new}
 
 
@@ -251,7 +253,8 @@ def not_early(lease: LeaseRun, ended: Ended) -> None:
 
 
 def _not_late(lease: LeaseRun, at: float, took_over: Sequence[float], dark: Dark) -> None:
-    bound, last = lease.last_asked + lease.ttl_s, lease.last_asked
+    bound = lease.last_asked + lease.ttl_s
+    last = lease.last_asked
     for change in took_over:
         # A new leader gives back what passed since the last checkpoint, and no more than what passed at all.
         bound += min(change - last, max(5.0, lease.ttl_s / 10)) + SLACK_S

@@ -51,7 +51,9 @@ class Ledger:
 
     def attach(self, member: int, fsm: StoreFsm) -> None:
         """Record what a state machine applies, from now until its member dies."""
-        apply, changed, revoked = fsm.apply, fsm.on_changes, fsm.lease_commands.on_revoked
+        apply = fsm.apply
+        changed = fsm.on_changes
+        revoked = fsm.lease_commands.on_revoked
 
         def applied(entries: Sequence[Entry]) -> list[bytes | None]:
             results = apply(entries)
@@ -101,7 +103,8 @@ class Ledger:
 
     def stands(self, member: int, fsm: StoreFsm) -> None:
         """Check that a state has the same revision as the others after the same entry, however it got there."""
-        index, revision = fsm.applied_index, fsm.store.revision
+        index = fsm.applied_index
+        revision = fsm.store.revision
         if self.revisions.setdefault(index, revision) != revision:
             raise Violation(
                 f'member {member} is at revision {revision} after entry {index}, others at {self.revisions[index]}'

@@ -222,7 +222,8 @@ class _Search:
 
     def _candidates(self, low: int) -> list[int]:
         """Operations that may come next: not done, and begun before every undone one ended. Certain ones first."""
-        found, bound = [], NEVER + 1
+        found = []
+        bound = NEVER + 1
         for i in range(low, len(self._ops)):
             op = self._ops[i]
             if op.call > bound:

@@ -48,7 +48,8 @@ class MembersWorld(StoreWorld):
             super().start(machine)
 
     def place(self, machine: Machine) -> dict[str, Any]:
-        peers, joins = self._peers[machine.id], machine.id > self._founders
+        peers = self._peers[machine.id]
+        joins = machine.id > self._founders
         return {'data_dir': Path(f'/data-{machine.id}'), 'peers': peers, 'join': joins}
 
     def may_die_of(self, machine: Machine, reason: str) -> bool:

@@ -266,7 +266,9 @@ class SimCluster:
 
     async def settle(self) -> None:
         """Heal everything; before long all states are equal and hold what was acknowledged."""
-        self.cut, self.drop, self.delay_s = set(), 0, (0.0001, 0.001)
+        self.cut = set()
+        self.drop = 0
+        self.delay_s = (0.0001, 0.001)
         for i in self.ids:
             self.world.host(f'h{i}').disk.sync_error = None
             self.world.host(f'h{i}').disk.latency_s = 0.0002

@@ -128,7 +128,8 @@ class Disk:
 
     def write(self, rd: Ready) -> None:
         if rd.snapshot is not None:
-            self.snapshot, self.entries = rd.snapshot, []
+            self.snapshot = rd.snapshot
+            self.entries = []
             self.applied = rd.snapshot.index
         if rd.hard_state is not None:
             self.hard_state = rd.hard_state
@@ -183,7 +184,8 @@ class Member:
 
     def turn(self) -> None:
         """Take all of the core's Readys. Their writes stay unconfirmed until `sync`."""
-        checks, core = self.world.checks, self.core
+        checks = self.world.checks
+        core = self.core
         leads = core.leading is not None
         if leads and (not self.leads):
             checks.led(self)
@@ -240,7 +242,8 @@ class RaftWorld:
         self.network: list[Message] = []
         self.cut: set[tuple[int, int]] = set()
         rng = self.rng
-        self.drop, self.duplicate = rng.choice([0, 0.02, 0.2]), rng.choice([0, 0.05])
+        self.drop = rng.choice([0, 0.02, 0.2])
+        self.duplicate = rng.choice([0, 0.05])
         self.reorder = rng.choice([1, 3, 30])
         self.churn = rng.choice([0, 0, 0.004])
         self.crashes = rng.choice([0.002, 0.01])
@@ -253,7 +256,8 @@ class RaftWorld:
         self.compactions = 0.3
         if seed % 2 == 0:  # the others keep these figures, with which some of them found bugs
             self.limits = {'append_bytes_max': odd.choice([8, 64, 1000]), 'inflight_max': odd.choice([1, 4, 20])}
-            self.late_copies, self.compactions = odd.choice([0.0, 0.02, 0.2]), odd.choice([0.05, 0.3, 0.6])
+            self.late_copies = odd.choice([0.0, 0.02, 0.2])
+            self.compactions = odd.choice([0.05, 0.3, 0.6])
         self._odd = odd
         conf = ConfState(tuple(range(1, members + 1)))
         self.ids = list(range(1, members + 1 + (2 if self.churn else 0)))
@@ -347,7 +351,8 @@ class RaftWorld:
     def administer(self, member: Member) -> None:
         if not member.up:
             return
-        rng, core = self.rng, member.core
+        rng = self.rng
+        core = member.core
         draw = rng.random()
         try:
             if draw < self.compactions:
@@ -393,8 +398,13 @@ class RaftWorld:
 
     def heal(self) -> None:
         """Check liveness: without faults, all members agree before long."""
-        self.cut, self.drop, self.duplicate, self.reorder, self.lag = set(), 0, 0, 1, 0
-        self.late, self.late_copies = [], 0.0
+        self.cut = set()
+        self.drop = 0
+        self.duplicate = 0
+        self.reorder = 1
+        self.lag = 0
+        self.late = []
+        self.late_copies = 0.0
         for m in self.members.values():
             if not m.up:
                 m.start()

@@ -106,8 +106,11 @@ class StoreWorld:
         self.world.net.delay_s = (0.0001, rng.choice([0.001, 0.005, 0.03]))
         for machine in self.machines:
             machine.keep_entries = rng.choice([10, 40, 1000])
-        self.lease_workers, self.chunk_bytes, self.history_records = 1, SNAPSHOT_CHUNK_BYTES, HISTORY_RECORDS
-        self.stretch, self.contended = 1.0, False
+        self.lease_workers = 1
+        self.chunk_bytes = SNAPSHOT_CHUNK_BYTES
+        self.history_records = HISTORY_RECORDS
+        self.stretch = 1.0
+        self.contended = False
         self.sleep_s = 0.5, 2.5
         """The range of seconds for which a deposed leader (a zombie) is paused."""
         self.rest_s = 0.0
@@ -140,11 +143,17 @@ class StoreWorld:
         if theme < 0.3:
             self.stretch, self.ttls, self.pace = 3.0, rng.choice([(7, 12), (12, 18)]), 0.3
             if rng.random() < 0.5:  # leaders change, and commits go on: no darkness to excuse a lease that lives on
-                self.faults, self.fault_every_s = ['transfer', 'kill', rng.choice(['zombie', 'slow disk'])], 3.0
+                self.faults = ['transfer', 'kill', rng.choice(['zombie', 'slow disk'])]
+                self.fault_every_s = 3.0
         elif theme < 0.6:
             # Old leaders that wake up among clients that swap one key: what they say then must be nobody's truth.
-            self.contended, self.stretch, self.pace, self.deadline_s = True, 2.0, 0.05, 2.0
-            self.faults, self.fault_every_s, self.sleep_s = ['zombie', rng.choice(FAULTS)], 1.0, (2.0, 5.0)
+            self.contended = True
+            self.stretch = 2.0
+            self.pace = 0.05
+            self.deadline_s = 2.0
+            self.faults = ['zombie', rng.choice(FAULTS)]
+            self.fault_every_s = 1.0
+            self.sleep_s = (2.0, 5.0)
             self.options |= {'tick_ms': 100, 'request_timeout_s': 5.0}
 
     # --- members ----------------------------------------------------------------------------------------------------
@@ -197,7 +206,9 @@ class StoreWorld:
             return
         self.world.net.kill(machine.host.name)
         machine.host.disk.crash()
-        task, machine.task, machine.member = machine.task, None, None
+        task = machine.task
+        machine.task = None
+        machine.member = None
         task.cancel()
         machine.host.resume()
         await asyncio.wait([task])
@@ -256,7 +267,9 @@ class StoreWorld:
                     self.start(machine)
 
     async def _strike(self, kind: str, victim: Machine) -> bool:
-        rng, disk, net = self.rng, victim.host.disk, self.world.net
+        rng = self.rng
+        disk = victim.host.disk
+        net = self.world.net
         if kind == 'cut':
             names = [m.host.name for m in self.machines] + [f'client {n}' for n in range(CLIENTS)]
             side = {n for n in names if rng.random() < 0.5}
@@ -446,7 +459,8 @@ class StoreWorld:
         """Every checker, on everything that was recorded. agreed: the revision when all members and watches did."""
         members = {m.id: m.member for m in self.machines}
         dumps = {i: dump(m.fsm) for i, m in members.items() if m is not None}
-        history, ledger = self.history, self.ledger
+        history = self.history
+        ledger = self.ledger
         order = judges.linearizability(history, ledger)
         judges.events_follow(order, ledger)
         judges.states_agree(dumps, ledger)

@@ -46,7 +46,9 @@ class Workload:
         """Mean seconds between two requests of one client."""
         self.contended = contended
         """Whether all clients swap the same key most of the time."""
-        self.names, self.leased, self.nested = KEYS, LEASED, False
+        self.names = KEYS
+        self.leased = LEASED
+        self.nested = False
         self.ranged = False
         """Whether transactions delete a key as a range."""
         self.stop_watching = asyncio.Event()
@@ -124,7 +126,8 @@ class Workload:
         await self._do(op, client.delete(key), lambda r: (r.revision, r.deleted))
 
     async def _cas(self, name: str, client: StoreClient, key: bytes) -> None:
-        value, expected = self._value(name), self._known.get(key, 0)
+        value = self._value(name)
+        expected = self._known.get(key, 0)
         op = self.history.begin(name, 'cas', key, expected, value)
         reply = await self._do(op, client.cas(key, expected, value), lambda r: (r.revision, r.succeeded, plain(r.kv)))
         if reply is not None:
@@ -132,7 +135,8 @@ class Workload:
 
     async def _txn(self, name: str, client: StoreClient, key: bytes) -> None:
         """Send a transaction: if one key is as last seen, write it, and write or delete another."""
-        rng, value = self.rng, self._value(name)
+        rng = self.rng
+        value = self._value(name)
         other = rng.choice([k for k in self.names if k != key])
         second = ('delete', other) if rng.random() < 0.4 else ('put', other, value)
         writes: tuple[tuple[Any, ...], ...] = (('put', key, value), second)
@@ -212,7 +216,8 @@ class Workload:
         return True
 
     async def _put_leased(self, name: str, client: StoreClient, lease: int) -> None:
-        key, value = self.rng.choice(self.leased), self._value(name)
+        key = self.rng.choice(self.leased)
+        value = self._value(name)
         op = self.history.begin(name, 'put', key, value, lease)
         await self._do(op, client.put(key, value, lease=lease), lambda r: r.revision)
 

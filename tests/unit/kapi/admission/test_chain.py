@@ -49,7 +49,8 @@ class OfSecrets(Validating):
 
 
 class Refusing(Plugin):
-    name, operations = 'no', WRITES
+    name = 'no'
+    operations = WRITES
 
     async def validate(self, a: Attributes) -> None:
         raise Forbidden('no')

@@ -111,7 +111,8 @@ def test_a_full_disk_tears_one_audit_line_and_the_next_line_is_whole(
     path = tmp_path / 'audit.log'
     log = AuditLog(EVERYTHING, path, env, Rotation())
     log.write('ResponseComplete', {'n': 1})
-    write, room = os.write, [10]
+    write = os.write
+    room = [10]
 
     def full(fd: int, data: Any) -> int:
         if not room:

@@ -12,7 +12,8 @@ from kapi.authz.union import NO_OPINION, Attributes, Decision
 from kapi.errors import Forbidden
 
 AGENT = User('system:serviceaccount:a:agent', extra={NODE_NAME: ('n1',)})
-ROBOT, N1 = User('system:serviceaccount:a:robot'), User('system:node:n1')
+ROBOT = User('system:serviceaccount:a:robot')
+N1 = User('system:node:n1')
 LIST = 'impersonate-on:{}:list pods '
 BOB = (LIST.format('user-info'), f'impersonate:user-info users.{GROUP} bob')
 OWN_NODE = (LIST.format('associated-node'), f'impersonate:associated-node nodes.{GROUP} *')

@@ -161,7 +161,8 @@ def test_a_type_that_doubles_through_its_variables_is_refused():
 
 def test_random_text_compiles_or_is_refused():
     words = "o 1 'a' null [] {} [ ] ( ) , . ? : + == && ! .? .map(x, .optMap(x, x .format( .a int( has( .sum()".split()  # noqa: SIM905
-    rng, accepted = Random(0), 0
+    rng = Random(0)
+    accepted = 0
     for _ in range(3_000):
         with suppress(CompileError):
             accepted += bool(check(' '.join(rng.choices(words, k=rng.randint(1, 5))), {'o': DYN}, NEW))

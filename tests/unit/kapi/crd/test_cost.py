@@ -191,7 +191,8 @@ def test_a_stored_schema_may_keep_a_cost_above_the_limit():
         spec['conversion'] = {'strategy': 'None'}
         return {'metadata': {'name': 'things.a.example'}, 'spec': spec, 'status': {'storedVersions': ['v1']}}
 
-    dear, cheap = definition(cases_of(4096, 20)), definition(cases_of(512, 20))
+    dear = definition(cases_of(4096, 20))
+    cheap = definition(cases_of(512, 20))
     assert [b.cause for b in KIND.strategy.validate(dear, None)] == ['FieldValueForbidden']
     assert list(KIND.strategy.validate(dear, dear)) == []
     assert [b.cause for b in KIND.strategy.validate(dear, cheap)] == ['FieldValueForbidden']

@@ -61,7 +61,8 @@ def test_a_release_changes_the_verdict_on_a_value(minor: int, schema: Obj, value
 
 
 def test_a_stored_number_beyond_its_format_stays_valid_until_it_changes() -> None:
-    schema, stored = fields(n=INT32, s=STR), thing({'n': 2**40})
+    schema = fields(n=INT32, s=STR)
+    stored = thing({'n': 2**40})
     assert errors(36, schema, {'n': 2**40, 's': 'a'}, stored) == []
     assert errors(36, schema, {'n': 2**41}, stored) == [f'{UNFIT}integer with format int32 in spec.n']
 
@@ -77,7 +78,8 @@ def test_a_stored_number_beyond_its_format_stays_valid_until_it_changes() -> Non
      'rules'),
 ])  # fmt: skip
 def test_a_definition_gets_a_warning_once(schema: Obj, releases: list[int], warning: str) -> None:
-    crd, grown = definition(fields(a=schema)), definition(fields(a=schema, b=STR))
+    crd = definition(fields(a=schema))
+    grown = definition(fields(a=schema, b=STR))
     for minor in range(33, 38):
         warnings = KIND.under(gates_of(f'1.{minor}')).strategy.warnings
         assert [*warnings(crd, None)] == [warning] * (minor in releases), minor

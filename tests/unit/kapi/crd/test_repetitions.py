@@ -10,7 +10,8 @@ def schema(rng, depth):
     if not depth:
         return {}
     unique = rng.choice([{}, {LIST_TYPE: 'atomic'}, {LIST_TYPE: 'set'}, {LIST_TYPE: 'map', LIST_KEYS: ['a']}])
-    below, other = schema(rng, depth - 1), schema(rng, depth - 1)
+    below = schema(rng, depth - 1)
+    other = schema(rng, depth - 1)
     named = {'properties': {'a': below}}
     return rng.choice([unique | {'items': below}, named, named | {'additionalProperties': other}])
 
@@ -24,10 +25,12 @@ def value(rng, props):
 
 
 def test_duplicates_are_found_wherever_the_whole_walk_finds_them():
-    rng, refused = random.Random(1), 0
+    rng = random.Random(1)
+    refused = 0
     for _ in range(1500):
         props = schema(rng, 3)
-        new, old = value(rng, props), rng.choice([value(rng, props), values.MISSING])
+        new = value(rng, props)
+        old = rng.choice([value(rng, props), values.MISSING])
         expected = [] if any(values._repeated(props, old)) else [*values._repeated(props, new)]
         assert values.Values(props).repetitions(new, old) == expected
         refused += bool(expected)

@@ -38,7 +38,8 @@ def definition_errors(new: Obj, old: Obj | None = None) -> list[str]:
 
 @pytest.mark.parametrize('name', ['My_Thing', 'a b:c', 'a' * 254])
 def test_a_new_object_needs_a_subdomain_name_and_a_stored_name_stays_valid(name: str) -> None:
-    version, named = served(fields()), thing({}, name=name)
+    version = served(fields())
+    named = thing({}, name=name)
     assert (refused(version, named), refused(version, named, named)) == (['metadata.name'], [])
 
 
@@ -68,7 +69,9 @@ def test_an_embedded_object_that_was_stored_without_a_kind_can_be_changed() -> N
 
 
 def test_a_rule_that_an_unchanged_value_breaks_is_a_warning() -> None:
-    version, old, new = served(fields(n=POSITIVE, m=INT)), thing({'n': 0}), thing({'n': 0, 'm': 1})
+    version = served(fields(n=POSITIVE, m=INT))
+    old = thing({'n': 0})
+    new = thing({'n': 0, 'm': 1})
     assert (refused(version, new, old), refused(version, thing({'n': -1}), old)) == ([], ['spec.n'])
     assert list(version.kind.strategy.warnings(new, old)) == ['spec.n: Invalid value: "integer": failed rule: self > 0']
 
@@ -132,7 +135,8 @@ def test_a_definition_with_a_placeholder_ca_bundle_is_not_established(env: Env) 
 
 
 def test_a_null_of_an_apply_configuration_gets_the_default_or_is_refused() -> None:
-    version, new = served(fields(a={**INT, 'default': 1}, b=INT)), thing({'a': None, 'b': None})
+    version = served(fields(a={**INT, 'default': 1}, b=INT))
+    new = thing({'a': None, 'b': None})
     version.kind.strategy.default(new)
     assert (new['spec']['a'], refused(version, new)) == (1, ['spec.b'])
 

@@ -47,7 +47,8 @@ def test_seat_demand_that_continues_counts_for_the_next_period() -> None:
 
 
 def test_an_idle_level_lends_seats_to_a_busy_one_up_to_its_limit() -> None:
-    busy, idle = Claim(50, 100, 100), Claim(30, 100, 30)
+    busy = Claim(50, 100, 100)
+    idle = Claim(30, 100, 30)
     seats, _ = share_out(100, [busy, idle])
     assert seats == [pytest.approx(70, abs=1), pytest.approx(30, abs=1)]
     seats, _ = share_out(100, [Claim(50, 60, 100), idle])
@@ -64,7 +65,8 @@ claims = st.builds(
 
 @given(st.lists(claims, min_size=1, max_size=8), st.floats(0, 1))
 def test_seat_shares_add_up_stay_within_bounds_and_are_proportional(levels: list[Claim], at: float) -> None:
-    least, most = sum(c.lower for c in levels), sum(c.upper for c in levels)
+    least = sum(c.lower for c in levels)
+    most = sum(c.upper for c in levels)
     total = round(least + (most - least) * at)
     seats, fraction = share_out(total, levels)
     for claim, got in zip(levels, seats, strict=True):

@@ -176,7 +176,8 @@ async def test_a_lone_flow_is_read_slowly_until_its_queue_is_empty(turns: LoopBu
     for _ in range(COMPANY_TURNS + 1):
         turns.soon()
         await asyncio.sleep(0)
-    lv, read = level(turns, 1_000), []
+    lv = level(turns, 1_000)
+    read = []
     queued = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(10 * PLACES_ALONE)]
     await asyncio.sleep(0)
     for _ in range(100):

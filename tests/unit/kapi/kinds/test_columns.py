@@ -8,7 +8,8 @@ from kapi.kinds import GOVERNING, KINDS
 from kapi.registry.table import cells, columns_of, row
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-HOUR_AGO, DAY_AGO = '2026-01-01T11:00:00Z', '2025-12-31T12:00:00Z'
+HOUR_AGO = '2026-01-01T11:00:00Z'
+DAY_AGO = '2025-12-31T12:00:00Z'
 BY_NAME = {(k.resource.group, k.resource.version, k.resource.plural): k for k in (*KINDS, *GOVERNING)}
 
 

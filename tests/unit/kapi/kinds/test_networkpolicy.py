@@ -8,7 +8,8 @@ from knode.network.policy.plan import Policy
 def policy(peers: int, *numbers: int, values: int = 1) -> dict:
     """A NetworkPolicy with two rules of ten named ports each. The second rule also has numbered ports."""
     terms = ({'key': f'k{n}', 'operator': 'In', 'values': ['v'] * values} for n in range(peers))
-    to, names = [{'podSelector': {'matchExpressions': [term]}} for term in terms], [f'p{n}' for n in range(10)]
+    to = [{'podSelector': {'matchExpressions': [term]}} for term in terms]
+    names = [f'p{n}' for n in range(10)]
     rules = [{'to': to, 'ports': [{'port': p, 'protocol': 'TCP'} for p in (*names, *more)]} for more in ((), numbers)]
     spec = {'podSelector': {}, 'policyTypes': ['Egress'], 'egress': rules}
     return {'metadata': {'name': 'p', 'namespace': 'default'}, 'spec': spec}

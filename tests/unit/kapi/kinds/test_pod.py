@@ -370,7 +370,8 @@ def test_a_resize_cannot_remove_a_request():
 
 
 def test_memory_can_be_lowered_if_the_resize_policy_restarts_the_container():
-    old, new = pod(sized(**RESTARTS)), pod(sized(limits={'memory': '96Mi'}, **RESTARTS))
+    old = pod(sized(**RESTARTS))
+    new = pod(sized(limits={'memory': '96Mi'}, **RESTARTS))
     assert not list(pod_resize(new, old, GATES))
 
 

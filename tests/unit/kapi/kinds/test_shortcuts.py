@@ -51,7 +51,8 @@ def test_no_annotation_with_a_rule_or_a_warning_is_skipped():
 
 
 def test_normalising_only_the_changes_of_an_update_gives_the_normal_form():
-    root, rng = schema_for(KIND.resource, DEFAULT).root, random.Random(1)
+    root = schema_for(KIND.resource, DEFAULT).root
+    rng = random.Random(1)
     for _ in range(40):
         old, other = (
             {key: value_of(root.fields[key], rng) or {} for key in ('metadata', 'spec', 'status')} for _ in 'ab'

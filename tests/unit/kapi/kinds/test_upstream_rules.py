@@ -56,12 +56,10 @@ class Row:
     def written(self):
         """The new object, the old one, the errors, and the warnings that precede validation."""
         metadata = {'name': 'x', 'namespace': 'n', 'uid': 'u'}
-        new, old = (
-            self.patched(
-                {'kind': STORED[self.plural].resource.kind, 'metadata': metadata, **VALID[self.plural]}, self.patches[0]
-            ),
-            None,
+        new = self.patched(
+            {'kind': STORED[self.plural].resource.kind, 'metadata': metadata, **VALID[self.plural]}, self.patches[0]
         )
+        old = None
         status = new.get('status')
         self.strategy.default(new)
         warnings = self.strategy.adapt(new, None)
@@ -122,7 +120,8 @@ def check(row):
         assert [text for text in rest.split('; ') if text in str(new)] == []
     elif word in {'ok', 'has', 'warns'}:
         assert errors == []
-        warnings, texts = [*early, *row.strategy.warnings(new, old)], rest.split('; ') if word == 'warns' else []
+        warnings = [*early, *row.strategy.warnings(new, old)]
+        texts = rest.split('; ') if word == 'warns' else []
         assert len(warnings) == len(texts), warnings
         assert all(any(text in warning for warning in warnings) for text in texts), warnings
         assert word != 'has' or row.patched(new, rest[1:-1]) == new
@@ -150,7 +149,8 @@ def test_a_change_holds_in_its_releases_and_not_in_the_one_before():
     wrong = []
     for line, minors, row in read_rows(TABLES / 'changes'):
         wrong += [f'{line} in 1.{minor}: {why}' for minor in minors if (why := failure_of(row, minor))]
-        gate, earlier = row.kind.gate, minors[0] - 1
+        gate = row.kind.gate
+        earlier = minors[0] - 1
         if (not gate or gates_of(f'1.{earlier}').is_open(gate)) and not failure_of(row, earlier):
             wrong.append(f'{line} holds a release earlier')
     assert not wrong, '\n'.join(wrong)

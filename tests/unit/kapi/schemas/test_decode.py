@@ -111,7 +111,8 @@ def test_a_syntax_error_has_gos_words(body, text):
 
 
 def test_the_scanner_refuses_exactly_what_is_not_json():
-    rng, pieces = random.Random(1), [*'{}[]:,"-.e01 \\', '"a"', '"a":', 'null', 'tr', '\\u00', '\n']
+    rng = random.Random(1)
+    pieces = [*'{}[]:,"-.e01 \\', '"a"', '"a":', 'null', 'tr', '\\u00', '\n']
     for _ in range(5000):
         text = ''.join(rng.choices(pieces, k=rng.randint(0, 6)))
         try:

@@ -20,7 +20,8 @@ from kcore.meta import gvk
 from tests.support.kapi.objects import value_of
 
 ODD = (None, None, None, [], {}, [None], {'x': None}, {'x': 'y'}, '', 'x', 0, 1.0, True, 2**31, '2024-02-30T00:00:00Z')
-CORE, SCHEMA = 'api.core.v1', 'apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps'
+CORE = 'api.core.v1'
+SCHEMA = 'apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps'
 UNSTAMPED = {'creationTimestamp': None}
 FORMS = {
     'plain zeros go': (f'{CORE}.EnvVar', {'name': 'a', 'value': '', 'valueFrom': None}, {'name': 'a'}),
@@ -62,10 +63,13 @@ def variants(obj: Any, rng: random.Random, count: int) -> Iterator[Any]:
 
 @pytest.mark.parametrize('resource', [gvk.PODS, gvk.NODES, gvk.SECRETS, gvk.LEASES, gvk.CRDS], ids=str)
 def test_the_one_pass_normaliser_agrees_with_the_full_check_and_is_idempotent(resource):
-    schema, rng, verdicts = schema_for(resource), random.Random(1), set()
+    schema = schema_for(resource)
+    rng = random.Random(1)
+    verdicts = set()
     for _ in range(12):
         for obj in variants(value_of(schema.root, rng) | {'kind': 'K'}, rng, 15):
-            found, sifted = schema.inspect(obj), clone(obj)
+            found = schema.inspect(obj)
+            sifted = clone(obj)
             verdicts.add(passed := schema.sift(sifted))
             assert schema.inspect(sifted) == found
             assert passed == (found == Findings()) or resource is gvk.CRDS  # parts of a schema are not strict
@@ -77,7 +81,8 @@ def test_the_one_pass_normaliser_agrees_with_the_full_check_and_is_idempotent(re
 
 
 def test_defaults_and_prepare_keep_a_pod_in_its_normal_form():
-    schema, rng = schema_for(gvk.PODS), random.Random(1)
+    schema = schema_for(gvk.PODS)
+    rng = random.Random(1)
     assert pod.STRATEGY.keeps_normal_form
     for _ in range(500):
         obj = value_of(schema.root, rng) | {'kind': 'Pod'}
@@ -98,8 +103,10 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
         'free': {**item, structural.PRESERVE: True},
         'inner': {**item, structural.EMBEDDED: True},
     }
-    props, verdicts = {'type': 'object', 'properties': fields}, set()
-    shape, one = structural.Shape(props, root=True), {'n': 2, 's': 'a'}
+    props = {'type': 'object', 'properties': fields}
+    verdicts = set()
+    shape = structural.Shape(props, root=True)
+    one = {'n': 2, 's': 'a'}
     plain = {'kind': 'K', 'list': [one], 'map': {'a': one}, 'free': {**one, 'z': [1]}, 'inner': {**one, 'kind': 'I'}}
     for obj in (*variants(plain, random.Random(1), 400), {'inner': {**one, 'metadata': {'z': 1}}}):
         verdicts.add(clean := shape.is_clean(obj, defaulted=True))

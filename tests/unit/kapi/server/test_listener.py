@@ -307,7 +307,8 @@ async def test_a_burst_of_connections_is_accepted_in_turns(authority: Any):
 
 async def test_connections_that_wait_to_be_accepted_are_closed_with_the_listener(authority: Any):
     turns = LoopBudget(lambda: 0)
-    waiting, never = asyncio.Event(), asyncio.Event()
+    waiting = asyncio.Event()
+    never = asyncio.Event()
 
     async def arrived() -> None:
         waiting.set()

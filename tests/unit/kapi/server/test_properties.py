@@ -72,7 +72,8 @@ MERGED = [
 
 @pytest.mark.parametrize('kind', MERGED, ids=lambda k: str(k.resource))
 def test_strategic_merge_agrees_with_a_slow_reference(kind):
-    rng, root = random.Random(7), schema_for(kind.resource).root
+    rng = random.Random(7)
+    root = schema_for(kind.resource).root
     for _ in range(150):
         old, change = (_keyed(value_of(root, rng), root, rng) for _ in range(2))
         held = copy.deepcopy(old)
@@ -82,7 +83,8 @@ def test_strategic_merge_agrees_with_a_slow_reference(kind):
 
 @pytest.mark.parametrize('kind', MERGED, ids=lambda k: str(k.resource))
 def test_a_second_apply_replaces_exactly_the_fields_of_the_first(kind):
-    rng, root = random.Random(7), schema_for(kind.resource).root
+    rng = random.Random(7)
+    root = schema_for(kind.resource).root
     who = Manager('m', 'Apply', kind.resource.api_version)
     for _ in range(100):
         first, second = (_applied(_keyed(value_of(root, rng), root, rng, 'keys')) for _ in range(2))

@@ -8,7 +8,8 @@ from kapi.errors import NotAcceptable
 from kapi.server.negotiation import JSON, PROTOBUF, YAML, error_form, negotiate
 
 AS = ';g=meta.k8s.io;v=v1;as='
-METADATA, METADATA_LIST = f'{PROTOBUF}{AS}PartialObjectMetadata', f'{PROTOBUF}{AS}PartialObjectMetadataList'
+METADATA = f'{PROTOBUF}{AS}PartialObjectMetadata'
+METADATA_LIST = f'{PROTOBUF}{AS}PartialObjectMetadataList'
 
 
 @pytest.mark.parametrize(

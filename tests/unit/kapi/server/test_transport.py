@@ -65,7 +65,9 @@ def test_megabytes_pass_both_ways_and_closing_delivers_the_rest(authority, new_l
 
 
 async def test_a_connection_is_served_while_a_handshake_computes(authority):
-    loop, computing, served = asyncio.get_running_loop(), asyncio.Event(), threading.Event()
+    loop = asyncio.get_running_loop()
+    computing = asyncio.Event()
+    served = threading.Event()
 
     def compute(*_):
         loop.call_soon_threadsafe(computing.set)

@@ -17,7 +17,8 @@ def test_every_websocket_frame_ends_a_write_however_its_bytes_arrive():
     rng = random.Random(1)
     for _ in range(200):
         frames = rng.choices(FRAMES, weights=(5, 5, 3, 1), k=6)
-        data, ends = b''.join(frames), set(accumulate(map(len, frames)))
+        data = b''.join(frames)
+        ends = set(accumulate(map(len, frames)))
         arrivals = {0, len(data)} | {max(0, end - rng.randrange(-9, 9)) for end in rng.sample(sorted(ends), 3)}
         arrivals = {min(at, len(data)) for at in arrivals}
         splitter = Frames()

@@ -14,7 +14,8 @@ from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.watchers import Overflow, Watcher
 from kcore.env import Env
 
-PODS, MAPS = '/registry/pods/', '/registry/configmaps/'
+PODS = '/registry/pods/'
+MAPS = '/registry/configmaps/'
 KIB = 1024
 
 
@@ -69,7 +70,8 @@ class Tracked(Entry):
 
 
 def test_an_entry_that_is_its_own_converted_view_is_freed_without_the_garbage_collector() -> None:
-    entry, view = Tracked(PODS, value('a'), 1), object()
+    entry = Tracked(PODS, value('a'), 1)
+    view = object()
     entry.keep_served(view, entry)
     assert entry.served_as(view) is entry
     assert entry.served_as(object()) is None

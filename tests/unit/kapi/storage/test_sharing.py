@@ -49,7 +49,8 @@ async def cache(env):
 
 
 async def put(cache: Cache, namespace: str, name: str, node: str = '', app: str = '') -> None:
-    meta, key = {'name': name, 'namespace': namespace, 'labels': {'app': app}}, f'{PODS}{namespace}/{name}'
+    meta = {'name': name, 'namespace': namespace, 'labels': {'app': app}}
+    key = f'{PODS}{namespace}/{name}'
     value = encode({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': meta, 'spec': {'nodeName': node}})
     await (cache.update(key, lambda _: asyncio.sleep(0, value)) if cache.peek(key) else cache.create(key, value))
     await cache.fresh()
@@ -133,7 +134,9 @@ async def test_a_large_group_of_watchers_is_woken_in_slices_and_its_last_members
 async def test_a_round_waits_only_for_writes_that_are_under_way(cache, monkeypatch, gather_s, batches):
     monkeypatch.setattr('kapi.storage.watchers.GATHER_S_EACH', 60)
     monkeypatch.setattr('kapi.storage.watchers.GATHER_S_MAX', gather_s)
-    pushed, go, create = [], asyncio.Event(), cache.storage.create
+    pushed = []
+    go = asyncio.Event()
+    create = cache.storage.create
     watchers = [cache.subscribe(PODS, PODS, cache.revision, None) for _ in range(SMALL_GROUP + 1)]
     watchers[0].push = lambda deliveries, _: pushed.append(len(deliveries)) or True
     taking = tasks.start_detached('take', watchers[0].take())
@@ -161,7 +164,9 @@ async def test_a_round_waits_only_for_writes_that_are_under_way(cache, monkeypat
 
 async def test_members_that_come_and_go_during_rounds_get_each_event_once_and_in_order(cache, monkeypatch):
     monkeypatch.setattr('kapi.storage.watchers.SERVED_AT_ONCE', 1)
-    rng, start, members = random.Random(3), cache.revision, {}
+    rng = random.Random(3)
+    start = cache.revision
+    members = {}
 
     async def follow(watcher, seen):
         watcher.push = lambda deliveries, _: rng.random() < 0.7 and not seen.extend(deliveries)
@@ -181,7 +186,8 @@ async def test_members_that_come_and_go_during_rounds_get_each_event_once_and_in
             if len(members) > size:
                 await leave(rng.choice([*members]))
             else:
-                watcher, seen = cache.subscribe(PODS, PODS, start, None), []
+                watcher = cache.subscribe(PODS, PODS, start, None)
+                seen = []
                 members[watcher] = tasks.start_detached('follow', follow(watcher, seen)), seen
     await until(lambda: not next(iter(members)).groups[0].log)
     while members:
@@ -235,7 +241,9 @@ async def test_readers_share_a_revision_request_only_if_it_began_after_they_arri
 )
 async def test_writes_are_gathered_only_behind_a_backlog_and_within_limits(monkeypatch, backlog, keys, wait_s, held):
     monkeypatch.setattr(batching, 'WAIT_S_MAX', wait_s)
-    batches, writes, most = batching.WriteBatches(), [], 0
+    batches = batching.WriteBatches()
+    writes = []
+    most = 0
     batches.backlog = lambda: backlog
     for number in range(100):
         writes.append(asyncio.ensure_future(batches.join(str(number % keys))))

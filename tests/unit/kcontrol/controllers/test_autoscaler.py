@@ -76,7 +76,8 @@ def test_a_missing_resource_request_is_an_error_and_not_a_guess():
 
 
 def test_object_and_external_metrics_propose_replicas_by_value_and_by_average():
-    pods, tolerances = [pod('a'), pod('b'), pod('c', ready='False')], calc.Tolerances()
+    pods = [pod('a'), pod('b'), pod('c', ready='False')]
+    tolerances = calc.Tolerances()
     assert calc.by_total(3, pods, 20_000, 10_000, tolerances).replicas == 4, 'only two are ready'
     assert calc.by_total(0, [], 20_000, 10_000, tolerances).replicas == 2
     assert calc.by_total(3, pods, 10_900, 10_000, tolerances).replicas == 3
@@ -113,7 +114,9 @@ def asks(count: int) -> list[Answer]:
 
 def drive(hpa: dict, wanted: list[int], current: int, *, every_s: int = 15) -> list[int]:
     """Run one pass for each wanted count, and return the replicas after each."""
-    past, now, seen = limits.Past(), NOW, []
+    past = limits.Past()
+    now = NOW
+    seen = []
     for count in wanted:
         step = plan(hpa, current, asks(count), past, now)
         if step.rescale:

@@ -36,7 +36,8 @@ def test_a_node_gets_a_serving_certificate_only_for_its_own_name_and_no_foreign_
 
 
 def test_a_serving_certificate_must_be_requested_by_the_node_itself():
-    mine, foreign = serving('n1'), serving('n2', user='system:node:n2')
+    mine = serving('n1')
+    foreign = serving('n2', user='system:node:n2')
     assert (asked_permission(mine, parsed(mine)) or {})['subresource'] == 'selfnodeserver'
     assert asked_permission(foreign, parsed(foreign)) is None
 
@@ -53,7 +54,8 @@ NOW = datetime(2026, 1, 2, tzinfo=UTC)
 
 def signed(usages: set[str], key_id: bytes | None = b'any digest') -> x509.Certificate:
     """A certificate signed by an authority whose subject key identifier is `key_id`."""
-    key, name = new_key(), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'authority')])
+    key = new_key()
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'authority')])
     own = (
         x509.CertificateBuilder()
         .subject_name(name)

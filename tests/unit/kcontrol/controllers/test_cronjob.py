@@ -34,7 +34,9 @@ class World:
     """Drives the plan from one wake-up that it asks for to the next."""
 
     def __init__(self, made: dict, *, lasts: timedelta) -> None:
-        self.cron, self.jobs, self.lasts = made, {}, lasts
+        self.cron = made
+        self.jobs = {}
+        self.lasts = lasts
         self.now = parse_time(made['metadata']['creationTimestamp'])
         self.started: list[datetime] = []
         self.most_running = 0

@@ -38,7 +38,8 @@ class World:
     """A server and the collector's graph of it, which sees every change at once."""
 
     def __init__(self, owners: Sequence[Mapping[int, bool]], chance: Random) -> None:
-        self.graph, self.chance = g.Graph(), chance
+        self.graph = g.Graph()
+        self.chance = chance
         self.queue: set[str] = set()
         for number, held in enumerate(owners):
             refs = tuple({'uid': uid(o), 'blockOwnerDeletion': b} for o, b in held.items())

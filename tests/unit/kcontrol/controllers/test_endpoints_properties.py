@@ -93,12 +93,14 @@ def counted(obj: dict, *fields: str) -> int:
 
 @given(SHOWN, st.integers(1, 5))
 def test_endpoints_over_capacity_are_truncated_and_annotated_and_ready_pods_stay(made, most):
-    pods, asked = [pod(n, **one) for n, one in enumerate(made)], service('web', 'admin')
+    pods = [pod(n, **one) for n, one in enumerate(made)]
+    asked = service('web', 'admin')
     whole = endpoints.plan(asked, pods)
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(endpoints, 'CAPACITY', most)
         cut = endpoints.plan(asked, pods)
-    ready, every = counted(whole, 'addresses'), counted(whole, 'addresses', 'notReadyAddresses')
+    ready = counted(whole, 'addresses')
+    every = counted(whole, 'addresses', 'notReadyAddresses')
     assert counted(cut, 'addresses') == min(ready, most)
     assert counted(cut, 'addresses', 'notReadyAddresses') == min(every, most)
     assert {*shown(cut)} <= {*shown(whole)}
@@ -110,7 +112,8 @@ def test_endpoints_over_capacity_are_truncated_and_annotated_and_ready_pods_stay
 
 
 def test_ports_that_the_same_pods_offer_share_a_subset():
-    both, one = {'web': 80, 'admin': 81}, {'web': 80}
+    both = {'web': 80, 'admin': 81}
+    one = {'web': 80}
     pods = [pod(1, '127.64.0.1', True, ports=both), pod(2, '127.64.0.2', False, ports=one)]
     said = [
         (

@@ -70,7 +70,8 @@ def test_taints_follow_the_conditions_and_a_second_pass_writes_nothing(condition
 def look(cluster: dict[str, dict], limiter: nodes.Limiter, now: float) -> dict[str, dict]:
     """The cluster after one pass of the monitor."""
     held = [*cluster.values()]
-    down, rates = nodes.all_down(held), nodes.eviction_rates(held)
+    down = nodes.all_down(held)
+    rates = nodes.eviction_rates(held)
     return {name: judged(one, nodes.eviction_of(one, down, limiter, rates, now)) for name, one in cluster.items()}
 
 
@@ -88,7 +89,9 @@ def sick(cluster: dict[str, dict], zone: str) -> bool:
 def test_evictions_are_rate_limited_never_begin_in_an_unhealthy_zone_and_stop_when_all_nodes_are_down(looks):
     names = [f'{"ab"[n // 5]}{n}' for n in range(8)]
     cluster = {name: node({'Ready': 'True'}, zone=name[0]) for name in names}
-    limiter, now, last = nodes.Limiter(), 0.0, dict.fromkeys('ab', float('-inf'))
+    limiter = nodes.Limiter()
+    now = 0.0
+    last = dict.fromkeys('ab', float('-inf'))
     for pause, ready in looks:
         now += pause
         before = {
@@ -148,7 +151,8 @@ def test_pod_gc_removes_only_stranded_pods_and_surplus_finished_ones(made, thres
     pods = [pod(number, *one) for number, one in enumerate(made)]
     doomed = swept(pods, threshold)
     for one in pods:
-        place, going = one['spec']['nodeName'], 'deletionTimestamp' in one['metadata']
+        place = one['spec']['nodeName']
+        going = 'deletionTimestamp' in one['metadata']
         lost = place == 'gone' or (going and place in {'', 'out'})
         why = doomed.get(one['metadata']['uid'])
         assert why not in {None, 'terminated'} if lost else why in {None, 'terminated'}

@@ -94,7 +94,9 @@ class Fleet:
     """Nodes with daemon pods. Each plan is carried out, and pods become ready at random."""
 
     def __init__(self, ds: dict, count: int) -> None:
-        self.ds, self.hash, self.serial = ds, 'old', 0
+        self.ds = ds
+        self.hash = 'old'
+        self.serial = 0
         self.nodes = [node(f'n{i}') for i in range(count)]
         self.pods: dict[str, dict] = {}
 
@@ -130,7 +132,8 @@ def test_a_daemon_set_rollout_stays_within_max_unavailable_and_max_surge(count, 
     if not surge and not unavailable:
         unavailable = 1
     rolling = {'maxSurge': surge, 'maxUnavailable': unavailable}
-    fleet, chance = Fleet(owner(updateStrategy={'type': 'RollingUpdate', 'rollingUpdate': rolling}), count), None
+    fleet = Fleet(owner(updateStrategy={'type': 'RollingUpdate', 'rollingUpdate': rolling}), count)
+    chance = None
     chance = random.Random(seed)
     fleet.settle()
     fleet.hash = 'new'
@@ -184,7 +187,9 @@ class Row:
     """The pods of a StatefulSet by ordinal. A deletion takes one step to finish."""
 
     def __init__(self, made: dict) -> None:
-        self.owner, self.pods, self.serial = made, {}, 0
+        self.owner = made
+        self.pods = {}
+        self.serial = 0
         self.current = self.update = 'r1'
 
     def view(self) -> stateful.View:
@@ -261,7 +266,8 @@ def ordinals(row: Row) -> list[int]:
 @given(st.integers(0, 6), st.integers(0, 6), st.integers(0, 4), st.integers(0, 2**32), st.integers(0, 6))
 def test_an_ordered_set_changes_one_pod_at_a_time_in_order(first, second, start, seed, partition):
     rolling = {'type': 'RollingUpdate', 'rollingUpdate': {'partition': partition}}
-    row, chance = Row(owner(replicas=first, ordinals={'start': start}, updateStrategy=rolling)), random.Random(seed)
+    row = Row(owner(replicas=first, ordinals={'start': start}, updateStrategy=rolling))
+    chance = random.Random(seed)
     row.settle()
     assert ordinals(row) == [*range(start, start + first)]
     row.owner = {**row.owner, 'spec': {**row.owner['spec'], 'replicas': second}}

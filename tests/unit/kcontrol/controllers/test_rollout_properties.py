@@ -18,7 +18,8 @@ class World:
     """A Deployment, its ReplicaSets, and pods that come and go when chance says so."""
 
     def __init__(self, replicas: int, surge, unavailable, now) -> None:
-        self.now, self.uids = now, 0
+        self.now = now
+        self.uids = 0
         self.sets: dict[str, dict] = {}
         self.deployment = {
             'metadata': {'name': 'web', 'namespace': 'default', 'uid': 'd', 'generation': 1},
@@ -70,7 +71,8 @@ class World:
         """ReplicaSet controllers and pods catch up by a random amount; victims are unavailable pods first."""
         for name, rs in self.sets.items():
             status = rs['status']
-            have, available = status['replicas'], status.get('availableReplicas', 0)
+            have = status['replicas']
+            available = status.get('availableReplicas', 0)
             goal = rs['spec']['replicas']
             if have != goal and chance.random() < 0.7:
                 have = goal

@@ -51,8 +51,10 @@ def signing(user: str, groups: tuple[str, ...], signer: str, usages: list[str], 
     return {**csr, 'spec': {**csr['spec'], 'usages': usages, 'username': user}}
 
 
-CLIENT, SERVER = ['digital signature', 'client auth'], ['digital signature', 'server auth']
-NODE, NODES_ = 'system:node:n1', ('system:nodes',)
+CLIENT = ['digital signature', 'client auth']
+SERVER = ['digital signature', 'server auth']
+NODE = 'system:node:n1'
+NODES_ = ('system:nodes',)
 REQUESTS = {
     'client': ('somebody', ('dev',), certificates.CLIENT, CLIENT, ()),
     'client of masters': ('somebody', ('system:masters',), certificates.CLIENT, CLIENT, ()),
@@ -129,7 +131,8 @@ def test_node_network_allocation_matches_the_golden_file(golden):
 
 @given(st.lists(st.integers(20, 26), max_size=40), st.lists(st.booleans(), max_size=40))
 def test_no_two_nodes_share_an_address(sizes, leaves):
-    cluster, held = ipaddress.IPv4Network('127.64.0.0/18'), []
+    cluster = ipaddress.IPv4Network('127.64.0.0/18')
+    held = []
     for at, size in enumerate(sizes):
         if size != 24:  # a user wrote a network of another size by hand
             held.append(list(cluster.subnets(new_prefix=size))[at % 2 ** (size - 18)])
@@ -146,9 +149,11 @@ def test_no_two_nodes_share_an_address(sizes, leaves):
 
 def test_the_node_ttl_for_secrets_grows_with_the_number_of_nodes_and_does_not_flap(golden):
     up = [n for n in range(1, 3000) if step_for(n, step_for(n - 1, 0)) != step_for(n - 1, 0)]
-    held, down = len(STEPS) - 1, []
+    held = len(STEPS) - 1
+    down = []
     for n in range(3000, 0, -1):
-        before, held = held, step_for(n, held)
+        before = held
+        held = step_for(n, held)
         down += [n] if held != before else []
     golden('nodettl', {'grows at': up, 'shrinks at': down, 'seconds': [s for _, _, s in STEPS]})
 
@@ -174,7 +179,8 @@ def test_toleration_times_match_the_golden_file(golden):
         tolerant = {'spec': {'tolerations': [*tolerations]}}
         return evict_in_s(tolerant, [{**t, 'timeAdded': added} for t in taints], NOW)
 
-    every, a = {'operator': 'Exists'}, {'key': 'a', 'operator': 'Exists'}
+    every = {'operator': 'Exists'}
+    a = {'key': 'a', 'operator': 'Exists'}
     golden(
         'tainteviction',
         {
@@ -383,7 +389,10 @@ def test_the_first_pass_over_each_kind_of_job_matches_the_golden_file(golden):
 def test_the_autoscaler_stays_within_its_bounds_and_comes_down_only_after_its_window(looks, low, more, window_s):
     spec = {'minReplicas': low, 'maxReplicas': low + more}
     spec['behavior'] = {'scaleDown': {'stabilizationWindowSeconds': window_s}}
-    past, current, now, said = Past(), low, NOW, []
+    past = Past()
+    current = low
+    now = NOW
+    said = []
     for pause, desired in looks:
         now += timedelta(seconds=pause)
         recent = [n for at, n in said if (now - at).total_seconds() < window_s]

@@ -115,7 +115,8 @@ def test_a_claim_that_waited_gets_a_volume_on_its_first_consumers_node():
 
     storage = {'provisioner': 'x/y', 'volumeBindingMode': 'WaitForFirstConsumer'}
     node = {'metadata': {'name': 'n2', 'labels': {'kubernetes.io/hostname': 'n2'}}}
-    asked, volumes = claim('c', storageClassName='fast'), {'a': local('a', 'n1'), 'b': local('b', 'n2')}
+    asked = claim('c', storageClassName='fast')
+    volumes = {'a': local('a', 'n1'), 'b': local('b', 'n2')}
     step = binding.plan_claim(asked, volumes, storage, node=node)
     assert (step.phase, name_of(step.bind)) == ('Bound', 'b')
     made = binding.plan_claim(asked, {'a': volumes['a']}, storage, node=node)

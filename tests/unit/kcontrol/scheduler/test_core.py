@@ -197,7 +197,8 @@ class World:
     def __init__(self, make_node, make_pod) -> None:
         self.now = 0.0
         self.core = Core(DEFAULT_POLICY, random.Random(3), lambda: self.now)
-        self.make_node, self.make_pod = make_node, make_pod
+        self.make_node = make_node
+        self.make_pod = make_pod
         self.capacity = {f'n{i}': 4 + 3 * i for i in range(4)}
         self.pods: dict[str, dict] = {}
         self.binding: list = []

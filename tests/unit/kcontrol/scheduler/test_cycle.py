@@ -24,7 +24,8 @@ class Api:
     """As much of `kclient.api.Client` as the scheduler uses, over dictionaries."""
 
     def __init__(self) -> None:
-        self.env, self.release = Env.real(1), Release()
+        self.env = Env.real(1)
+        self.release = Release()
         self.progress = Progress()
         self.objects: dict[str, dict[str, Obj]] = defaultdict(dict)
         self.revision = 0
@@ -285,7 +286,8 @@ async def test_a_scheduler_that_starts_late_counts_the_existing_pods(node, pod):
 
 
 async def test_a_bound_pod_is_counted_with_its_attempts(node, pod):
-    api, metrics = Api(), Metrics()
+    api = Api()
+    metrics = Metrics()
     api.put('nodes', node('small', cpu='1'))
     api.put('pods', pod('p', cpu='2'))
     task = start_detached('scheduler', run_scheduler(api, api.env, metrics=metrics))

@@ -26,7 +26,8 @@ class DeviceBench(Bench):
 
     def put(self, obj, **status):
         name = obj['metadata']['name']
-        old, self.claims[name] = self.claims.get(name), {**obj, 'status': status}
+        old = self.claims.get(name)
+        self.claims[name] = {**obj, 'status': status}
         self.core.device_claim_changed(old, self.claims[name])
 
     def ask(self, wanted, **spec):
@@ -159,9 +160,11 @@ def test_the_search_has_no_limit_while_its_gate_is_closed(bounded, reason):
 
 
 def test_replicas_fill_many_nodes_with_two_searches_each(monkeypatch):
-    searches, run = [], Search.run
+    searches = []
+    run = Search.run
     monkeypatch.setattr(Search, 'run', lambda self, requests: searches.append(1) or run(self, requests))
-    bench, taken = DeviceBench(**{f'n{i}': gpus(8) for i in range(30)}), []
+    bench = DeviceBench(**{f'n{i}': gpus(8) for i in range(30)})
+    taken = []
     for i in range(60):
         bench.write(decision := bench.ask(claim(f'c{i}', wish('A.numa < 4', count=4))))
         taken += chosen(decision)

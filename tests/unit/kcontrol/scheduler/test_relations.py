@@ -192,7 +192,8 @@ def test_match_label_keys_count_only_pods_of_the_same_revision(zones, pod):
 
 def test_the_spread_counts_of_a_workload_are_dropped_with_its_last_pod(bench, node, pod):
     bench.nodes(node('n'))
-    tallies, question = bench.core.cache.tallies, Question((pod_selector({'matchLabels': {'app': 'a'}}, ('default',)),))
+    tallies = bench.core.cache.tallies
+    question = Question((pod_selector({'matchLabels': {'app': 'a'}}, ('default',)),))
     first, last = (pod(name, labels={'app': 'a'}, nodeName='n') for name in 'pq')
     bench.pods(first, last)
     kept = tallies.matching(question)

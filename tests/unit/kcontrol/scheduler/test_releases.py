@@ -111,7 +111,8 @@ def test_a_driver_can_keep_pods_from_the_nodes_that_lack_it():
 
 @pytest.mark.parametrize(('release', 'node'), [('1.35', 'empty'), ('1.36', 'has')])
 def test_the_image_of_a_volume_draws_its_pod_from_1_36_on(release, node):
-    bench, has = Bench(release=release), make_node('has')
+    bench = Bench(release=release)
+    has = make_node('has')
     has['status']['images'] = [{'names': ['model:1'], 'sizeBytes': 10**9}]
     bench.nodes(has, make_node('empty'))
     bench.pods(

@@ -137,7 +137,8 @@ def test_two_claims_of_a_pod_and_two_pods_never_get_one_volume(world, pod):
 def test_pods_that_share_a_claim_go_to_the_node_chosen_first(world, pod):
     world.add(claim('c'), volume('on-a', 'a'), volume('on-b', 'b'))
     world.pods(pod('p', volumes=uses('c')), pod('q', volumes=uses('c')))
-    first, second = world.core.next(), world.core.next()
+    first = world.core.next()
+    second = world.core.next()
     assert first.choice == second.choice
 
 

@@ -109,7 +109,8 @@ def test_applying_the_same_again_changes_nothing_not_even_the_time():
 
 
 def test_a_manager_that_applies_in_a_new_version_keeps_what_it_applied_in_the_old_one():
-    beta, stable = Manager('a', 'Apply', 'v1beta1'), Manager('a', 'Apply', 'v1')
+    beta = Manager('a', 'Apply', 'v1beta1')
+    stable = Manager('a', 'Apply', 'v1')
     live = applied(None, thing({'replicas': 1, 'paused': True}), beta)
     after = applied(live, thing({'replicas': 2}), stable, LATER)
     assert after['spec'] == {'replicas': 2}
@@ -196,7 +197,8 @@ _specs = st.fixed_dictionaries(
 
 @given(st.lists(st.tuples(st.sampled_from([A, B]), _specs), min_size=1, max_size=5))
 def test_forced_applies_leave_exactly_what_the_managers_last_asked_for(steps):
-    live, last = None, {}
+    live = None
+    last = {}
     for who, spec in steps:
         live = applied(live, thing(spec), who, force=True)
         last[who.name] = spec

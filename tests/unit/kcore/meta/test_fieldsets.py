@@ -63,7 +63,8 @@ _paths = st.sets(st.lists(st.sampled_from(['f:a', 'f:b']), min_size=1, max_size=
 
 @given(_paths, _paths)
 def test_trees_unite_and_subtract_as_their_sets_do(ours, theirs):
-    left, right = fieldsets.encode(ours) or None, fieldsets.encode(theirs) or None
+    left = fieldsets.encode(ours) or None
+    right = fieldsets.encode(theirs) or None
     for tree, paths in (
         (fieldsets.union(left, right), ours | theirs),
         (fieldsets.subtract(left, right), ours - theirs),

@@ -53,10 +53,8 @@ def test_a_malformed_path_is_refused(path):
 
 
 def test_random_paths_give_results_or_a_path_error():
-    rng, words = (
-        random.Random(1),
-        [*'.[]*@$,:\'"\\ -019)', '..', '.it', '.l', '.n', '[?(@', ')]', '==', '<', '[0]', '[*]'],
-    )
+    rng = random.Random(1)
+    words = [*'.[]*@$,:\'"\\ -019)', '..', '.it', '.l', '.n', '[?(@', ')]', '==', '<', '[0]', '[*]']
     for _ in range(5_000):
         try:
             path = Path(''.join(rng.choices(words, k=rng.randrange(9))))

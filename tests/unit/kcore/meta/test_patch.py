@@ -170,7 +170,8 @@ def test_a_json_patch_is_as_lenient_as_upstreams(operation, result):
 
 
 def test_random_json_patches_fail_only_with_a_patch_error():
-    rng, applied = random.Random(1), 0
+    rng = random.Random(1)
+    applied = 0
     paths = ['', '/', 'a', '/a', '/a/0', '/a/-', '/a/-1', '/a/0/b', '/a/1/0', '/c/d', '/c/d/0', None, 1, []]
     choices = {
         'op': ['add', 'remove', 'replace', 'move', 'copy', 'test', None, []],

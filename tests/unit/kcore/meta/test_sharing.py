@@ -18,7 +18,8 @@ DOCUMENTS = st.recursive(
 
 @given(DOCUMENTS, DOCUMENTS)
 def test_sharing_parts_changes_neither_the_value_of_an_object_nor_its_model(new: object, model: object) -> None:
-    said, modelled = orjson.dumps(new), orjson.dumps(model)
+    said = orjson.dumps(new)
+    modelled = orjson.dumps(model)
     assert orjson.dumps(share(new, model)) == said
     assert orjson.dumps(model) == modelled
 

@@ -36,7 +36,9 @@ def outcome(decode, data):
 def test_blocks_are_decoded_or_refused_as_hpack_does_it(seed):
     rng = random.Random(seed)
     for _ in range(12):
-        encoder, ours, theirs = hpack.Encoder(), Decoder(HEAD_BYTES_MAX), hpack.Decoder(HEAD_BYTES_MAX)
+        encoder = hpack.Encoder()
+        ours = Decoder(HEAD_BYTES_MAX)
+        theirs = hpack.Decoder(HEAD_BYTES_MAX)
         usual = [(b':method', b'GET'), *[(b'%d' % number, b'') for number in range(80)]]
         for _ in range(40):
             if rng.random() < 0.05:
@@ -70,7 +72,9 @@ def test_zlib_unpacks_all_printable_characters_but_the_backslash(monkeypatch):
 
 
 def test_the_size_limit_counts_the_fields_that_come_from_the_table():
-    encoder, decoder, field = hpack.Encoder(), Decoder(HEAD_BYTES_MAX), (b'a', b'x' * 2967)
+    encoder = hpack.Encoder()
+    decoder = Decoder(HEAD_BYTES_MAX)
+    field = (b'a', b'x' * 2967)
     assert decoder.decode(encoder.encode([field] * 2)) == (field, field)
     with pytest.raises(Violation) as refused:
         decoder.decode(encoder.encode([field, field, (b'b', b'')]))

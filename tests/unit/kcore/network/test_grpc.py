@@ -190,11 +190,13 @@ async def test_a_client_may_open_and_cancel_thousands_of_calls_at_once(app):
 @simulated
 async def test_calls_beyond_the_limit_wait_in_the_client_or_are_refused(app):
     app.streams_max, app.server.streams = 3, Budget(total=3, each=1)
-    first, second = await app.connect(), await app.connect()
+    first = await app.connect()
+    second = await app.connect()
     assert await asyncio.gather(*(first.unary(b'/echo', b'a') for _ in range(10))) == [b'a'] * 10
     with pytest.raises(ConnectionError):
         await [first.open(b'/hold') for _ in range(4)][-1].read()
-    kept, refused = second.open(b'/chat'), second.open(b'/chat')
+    kept = second.open(b'/chat')
+    refused = second.open(b'/chat')
     with pytest.raises(ConnectionError):
         await refused.read()
     kept.send(b'a')
@@ -203,7 +205,8 @@ async def test_calls_beyond_the_limit_wait_in_the_client_or_are_refused(app):
 
 @simulated
 async def test_a_deadline_ends_a_call_at_the_server(app):
-    channel, clock = await app.connect(), asyncio.get_running_loop().time
+    channel = await app.connect()
+    clock = asyncio.get_running_loop().time
     began = clock()
     assert (await status(channel.unary(b'/hold', b'', [(b'grpc-timeout', b'2M')])))[0] == Code.DEADLINE_EXCEEDED
     assert 120 < clock() - began < 121
@@ -228,7 +231,8 @@ async def test_a_bad_request_is_refused_by_its_first_bytes(app):
 @simulated
 async def test_incomplete_requests_are_bounded_and_leave_room_for_other_clients(app):
     app.server.received = Budget(total=MIB, each=2 * len(PIECE))
-    greedy, modest = await app.connect(), await app.connect()
+    greedy = await app.connect()
+    modest = await app.connect()
     opened = [greedy.open(b'/echo') for _ in range(30)]
     for stream in greedy.streams.values():
         stream.send(PREFIX.pack(0, MIB) + PIECE)
@@ -288,7 +292,8 @@ async def test_a_client_that_reads_none_of_many_large_replies_is_dropped(app):
 
 def requests(paths: list[bytes], tokens: list[bytes]) -> bytes:
     """Calls whose headers are compressed with a table, as Go's are."""
-    encoder, out = hpack.Encoder(), frames.PREFACE + frames.settings({})
+    encoder = hpack.Encoder()
+    out = frames.PREFACE + frames.settings({})
     for n, (path, token) in enumerate(zip(paths, tokens, strict=True)):
         block = encoder.encode(
             [
@@ -306,19 +311,22 @@ def requests(paths: list[bytes], tokens: list[bytes]) -> bytes:
 
 
 async def test_the_same_bytes_are_other_headers_once_the_table_has_changed():
-    rng, app = random.Random(1), App()
+    rng = random.Random(1)
+    app = App()
     tokens = [token for _ in range(20) for token in [rng.choice(b'abcdefgh').to_bytes() * 900] * 3]
     Connection(Wire(), app.server, 100).data_received(requests([b'/echo'] * len(tokens), tokens))
     assert [call.metadata[b'token'] for call in app.calls] == tokens
 
 
 async def test_damaged_requests_and_replies_raise_nothing_and_leave_nothing_behind():
-    paths, rng = [b'/echo', b'/chat', b'/fail', b'/hold'], random.Random(1)
+    paths = [b'/echo', b'/chat', b'/fail', b'/hold']
+    rng = random.Random(1)
     asked = requests(paths, [b't'] * 4)
     Connection(wire := Wire(), App().server, 100).data_received(asked)
     await asyncio.sleep(0)
     for _ in range(200):
-        app, channel = App(), Channel('server', secure=False)
+        app = App()
+        channel = Channel('server', secure=False)
         app.server.explain = lambda e: GrpcError(Code.UNKNOWN, '') if isinstance(e, KeyError | UnicodeError) else None
         channel.connection_made(Wire())
         opened = [*map(channel.open, paths)]

@@ -23,7 +23,9 @@ class Echo:
     """Answers with the path and the body, once that has ended."""
 
     def __init__(self, exchange, head) -> None:
-        self.exchange, self.text, self.is_over = exchange, head.path, False
+        self.exchange = exchange
+        self.text = head.path
+        self.is_over = False
 
     def on_data(self, data: bytes) -> None:
         self.text += data
@@ -54,7 +56,8 @@ def answer(text: bytes) -> bytes:
 
 @pytest.mark.parametrize('size', [1, 1000])
 async def test_pipelined_requests_are_answered_in_order(size):
-    server, data = Server(), GET + POST + CHUNKED + UPGRADE + b'GET /old HTTP/1.0\r\n\r\n'
+    server = Server()
+    data = GET + POST + CHUNKED + UPGRADE + b'GET /old HTTP/1.0\r\n\r\n'
     for at in range(0, len(data), size):
         server.data_received(data[at : at + size])
     modern = answer(b'/a') + b'HTTP/1.1 100 Continue\r\n\r\n' + answer(b'/bhi') + answer(b'/cho') + answer(b'/uhu')
@@ -95,7 +98,9 @@ async def test_a_bad_request_ends_its_connection_after_the_good_ones(pieces, sta
 
 def test_a_connection_that_is_idle_or_trickles_its_headers_is_closed():
     async def main():
-        idle, trickling, uploading = Server(), Server(), Server()
+        idle = Server()
+        trickling = Server()
+        uploading = Server()
         idle.data_received(GET)
         trickling.data_received(GET + b'GET /')
         uploading.data_received(POST[:-1])

@@ -26,7 +26,10 @@ OK = [(b':status', b'200')]
 
 class Request:
     def __init__(self, stream: Stream) -> None:
-        self.stream, self.body, self.trailers, self.lost = stream, b'', None, False
+        self.stream = stream
+        self.body = b''
+        self.trailers = None
+        self.lost = False
 
     def on_data(self, data: bytes) -> None:
         self.body += data
@@ -40,7 +43,8 @@ class Request:
 
 class Server(ServerConnection):
     def __init__(self) -> None:
-        self.wire, self.client = Wire(), H2Connection()
+        self.wire = Wire()
+        self.client = H2Connection()
         self.requests: list[Request] = []
         super().__init__(self.wire)
         self.client.initiate_connection()
@@ -62,12 +66,15 @@ class Server(ServerConnection):
         while self._is_held and not (self._is_backlogged or self.wire.closed):
             await asyncio.sleep(0)
         await asyncio.sleep(0)
-        written, self.wire.written = self.wire.written, bytearray()
+        written = self.wire.written
+        self.wire.written = bytearray()
         return bytes(written)
 
     async def endings(self) -> list[tuple[int, int]]:
         """(stream, code) of each RST_STREAM and GOAWAY."""
-        data, at, found = await self.output(), 0, []
+        data = await self.output()
+        at = 0
+        found = []
         while at < len(data):
             first, _, number = frames.HEAD.unpack_from(data, at)
             if first & 0xFF in {frames.RST_STREAM, frames.GOAWAY}:
@@ -173,7 +180,8 @@ async def test_a_malformed_request_ends_its_stream_only(header: Field) -> None:
 async def test_a_reader_may_return_a_backlog_in_a_burst_of_small_updates(monkeypatch: pytest.MonkeyPatch) -> None:
     """Go's client buffers megabytes, and sends two updates for every 4 KiB that its program reads."""
     monkeypatch.setattr('kcore.network.http2.streams.CREDIT_PER_S', 0)
-    server, backlog = Server(), 16 << 20
+    server = Server()
+    backlog = 16 << 20
     server.data_received(request(1) + b''.join(frame(frames.WINDOW_UPDATE, 0, n, backlog.to_bytes(4)) for n in (0, 1)))
     server.requests[0].stream.begin(OK)
     server.requests[0].stream.send(bytes(backlog))
@@ -244,10 +252,14 @@ async def test_damaged_input_raises_nothing_and_leaves_no_stream_behind() -> Non
     client.ping(bytes(8))
     client.reset_stream(3)
     client.close_connection()
-    whole, rng, crashes, closed = client.data_to_send(), random.Random(1), [], 0
+    whole = client.data_to_send()
+    rng = random.Random(1)
+    crashes = []
+    closed = 0
     asyncio.get_running_loop().set_exception_handler(lambda _, context: crashes.append(context))
     for _ in range(1000):
-        data, server = bytearray(whole), Server()
+        data = bytearray(whole)
+        server = Server()
         for _ in range(rng.randint(1, 3)):
             data[rng.randrange(len(data))] = rng.choice((0, 1, 4, 9, 255, rng.randrange(256)))
         cut = rng.randrange(len(data))

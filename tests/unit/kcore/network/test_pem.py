@@ -6,7 +6,8 @@ import random
 
 from kcore.network import pem
 
-ONE, TWO = pem.certificates([b'1' * 100]), pem.certificates([b'2'])
+ONE = pem.certificates([b'1' * 100])
+TWO = pem.certificates([b'2'])
 
 
 def test_other_text_and_broken_blocks_are_skipped_and_each_certificate_is_kept_once():
@@ -18,7 +19,8 @@ def test_other_text_and_broken_blocks_are_skipped_and_each_certificate_is_kept_o
 
 
 def test_any_text_gives_blocks_that_survive_being_written_and_read():
-    rng, parts = random.Random(1), [*ONE.splitlines(keepends=True), TWO, 'a: b\n', '=', '\n', '-----', 'é', '\0', ' ']
+    rng = random.Random(1)
+    parts = [*ONE.splitlines(keepends=True), TWO, 'a: b\n', '=', '\n', '-----', 'é', '\0', ' ']
     for _ in range(500):
         text = ''.join(rng.choices(parts, k=rng.randrange(12)))
         found = [block.data for block in pem.blocks(text)]

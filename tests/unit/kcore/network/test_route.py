@@ -55,7 +55,8 @@ async def test_a_route_sends_the_same_requests_as_a_session(server, proxy):
         scripted(itertools.repeat(OK)) as (address, requests),
         http.session(env, headers={'Accept': 'a', 'User-Agent': 'u'}) as session,
     ):
-        server, proxy = server.format(address), proxy.format(address)
+        server = server.format(address)
+        proxy = proxy.format(address)
         route = Route(session, env.clock, server, proxy=proxy)
         for method, (path, params), headers, body in itertools.product(
             ('GET', 'post', 'DELETE'),

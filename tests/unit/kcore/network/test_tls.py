@@ -15,7 +15,8 @@ from kcore.network.tls import BadCertificate, Identity, trouble
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 
-SERVER, CLIENT = Leaf('server', 'server', serves=('127.0.0.1',)), Leaf('client', 'client')
+SERVER = Leaf('server', 'server', serves=('127.0.0.1',))
+CLIENT = Leaf('client', 'client')
 
 
 class Echo(asyncio.Protocol):
@@ -51,7 +52,8 @@ def made(folder: Path, name: str = 'ca') -> Authority:
 
 
 async def test_a_new_certificate_is_served_at_the_next_handshake(tmp_path: Path):
-    env, authority = Env.real(), made(tmp_path)
+    env = Env.real()
+    authority = made(tmp_path)
     server = Identity(env, authority.ensure(SERVER), (authority.file,))
     client = Identity(env, authority.ensure(CLIENT), (authority.file,))
     async with listening(server, env) as port:
@@ -63,7 +65,9 @@ async def test_a_new_certificate_is_served_at_the_next_handshake(tmp_path: Path)
 
 
 async def test_clients_of_a_removed_authority_are_refused(tmp_path: Path):
-    env, old, new = Env.real(), made(tmp_path / 'old'), made(tmp_path / 'new')
+    env = Env.real()
+    old = made(tmp_path / 'old')
+    new = made(tmp_path / 'new')
     trusted = tmp_path / 'trusted.crt'
     trusted.write_bytes(old.certificate_pem)
     server = Identity(env, old.ensure(SERVER), (trusted,))
@@ -83,7 +87,8 @@ async def test_clients_of_a_removed_authority_are_refused(tmp_path: Path):
 
 
 async def test_a_half_replaced_key_pair_keeps_the_old_certificate_in_service(tmp_path: Path):
-    env, authority = Env.real(), made(tmp_path)
+    env = Env.real()
+    authority = made(tmp_path)
     server = Identity(env, authority.ensure(SERVER), (authority.file,))
     client = Identity(env, authority.ensure(CLIENT), (authority.file,))
     async with listening(server, env) as port:
@@ -96,7 +101,9 @@ async def test_a_half_replaced_key_pair_keeps_the_old_certificate_in_service(tmp
 
 
 async def test_a_server_of_an_unknown_authority_is_reported_as_such(tmp_path: Path):
-    env, ours, theirs = Env.real(), made(tmp_path / 'ours'), made(tmp_path / 'theirs')
+    env = Env.real()
+    ours = made(tmp_path / 'ours')
+    theirs = made(tmp_path / 'theirs')
     server = Identity(env, theirs.ensure(SERVER), (theirs.file,))
     async with listening(server, env) as port:
         with pytest.raises(ssl.SSLCertVerificationError) as refused:
@@ -105,8 +112,10 @@ async def test_a_server_of_an_unknown_authority_is_reported_as_such(tmp_path: Pa
 
 
 def test_unusable_certificate_files_are_named_in_the_error(tmp_path: Path):
-    env, authority = Env.real(), made(tmp_path)
-    (cert, _), (_, key) = authority.ensure(SERVER), authority.ensure(CLIENT)
+    env = Env.real()
+    authority = made(tmp_path)
+    (cert, _) = authority.ensure(SERVER)
+    (_, key) = authority.ensure(CLIENT)
     with pytest.raises(BadCertificate, match=r'server\.crt and .*client\.key do not belong together'):
         Identity(env, (cert, key), (authority.file,)).server()
     (tmp_path / 'empty').write_text('')
@@ -117,7 +126,8 @@ def test_unusable_certificate_files_are_named_in_the_error(tmp_path: Path):
 
 
 async def test_a_client_that_trusts_only_the_old_authority_works_until_the_rotation_drops_it(tmp_path: Path):
-    env, old = Env.real(), made(tmp_path / 'pki')
+    env = Env.real()
+    old = made(tmp_path / 'pki')
     known = tmp_path / 'known.crt'  # what somebody has copied, long ago
     known.write_bytes(old.certificate_pem)
     early = old.ensure(Leaf('early', 'client'))

@@ -23,7 +23,8 @@ CLIENTS_ONLY = x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.CLIENT_AUTH])
 
 def bare(key, *, extensions, subject='', issuer='', signer=CA_KEY, days=1) -> bytes:
     """A certificate without key identifiers and key usage."""
-    now, name = datetime.now(UTC), x509.Name.from_rfc4514_string
+    now = datetime.now(UTC)
+    name = x509.Name.from_rfc4514_string
     period = {'start': now - 9 * DAY, 'end': now + days * DAY}
     return pem(certificate(name(subject), key, issuer=name(issuer), signer=signer, extensions=extensions, **period))
 

@@ -50,7 +50,8 @@ def test_a_sender_waits_while_the_receiver_does_not_read() -> None:
 
         pouring = asyncio.ensure_future(pour())
         await asyncio.sleep(60)
-        stuck_at, got = sent, 0
+        stuck_at = sent
+        got = 0
         while got < 1000 * 65536:
             got += len(await far.receive())
         await pouring

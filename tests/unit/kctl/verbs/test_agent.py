@@ -12,7 +12,8 @@ from kctl.verbs.agent import join_token, names
 
 
 def test_a_join_token_comes_from_a_flag_or_from_a_file_and_never_from_both(tmp_path: Path) -> None:
-    env, file = Env.real(), tmp_path / 'token'
+    env = Env.real()
+    file = tmp_path / 'token'
     file.write_text('abcdef.0123456789abcdef\n')
     assert join_token('', file, env) == 'abcdef.0123456789abcdef'
     assert (join_token('x', None, env), join_token('', None, env)) == ('x', '')

@@ -55,7 +55,8 @@ def test_every_command_group_gives_advice_for_a_wrong_word():
 
 def test_the_advice_names_only_commands_that_exist():
     for line in re.findall(r'[`|] ?kctl ([^`]*)`', ' '.join(HABITS.values())):
-        command, words = cli, line.split()
+        command = cli
+        words = line.split()
         while isinstance(command, click.Group):
             command = command.get_command(click.Context(command), words.pop(0))
         assert command is not None, line

@@ -55,7 +55,8 @@ def test_a_list_without_a_merge_key_is_replaced(pod):
 
 
 def test_without_a_schema_the_patch_is_a_json_merge_patch():
-    last, live = {'spec': {'l': [1], 'gone': 1}}, {'spec': {'l': [1, 2], 'gone': 1, 'other': 5}}
+    last = {'spec': {'l': [1], 'gone': 1}}
+    live = {'spec': {'l': [1, 2], 'gone': 1, 'other': 5}}
     change = threeway.patch(last, {'spec': {'l': [1]}}, live, None)
     assert change == {'spec': {'gone': None, 'l': [1]}}
     assert merge_patch(live, change) == {'spec': {'l': [1], 'other': 5}}

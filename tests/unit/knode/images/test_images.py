@@ -68,7 +68,9 @@ class Garbage:
             (root / name).mkdir()
             (root / name / 'ready').touch()
             (root / name / 'data').write_bytes(b'x' * (1 << 20))
-        self.in_use, self.said, self.metrics = set(), [], KubeletMetrics()
+        self.in_use = set()
+        self.said = []
+        self.metrics = KubeletMetrics()
         self.collector = ImageCollector(
             self.env,
             self.store,

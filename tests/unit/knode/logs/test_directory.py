@@ -12,7 +12,8 @@ from knode.runtime.shim.logs import LogFile
 
 
 def opened(tmp_path, name='web'):
-    logs, pod = LogDirectory(tmp_path / 'log'), {'metadata': {'namespace': 'shop', 'name': name, 'uid': 'u1'}}
+    logs = LogDirectory(tmp_path / 'log')
+    pod = {'metadata': {'namespace': 'shop', 'name': name, 'uid': 'u1'}}
     (tmp_path / 'u1').mkdir()
     logs.open(pod, tmp_path / 'u1' / 'logs')
     return logs, pod, tmp_path / 'u1' / 'logs' / 'c'
@@ -43,7 +44,8 @@ def test_the_longest_names_are_cut_to_what_a_file_system_takes(tmp_path):
 
 
 def test_mount_points_follow_the_machines_entries_and_spare_a_shippers_files(tmp_path):
-    logs, machine = opened(tmp_path)[0], tmp_path / 'machine'
+    logs = opened(tmp_path)[0]
+    machine = tmp_path / 'machine'
     (machine / 'apt').mkdir(parents=True)
     (machine / 'syslog').touch()
     (logs.root / 'positions.db').touch()
@@ -55,7 +57,8 @@ def test_mount_points_follow_the_machines_entries_and_spare_a_shippers_files(tmp
 
 
 def test_a_pod_that_may_write_to_the_machines_logs_gets_that_directory_itself(tmp_path, monkeypatch):
-    logs, machine = opened(tmp_path)[0], tmp_path / 'machine'
+    logs = opened(tmp_path)[0]
+    machine = tmp_path / 'machine'
     machine.mkdir()
     monkeypatch.setattr(volumes, 'VAR_LOG', str(machine))
     step = volumes.Mounts(SimpleNamespace(log_directory=logs))

@@ -120,7 +120,8 @@ async def test_a_log_that_nobody_has_written_to_is_followed_from_its_first_line(
     path = tmp_path / 'logs' / 'c' / '0.log'
     assert await text_of(path) == b''
     assert await text_of(path, follow=True) == b'', 'it ended without a word'
-    over, changed = asyncio.Event(), asyncio.Event()
+    over = asyncio.Event()
+    changed = asyncio.Event()
     got: list[bytes] = []
 
     async def read() -> None:

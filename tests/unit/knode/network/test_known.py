@@ -34,7 +34,8 @@ async def agent(env, tmp_path, monkeypatch):
 
     async def start():
         await stop(*tasks)
-        source, memory = Informer(client, PODS), known.Known(client, tmp_path, restores=True)
+        source = Informer(client, PODS)
+        memory = known.Known(client, tmp_path, restores=True)
         mirror = memory.mirror(source)
         tasks.append(start_detached('known', memory.run()))
         return source, mirror

@@ -79,13 +79,15 @@ def test_a_wrong_declaration_is_refused_in_one_line(entry, complaint):
 
 def test_a_damaged_answer_or_cdi_file_of_a_plugin_is_an_error_of_the_pod_and_no_crash():
     device = {'name': 0, 'containerEdits': {'env': ['A=b=c'], 'deviceNodes': [{'path': '/dev/a'}]}}
-    file, answer = json.dumps({'kind': 'a.io/b', 'devices': [device]}).encode(), message((1, b'r'), (4, b'a.io/b=0'))
+    file = json.dumps({'kind': 'a.io/b', 'devices': [device]}).encode()
+    answer = message((1, b'r'), (4, b'a.io/b=0'))
     assert given('a.io', answer, parse_cdi({'broken': b'[', 'good': file}))['env'] == {'A': 'b=c'}
     with pytest.raises(DeviceError, match=r'unresolvable CDI devices a\.io/b=0'):
         given('a.io', answer, {})
     rng = random.Random(1)
     for _ in range(100):
-        text, reply = bytearray(file), bytearray(answer)
+        text = bytearray(file)
+        reply = bytearray(answer)
         for data in (text, reply):
             data[rng.randrange(len(data))] = rng.randrange(256)
         with contextlib.suppress(DeviceError, VolumeError):

@@ -76,7 +76,8 @@ def node(env, tmp_path):
 
     async def live(*, ready=True, shuts_down=False):
         config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path, listen='127.0.0.1:0')
-        pool, said = AddressPool(), []
+        pool = AddressPool()
+        said = []
         if ready:
             pool.set_cidr('127.64.9.0/24')
         keeper = NodeKeeper(
@@ -114,13 +115,15 @@ async def test_a_node_that_was_never_ready_reports_its_shutdown(node):
 async def test_a_reboot_of_the_machine_is_reported(node):
     await node.live()
     info = node.api.node['status']['nodeInfo']
-    new, info['bootID'] = info['bootID'], 'old'
+    new = info['bootID']
+    info['bootID'] = 'old'
     assert ('Warning', 'Rebooted', f'Node n has been rebooted, boot id: {new}') in await node.live()
 
 
 def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged_ones_are_not_used(env, tmp_path):
     def start():
-        config, pool = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path), AddressPool()
+        config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path)
+        pool = AddressPool()
         return NodeKeeper(config, Api(), env, pool, emit=print, details=dict), pool
 
     path = tmp_path / 'pod-cidr'

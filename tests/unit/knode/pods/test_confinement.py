@@ -94,7 +94,8 @@ async def test_a_node_that_refuses_machine_programs_runs_only_those_of_static_po
 
 
 async def test_a_pull_gets_no_more_rights_than_its_container(node):
-    confined, free = await node('baseline'), await node('')
+    confined = await node('baseline')
+    free = await node('')
     for image in ('localhost:5000/app', 'localhost:6455/app', 'registry.test/app'):
         confined.pull_rights({'image': image})
     free.pull_rights({'image': '127.0.0.1:8080/app'})

@@ -33,7 +33,8 @@ def test_a_file_has_the_kubelets_syntax(text, values, error):
 
 
 def test_random_text_behind_a_variable_does_not_change_it():
-    rng, parts = random.Random(1), [b'A', b'=', b"'", b"B='", b'\n', b'\r', b' ', b'#', b'\xff', b'\0']
+    rng = random.Random(1)
+    parts = [b'A', b'=', b"'", b"B='", b'\n', b'\r', b' ', b'#', b'\xff', b'\0']
     for _ in range(2000):
         assert parse(b"A='1'\n" + b''.join(rng.choices(parts, k=rng.randrange(12)))).values['A'] == '1'
 

@@ -64,7 +64,8 @@ def test_a_pressure_condition_lasts_five_minutes_after_the_shortage_ends():
 
 def test_a_soft_threshold_waits_for_its_grace_and_begins_anew_after_relief():
     soft = thresholds('', 'memory.available<300Mi', 'memory.available=30s', '')
-    state, due = State(), []
+    state = State()
+    due = []
     for now, available in ((0, 200), (29, 200), (30, 200), (40, 400), (50, 200), (79, 200), (80, 200)):
         found = step(state, soft, memory(available), float(now))
         state = found.state

@@ -33,7 +33,8 @@ class Server(asyncio.Protocol):
     """Greets a client at once, and answers when the request has arrived. An answer of None closes the connection."""
 
     def __init__(self, greeting: bytes, answer: bytes | None) -> None:
-        self.greeting, self.answer = greeting, answer
+        self.greeting = greeting
+        self.answer = answer
 
     def connection_made(self, transport) -> None:
         self.transport = transport

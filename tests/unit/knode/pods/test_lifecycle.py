@@ -19,7 +19,8 @@ class Worker:
     """A fake pod worker whose time the test sets. `graces` are the grace periods that the driver was given."""
 
     def __init__(self, make_pod, *, ending: bool) -> None:
-        self.now, self.graces = START, []
+        self.now = START
+        self.graces = []
         driver = SimpleNamespace(stop=self._stop)
         state = SimpleNamespace(ending=ending, pod=make_pod(), handle='h', driver=driver)
         clock = SimpleNamespace(wall=lambda: self.now, monotonic=lambda: 0.0)

@@ -189,7 +189,8 @@ def test_a_claim_is_mounted_as_the_directory_of_its_persistent_volume(node, tmp_
     place = tmp_path / 'data'
     place.mkdir()
     owner = {'kind': 'Pod', 'uid': 'u2', 'controller': True}
-    claims, volumes = 'persistentvolumeclaims/default/', 'persistentvolumes//'
+    claims = 'persistentvolumeclaims/default/'
+    volumes = 'persistentvolumes//'
     node.objects = {
         claims + 'mine': claim('mine'),
         volumes + 'pv': pv(local={'path': str(place)}),

@@ -16,7 +16,8 @@ STAMP = b'2026-01-01T00:00:00.0Z'
 def words(tmp_path, make_record):
     """A function that returns a termination message, given the file, the log and the number of containers."""
     paths = Paths(tmp_path)
-    file, log = paths.termination('c', 0), tmp_path / '0.log'
+    file = paths.termination('c', 0)
+    log = tmp_path / '0.log'
     file.parent.mkdir(parents=True)
 
     def say(written: bytes = b'', logged: bytes = b'', *, of: int = 1, policy: str = 'File', code: int = 1) -> str:

@@ -43,7 +43,8 @@ def test_the_restart_policy_decides_whether_ended_containers_restart(
 
 
 def test_the_pause_before_a_restart_doubles_up_to_five_minutes(make_record):
-    pauses, record = [], None
+    pauses = []
+    record = None
     for attempt in range(9):
         pause = next_backoff(record)
         pauses.append(pause)

@@ -39,7 +39,9 @@ class Subject:
         self.events: list[tuple[float, str]] = []
         self.asked: list[tuple[float, str]] = []
         self.answer = lambda argv: 0
-        self.handle, self.address, self.uid = 'h', '127.0.0.1', 'u1'
+        self.handle = 'h'
+        self.address = '127.0.0.1'
+        self.uid = 'u1'
         self.paths = Paths(Path('/node/pods/u1'))
         self.driver = SimpleNamespace(exec=self._exec, capabilities=Capabilities(), probe_result=lambda *_: None)
 

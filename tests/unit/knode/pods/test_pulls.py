@@ -24,8 +24,12 @@ class FakeRegistry:
     refusal = ''
 
     def __init__(self, took_s=5.0, *answers):
-        self.took_s, self.answers, self.out_of_reach = took_s, list(answers), ''
-        self.here, self.pulls, self.rings = {}, [], []
+        self.took_s = took_s
+        self.answers = list(answers)
+        self.out_of_reach = ''
+        self.here = {}
+        self.pulls = []
+        self.rings = []
 
     def find(self, reference):
         return self.here.get(str(reference))
@@ -48,7 +52,8 @@ class FakeRegistry:
     async def pull(self, reference, keyring, progress):
         self.pulls.append(str(reference))
         self.rings.append(keyring)
-        progress.total, progress.layers = 100_000_000, 4
+        progress.total = 100_000_000
+        progress.layers = 4
         for _ in range(10):
             await asyncio.sleep(self.took_s / 10)
             progress.add(10_000_000)

@@ -11,7 +11,8 @@ from knode.pods import security
 from knode.pods.security import DEFAULT, NAMES
 from knode.runtime.driver import Capabilities
 
-ROOT, USER = Capabilities(change_user=True, isolates_fs=True), Capabilities()
+ROOT = Capabilities(change_user=True, isolates_fs=True)
+USER = Capabilities()
 
 
 def numbers(*names):

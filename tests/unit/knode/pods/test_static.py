@@ -166,7 +166,9 @@ def test_a_reference_to_an_api_object_is_found_in_a_manifest(spec, error):
 
 @pytest.mark.parametrize(('minor', 'names'), [('1.33', ['bad-n', 'web-n']), ('1.34', ['web-n'])])
 async def test_a_static_pod_that_refers_to_an_api_object_is_ignored(env, tmp_path, minor, names):
-    told, release, bad = Told(), Release(), yaml.safe_load(WEB.replace(b'name: web', b'name: bad'))
+    told = Told()
+    release = Release()
+    bad = yaml.safe_load(WEB.replace(b'name: web', b'name: bad'))
     release.set(gates_of(minor))
     bad['spec']['serviceAccountName'] = 'a'
     (tmp_path / 'bad.yaml').write_text(yaml.safe_dump(bad))

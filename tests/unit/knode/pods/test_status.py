@@ -135,7 +135,8 @@ def test_a_container_that_could_not_be_started_says_why_until_it_is_started_agai
 def test_a_container_whose_post_start_hook_has_not_passed_is_not_shown_before_it_has_ended(
     make_pod, make_view, make_record
 ):
-    running, ended = make_record(), make_record(ended=143)
+    running = make_record()
+    ended = make_record(ended=143)
     shown = [
         status(make_view(make_pod(), r, hooked=frozenset({r.id})), PLACE)['containerStatuses'][0]['state']
         for r in (running, ended)
@@ -183,7 +184,8 @@ def test_an_unmet_readiness_gate_holds_the_pod_back(make_pod, make_view, make_re
 
 
 def test_an_unready_sidecar_holds_the_pod_back(make_pod, make_view, make_record):
-    side, init = make_record('side'), make_record('init', ended=0)
+    side = make_record('side')
+    init = make_record('init', ended=0)
     inits = [{'name': 'side', 'image': 'x', 'restartPolicy': 'Always'}, {'name': 'init', 'image': 'x'}]
     view = make_view(make_pod(initContainers=inits), side, init, make_record(), checks={side.id: Checks(ready=False)})
     got = status(view, PLACE)
@@ -277,9 +279,11 @@ def test_a_container_that_will_be_replaced_is_not_reported_as_terminated(make_po
 
 @pytest.mark.parametrize('ready', [True, False])
 def test_a_new_image_changes_no_status_unless_the_restart_takes_long(make_pod, make_record, make_view, ready):
-    running, changed = make_record(), make_pod(containers=[{'name': 'c', 'image': 'new'}])
+    running = make_record()
+    changed = make_pod(containers=[{'name': 'c', 'image': 'new'}])
     before = status(make_view(make_pod(), running, checks={running.id: Checks(ready=ready)}), PLACE)
-    stopped, place = make_record(ended=143, facts={'replaced': True}), replace(PLACE, reported=before)
+    stopped = make_record(ended=143, facts={'replaced': True})
+    place = replace(PLACE, reported=before)
     assert status(make_view(changed, stopped), place) == before
     [late] = status(make_view(changed, stopped, now=stopped.finished_s + 1), place)['containerStatuses']
     assert ([*late['state']], late['ready']) == (['waiting'], False)
@@ -289,6 +293,7 @@ def test_a_new_image_changes_no_status_unless_the_restart_takes_long(make_pod, m
 def test_an_init_container_that_runs_again_has_a_state_that_the_api_takes(
     make_pod, make_record, make_view, policy, shown
 ):
-    pod, first = make_pod(restartPolicy=policy, initContainers=[{'name': 'i', 'image': 'x'}]), make_record('i', ended=0)
+    pod = make_pod(restartPolicy=policy, initContainers=[{'name': 'i', 'image': 'x'}])
+    first = make_record('i', ended=0)
     pod['status'] = status(make_view(pod, first), PLACE)
     assert [*status(make_view(pod, first, make_record('i', 1)), PLACE)['initContainerStatuses'][0]['state']] == [shown]

@@ -45,7 +45,8 @@ class Api:
         self.open[name].put_nowait(WatchEvent(kind, {'metadata': meta}))
 
 
-A, B = (CONFIGMAPS, 'default', 'a'), (SECRETS, 'default', 'b')
+A = (CONFIGMAPS, 'default', 'a')
+B = (SECRETS, 'default', 'b')
 
 
 @pytest.fixture

@@ -38,7 +38,8 @@ V2 = '41 31 0:38 / /sys/fs/cgroup rw,relatime shared:4 - cgroup2 cgroup2 rw\n'
 
 
 def test_hierarchies_are_found_where_they_are_mounted():
-    one, two = mounted(V1 + V2, '/kubeling'), mounted(V2, 'kubeling/a')
+    one = mounted(V1 + V2, '/kubeling')
+    two = mounted(V2, 'kubeling/a')
     assert not one.unified
     assert one.roots['cpuacct'] == Path('/sys/fs/cgroup/cpu/kubeling')
     assert one.roots['memory'] == Path('/m/kubeling')

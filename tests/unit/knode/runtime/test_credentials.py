@@ -46,12 +46,16 @@ def test_a_thread_returns_only_to_an_id_that_it_has_kept(steps, uids, error):
 
 def differences_from_the_kernel(seed):
     """Make random changes. A raw call changes only the thread that makes it."""
-    chance, libc, ids = random.Random(seed), ctypes.CDLL(None, use_errno=True), Credentials.of(0, 0)
+    chance = random.Random(seed)
+    libc = ctypes.CDLL(None, use_errno=True)
+    ids = Credentials.of(0, 0)
     found = []
     for _ in range(8):
-        call, arguments = chance.choice([*CALLS]), chance.choices((-1, 0, 8, 9), k=3)
+        call = chance.choice([*CALLS])
+        arguments = chance.choices((-1, 0, 8, 9), k=3)
         error = libc.syscall(NUMBERS[call], *arguments) and ctypes.get_errno()
-        before, (ids, expected) = ids, outcome(ids, call, arguments)
+        before = ids
+        (ids, expected) = outcome(ids, call, arguments)
         if (ids, expected) != ((os.getresuid(), os.getresgid()), error):
             found.append((seed, before, call, arguments))
     return found

@@ -9,7 +9,8 @@ from tests.support.damage import flipped
 
 
 def test_the_last_intact_state_in_the_log_counts():
-    whole, torn = b'{"containers": []}\n{"containers": [1]}\n', b'{"containers": [1, 2'
+    whole = b'{"containers": []}\n{"containers": [1]}\n'
+    torn = b'{"containers": [1, 2'
     assert latest(whole + torn) == {'containers': [1]}
     with pytest.raises(ValueError, match='no whole state'):
         latest(torn)
@@ -17,7 +18,8 @@ def test_the_last_intact_state_in_the_log_counts():
 
 def test_no_flipped_bit_changes_or_loses_the_last_state(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    log, last = StateLog(), {'containers': [{'id': 'c', 'exit_code': 0}]}
+    log = StateLog()
+    last = {'containers': [{'id': 'c', 'exit_code': 0}]}
     for state in ({'containers': []}, last):
         log.write(state, sync=False)
     data = (tmp_path / STATE_FILE).read_bytes()

@@ -12,7 +12,8 @@ from knode.logs.live.records import LogOptions
 from knode.server.componentlogs import read_log
 
 START = '2026-01-01T00:00:00Z'
-OLD, DATED = 'first\nsecond\n', '{"event": "serving", "ts": "2026-01-01T00:00:05.5Z"}\n'
+OLD = 'first\nsecond\n'
+DATED = '{"event": "serving", "ts": "2026-01-01T00:00:05.5Z"}\n'
 
 
 @pytest.fixture
@@ -36,7 +37,8 @@ async def test_the_options_of_kubectl_logs_select_within_one_run(runs: Runs):
 
 
 async def test_a_follower_and_the_previous_run_outlast_a_rotation(runs: Runs):
-    log, over = Path(runs.log), []
+    log = Path(runs.log)
+    over = []
     pieces = read_log(runs, runs.latest, LogOptions(follow=True, tail_lines=1), lambda: bool(over))
     assert await anext(pieces) == b'Traceback\n'
     with log.open('a') as file:

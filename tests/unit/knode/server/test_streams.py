@@ -15,7 +15,8 @@ def test_the_spdy_compression_dictionary_matches_the_specification():
 
 
 def test_frames_survive_any_cut_of_the_byte_stream():
-    sender, receiver = Spdy(), Spdy()
+    sender = Spdy()
+    receiver = Spdy()
     wire = sender.syn(SYN_STREAM, 1, {'streamtype': 'error', 'port': '80'})
     wire += sender.syn(SYN_STREAM, 3, {'streamtype': 'data', 'port': '80'}) + data_frame(3, b'hello', fin=True)
     wire += control(PING, 0, b'\0\0\0\1')

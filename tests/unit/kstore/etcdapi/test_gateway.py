@@ -33,7 +33,9 @@ async def test_a_large_reply_becomes_json_in_many_turns_of_the_loop_and_counts_a
     def serve(path: bytes, call: calls.Call) -> None:
         call.on_message = lambda _: call.reply(reply.SerializeToString())
 
-    server, wire, turns = calls.Server(serve), Wire(), 0
+    server = calls.Server(serve)
+    wire = Wire()
+    turns = 0
 
     class Connection(Http1Connection):
         def on_request(self, exchange, head) -> None:
@@ -56,11 +58,13 @@ def call_with(method: str, pieces: list[bytes]) -> tuple[list[bytes], Code | Non
     messages: list[bytes] = []
 
     def serve(path: bytes, call: calls.Call) -> None:
-        call.streams_requests, call.on_message = METHODS[method].streams_requests, messages.append
+        call.streams_requests = METHODS[method].streams_requests
+        call.on_message = messages.append
 
     output = Output(Limits(window=1 << 30), lambda _: None)
     output.transport = Wire()
-    stream, server = Stream(output, 1, None, is_received=False), calls.Server(serve, message_bytes_max=500_000)
+    stream = Stream(output, 1, None, is_received=False)
+    server = calls.Server(serve, message_bytes_max=500_000)
     call = JsonCall(
         calls.Client(server, output.transport), stream, Head(b'POST', b'', b'', [], None), METHODS[method], ()
     )
@@ -96,7 +100,8 @@ async def test_json_beyond_the_limits_is_refused(method, body, code):
 
 
 async def test_damaged_json_is_refused_or_read_and_nothing_else():
-    rng, read = random.Random(1), 0
+    rng = random.Random(1)
+    read = 0
     watch = b'{"create_request":{"key":"YQ==","filters":["NOPUT",1],"watch_id":"7"}}{"progress_request":{}}'
     others = [None, True, -1, 1 << 63, 1.5, '', '1', 'MOD', 'ü', [], [None], [{}], {}]
     values = [*map(json.dumps, others)]

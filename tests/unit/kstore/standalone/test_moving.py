@@ -48,7 +48,9 @@ def test_a_tree_of_any_height_is_read_as_it_was_written(count: int):
 
 
 async def test_a_file_with_any_damage_is_refused_or_gives_a_store_that_loads():
-    rng, whole, refused = random.Random(30), database(sample(60)), 0
+    rng = random.Random(30)
+    whole = database(sample(60))
+    refused = 0
     used = [at for at, byte in enumerate(whole) if byte]
     for _ in range(300):
         data = bytearray(whole)
@@ -76,7 +78,9 @@ def test_a_tree_that_contains_itself_is_refused():
 
 
 async def test_a_restore_that_fails_can_be_repeated(env: Env, tmp_path: Path):
-    file, directory, whole = tmp_path / 'file', tmp_path / 'new', database(sample(60))
+    file = tmp_path / 'file'
+    directory = tmp_path / 'new'
+    whole = database(sample(60))
     late_damage = whole.replace(b'\n\x02k5\x10\x02\x18\x3b', b'\n\x02k5\x10\x02\x18\x3a')
     cases = [
         (whole, 'needs --skip-hash-check'),

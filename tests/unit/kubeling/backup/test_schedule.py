@@ -155,7 +155,8 @@ def test_a_backup_whose_process_has_died_is_reported(layout, env):
 def test_one_missed_backup_is_made_at_the_start_and_then_the_schedule_is_followed(
     layout, env, monkeypatch, last, hours
 ):
-    start, made = env.clock.now, []
+    start = env.clock.now
+    made = []
 
     def run(_):
         made.append(round((env.clock.now - start) / timedelta(hours=1)))

@@ -68,7 +68,8 @@ def test_loopback_addresses_reserved_for_the_user_belong_to_no_cluster(tmp_path:
 
 
 def test_clusters_a_hundred_ports_apart_share_no_pod_service_or_node_address(tmp_path: Path) -> None:
-    one, two = Layout(tmp_path, port_base=6400), Layout(tmp_path, port_base=6500)
+    one = Layout(tmp_path, port_base=6400)
+    two = Layout(tmp_path, port_base=6500)
     assert one.cluster_cidr != two.cluster_cidr
     assert one.service_cidr != two.service_cidr
     assert one.node_address(1) != two.node_address(1)

@@ -40,7 +40,8 @@ def made(folder: Path, **more: object) -> Layout:
 
 
 def test_a_cluster_is_merged_into_a_kubeconfig_and_removed_again(own: Path, tmp_path: Path) -> None:
-    one, two = made(tmp_path / 'one'), made(tmp_path / 'two', port_base=7000)
+    one = made(tmp_path / 'one')
+    two = made(tmp_path / 'two', port_base=7000)
     for layout in (one, two, one):
         merge(layout, ENV)
     assert load(own, ENV).servers == ('https://127.0.0.1:6443',)

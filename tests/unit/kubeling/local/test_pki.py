@@ -96,7 +96,9 @@ def test_a_leaf_is_usable_whichever_bit_of_its_files_was_flipped(authority: Auth
 
 
 def test_an_authority_with_a_flipped_bit_is_reported_unless_it_is_still_the_same(authority: Authority) -> None:
-    rng, sound, right = random.Random(1), authority.file.read_bytes(), load(authority.file)
+    rng = random.Random(1)
+    sound = authority.file.read_bytes()
+    right = load(authority.file)
     for _ in range(100):
         authority.file.write_bytes(sound)
         flip_bit(authority.file, rng)

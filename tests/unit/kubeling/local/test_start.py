@@ -19,7 +19,8 @@ def test_every_role_belongs_to_exactly_one_start_stage():
 
 
 def test_bad_settings_are_reported_by_the_component_and_not_by_the_supervisor(capsys):
-    warm, component = Warm(), Component('store-1', 'store', 1, ('--id', 'one'))
+    warm = Warm()
+    component = Component('store-1', 'store', 1, ('--id', 'one'))
     warm.load([component])
     assert capsys.readouterr().err == ''
     with pytest.raises(SystemExit):

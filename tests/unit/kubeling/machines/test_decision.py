@@ -15,7 +15,9 @@ from kubeling.cluster.settings.layout import Layout, MachineLayout
 LOCAL = Layout(Path('/data'))
 SERVER = MachineLayout(Path('/data'), machine='a', uid='1', ip='10.0.0.1')
 AGENT = replace(SERVER, apis=0, stores=0)
-HEARD, DAY, LEFT_BEHIND = d.Heard(('10.0.0.2', 6443)), date(2030, 1, 2), 'the cluster was recovered'
+HEARD = d.Heard(('10.0.0.2', 6443))
+DAY = date(2030, 1, 2)
+LEFT_BEHIND = 'the cluster was recovered'
 COMMANDS = {
     'server': d.Asked(server=True),
     'server --join': d.Asked(server=True, urls=('https://b',)),

@@ -50,7 +50,8 @@ def test_a_bad_option_is_refused_before_it_is_saved(layout, given, why):
 
 @pytest.mark.parametrize('days', [340, 11 * 365])
 def test_a_running_server_renews_its_certificates(layout, env, days):
-    duties, roster = ServerDuties(layout, SimpleNamespace(env=env)), Roster.load(layout, env)
+    duties = ServerDuties(layout, SimpleNamespace(env=env))
+    roster = Roster.load(layout, env)
     duties.renew(roster)
     env.clock.now += timedelta(days=days)
     duties.renew(roster)
@@ -80,7 +81,10 @@ def test_a_roster_with_an_invalid_signature_is_ignored(layout, env):
 
 def test_every_cut_and_every_flipped_bit_of_a_sealed_stream_is_detected():
     sealer = sealing.Sealer('key', cost=2)
-    head, one, two, end = sealer.head, sealer.seal(b'one'), sealer.seal(b'two'), sealer.end()
+    head = sealer.head
+    one = sealer.seal(b'one')
+    two = sealer.seal(b'two')
+    end = sealer.end()
     whole = head + one + two + end
     assert list(sealing.chunks(io.BytesIO(whole), 'key', cost=2)) == [b'one', b'two']
     flipped = (whole[:at] + bytes([byte ^ 1]) + whole[at + 1 :] for at, byte in enumerate(whole))
@@ -116,7 +120,9 @@ def test_only_the_owner_can_read_the_variables_of_the_unit(layout, env, tmp_path
 
 
 async def test_a_key_rotation_that_is_overtaken_by_another_drops_no_key(layout, env, monkeypatch):
-    roster, client, theirs = Roster.load(layout, env), AsyncMock(env=env), []
+    roster = Roster.load(layout, env)
+    client = AsyncMock(env=env)
+    theirs = []
     client.list.return_value.items = []
 
     async def change(client, layout, edit=lambda roster: None):

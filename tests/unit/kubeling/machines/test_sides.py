@@ -27,7 +27,9 @@ def roster(epoch, *numbers):
     return Roster(epoch=epoch, name='c', port_base=6440, authority='', keys='', servers=servers)
 
 
-OLD, RECOVERED, ALONE = roster(5, 1, 2, 3), roster(6, 1), roster(5, 1)
+OLD = roster(5, 1, 2, 3)
+RECOVERED = roster(6, 1)
+ALONE = roster(5, 1)
 KM1, KM2, KM3 = OLD.urls()
 
 
@@ -100,13 +102,15 @@ async def test_a_probe_tells_a_closed_port_from_a_wrong_clock(tmp_path):
         writer.write(f'HTTP/1.1 401 No\r\nDate: {env.clock.now:%a, %d %b %Y %H:%M:%S} GMT\r\n\r\n'.encode())
         writer.close()
 
-    env, ahead = replace(Env.real(), clock=Clock()), replace(Env.real(), clock=Clock())
+    env = replace(Env.real(), clock=Clock())
+    ahead = replace(Env.real(), clock=Clock())
     ahead.clock.now = env.clock.now + timedelta(days=400)
     pair = Authority(tmp_path, env).ensure(Leaf('api', 'api', serves=('127.0.0.1',)))
     tls = Identity(env, pair, (), client_certificates=0).server()
     async with await asyncio.start_server(answer, '127.0.0.1', 0, ssl=tls) as server:
         address = server.sockets[0].getsockname()
-        good, skewed = await probe(address, env), await probe(address, ahead)
+        good = await probe(address, env)
+        skewed = await probe(address, ahead)
     assert good.problem == ''
     assert good.clock_offset_s == 0
     assert (good.expires - env.clock.now).days >= 364
@@ -128,7 +132,8 @@ def test_the_machines_table_shows_node_pressure_and_a_wrong_clock():
 
 
 def test_the_machines_table_warns_about_a_machine_that_cannot_follow_the_release():
-    found, ready = overview(), [{'type': 'Ready', 'status': 'True'}]
+    found = overview()
+    ready = [{'type': 'Ready', 'status': 'True'}]
     for name, version in (('km1', 'v1.36.3-kubeling.0.2.1'), ('km2', 'v1.33.1-kubeling.0.2.0'), ('other', 'v1.40.0')):
         found.nodes[name] = {'status': {'conditions': ready, 'nodeInfo': {'kubeletVersion': version}}}
     [warning] = Report(found, {}, Env.real()).warnings()

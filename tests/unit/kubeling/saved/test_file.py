@@ -17,7 +17,8 @@ from kubeling.cluster.settings.layout import ClusterError
 from tests.support.kubeling.saved.craft import EXAMPLE, Craft, entry
 from tests.support.kubeling.saved.unpacking import unpacked
 
-FILE, LINK = stat.S_IFREG | 0o644, stat.S_IFLNK | 0o777
+FILE = stat.S_IFREG | 0o644
+LINK = stat.S_IFLNK | 0o777
 
 
 def read(path: Path) -> Index:
@@ -27,7 +28,9 @@ def read(path: Path) -> Index:
 
 
 def test_every_cut_and_every_flipped_bit_is_refused(tmp_path):
-    whole, rng, path = EXAMPLE.read_bytes(), random.Random(1), tmp_path / 'x.kubeling'
+    whole = EXAMPLE.read_bytes()
+    rng = random.Random(1)
+    path = tmp_path / 'x.kubeling'
     ends = [*range(40), *range(len(whole) - 40, len(whole))]
     damaged = [whole[:at] for at in (*ends, *rng.sample(range(len(whole)), 50))] + [whole + b'\n']
     flips = (*ends, *rng.sample(range(len(whole)), 150))
@@ -137,7 +140,9 @@ def test_a_hostile_tree_is_refused_and_touches_nothing_outside(tmp_path, kind, e
 
 
 def test_fuzzed_trees_are_unpacked_or_refused(tmp_path):
-    rng, originals, outcomes = random.Random(2), list(Craft().trees.values()), set()
+    rng = random.Random(2)
+    originals = list(Craft().trees.values())
+    outcomes = set()
     for number in range(200):
         content = bytearray(rng.choice(originals))
         for _ in range(rng.randrange(1, 3)):

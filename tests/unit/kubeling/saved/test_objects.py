@@ -56,7 +56,8 @@ def test_a_copy_has_no_address_path_or_certificate_of_the_original(copied):
     objects = copied(craft)
     for obj in objects.values():
         obj['metadata'].pop('managedFields', None)  # they name items of lists that are gone
-    text, old = json.dumps({key: obj for key, obj in objects.items() if not key.startswith(VOLUMES)}), craft.index
+    text = json.dumps({key: obj for key, obj in objects.items() if not key.startswith(VOLUMES)})
+    old = craft.index
     prefixes = [cidr.removesuffix('0.0/16') for cidr in old['ranges'].values()]
     assert [word for word in (*prefixes, '/tmp/', old['authority'].split()[2], ':22803') if word in text] == []
     address = craft.one('services', 'default/web')['spec']['clusterIP'].replace('127.100.', '127.96.')
@@ -121,7 +122,8 @@ def test_a_service_that_does_not_fit_into_a_smaller_range_gets_a_free_address(co
 
 
 def test_the_new_authority_signs_serving_certificates_again_but_none_of_clients(copied):
-    craft, old = Craft(), authority()
+    craft = Craft()
+    old = authority()
     craft.index['authority'] = old.certificate_pem.decode()
     both = old.issue(Leaf('hook', 'hook', serves=('hook.default.svc',)))[0]
     pems = {'serving': old.sign_again(x509.load_pem_x509_certificate(both)), 'both': both}
@@ -130,7 +132,8 @@ def test_the_new_authority_signs_serving_certificates_again_but_none_of_clients(
     )
     hooks = [{'clientConfig': {'caBundle': base64.b64encode(old.certificate_pem).decode()}}]
     craft.add('admissionregistration.k8s.io/validatingwebhookconfigurations', 'Configuration', 'hook', webhooks=hooks)
-    objects, new = copied(craft, None), copied.authority.certificate_pem
+    objects = copied(craft, None)
+    new = copied.authority.certificate_pem
     data = objects['secrets/default/tls']['data']
     before, after = map(x509.load_pem_x509_certificate, (both, base64.b64decode(data['serving'])))
     after.verify_directly_issued_by(x509.load_pem_x509_certificate(new))
@@ -209,7 +212,8 @@ def places(value, holder=None, key=None):
 
 
 def test_fuzzed_objects_are_copied_or_refused(copied):
-    rng, outcomes = random.Random(3), set()
+    rng = random.Random(3)
+    outcomes = set()
     wrong = [None, 0, -1, 1e300, True, '', '../x', '\x1b[2J', '1.2.3.4/x', [], [None], [{}], {}, {'a': None}]
     for _ in range(60):
         craft = Craft()

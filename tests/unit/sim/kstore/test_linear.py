@@ -13,7 +13,8 @@ from kstore.errors import LeaseNotFound
 from tests.support.sim.kstore import linear
 from tests.support.sim.kstore.history import NEVER, Operation
 
-A, B = b'a', b'b'
+A = b'a'
+B = b'b'
 
 
 def op(call: int, end: int, kind: str, *arguments: Any, result: Any = None) -> Operation:

@@ -36,7 +36,8 @@ def both(request, tmp_path_factory) -> Iterator[Callable[[Row], tuple[Outcome, O
         def lane(live: str = '') -> Lane:
             return stack.enter_context(closing(Lane(config, tmp_path_factory.mktemp('home'), folder, live)))
 
-        ours, free = lane(), queue.SimpleQueue()
+        ours = lane()
+        free = queue.SimpleQueue()
         live = ours.prepare('live')
         for _ in range(LANES):
             free.put(lane(live))

@@ -29,7 +29,8 @@ async def test_a_burst_over_more_rotations_than_the_shim_keeps_is_stored(node: N
 
 async def test_restarts_between_writes_and_rotations_lose_and_repeat_nothing(node: Node):
     node.run('a', file_bytes_max=200)
-    rng, written = random.Random(1), 0
+    rng = random.Random(1)
+    written = 0
     for _ in range(20):
         await node.collector.close()
         for _ in range(rng.randrange(1, 9)):

@@ -82,10 +82,8 @@ async def check_ingress_reaches_other_machines(api, pod):
     """Check the backends behind a kernel route and behind the carrier. pod: the socket of a client."""
     rules = []
     for node in ('km2', 'km3'):
-        meta, container = (
-            {'name': node, 'labels': {'name': node}},
-            {'name': 'c', 'image': 'py://knode.images.hello:main'},
-        )
+        meta = {'name': node, 'labels': {'name': node}}
+        container = {'name': 'c', 'image': 'py://knode.images.hello:main'}
         for kind, spec in (
             ('pods', {'nodeName': node, 'containers': [container]}),
             ('services', {'selector': meta['labels'], 'ports': [{'port': 8080}]}),

@@ -33,7 +33,8 @@ async def test_pods_of_two_machines_talk_while_there_is_a_route(name, networks, 
                     assert await routes.follow(mode, Table(own, known, {machine.address})) == mode
 
         await follow(peers)
-        a, b = await pod(networks, '127.64.0.2'), await pod(other, '127.64.1.2')
+        a = await pod(networks, '127.64.0.2')
+        b = await pod(other, '127.64.1.2')
         await b.do('listen', 'web', '0.0.0.0', 80)
         client, heard = await asyncio.gather(b.do('accept', 'web', 'b'), a.do('connect', 'c', b.address, 80))
         assert (client[0], heard) == (a.address, 'b')

@@ -21,7 +21,8 @@ from tests.support.knode.network.netns.echo import HOST, A, Echo
 from tests.support.knode.network.netns.fixtures import IDS
 
 pytestmark = pytest.mark.needs('userns')
-PODS, DNS = IPv4Network('127.64.0.0/24'), '127.96.0.10'
+PODS = IPv4Network('127.64.0.0/24')
+DNS = '127.96.0.10'
 
 
 @pytest.fixture
@@ -38,7 +39,8 @@ async def test_a_kernel_without_the_expressions_socket_and_fib_gives_pods_their_
     without('socket', 'fib')  # WSL2 lacks the first
     await networks.probe()
     assert networks.features.missing == {'CONFIG_NFT_SOCKET', 'CONFIG_NFT_FIB_IPV4'}
-    a, loop = await pod(networks, A), asyncio.get_running_loop()
+    a = await pod(networks, A)
+    loop = asyncio.get_running_loop()
     work = Work(Env.real().clock, lambda: 24, networks)
     gate = Gate(await networks.outlet(PODS), networks.between, lambda frontend: None, work)
     names, _ = await loop.create_datagram_endpoint(Echo, sock=await networks.listen(DNS, 53, kind=socket.SOCK_DGRAM))

@@ -11,7 +11,9 @@ from knode.network.netns.firewall import Firewall
 from knode.network.netns.permits import Permit, merged
 from knode.network.policy.plan import Policy
 
-PODS, A, REMOTE = IPv4Network('127.64.0.0/24'), '127.64.0.2', '127.64.9.2'
+PODS = IPv4Network('127.64.0.0/24')
+A = '127.64.0.2'
+REMOTE = '127.64.9.2'
 
 
 def spans(*texts):
@@ -58,8 +60,10 @@ async def test_a_policy_with_more_rules_than_fit_one_transaction_is_enforced(net
     permits = frozenset({even, *(Permit(spans('127.9.0.1'), 'TCP', ((p, p),)) for p in range(1, 1000))})
     everywhere = dict.fromkeys(map(str, PODS.hosts()), permits)
     with await networks.netfilter() as sock:
-        firewall, clients = Firewall(sock, PODS, ''), ('127.64.80.2', '127.64.80.3', '127.9.0.1')
-        updating, turns = asyncio.ensure_future(firewall.update(everywhere, everywhere)), 0
+        firewall = Firewall(sock, PODS, '')
+        clients = ('127.64.80.2', '127.64.80.3', '127.9.0.1')
+        updating = asyncio.ensure_future(firewall.update(everywhere, everywhere))
+        turns = 0
         while not updating.done():
             await asyncio.sleep(0)
             turns += 1

@@ -117,7 +117,8 @@ def test_pods_may_reach_only_permitted_addresses_through_the_host(address: str, 
 
 
 async def test_a_service_leads_to_pods_and_to_programs_of_the_host(networks, pod, gate, serve) -> None:
-    a, b = await pod(networks, A), await pod(networks, B)
+    a = await pod(networks, A)
+    b = await pod(networks, B)
     await b.do('listen', 'web', '0.0.0.0', 8080)
     port = await serve(HOST)
     target = Target('d/s', 'd/s:x', (Backend(B, 8080), Backend(HOST, port)))

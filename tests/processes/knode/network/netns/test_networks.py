@@ -24,7 +24,8 @@ from tests.support.knode.network.netns.fixtures import IDS, Make, Pod, holders
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
-A, B = '127.64.0.2', '127.64.0.3'
+A = '127.64.0.2'
+B = '127.64.0.3'
 NODE = '127.128.0.1'
 
 
@@ -49,13 +50,15 @@ async def test_two_pods_listen_at_one_port_of_all_addresses(networks: PodNetwork
 
 
 async def test_pods_see_each_others_own_address(networks: PodNetworks, pod: Make) -> None:
-    a, b = await pod(networks, A), await pod(networks, B)
+    a = await pod(networks, A)
+    b = await pod(networks, B)
     await joined(a, b)
     await still_joined(a, b)
 
 
 async def test_a_pod_that_does_not_listen_is_not_answered_for_by_another_pod(networks: PodNetworks, pod: Make) -> None:
-    a, b = await pod(networks, A), await pod(networks, B)
+    a = await pod(networks, A)
+    b = await pod(networks, B)
     await a.do('listen', 'web', '0.0.0.0', 80)
     with pytest.raises(ConnectionRefusedError):
         await networks.connect(B, 80)
@@ -64,7 +67,8 @@ async def test_a_pod_that_does_not_listen_is_not_answered_for_by_another_pod(net
 
 
 async def test_pods_reach_addresses_at_which_the_agent_listens(networks: PodNetworks, pod: Make) -> None:
-    a, loop = await pod(networks, A), asyncio.get_running_loop()
+    a = await pod(networks, A)
+    loop = asyncio.get_running_loop()
     with await networks.listen('127.96.0.10', 53) as listener:
 
         async def serve() -> tuple[str, int]:
@@ -80,7 +84,8 @@ async def test_pods_reach_addresses_at_which_the_agent_listens(networks: PodNetw
 
 
 async def test_connections_between_pods_survive_the_holder(networks: PodNetworks, pod: Make, name: str) -> None:
-    a, b = await pod(networks, A), await pod(networks, B)
+    a = await pod(networks, A)
+    b = await pod(networks, B)
     await joined(a, b)
     [old] = holders(name)
     os.kill(old, signal.SIGKILL)
@@ -94,7 +99,8 @@ async def test_connections_between_pods_survive_the_holder(networks: PodNetworks
 async def test_connections_between_pods_survive_holder_and_agents_together(pod: Make, name: str) -> None:
     before, after = (PodNetworks(Env.real(), name, IDS) for _ in range(2))
     await before.prepare()
-    a, b = await pod(before, A), await pod(before, B)
+    a = await pod(before, A)
+    b = await pod(before, B)
     await joined(a, b)
     os.kill(holders(name)[0], signal.SIGKILL)
     router = before._spaces().router_id
@@ -110,7 +116,8 @@ async def test_connections_between_pods_survive_holder_and_agents_together(pod: 
 
 
 async def test_agents_that_start_together_start_only_one_holder(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    env, started = Env.real(), []
+    env = Env.real()
+    started = []
     spawn = env.processes.spawn
     monkeypatch.setattr(env.processes, 'spawn', lambda argv, **more: started.append(argv) or spawn(argv, **more))
     agents = [PodNetworks(env, name, IDS) for _ in range(3)]
@@ -125,7 +132,8 @@ async def test_agents_share_one_holder_that_ends_with_the_last_pod(networks: Pod
     other = PodNetworks(Env.real(), name, IDS)
     await other.prepare()
     assert len(holders(name)) == 1
-    a, b = await pod(networks, A), await pod(other, B)
+    a = await pod(networks, A)
+    b = await pod(other, B)
     await joined(a, b)
     other.close()
     networks.close()
@@ -146,7 +154,8 @@ print(networks._spaces().router_id)
 @pytest.mark.needs('root')
 async def test_a_cluster_with_the_same_address_in_another_network_shares_nothing(networks, pod: Make, name: str):
     await pod(networks, A)
-    ours, argv = holders(name), ['unshare', '--net', sys.executable, '-c', PRINT_ROUTER, name]
+    ours = holders(name)
+    argv = ['unshare', '--net', sys.executable, '-c', PRINT_ROUTER, name]
     assert int(await asyncio.to_thread(subprocess.check_output, argv)) != networks._spaces().router_id
     await until(lambda: holders(name) == ours)
 

@@ -30,7 +30,9 @@ from tests.support.knode.network.netns.fixtures import IDS, holders
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
-NODE, A, B = '10.0.0.1', '10.0.0.2', '10.0.0.3'
+NODE = '10.0.0.1'
+A = '10.0.0.2'
+B = '10.0.0.3'
 RANGES = IPv4Network('10.0.0.0/16'), IPv4Network('10.96.0.0/16')
 
 
@@ -66,7 +68,8 @@ async def test_no_client_from_outside_has_a_loopback_address_or_that_of_its_serv
 
 
 async def test_the_agent_listens_in_the_nodes_network_and_dials_no_private_address_on_the_machine(agent, pod):
-    networks, refused = await agent(), []
+    networks = await agent()
+    refused = []
     a, b, node = [await pod(networks, address) for address in (A, B, NODE)]
     work = Work(Env.real().clock, lambda: 24, networks)
     ports = Ports(work, lambda key, frontend, why: refused.append((frontend.port, why)))
@@ -102,7 +105,8 @@ async def identity(networks, node='n1'):
 
 
 async def test_a_nodes_network_outlives_its_agent_or_its_holder_and_with_a_pod_both(agent, pod, name):
-    first, other = await agent(), await agent('n2', '10.0.1.1')
+    first = await agent()
+    other = await agent('n2', '10.0.1.1')
     await first.node.open()
     await other.node.open()
     original = await identity(first)
@@ -135,7 +139,8 @@ async def test_a_nodes_network_outlives_its_agent_or_its_holder_and_with_a_pod_b
 
 
 async def test_a_node_that_gets_another_pod_cidr_moves_its_network_and_its_way_out(name, pod):
-    env, pool = Env.real(), AddressPool(RANGES[0])
+    env = Env.real()
+    pool = AddressPool(RANGES[0])
     networks = PodNetworks(env, name, IDS, Private('n1', lambda: pool.node, *RANGES))
     await networks.prepare()
     work = Work(env.clock, lambda: 24, networks)

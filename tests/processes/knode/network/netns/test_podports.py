@@ -24,7 +24,8 @@ from tests.support.knode.network.netns.fixtures import Make
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
-CAPABILITIES_V3, CAP_NET_BIND_SERVICE = 0x20080522, 10
+CAPABILITIES_V3 = 0x20080522
+CAP_NET_BIND_SERVICE = 10
 PREFIX = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 A = f'{PREFIX}.2'
 """A pod's address. The host's network sees it, so no other test may use it."""
@@ -85,7 +86,9 @@ async def test_a_pod_that_was_reached_answers_on_the_host_at_once(networks: PodN
 @pytest.fixture
 def unprivileged() -> Iterator[None]:
     """Drop this thread's privilege to listen at low ports during the block, even as root."""
-    libc, header, sets = ctypes.CDLL(None), (ctypes.c_uint32 * 2)(CAPABILITIES_V3, 0), (ctypes.c_uint32 * 6)()
+    libc = ctypes.CDLL(None)
+    header = (ctypes.c_uint32 * 2)(CAPABILITIES_V3, 0)
+    sets = (ctypes.c_uint32 * 6)()
     assert libc.capget(header, sets) == 0
     effective, *others = sets
     assert libc.capset(header, type(sets)(effective & ~(1 << CAP_NET_BIND_SERVICE), *others)) == 0
@@ -116,7 +119,8 @@ async def test_a_port_that_the_host_has_taken_is_reported(networks: PodNetworks,
 async def test_kernel_rules_change_in_batches_and_one_namespace_has_a_limit(networks, pod, side, monkeypatch) -> None:
     await pod(networks, A)
     monkeypatch.setattr(dnat, 'NAMESPACE_MAX', 300, raising=False)
-    commits, commit = [], nft.commit
+    commits = []
+    commit = nft.commit
 
     def counted(netlink, *messages):
         commit(netlink, *messages)

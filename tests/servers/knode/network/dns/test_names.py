@@ -20,7 +20,9 @@ from knode.node.config import NodeConfig
 from tests.support.plane import run_virtually
 
 REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
-OWN, WEB, HOST = '127.96.0.10', '127.96.0.5', '127.128.0.1'
+OWN = '127.96.0.10'
+WEB = '127.96.0.5'
+HOST = '127.128.0.1'
 STOCK = addons.objects('dns')[0]['data']['Corefile']
 SERVICES = {
     'ns/web': {'clusterIP': WEB, 'ports': [{'port': 80}]},
@@ -138,7 +140,9 @@ def test_what_is_not_served_is_refused_by_name(text, complaint):
 
 
 def test_a_garbled_corefile_is_refused_or_answers_every_name():
-    rng, words, served = random.Random(1), FILES['Corefile'].replace('\n', ' \n ').split(' '), 0
+    rng = random.Random(1)
+    words = FILES['Corefile'].replace('\n', ' \n ').split(' ')
+    served = 0
     for _ in range(300):
         garbled = [*words]
         for _ in range(rng.randint(1, 3)):

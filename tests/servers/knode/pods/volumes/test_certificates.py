@@ -77,7 +77,9 @@ async def test_a_new_agent_keeps_the_files_until_it_has_a_new_certificate(cluste
     )
     (made,) = await cluster.apply(pod('p', pod_spec(schedulerName='none')))
     made['spec']['volumes'] = mounting(own(keyType='ED25519'))['volumes']
-    old, new, file = agent(), agent(), volumes.path('tls') / 'own.pem'
+    old = agent()
+    new = agent()
+    file = volumes.path('tls') / 'own.pem'
     async with cluster.run(Signer(client).run()):
         await old.set_up(made)
     first = leaf(file)
@@ -109,7 +111,9 @@ async def test_a_pod_does_not_start_after_a_denial_or_with_too_many_certificates
 
 
 async def test_a_file_follows_the_bundles_that_it_selects(cluster):
-    one, two, live = anchor('one'), anchor('two'), {'live': 'yes'}
+    one = anchor('one')
+    two = anchor('two')
+    live = {'live': 'yes'}
     await cluster.apply(bundle('a', one, NAME, live), bundle('b', f'note\n{two}{one}', NAME))
     starts = await start(cluster, trusted(signerName=NAME, labelSelector={'matchLabels': live}))
     await cluster.eventually('pod/p', 'Ready')

@@ -21,7 +21,8 @@ async def test_a_driver_is_asked_again_in_the_period_that_it_wants(monkeypatch, 
 
     monkeypatch.setattr(protocol, 'call', call)
     async with Cluster(kubernetes=release, nodes=0, controllers=()) as cluster:
-        client, found = cluster.client, []
+        client = cluster.client
+        found = []
         await client.create(NODES, {'metadata': {'name': 'n'}})
         await client.create(CSIDRIVERS, {'metadata': {'name': 'd'}, 'spec': {'nodeAllocatableUpdatePeriodSeconds': 20}})
         plugins = Plugins('n', client, None)

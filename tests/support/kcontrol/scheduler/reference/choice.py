@@ -74,13 +74,15 @@ def spread(s, pod, nodes):
         for rule in (rule for rule in rules if rule['topologyKey'] in labels(node)):
             key = rule['topologyKey']
             if key == HOST:
-                count, size = m.siblings(pod, rule, s.on(node)), len(counted)
+                count = m.siblings(pod, rule, s.on(node))
+                size = len(counted)
             else:
                 count = m.domains(s, pod, rule, [rule, *needed])[labels(node)[key]]
                 size = len({labels(other).get(key) for other in counted})
             total += count * math.log(size + 2) + rule['maxSkew'] - 1
         raw[name(node)] = round(total)
-    low, high = min(raw.values(), default=0), max(raw.values(), default=0)
+    low = min(raw.values(), default=0)
+    high = max(raw.values(), default=0)
     scores = {node: 100 * (high + low - value) // high if high else 100 for node, value in raw.items()}
     return [scores.get(name(node), 0) for node in nodes]
 
@@ -107,7 +109,8 @@ def images(s, pod, nodes):
 
     wanted = [c['image'] for c in pod['spec']['containers'] + pod['spec']['initContainers']]
     share = {image: sum(size(node, image) > 0 for node in s.nodes) / len(s.nodes) for image in wanted}
-    low, high = 23 * MI, 1000 * MI * len(wanted)
+    low = 23 * MI
+    high = 1000 * MI * len(wanted)
     for node in nodes:
         total = sum(int(size(node, image) * share[image]) for image in wanted)
         yield 100 * (sorted([low, total, high])[1] - low) // (high - low)
@@ -157,7 +160,8 @@ def eviction(s, pod, node):
     for spared in protected + [p for p in lower if p not in protected]:
         if fits_without(fewer := [p for p in victims if p is not spared]):
             victims = fewer
-    violations, total = sum(p in protected for p in victims), sum(priority(p) + 2**31 for p in victims)
+    violations = sum(p in protected for p in victims)
+    total = sum(priority(p) + 2**31 for p in victims)
     return (violations, priority(victims[0]), total, len(victims), -started(victims[0])), set(map(name, victims))
 
 

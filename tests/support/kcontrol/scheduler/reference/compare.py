@@ -43,8 +43,11 @@ class CheckedCore(Core):
 class Comparison:
     def __init__(self, seed, seen):
         self.g = g = Generator(seed)
-        self.seen, self.now, self.made = seen, 0.0, 0
-        self.args, self.disabled = g.arguments(), tuple(g.partly(model.FILTERS, 0.05))
+        self.seen = seen
+        self.now = 0.0
+        self.made = 0
+        self.args = g.arguments()
+        self.disabled = tuple(g.partly(model.FILTERS, 0.05))
         self.weights = g.partly({plugin: g.randrange(6) for plugin in choice.SCORERS}, 0.3)
         self.core = core = CheckedCore(parse_policy(self.configuration()), random.Random(seed), lambda: self.now)
         core.inspect = self.check_attempt
@@ -61,7 +64,10 @@ class Comparison:
         }
         self.objects = {kind: {} for kind in self.handlers}
         self.pods, self.other_kinds = self.objects['Pod'], [*self.handlers][2:]
-        self.binding, self.nominated, self.failed, self.best = {}, {}, set(), set()
+        self.binding = {}
+        self.nominated = {}
+        self.failed = set()
+        self.best = set()
 
     def configuration(self):
         score = {
@@ -91,7 +97,8 @@ class Comparison:
 
     def put(self, obj):
         known = self.objects[obj['kind']]
-        old, known[name(obj)] = known.get(name(obj)), obj
+        old = known.get(name(obj))
+        known[name(obj)] = obj
         self.handlers[obj['kind']](old, obj)
 
     def delete(self, obj):
@@ -131,7 +138,8 @@ class Comparison:
             self.put(g.choice(versions))
 
     def change_node(self):
-        new, part = self.g.node(self.g.node_name()), self.g.choice(('metadata', 'spec', 'status', None))
+        new = self.g.node(self.g.node_name())
+        part = self.g.choice(('metadata', 'spec', 'status', None))
         if (old := self.objects['Node'].get(name(new))) and not part:
             self.delete(old)
         else:
@@ -190,12 +198,15 @@ class Comparison:
 
     def check_scores(self, attempt, feasible, s, nodes):
         """Compare the scheduler's scores with the reference's, and return the reference's totals."""
-        pod, plugins = self.pods[attempt.pod.name], {plugin.name: plugin for plugin in attempt.profile.scorers}
-        totals, loads = [0] * len(nodes), attempt.table.loads(feasible)
+        pod = self.pods[attempt.pod.name]
+        plugins = {plugin.name: plugin for plugin in attempt.profile.scorers}
+        totals = [0] * len(nodes)
+        loads = attempt.table.loads(feasible)
         for title, (score, default) in choice.SCORERS.items():
             if not (weight := self.weights.get(title, default) if attempt.pod.scheduler == 'custom' else default):
                 continue
-            expected, plugin = [*score(s, pod, nodes)], plugins[title]
+            expected = [*score(s, pod, nodes)]
+            plugin = plugins[title]
             if plugin.score:
                 groups = (plugin.score(attempt.pod, attempt.cache, feasible) or {}).items()
             else:
@@ -218,7 +229,8 @@ class Comparison:
     def fail(self, failure):
         assert not self.best
         pod = self.pods[failure.pod.name]
-        s, before = self.state(pod), self.nominated.pop(name(pod), None)
+        s = self.state(pod)
+        before = self.nominated.pop(name(pod), None)
         self.failed.add(name(pod))
         if failure.victims:
             assert choice.preemptions(s, pod).get(failure.nominated) == {victim.name for victim in failure.victims}

@@ -9,11 +9,12 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 from functools import cache
 
-REQUIRED, PREFERRED = (
-    'requiredDuringSchedulingIgnoredDuringExecution',
-    'preferredDuringSchedulingIgnoredDuringExecution',
-)
-HOST, ZONE, GPU, MI = 'kubernetes.io/hostname', 'topology.kubernetes.io/zone', 'example.com/gpu', 2**20
+REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
+PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
+HOST = 'kubernetes.io/hostname'
+ZONE = 'topology.kubernetes.io/zone'
+GPU = 'example.com/gpu'
+MI = 2**20
 
 
 @dataclass
@@ -88,7 +89,9 @@ def requested(pods, resource, absent='0'):
 
 
 def holds(expression, values):
-    value, operator, given = values.get(expression['key']), expression['operator'], expression.get('values', [])
+    value = values.get(expression['key'])
+    operator = expression['operator']
+    given = expression.get('values', [])
     if operator in ('Gt', 'Lt'):
         return value is not None and (int(value) > int(given[0]) if operator == 'Gt' else int(value) < int(given[0]))
     return {

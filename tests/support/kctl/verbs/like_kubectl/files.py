@@ -47,7 +47,9 @@ def containers(variables: str, more: str = '') -> str:
     return f'containers: [{{name: one, image: a, env: [{env}]}}, {more}]'
 
 
-A, B, C = config_map('name: a, labels: {app: a}'), config_map('name: b, labels: {tier: b}'), config_map('name: c')
+A = config_map('name: a, labels: {app: a}')
+B = config_map('name: b, labels: {tier: b}')
+C = config_map('name: c')
 BARE = 'metadata: {name: c}\n'
 FILES: dict[str, str | bytes] = {
     'a.yaml': A,

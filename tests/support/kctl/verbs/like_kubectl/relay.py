@@ -30,7 +30,9 @@ class Relay(socketserver.ThreadingTCPServer):
 
     def __init__(self, url: str, tls: ssl.SSLContext, token: str) -> None:
         super().__init__(('127.0.0.1', 0), _Connection)
-        self.target, self.tls, self.token = urlsplit(url), tls, token
+        self.target = urlsplit(url)
+        self.tls = tls
+        self.token = token
         self.url = f'http://127.0.0.1:{self.server_address[1]}'
         self.requests: list[Request] = []
 
@@ -39,7 +41,9 @@ class _Connection(socketserver.BaseRequestHandler):
     server: Relay
 
     def handle(self) -> None:
-        relay, self._pending, self._upgraded = self.server, b'', False
+        relay = self.server
+        self._pending = b''
+        self._upgraded = False
         with socket.create_connection((relay.target.hostname, relay.target.port)) as plain:
             for end in (plain, self.request):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -73,9 +77,12 @@ class _Connection(socketserver.BaseRequestHandler):
             headers = parse_headers(io.BytesIO(fields))
             if len(rest) < (length := int(headers.get('Content-Length', 0))):
                 return
-            body, self._pending, self._upgraded = rest[:length], rest[length:], 'Upgrade' in headers
+            body = rest[:length]
+            self._pending = rest[length:]
+            self._upgraded = 'Upgrade' in headers
             method, target, _ = first.decode().split()
-            url, kind = urlsplit(target), headers.get('Content-Type', '')
+            url = urlsplit(target)
+            kind = headers.get('Content-Type', '')
             decoded = protobuf.decode(body) if 'protobuf' in kind else json.loads(body or 'null')
             self.server.requests.append(Request(method, url.path, parse_qsl(url.query), kind, decoded))
             first = first.replace(b'watch=true', b'watch=true&timeoutSeconds=1') if b'Seconds' not in first else first

@@ -93,7 +93,8 @@ def kubectl(args: list[str], stdin: bytes, env: dict[str, str]) -> tuple[int, by
 
 def kctl(args: list[str], stdin: bytes, env: dict[str, str]) -> tuple[int, bytes, bytes]:
     """Run `kctl` in this process, whose working directory must be that of the files."""
-    out, err = io.BytesIO(), io.BytesIO()
+    out = io.BytesIO()
+    err = io.BytesIO()
     with (
         Path(env['HOME'], 'stdin').open('w+') as given,
         mock.patch.dict('os.environ', env),
@@ -112,7 +113,9 @@ class Lane:
     def __init__(self, config: ClientConfig, home: Path, files: Path, live: str = '') -> None:
         self._running = ExitStack()
         self._relay = self._running.enter_context(serving(Relay(config.servers[0], config.ssl_context(), config.token)))
-        self._http, self._home, self._files = Http(config, ()), home, files
+        self._http = Http(config, ())
+        self._home = home
+        self._files = files
         self._catalog = discover(self._http)
         self._untouched = {'live': live}
 
@@ -159,7 +162,8 @@ class Lane:
 
     def prepare(self, state: str) -> str:
         """A new namespace with the objects of a state. The first one owns those that have an owner."""
-        namespace, owner = f'n{next(_serials)}', ''
+        namespace = f'n{next(_serials)}'
+        owner = ''
         self._create({'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': namespace}}, '')
         for obj in json.loads(_STATES[state].replace('$NS', namespace)):
             for reference in obj['metadata'].get('ownerReferences', ()):

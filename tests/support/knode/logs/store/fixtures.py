@@ -21,7 +21,8 @@ HOUR = 3600 * SECOND
 
 class Node:
     def __init__(self, root: Path) -> None:
-        self.root, self.env = root, Env.real()
+        self.root = root
+        self.env = Env.real()
         self.now = nanoseconds(self.env.clock.wall()) - 2 * HOUR
         self.events: dict[str, str] = {}
         self.logs: dict[str, LogFile] = {}

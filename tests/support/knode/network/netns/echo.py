@@ -6,7 +6,8 @@ import asyncio
 import os
 from typing import Any
 
-A, B = '127.64.0.2', '127.64.0.3'
+A = '127.64.0.2'
+B = '127.64.0.3'
 HOST = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}.7'
 """The address of a program on the host's network."""
 

@@ -28,7 +28,9 @@ class Pod:
     """A test pod: an address, and a process that runs commands in its network namespace."""
 
     def __init__(self, uid: str, address: str, process: asyncio.subprocess.Process) -> None:
-        self.uid, self.address, self.process = uid, address, process
+        self.uid = uid
+        self.address = address
+        self.process = process
 
     async def do(self, *order: Any) -> Any:
         """Run a command in the pod. A failure raises OSError with the errno that the process got."""

@@ -6,7 +6,8 @@ from typing import Any
 
 from knode.network.proxy.model import Frontend
 
-IP, PORT = '127.96.0.5', Frontend('TCP', '127.96.0.5', 80)
+IP = '127.96.0.5'
+PORT = Frontend('TCP', '127.96.0.5', 80)
 
 
 def service(**spec: Any) -> dict[str, Any]:

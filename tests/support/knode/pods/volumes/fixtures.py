@@ -15,7 +15,8 @@ class Objects:
     def __init__(self, **maps):
         self.maps = maps
         self.version = '1'
-        self.followed, self.on_change = frozenset(), None
+        self.followed = frozenset()
+        self.on_change = None
         self.immutable = False
         self.watched = set()
 
@@ -25,7 +26,8 @@ class Objects:
         return None if data is None else {'metadata': meta, 'data': data, 'immutable': self.immutable}
 
     def follow(self, refs, on_change):
-        self.followed, self.on_change = refs, on_change
+        self.followed = refs
+        self.on_change = on_change
 
     def is_watching(self, refs):
         return self.watched >= {name for _, _, name in refs}

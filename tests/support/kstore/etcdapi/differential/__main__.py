@@ -37,7 +37,9 @@ class Difference(Exception):
 
 class Comparison:
     def __init__(self, ours: Side, etcds: Sequence[Side], seed: int) -> None:
-        self._ours, self._etcds, self._requests = ours, etcds, Requests(seed)
+        self._ours = ours
+        self._etcds = etcds
+        self._requests = Requests(seed)
         self._watches: dict[int, int] = {}
         """The open watches, each with its first revision."""
         self.counts: Counter[str] = Counter()

@@ -63,7 +63,8 @@ class Accounts:
         return {'compare': compares, 'success': [self._operation()], 'failure': failure}
 
     def _administration(self) -> tuple[str, Fields]:
-        user, role = self._rng.choice(USERS), self._rng.choice(ROLES)
+        user = self._rng.choice(USERS)
+        role = self._rng.choice(ROLES)
         choices = [
             ('RoleGrantPermission', self._permission()),
             ('RoleGrantPermission', self._permission()),

@@ -9,7 +9,8 @@ from kcore.etcd import messages as pb
 from tests.support.kstore.etcdapi.differential.requests import Fields
 
 SMALL_KEYS = 20 * 128
-BIG_KEYS, BIG_BYTES = 6, 1_000_000
+BIG_KEYS = 6
+BIG_BYTES = 1_000_000
 BIG = {'key': b'big/', 'range_end': b'big0'}
 
 
@@ -21,7 +22,8 @@ def transactions(rng: random.Random, count: int) -> Iterator[Fields]:
         yield _mixed(rng)
     for number in range(BIG_KEYS):
         yield {'success': [{'request_put': {'key': b'big/%d' % number, 'value': rng.randbytes(BIG_BYTES)}}]}
-    read, delete = {'request_range': BIG}, {'request_delete_range': BIG}
+    read = {'request_range': BIG}
+    delete = {'request_delete_range': BIG}
     yield {'success': [read], 'failure': [delete]}
     yield {'success': [read, delete, read]}
     yield {'success': [{'request_delete_range': {'key': b'small/', 'range_end': b'small0', 'prev_kv': True}}]}

@@ -28,7 +28,8 @@ class Requests:
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.revision, self.compacted = 1, 0
+        self.revision = 1
+        self.compacted = 0
         self._leases: dict[int, None] = {}
         self._leader: Any = None
         self._deletes = True
@@ -91,7 +92,8 @@ class Requests:
         return self.rng.choice(list(self._leases) if self._leases and self._may(0.9) else LEASES)
 
     def _range(self) -> Fields:
-        rng, fields = self.rng, self._span(0.7)
+        rng = self.rng
+        fields = self._span(0.7)
         fields |= {flag: self._may(0.12) for flag in ('serializable', 'keys_only', 'count_only')}
         if self._may(0.3):
             fields['revision'] = self._some_revision()

@@ -28,7 +28,8 @@ class Side:
         self.name = etcd or 'kstore'
         self._port, peer_port = free_ports(2)
         self._data = folder / str(self._port)
-        clients, peers = f'http://127.0.0.1:{self._port}', f'http://127.0.0.1:{peer_port}'
+        clients = f'http://127.0.0.1:{self._port}'
+        peers = f'http://127.0.0.1:{peer_port}'
         self._command = [sys.executable, '-m', 'kstore', '--listen', f'127.0.0.1:{self._port}', '--compact-age-s=0']
         if etcd is not None:
             self._command = [

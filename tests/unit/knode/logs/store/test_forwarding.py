@@ -39,7 +39,8 @@ async def forwarding(node: Node, name: str, path: str, handle):
 
 
 async def test_elasticsearch_gets_each_line_once_despite_lost_answers_and_back_pressure(node: Node):
-    index, requests = {}, []
+    index = {}
+    requests = []
 
     def create(name: str, document: dict) -> dict:
         if document['message'] == 'unmappable':
@@ -71,7 +72,9 @@ async def test_elasticsearch_gets_each_line_once_despite_lost_answers_and_back_p
 
 
 async def test_loki_gets_the_lines_after_an_outage_and_none_again_after_a_restart(node: Node):
-    received, expected, statuses = [], [], [503, 429, 401]
+    received = []
+    expected = []
+    statuses = [503, 429, 401]
 
     async def push(request: web.Request) -> web.Response:
         if statuses:

@@ -13,7 +13,8 @@ from tests.support.knode.logs.store.fixtures import Node, numbers
 
 
 async def test_the_search_optimisations_miss_no_line(node: Node):
-    rng, written = random.Random(1), []
+    rng = random.Random(1)
+    written = []
     words = ['Timeout', 'GET /a/x,y', 'größe', '\N{KELVIN SIGN}iss', '7f3a', 'x.z', 'x z', 'p|q', 'on', '']
     for pod in range(12):
         lines = [rng.choice(['', ' ']).join(rng.sample(words, 2)) for _ in range(2)] + ['0' * 900, '']
@@ -44,7 +45,8 @@ async def test_a_search_sees_through_colours_also_in_blocks_of_an_earlier_releas
 async def test_a_rare_word_decompresses_only_its_block(node: Node, monkeypatch):
     for pod in 'abc':
         node.print(*(f'request {n:x} done' for n in range(100)), 'segfault' * (pod == 'b'), pod=pod)
-    store, read = await node.collector.current(), []
+    store = await node.collector.current()
+    read = []
     monkeypatch.setattr(store, 'read', lambda span, real=store.read: read.append(span) or real(span))
     assert await node.lines('{} |~ "(?i)SEGF"') == ['segfault']
     assert len(read) == 1
@@ -87,13 +89,15 @@ async def test_a_grant_covers_only_its_pods_and_the_lifetime_of_its_namespace(no
 
 async def test_a_tail_gets_each_line_once_while_small_blocks_are_merged(node: Node):
     node.print('before')
-    positions, seen = (await node.search(kind='tail', limit=0))['positions'], []
+    positions = (await node.search(kind='tail', limit=0))['positions']
+    seen = []
     for n in range(100):
         node.print(n, pod='a' if n < 90 else 'new')
         await node.collector.current()
         if n % 3 == 0:
             found = await node.search(kind='tail', positions=positions)
-            positions, seen = found['positions'], seen + [line for _, line, _ in sorted(found['entries'])]
+            positions = found['positions']
+            seen = seen + [line for _, line, _ in sorted(found['entries'])]
     assert seen == numbers(100)
     assert (await node.search(kind='streams'))['totals']['chunks'] < 15
 

@@ -34,7 +34,8 @@ def imported(name, member, **fields):
     ],
 )
 def test_the_clusterset_zone_answers_with_the_expected_records(name, kind, data):
-    services, slices = Store({}), Store({})
+    services = Store({})
+    slices = Store({})
     alias = {'type': 'ExternalName', 'externalName': f'web.{SET}'}
     services.put({'metadata': {'name': 'alias', 'namespace': 'n'}, 'spec': alias})
     for service, ip in (('web', '127.96.0.7'), ('db', 'None')):

@@ -32,7 +32,9 @@ from tests.support.cost import steps
 from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
-HOST, OTHER, PORT = f'{NET}.201', f'{NET}.202', 10053
+HOST = f'{NET}.201'
+OTHER = f'{NET}.202'
+PORT = 10053
 WITHIN_S = 30.0
 MANY = 200
 
@@ -71,7 +73,8 @@ class Outside(asyncio.DatagramProtocol):
 
     def __init__(self) -> None:
         self.asked: list[str] = []
-        self.silent, self.ignored = False, 0
+        self.silent = False
+        self.ignored = 0
 
     def connection_made(self, transport: Any) -> None:
         self.transport = transport

@@ -38,7 +38,8 @@ PORT = 14_000 + os.getpid() // 20 % 2_000
 
 @pytest.fixture(scope='module')
 def identity(tmp_path_factory):
-    folder, env = tmp_path_factory.mktemp('pki'), Env.real()
+    folder = tmp_path_factory.mktemp('pki')
+    env = Env.real()
     signer = Authority(folder, env)
 
     def make(user, *groups, serves=()):
@@ -50,9 +51,13 @@ def identity(tmp_path_factory):
 class Pair:
     def __init__(self, identity, stack):
         env = Env.real()
-        self.identity, self.stack, self.loop = identity, stack, asyncio.get_running_loop()
+        self.identity = identity
+        self.stack = stack
+        self.loop = asyncio.get_running_loop()
         self.near, self.far = (Work(env.clock, lambda: 24) for _ in range(2))
-        self.ports, self.offers, self.nodes = Ports(self.near, lambda *why: None), offers.Offers(), {'near'}
+        self.ports = Ports(self.near, lambda *why: None)
+        self.offers = offers.Offers()
+        self.nodes = {'near'}
         self.sock = stack.enter_context(socket.create_server(('127.0.0.1', 0)))
         self.table = Table(NEAR, [Peer('far', FAR, *self.sock.getsockname())], ())
         tls = identity('system:node:near', 'system:nodes').client
@@ -152,7 +157,8 @@ async def test_a_program_of_the_machine_never_answers_for_a_remote_address(pair,
 
 
 async def test_a_server_admits_the_tcp_ports_of_its_ingress_and_a_dead_server_is_skipped(pair):
-    proxy, other = (f'{NET}.3.1', PORT), (f'{NET}.3.2', PORT)
+    proxy = (f'{NET}.3.1', PORT)
+    other = (f'{NET}.3.2', PORT)
     refused = [other, (proxy[0], PORT + 1)]
     listening, *_ = (pair.keep(socket.create_server(address)) for address in (proxy, *refused))
     assert not pair.listener.serves(Open(False, proxy, CLIENT))
@@ -221,7 +227,8 @@ async def test_the_next_agent_gets_new_connections_while_old_ones_go_on(pair):
 
 
 async def test_a_node_offers_only_its_own_addresses(pair):
-    own, foreign = Frontend('TCP', str(FAR[8]), PORT), Frontend('TCP', CLIENT, PORT)
+    own = Frontend('TCP', str(FAR[8]), PORT)
+    foreign = Frontend('TCP', CLIENT, PORT)
     pair.offers.set('pod', [own, foreign])
     await until(lambda: pair.ports.lead(own))
     assert pair.ports.lead(foreign) is None
@@ -258,7 +265,8 @@ async def test_a_wrong_user_or_a_bad_frame_ends_the_link(pair, user, sent):
 @seed(1)
 @given(st.lists(st.tuples(st.integers(0, 255), st.integers(0, 2**32 - 1), st.binary())), st.integers(1, 30))
 def test_frames_are_read_wherever_the_bytes_are_cut(frames, step):
-    data, reader = b''.join(HEAD.pack(kind, n, len(body)) + body for kind, n, body in frames), Reader()
+    data = b''.join(HEAD.pack(kind, n, len(body)) + body for kind, n, body in frames)
+    reader = Reader()
     assert [frame for at in range(0, len(data), step) for frame in reader.feed(data[at : at + step])] == frames
 
 

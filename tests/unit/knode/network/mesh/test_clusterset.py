@@ -44,7 +44,8 @@ def piece(name, namespace='d', *, port=0, **metadata):
 
 class Exporter:
     def __init__(self, folder, stack):
-        self.folder, self.stack = folder, stack
+        self.folder = folder
+        self.stack = stack
         self.pod, self.hidden = (stack.enter_context(socket.create_server((POD, 0))) for _ in range(2))
         self.port = self.pod.getsockname()[1]
         self.address = str(FAR[1]), self.port
@@ -64,7 +65,8 @@ class Exporter:
     def roster(self, member, namespace='kube-system'):
         self.pair(member)
         address = self.address if member == 'own' else self.absent.getsockname()
-        authority, agents = (self.folder / member / 'ca.crt').read_text(), (Agent('n', str(FAR), *address),)
+        authority = (self.folder / member / 'ca.crt').read_text()
+        agents = (Agent('n', str(FAR), *address),)
         roster = Roster(member, RANGES.get(member, clusterset.MAPPED[9]), authority, agents, member == 'own')
         return piece(member, namespace, annotations={clusterset.ROSTER_ANNOTATION: roster.encode()})
 
@@ -86,7 +88,8 @@ class Exporter:
 @pytest.fixture
 async def exporter(tmp_path):
     with contextlib.ExitStack() as stack:
-        made, work = Exporter(tmp_path, stack), Work(ENV.clock, lambda: 24)
+        made = Exporter(tmp_path, stack)
+        work = Work(ENV.clock, lambda: 24)
         cert, key = made.pair('own', 'server', made.address[:1])
         agent = ClusterSet(
             SimpleNamespace(name='n', tls_cert=cert, tls_key=key),

@@ -48,7 +48,8 @@ def test_a_client_keeps_its_backend_until_it_is_silent_too_long_or_the_backend_g
 
 
 def test_a_client_whose_affinity_has_expired_gets_another_backend():
-    picks, got = Choice(), set()
+    picks = Choice()
+    got = set()
     for now in range(0, 60, 20):
         got.add(backend := first(picks.order(BACKENDS[:3], 'c', 15, now)))
         picks.keep('c', backend, now)
@@ -56,7 +57,8 @@ def test_a_client_whose_affinity_has_expired_gets_another_backend():
 
 
 def test_proxies_without_affinity_state_agree_on_backends_and_move_only_the_clients_of_a_lost_one():
-    here, there = Choice(), Choice()
+    here = Choice()
+    there = Choice()
     before = {c: first(here.order(BACKENDS, c, 10, 0.0)) for c in CLIENTS}
     assert before == {c: first(there.order(BACKENDS, c, 10, 0.0)) for c in CLIENTS}
     assert {*before.values()} == {*BACKENDS}

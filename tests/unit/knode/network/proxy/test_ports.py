@@ -21,9 +21,11 @@ from knode.network.proxy.work import CHUNK_BYTES, Work
 from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
-VIP, OTHER = f'{NET}.1', f'{NET}.2'
+VIP = f'{NET}.1'
+OTHER = f'{NET}.2'
 PORT = 18080
-TCP, UDP = Frontend('TCP', VIP, PORT), Frontend('UDP', VIP, PORT)
+TCP = Frontend('TCP', VIP, PORT)
+UDP = Frontend('UDP', VIP, PORT)
 WITHIN_S = 30.0
 
 
@@ -38,7 +40,8 @@ def to(*numbers: int, frontends: tuple[Frontend, ...] = (TCP,), **more: Any) -> 
 
 @pytest.fixture
 async def proxy() -> AsyncIterator[SimpleNamespace]:
-    work, told = Work(Env.real().clock, lambda: 24), []
+    work = Work(Env.real().clock, lambda: 24)
+    told = []
     ports = Ports(work, lambda *said: told.append(said))
     yield SimpleNamespace(work=work, ports=ports, told=told, set=lambda plan: ports.set('d/s', plan))
     ports.close()
@@ -51,7 +54,8 @@ class Echo:
     """Answers each connection and datagram with its own number, the peer's address, and then all that it is sent."""
 
     def __init__(self, n: int) -> None:
-        self.n, self.peers = n, []
+        self.n = n
+        self.peers = []
 
     async def __call__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.peers.append(writer.get_extra_info('peername')[0])
@@ -96,7 +100,8 @@ async def who(ip: str = VIP, source: str | None = None) -> str:
 
 
 async def test_connections_take_turns_and_the_backend_sees_the_clients_address(proxy, serve):
-    first, second = await serve(10), await serve(11)
+    first = await serve(10)
+    second = await serve(11)
     proxy.set(to(10, 11))
     assert [await who(source=f'{NET}.77') for _ in range(4)] == ['10', '11', '10', '11']
     assert {*first.echo.peers, *second.echo.peers} == {f'{NET}.77'}
@@ -414,7 +419,9 @@ async def test_a_client_of_another_machine_does_not_arrive_as_localhost(proxy, k
 @pytest.mark.parametrize('kind', [socket.SOCK_STREAM, socket.SOCK_DGRAM])
 async def test_only_a_socket_that_is_bound_to_the_address_itself_sees_a_loopback_client(proxy, kind):
     """Any other answer would come from a program that listens on 0.0.0.0."""
-    proxy.work.address, client, made = OTHER, f'{NET}.77', []
+    proxy.work.address = OTHER
+    client = f'{NET}.77'
+    made = []
     with socket.socket(type=kind) as server:
         server.bind(backend(10).address)
         if kind == socket.SOCK_STREAM:

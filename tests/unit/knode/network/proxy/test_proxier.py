@@ -24,7 +24,8 @@ from knode.network.proxy.remote import Nowhere
 from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
-VIP, NODE = f'{NET}.101', f'{NET}.102'
+VIP = f'{NET}.101'
+NODE = f'{NET}.102'
 POD = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}.103'
 
 

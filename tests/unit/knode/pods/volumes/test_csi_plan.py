@@ -71,7 +71,8 @@ def test_an_inline_volume_can_neither_pose_as_another_pod_nor_name_another_names
 
 
 def test_a_damaged_reply_is_read_or_refused_but_never_crashes():
-    rng, reply = random.Random(1), encode((1, encode((1, encode((1, 5))))), (2, 9), (3, encode((1, {'k': 'v'}))))
+    rng = random.Random(1)
+    reply = encode((1, encode((1, encode((1, 5))))), (2, 9), (3, encode((1, {'k': 'v'}))))
     for _ in range(300):
         damaged = bytearray(reply[: rng.randint(1, len(reply))])
         damaged[rng.randrange(len(damaged))] = rng.randrange(256)

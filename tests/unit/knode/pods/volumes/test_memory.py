@@ -95,8 +95,10 @@ async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_a
     pod = secret_pod(make_pod)
     pod['spec']['restartPolicy'] = policy
     state = make_state(pod, make_record(facts={'mounts': mounts}), annotate=AsyncMock(), stop=AsyncMock())
-    host, emit = volumes._host, Mock()
-    host.emit, host.sync_frequency_s = emit, 0.01
+    host = volumes._host
+    emit = Mock()
+    host.emit = emit
+    host.sync_frequency_s = 0.01
     volumes = Volumes(host, state)
     await volumes.set_up(pod)
     shutil.rmtree(volumes.path('v').resolve().parent.parent)

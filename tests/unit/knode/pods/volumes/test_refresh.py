@@ -29,7 +29,8 @@ async def test_a_changed_object_reaches_its_files_without_waiting_for_the_next_r
     volumes.objects.on_change(ref, '1')
     assert not volumes.stale.is_set()  # that is the one it has read
     fresh = start_detached('fresh', volumes.keep_fresh())
-    volumes.objects.maps, volumes.objects.version = {'one': {'k': '2'}}, '2'
+    volumes.objects.maps = {'one': {'k': '2'}}
+    volumes.objects.version = '2'
     volumes.objects.on_change(ref, '2')
     await eventually(lambda: content(volumes.path('one')) == {'k': '2'})
     await stop(fresh)
@@ -51,7 +52,8 @@ def requests_of(node, volume, script):
         node.create('p', volumes=[{'name': 'v', **volume}])
         await script()
 
-    node.host.objects.token, node.host.objects.read = token, read
+    node.host.objects.token = token
+    node.host.objects.read = read
     node.run(run)
     return times
 
