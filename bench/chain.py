@@ -164,7 +164,8 @@ async def once(server: ApiServer, raw: web.BaseRequest, samples: Samples, wanted
     lap('parse')
     with Deadline(server.deadlines, time_limit(ctx)):
         for stage in PIPELINE:
-            if (waiting := stage(ctx)) is not None:
+            waiting = stage(ctx)
+            if waiting is not None:
                 await waiting
             lap('handler' if stage.__name__ == 'dispatch' else stage.__name__)
     for undo in ctx.on_exit:

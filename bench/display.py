@@ -96,7 +96,8 @@ def _figures(group: Sequence[Result]) -> Iterator[list[Column]]:
     for metric in SHOWN.get(group[0].bench) or dict.fromkeys(metric for row in rows for metric in row):
         records = [row.get(metric, {}) for row in rows]
         columns = [Column(tables.heading(metric), [_number(record.get('value')) for record in records])]
-        if peer := next((record['peer'] for record in records if 'peer' in record), None):
+        peer = next((record['peer'] for record in records if 'peer' in record), None)
+        if peer:
             columns.append(Column(_word_for(peer), [_number(record.get('peer_value')) for record in records]))
             if not has_ratio:
                 columns.append(Column('ratio', [tables.ratio(r) if r.get('peer_value') else '' for r in records]))

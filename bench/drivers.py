@@ -149,13 +149,15 @@ class EtcdDriver:
             self._watch = self._client.stream('Watch/Watch')
             self._watch.call.on_message = self._watched
         self._watchers.append(on_events)
-        self._created.append(created := asyncio.get_running_loop().create_future())
+        created = asyncio.get_running_loop().create_future()
+        self._created.append(created)
         self._watch.send(create_request={'key': key})
         await created
 
     def _watched(self, message: bytes) -> None:
         reply = pb.WatchResponse.FromString(message)
-        if events := reply.events:
+        events = reply.events
+        if events:
             self._watchers[reply.watch_id](events)
         elif reply.created:
             self._created.popleft().set_result(None)

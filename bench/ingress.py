@@ -205,7 +205,8 @@ def run(settings: Settings) -> None:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         seconds = max(1, round(settings.seconds))
         (folder / 'pair.pem').write_bytes(b''.join(certificates.self_signed(HOST, [HOST])))
-        (script := folder / 'report.lua').write_text(REPORT)
+        script = folder / 'report.lua'
+        script.write_text(REPORT)
         for name, text in SCRIPTS.items():
             script.with_stem(name).write_text(f'{text}; {REPORT}')
         os.sched_setaffinity(0, PROXY_CORE)  # children inherit it

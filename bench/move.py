@@ -20,7 +20,8 @@ OBJECT_KB = 2
 
 
 def run(settings: Settings) -> None:
-    if not (found := etcds()):
+    found = etcds()
+    if not found:
         print('bench move: skipped: there is no etcd here', file=sys.stderr)
         return
     objects = 10 if settings.smoke else OBJECTS

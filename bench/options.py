@@ -48,7 +48,8 @@ def parse() -> argparse.Namespace:
         args.writers = shapes.SHORT_WRITERS
     if args.value_bytes is None:
         args.value_bytes = shapes.VALUE_BYTES
-    if mistake := _mistake(args) or _mistake_of_watch(args):
+    mistake = _mistake(args) or _mistake_of_watch(args)
+    if mistake:
         parser.error(mistake)
     return args
 

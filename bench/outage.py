@@ -42,5 +42,6 @@ def run(settings: Settings) -> None:
                 with failed(cluster, victim, fault):
                     writer.progress()
                     cases[fault].add(**{f'{role}_s': writer.longest_gap_s})
-        if lost := set().union(*map(writer.lost, servers)):
+        lost = set().union(*map(writer.lost, servers))
+        if lost:
             raise BenchError(f'acknowledged writes are lost: {sorted(lost)}')

@@ -102,7 +102,8 @@ def _repeated(argv: Sequence[str], runs: int, metrics: set[str], run: Run) -> li
 def machine() -> dict[str, str]:
     processor = platform.machine()
     with contextlib.suppress(FileNotFoundError):
-        if named := re.search(r'model name\s*: (.+)', Path('/proc/cpuinfo').read_text()):
+        named = re.search(r'model name\s*: (.+)', Path('/proc/cpuinfo').read_text())
+        if named:
             processor = re.sub(r'\((R|TM)\)| Processor', '', named[1])
     release = '.'.join(platform.release().split('.')[:2])
     system = f'{os.cpu_count()} cores, {platform.system()} {release}, Python {platform.python_version()}'
@@ -144,7 +145,8 @@ def caption(name: str, measured: Measurement) -> str:
 def _block(name: str, measured: Measurement) -> str:
     drawn = filter(None, (tables.table(view, measured.records) for view in TABLES[name].views))
     peers = ', '.join(dict.fromkeys(r['peer'] for r in _shown(name, measured) if 'peer' in r))
-    took = f' ({minutes} min)' if (minutes := measured.about.get('minutes')) else ''
+    minutes = measured.about.get('minutes')
+    took = f' ({minutes} min)' if minutes else ''
     method = f'`python -m bench page --case {name}`{took}: {caption(name, measured)}.'
     return '\n'.join([*drawn, f'In brackets: {peers}. ' * bool(peers) + f'{method} '])
 
@@ -168,7 +170,8 @@ def _targets(results: Mapping[str, Measurement]) -> str:
     met: list[bool] = []
     for name, measured in results.items():
         for r in _shown(name, measured):
-            if verdicts := tables.verdicts(r, _goals(name)):
+            verdicts = tables.verdicts(r, _goals(name))
+            if verdicts:
                 met += verdicts.values()
                 case = r['case'] if r['bench'] == name else f'{r["bench"]}, {r["case"]}'
                 lines.append([name, case, tables.heading(r['metric']), tables.cell(r), tables.targets(r, _goals(name))])

@@ -65,7 +65,8 @@ def medians(records: Iterable[Record]) -> list[Record]:
 def _median(same: Sequence[Record]) -> Record:
     merged = same[0] | {'runs': sum(r['runs'] for r in same)}
     for side in ('', 'peer_'):
-        if values := [r[f'{side}value'] for r in same if f'{side}value' in r]:
+        values = [r[f'{side}value'] for r in same if f'{side}value' in r]
+        if values:
             merged |= {f'{side}value': statistics.median(values), f'{side}range': [min(values), max(values)]}
     return merged
 

@@ -152,9 +152,11 @@ class ApiConfig(Config):
         return None
 
     def _check_provider(self) -> None:
-        if bad := [c for c in self.oidc_required_claim if '=' not in c or c.startswith('=')]:
+        bad = [c for c in self.oidc_required_claim if '=' not in c or c.startswith('=')]
+        if bad:
             raise ValueError(f'oidc-required-claim: {", ".join(bad)}: claim=value expected')
-        if bad := [a for a in self.oidc_signing_algs if a not in OIDC_ALGORITHMS]:
+        bad = [a for a in self.oidc_signing_algs if a not in OIDC_ALGORITHMS]
+        if bad:
             raise ValueError(f'oidc-signing-algs: {", ".join(bad)}: one of {", ".join(OIDC_ALGORITHMS)} expected')
         if self.oidc_issuer_url and not self.oidc_issuer_url.startswith('https://'):
             raise ValueError('oidc-issuer-url must be an https URL')

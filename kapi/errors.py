@@ -200,7 +200,8 @@ class InvalidObject(ApiError):
 class TooManyRequests(ApiError):
     def __init__(self, message: str, *, retry_after_s: int = 1, causes: Iterable[Mapping[str, str]] = ()) -> None:
         details: Obj = {'retryAfterSeconds': retry_after_s} if retry_after_s else {}
-        if listed := list(causes):
+        listed = list(causes)
+        if listed:
             details['causes'] = listed
         headers = {'Retry-After': str(retry_after_s)} if retry_after_s else None
         super().__init__(message, details=details, headers=headers)

@@ -61,7 +61,8 @@ def parse_target(target: str) -> tuple[str, dict[str, list[str]]]:
         path = unquote(path)
     if not query:
         return path, {}
-    if (count := query.count('&') + 1) > QUERY_FIELDS_MAX:
+    count = query.count('&') + 1
+    if count > QUERY_FIELDS_MAX:
         raise ValueError(f'too many query parameters: {count}, the limit is {QUERY_FIELDS_MAX}')
     return path, parse_qs(query, keep_blank_values=True)
 

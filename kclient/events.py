@@ -357,7 +357,8 @@ class EventRecorder:
                 async with asyncio.timeout(FLUSH_S):
                     await self._send_waiting()
         finally:
-            if lost := len(self._queue) + sum(map(len, self._objects)) + sum(map(len, self._interrupted)):
+            lost = len(self._queue) + sum(map(len, self._objects)) + sum(map(len, self._interrupted))
+            if lost:
                 self.dropped += lost
                 log.warning('events lost at the end', count=lost)
 
@@ -398,7 +399,8 @@ class EventRecorder:
         writes: dict[str, _Write] = {}
         for fact in facts:
             suffix = self._env.new_uid().replace('-', '')[:16]
-            if (taken := self._correlator.take(fact, self._env.clock.monotonic(), suffix)) is None:
+            taken = self._correlator.take(fact, self._env.clock.monotonic(), suffix)
+            if taken is None:
                 self.dropped += 1
                 continue
             name, event, count = taken

@@ -231,7 +231,8 @@ class Informer:
             self.seen_revision = max(self.seen_revision, int(revision))
 
     def _put(self, key: str, obj: Obj) -> None:
-        if (known := self.store.get(key)) is not None:
+        known = self.store.get(key)
+        if known is not None:
             before = known['metadata']
             after = obj['metadata']
             if before.get('resourceVersion') == after.get('resourceVersion'):

@@ -116,7 +116,8 @@ class HttpTransport:
         if self._closed:
             raise Unavailable(failure(503, 'ServiceUnavailable', 'the client is closed'))
         server = self.server
-        if (route := self._routes.get((lane, server))) is None:
+        route = self._routes.get((lane, server))
+        if route is None:
             config = self.config
             route = self._routes[lane, server] = Route(
                 self._session(lane),

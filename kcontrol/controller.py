@@ -298,7 +298,8 @@ def controller_keys(kind: Resource) -> Keys:
         for obj in (old, new):
             if obj is None:
                 continue
-            if (ref := controller_of(obj)) is None:
+            ref = controller_of(obj)
+            if ref is None:
                 if obj is new and not deleting(obj):
                     found.update(dict.fromkeys(_adopters(c, kind, obj)))
             elif ref.get('kind') == kind.kind and ref.get('apiVersion') == kind.api_version:

@@ -18,7 +18,8 @@ F = TypeVar('F', bound=Follower)
 
 def derived(c: Ctx, r: Resource, kind: type[F]) -> F:
     """The controller's one instance of `kind`, which has heard of every cached object of `r`."""
-    if (name := kind.__qualname__) not in c.state:
+    name = kind.__qualname__
+    if name not in c.state:
         c.state[name] = follower = kind()
         c.informer(r).on_change(follower.changed)
     return cast('F', c.state[name])

@@ -35,7 +35,8 @@ class FreeVolumes:
 
     def put(self, name: str, volume: Obj | None) -> None:
         """Replace the volume of this name. None removes it, and so does one that is not free."""
-        if (old := self._volumes.pop(name, None)) is not None:
+        old = self._volumes.pop(name, None)
+        if old is not None:
             self._remove(old)
         if volume is not None and is_free(volume) and not deleting(volume):
             self._volumes[name] = volume
@@ -116,7 +117,8 @@ def _places(volume: Obj) -> Iterator[_Tag]:
     for term in terms:
         fields = (rule for rule in term.get('matchFields') or () if rule['key'] == _NAME)
         rules = [rule for rule in (*fields, *(term.get('matchExpressions') or ())) if rule['operator'] == 'In']
-        if narrowest := min(rules, key=lambda rule: rule['key'] not in _NODE_KEYS, default=None):
+        narrowest = min(rules, key=lambda rule: rule['key'] not in _NODE_KEYS, default=None)
+        if narrowest:
             yield from (('node', narrowest['key'], value) for value in narrowest.get('values') or ())
         else:
             yield _ANYWHERE

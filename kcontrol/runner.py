@@ -207,7 +207,8 @@ async def _reconcile(declared: Controller, ctx: Ctx, key: str) -> Result | None:
         return await declared.reconcile(ctx, key)
     templates = ctx.templates
     await templates.known.wait()
-    if (obj := ctx.get(declared.primary, key)) and templates.has(obj):
+    obj = ctx.get(declared.primary, key)
+    if obj and templates.has(obj):
         return None
     templates.in_work.add((declared.primary, key))
     try:
@@ -291,7 +292,8 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
         primary = resource == declared.primary
 
         def changed(old: Obj | None, new: Obj | None) -> None:
-            if found := keys(ctx, old, new):
+            found = keys(ctx, old, new)
+            if found:
                 for key in sorted(found):  # a set has another order in each process
                     triggers.add(key, trigger_of(resource, old, new, primary=primary))
                     ctx.queue.add(key)

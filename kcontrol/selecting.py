@@ -17,7 +17,8 @@ SelectorOf = Callable[[Obj], LabelSelector]
 
 def selected(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> list[Obj]:
     """The cached objects that a selector matches. `namespace` is empty for a cluster-scoped resource."""
-    if terms := _terms(namespace, selector.needs):
+    terms = _terms(namespace, selector.needs)
+    if terms:
         store = c.informers.get(r, indexers={LABEL_INDEX: _by_label}).store
         candidates = store.by_index(LABEL_INDEX, min(terms, key=partial(store.count, LABEL_INDEX)))
     else:
@@ -63,7 +64,8 @@ class Selectors:
 def selecting(c: Ctx, r: Resource, selector_of: SelectorOf, *objects: Obj | None) -> Iterable[str]:
     """Keys of the objects of `r` that select one of `objects` in their namespace. A key may repeat."""
     indexes: dict[Resource, Selectors] = c.state.setdefault('selectors', {})
-    if (index := indexes.get(r)) is None:
+    index = indexes.get(r)
+    if index is None:
         made = index = indexes[r] = Selectors()
         c.informer(r).on_change(lambda old, new: made.put(key_of(new or old or {}), selector_of(new) if new else None))
     return index.selecting(objects) if index else ()

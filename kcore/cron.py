@@ -62,7 +62,8 @@ def parse(text: str, zone: tzinfo = UTC) -> Schedule:
         raise ValueError('empty spec string')
     if len(text) > CHARS_MAX:
         raise ValueError(f'the schedule has {len(text)} characters, the limit is {CHARS_MAX}')
-    if (prefix := _ZONE.fullmatch(text)) is not None:
+    prefix = _ZONE.fullmatch(text)
+    if prefix is not None:
         zone = load_zone(prefix[1])
         text = prefix[2].strip()
     if text.startswith('@every '):

@@ -170,7 +170,8 @@ def load_all(text: bytes | str) -> Iterator[Any]:
 
     Raises one of ERRORS.
     """
-    if (documents := _json(text, _JSON)) is not None:
+    documents = _json(text, _JSON)
+    if documents is not None:
         yield from documents
         return
     for document in _documents(yamltree.Reader(value_of), text):
@@ -220,7 +221,8 @@ def complaint(error: Exception, source: object) -> str:
 
 def _json_number(text: str) -> int | float:
     """A number as it is after a round trip through Go, which writes 80.0 as 80."""
-    if (value := number(text)) is None:
+    value = number(text)
+    if value is None:
         raise ValueError(f'{text[:100]} is no number')
     return value
 

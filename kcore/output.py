@@ -45,7 +45,8 @@ def outlive_readers() -> None:
 
 def require_reader() -> None:
     """Let the first failed write to standard output raise `Lost`. This is for a program whose only work is to print."""
-    if file := _file_of(sys.stdout):
+    file = _file_of(sys.stdout)
+    if file:
         file.raises = True
 
 

@@ -42,6 +42,7 @@ class Finder:
 
     def exec_module(self, module: ModuleType) -> None:
         """Replace the module by the moved one. An import returns what `sys.modules` holds after this call."""
-        if new := self._moved[module.__name__]:
+        new = self._moved[module.__name__]
+        if new:
             __import__(new)
             sys.modules[module.__name__] = sys.modules[new]

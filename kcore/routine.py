@@ -59,7 +59,8 @@ class Timer:
 
 def note_change() -> None:
     """Report a change that no write to the API shows."""
-    if (activity := ACTIVITY.get()) is not None:
+    activity = ACTIVITY.get()
+    if activity is not None:
         activity.note_change()
 
 

@@ -73,7 +73,8 @@ class Writer:
         while True:
             warning = await self._warnings.get()
             self._warnings.done(warning)
-            if obj := self._plan.warnings.get(warning):
+            obj = self._plan.warnings.get(warning)
+            if obj:
                 self._events.event(obj, 'Warning', *warning[1:])
                 self._reported[warning] = obj
                 self._warnings.add_after(warning, REMIND_S)

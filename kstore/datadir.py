@@ -74,7 +74,8 @@ def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
     path = data_dir / OWNER
     text = disk.read(path) if disk.exists(path) else b''
     owner = ANYONE
-    if (found := _OWNER.fullmatch(text)) and zlib.crc32(found[1]) == int(found[4], 16):
+    found = _OWNER.fullmatch(text)
+    if found and zlib.crc32(found[1]) == int(found[4], 16):
         owner = int(found[2])
         if int(found[3]) > VERSION:
             raise Refused(f'a newer release wrote {data_dir}: it has format {int(found[3])}, this one reads {VERSION}')

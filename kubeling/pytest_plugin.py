@@ -183,9 +183,11 @@ def shared_cluster(
 def _entered(request: pytest.FixtureRequest, runner: Any, options: dict[str, Any], release: str) -> Iterator[Any]:
     if release and 'snapshot' not in options:
         options = {'kubernetes': release, **options}
-    if (pods := request.config.getoption('kubeling_pods')) and not options.keys() & {'time', 'snapshot'}:
+    pods = request.config.getoption('kubeling_pods')
+    if pods and not options.keys() & {'time', 'snapshot'}:
         options = {'pods': pods, **options}
-    if (network := request.config.getoption('kubeling_pod_network')) and 'snapshot' not in options:
+    network = request.config.getoption('kubeling_pod_network')
+    if network and 'snapshot' not in options:
         options = {'pod_network': network, **options}
     if not options.keys() & {'from_file', 'snapshot'}:
         options = {**_file(request.config), **options}
@@ -268,7 +270,8 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
     if runner is None:
         return (yield)
     with pytest.MonkeyPatch.context() as patch:
-        if test := pyfuncitem.stash.get(_TEST, None):
+        test = pyfuncitem.stash.get(_TEST, None)
+        if test:
             patch.setattr(pyfuncitem, 'obj', lambda **arguments: runner.run(test(**arguments)))
         result = yield
 
@@ -334,11 +337,13 @@ def pytest_runtest_makereport(
             title = f'{title}, start {start}'
             words = [*words, f'--kubeling-start={start}']
         for name in ('pods', 'pod-network', 'from'):
-            if value := item.config.getoption(f'--kubeling-{name}'):
+            value = item.config.getoption(f'--kubeling-{name}')
+            if value:
                 words.append(f'--kubeling-{name}={value}')
         if item.config.getoption('kubeling_trust'):
             words.append('--kubeling-trust')
-        if chosen := item.config.getoption('kubeling_kubernetes'):
+        chosen = item.config.getoption('kubeling_kubernetes')
+        if chosen:
             words.append(f'--kubeling-kubernetes={",".join(chosen)}')
         add = getattr(report.longrepr, 'addsection', lambda *section: report.sections.append(section))
         add(title, f'replay: {shlex.join(words)}')

@@ -83,7 +83,8 @@ class Throwaway:
         if outcome != 'ready':
             raise ClusterError(detail or 'the cluster ended during its start.')
         own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder)}
-        if (layout := Layout.load(self._folder, self._env)) and layout.registry:
+        layout = Layout.load(self._folder, self._env)
+        if layout and layout.registry:
             own['KUBELING_REGISTRY'] = layout.registry_host
         return environment.variables(Path(detail)) | own
 

@@ -118,7 +118,8 @@ def check(client: Client, found: Sequence[Manifest], refused: Callable[[str, str
     rest = [m for m in found if kind_of(m) not in CREATED]
     for batch, dry_run in ((first, False), (rest, True)):
         for manifest in batch:
-            if why := client.refusal(manifest.obj, dry_run=dry_run):
+            why = client.refusal(manifest.obj, dry_run=dry_run)
+            if why:
                 refused(manifest.source, f'{manifest.obj["kind"]} {manifest.name}: {why}')
         settle(client)
 

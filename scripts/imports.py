@@ -59,7 +59,8 @@ def room_of(module: str, folder: str) -> str:
 def room_graph(graph: Graph, folder: str) -> Graph:
     rooms: dict[str, set[str]] = {}
     for module, targets in graph.items():
-        if room := room_of(module, folder):
+        room = room_of(module, folder)
+        if room:
             rooms.setdefault(room, set()).update({room_of(target, folder) for target in targets} - {room, ''})
     return rooms
 

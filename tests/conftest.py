@@ -68,7 +68,8 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     factory = getattr(session.config, '_tmp_path_factory', None)
     if hasattr(session.config, 'workerinput') or factory is None or factory._basetemp is None:
         return
-    if found := leaks(factory.getbasetemp()):
+    found = leaks(factory.getbasetemp())
+    if found:
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
         reporter = session.config.pluginmanager.get_plugin('terminalreporter')
         reporter.write_line('')

@@ -76,7 +76,8 @@ def _groups(settings: Settings, *, ours: bool) -> list[list[Group]]:
 def _wanted(settings: Settings, side: Side) -> Iterator[list[Group]]:
     """The lists of `_groups`, with those groups that have a wanted case."""
     for groups in _groups(settings, ours=side not in settings.peers):
-        if wanted := [g for g in groups if any(settings.wants('api', f'kstore/{case}') for case in g.cases)]:
+        wanted = [g for g in groups if any(settings.wants('api', f'kstore/{case}') for case in g.cases)]
+        if wanted:
             yield wanted
 
 

@@ -83,7 +83,8 @@ def _sides(settings: Settings) -> dict[str, Start]:
         upstream = planes.Upstream.find(settings.programs)
         return {OURS: lambda: planes.kubeling(upstream.gates), upstream.name: upstream.start}
     sides: dict[str, Start] = {OURS: lambda: planes.kubeling(DEFAULT)}
-    if other := settings.against:
+    other = settings.against
+    if other:
         sides[str(other)] = lambda: planes.kubeling(DEFAULT, other.resolve())
     return sides
 
@@ -119,9 +120,11 @@ def run(settings: Settings) -> None:
     except (SetupError, WrongAnswer, OSError, HTTPException) as error:
         raise CannotRun(f'{side}: {error}' if side else str(error)) from error
     for row, (_, kind) in ROWS.items():
-        if len(wires := [found[case] for case in cases if case.startswith(f'{row}/')]) > 1:
+        wires = [found[case] for case in cases if case.startswith(f'{row}/')]
+        if len(wires) > 1:
             found[row] = {side: best([wire[side] for wire in wires]) for side in sides}
-            if as_client_go := found.get(f'{row}/{WIRES[kind][-1].name}'):
+            as_client_go = found.get(f'{row}/{WIRES[kind][-1].name}')
+            if as_client_go:
                 for side, figures in found[row].items():
                     figures.values['client_go_per_s'] = as_client_go[side].values['ops_per_s']
     _emit(found)

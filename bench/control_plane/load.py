@@ -89,7 +89,8 @@ class Session:
     def until(self, is_done: Callable[[], bool]) -> None:
         """Pass what arrives to the connections."""
         while not is_done():
-            if not (ready := self._poll.poll(PATIENCE_S)):
+            ready = self._poll.poll(PATIENCE_S)
+            if not ready:
                 raise WrongAnswer(f'an answer or an event is missing after {PATIENCE_S:.0f} s')
             for number, _ in ready:
                 sock, connection = self._opened[number]

@@ -123,7 +123,8 @@ class Upstream:
         def version(name: str) -> str:
             command = [sides.program(name, folder), '--version']
             printed = subprocess.run(command, capture_output=True, text=True, check=False).stdout
-            if found := re.search(r'\d+\.\d+\.\d+', printed):
+            found = re.search(r'\d+\.\d+\.\d+', printed)
+            if found:
                 return found[0]
             raise sides.SetupError(f'{name} names no version: {printed!r}')
 

@@ -137,7 +137,8 @@ class Compressor:
     def encode(self, fields: Iterable[Field]) -> bytes:
         parts = []
         for field in fields:
-            if number := self._numbers.get(field):
+            number = self._numbers.get(field)
+            if number:
                 parts.append(_INDEXED[len(_STATIC) + 1 + self._added - number])
             elif number := _STATIC.get(field):
                 parts.append(_INDEXED[number])

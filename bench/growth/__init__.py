@@ -43,6 +43,7 @@ def _compare(case: Case, *, smoke: bool) -> None:
         emit('growth', f'{case.name}/{size}', figures)
     growth = Figures()
     for name in small.values:
-        if before := small.median(name):
+        before = small.median(name)
+        if before:
             growth.add(**{name: large.median(name) / before / TIMES})
     emit('growth', f'{case.name}/growth', growth)

@@ -44,7 +44,8 @@ def run(settings: Settings) -> None:
             progress.step('start')
             asyncio.run(start.measure(lab))
             peers.start(lab)
-        if parts := {name: part for name, part in (('traffic', traffic), ('pods', pods)) if lab.wants(name)}:
+        parts = {name: part for name, part in (('traffic', traffic), ('pods', pods)) if lab.wants(name)}
+        if parts:
             with cluster(*FLAGS, KNODE_PODS='250') as data:
                 for name, part in parts.items():
                     progress.step(name)

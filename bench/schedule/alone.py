@@ -98,7 +98,8 @@ def measure(workload: Workload, nodes: int, seconds: float) -> dict[str, float]:
         if now() >= due:
             world.disturb()
             due += workload.interval_s
-        world.schedule(batch := pods[done : done + BATCH])
+        batch = pods[done : done + BATCH]
+        world.schedule(batch)
         done += len(batch)
     figures = {'pods_per_s': done / (now() - began), 'cpu_us': (time.process_time() - cpu) / done * 1e6}
     assert world.bound >= set(map(uid_of, pods[:done])), 'a pod was not bound'

@@ -99,7 +99,8 @@ class _Variables(Mapping[str, Any]):
                 self._results[name] = self._budget.evaluate(self._texts[name], {**self._names, 'variables': self})
             except EvalError as e:
                 self._results[name] = EvalError(f'composited variable "{name}" fails to evaluate: {e}')
-        if isinstance(result := self._results[name], EvalError):
+        result = self._results[name]
+        if isinstance(result, EvalError):
             raise result
         return result
 

@@ -159,7 +159,8 @@ class Chain:
         if steps is None:
             steps = self._known.keep(key, [])
             for plugin in self._plugins:
-                if (concern := plugin.concerns(phase, a)) != 'never':
+                concern = plugin.concerns(phase, a)
+                if concern != 'never':
                     steps.append((plugin, None if concern == 'always' else plugin.configuration))
         return steps
 

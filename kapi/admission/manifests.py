@@ -108,7 +108,8 @@ class Manifests:
             except _BAD as e:
                 raise ValueError(f'{path}: {e}') from None
         for name, binding in found.get(f'{plugin}Binding', {}).items():
-            if (policy := spec_of(binding)['policyName']) not in found[plugin]:
+            policy = spec_of(binding)['policyName']
+            if policy not in found[plugin]:
                 raise ValueError(f'binding "{name}" names the policy "{policy}", which is not in {directory}')
         self.objects |= {kind: dict(sorted(objects.items())) for kind, objects in found.items()}
 
@@ -132,7 +133,8 @@ class Manifests:
 def _directory(plugin: str, settings: Any) -> Path:
     match settings:
         case {'staticManifestsDir': str(directory), **rest} if Path(directory).is_absolute():
-            if others := [key for key, value in rest.items() if value and key not in {'apiVersion', 'kind'}]:
+            others = [key for key, value in rest.items() if value and key not in {'apiVersion', 'kind'}]
+            if others:
                 raise ValueError(f'{plugin}: {others[0]} is not supported')
             return Path(directory)
     raise ValueError(f'{plugin}: staticManifestsDir must be an absolute path')

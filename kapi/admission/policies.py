@@ -118,7 +118,8 @@ class Policies:
             return
         prefix = key_prefix(found.storage or found.resource)
         if found.resource.namespaced:
-            if not (namespace := ref.get('namespace') or a.namespace):
+            namespace = ref.get('namespace') or a.namespace
+            if not namespace:
                 raise _misbound(
                     'cannot use namespaced paramRef in policy binding that matches cluster-scoped resources'
                 )

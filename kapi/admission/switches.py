@@ -53,10 +53,12 @@ class Switches:
         """The enabled ones of `plugins`. Raises BadSetting for a name that is unknown, or in both lists."""
         names = {p.name for p in plugins} - OWN - LATER.keys() | {n for n, rule in LATER.items() if gates.is_open(rule)}
         for flag, given in (('enable', self.on), ('disable', self.off)):
-            if unknown := [n for n in given if n not in names]:
+            unknown = [n for n in given if n not in names]
+            if unknown:
                 known = ', '.join(sorted(names))
                 raise BadSetting(f'--{flag}-admission-plugins: {", ".join(unknown)} is unknown; there are {known}')
-        if both := set(self.on) & set(self.off):
+        both = set(self.on) & set(self.off)
+        if both:
             raise BadSetting(f'--enable-admission-plugins and --disable-admission-plugins both name {", ".join(both)}')
         off = (OFF - set(self.on)) | set(self.off)
         if self.machine_programs == 'allow':

@@ -91,7 +91,8 @@ class TypeChecking:
         judged = _type_of(self._node(resource), f'{resource.kind}Type')
         variables: dict[str, Type] = {}
         names = {**ALWAYS, **AUTHORIZER, 'object': judged, 'oldObject': judged, 'variables': variables_type(variables)}
-        if kind := spec.get('paramKind'):
+        kind = spec.get('paramKind')
+        if kind:
             group, _, version = str(kind.get('apiVersion')).rpartition('/')
             names['params'] = _type_of(self._node(Resource(group, version, '', str(kind.get('kind')))), 'paramsType')
         for variable in spec.get('variables') or ():

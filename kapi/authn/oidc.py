@@ -143,14 +143,16 @@ class _Issuer:
 
     async def signed_claims(self, token: str, head: Obj) -> Obj:
         """The claims of a token, after checking only its signature. Raises BadToken."""
-        if (claims := self._decode(token, head)) is not None:
+        claims = self._decode(token, head)
+        if claims is not None:
             return claims
         async with self._lock:
             now = self._clock.monotonic()
             if self._fetched is None or now - self._fetched >= REFRESH_S:
                 self._fetched = now
                 await self._fetch()
-        if (claims := self._decode(token, head)) is None:
+        claims = self._decode(token, head)
+        if claims is None:
             raise BadToken('oidc: the token was signed with an unknown key')
         return claims
 

@@ -73,7 +73,8 @@ class Remote:
         credentials = self._current()
         data = orjson.dumps(body) if body is not None else None
         headers = {'Content-Type': 'application/json'} if data is not None else {}
-        if authorization := f'Bearer {token}' if token else credentials.authorization:
+        authorization = f'Bearer {token}' if token else credentials.authorization
+        if authorization:
             headers['Authorization'] = authorization
         request = self._pool.request(
             method,
@@ -125,7 +126,8 @@ _context = lru_cache(8)(foreign_client)
 
 def _credentials(settings: Obj, directory: Path, env: Env) -> Credentials:
     def content(field: str) -> bytes:
-        if inline := settings.get(f'{field}-data'):
+        inline = settings.get(f'{field}-data')
+        if inline:
             return base64.b64decode(inline)
         return env.disk.read(directory / settings[field]) if settings.get(field) else b''
 
@@ -133,7 +135,8 @@ def _credentials(settings: Obj, directory: Path, env: Env) -> Credentials:
     insecure = bool(settings.get('insecure-skip-tls-verify'))
     tls = _context(content('certificate-authority').decode(), pair=pair if pair[0] else None, insecure=insecure)
     authorization = ''
-    if token := content('tokenFile').decode().strip() or settings.get('token'):
+    token = content('tokenFile').decode().strip() or settings.get('token')
+    if token:
         authorization = f'Bearer {token}'
     elif settings.get('username'):
         login = f'{settings["username"]}:{settings.get("password") or ""}'

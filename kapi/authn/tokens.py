@@ -145,14 +145,16 @@ class Tokens:
             if len(self._verified) >= VERIFIED_MAX:
                 self._verified.pop(next(iter(self._verified)))
             self._verified[token] = claims
-        if (listed := claims.audiences) is None:
+        listed = claims.audiences
+        if listed is None:
             return claims, tuple(audiences)
         now = self.env.clock.wall().timestamp()
         if now >= claims.expires:
             raise BadToken('service account token has expired')
         if now + LEEWAY_S < claims.begins:
             raise BadToken('service account token is not valid yet')
-        if not (shared := tuple(filter(listed.__contains__, audiences))):
+        shared = tuple(filter(listed.__contains__, audiences))
+        if not shared:
             raise BadToken(f'token audiences {listed} is invalid for the target audiences {list(audiences)}')
         return claims, shared
 

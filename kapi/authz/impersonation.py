@@ -86,7 +86,8 @@ async def _constrained(authz: Union, mode: str, wanted: User, asked: Sequence[At
 
 def _identity(base: Attributes, wanted: User) -> list[Attributes]:
     """One question for each part of the identity."""
-    if account := _account(wanted.name):
+    account = _account(wanted.name)
+    if account:
         found = [base._replace(resource='serviceaccounts', namespace=account[0], name=account[1])]
     else:
         found = [base._replace(resource='users', name=wanted.name)]
@@ -107,7 +108,8 @@ def _check_parts(base: Attributes, wanted: User) -> None:
     for key, values in wanted.extra.items():
         domain, _, path = key.partition('/')
         what = 'an invalid key' if names.dns_subdomain(domain) or not path else ''
-        if what := what or ('the empty string value' if '' in values else ''):
+        what = what or ('the empty string value' if '' in values else '')
+        if what:
             raise forbidden(base._replace(resource='userextras'), f'impersonating {what} in extra is not allowed')
 
 

@@ -133,9 +133,11 @@ def references(pod: Obj) -> Iterator[Ref]:
         status = status_of(pod)
         claims = [*(spec.get('resourceClaims') or ()), *(status.get('resourceClaimStatuses') or ())]
         for claim in (*claims, status.get('extendedResourceClaimStatus') or {}):
-            if name := claim.get('resourceClaimName'):
+            name = claim.get('resourceClaimName')
+            if name:
                 yield node, 'resourceclaims', namespace, name
-    if account := spec.get('serviceAccountName'):
+    account = spec.get('serviceAccountName')
+    if account:
         yield node, 'serviceaccounts', namespace, account
 
 

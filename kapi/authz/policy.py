@@ -59,7 +59,8 @@ def _rule(row: Obj, gates: Gates) -> Obj:
 
 def _words(words: list[str], gates: Gates) -> Iterator[str]:
     for word in words:
-        if not (found := _CONDITIONAL.fullmatch(word)):
+        found = _CONDITIONAL.fullmatch(word)
+        if not found:
             yield word
         elif _holds({found[2]: found[3]}, gates):
             yield found[1]

@@ -247,6 +247,7 @@ def uncovered(wanted: Sequence[Rule], held: Sequence[Rule]) -> Iterator[Rule]:
             if not any(_has(r.verbs, verb) and _path_matches(r.paths, path) for r in of_paths):
                 yield Rule((verb,), paths=(path,))
         for verb, group, resource in product(rule.verbs, rule.groups, rule.resources):
-            if (names := names_held(verb, group, resource)) is not None:
+            names = names_held(verb, group, resource)
+            if names is not None:
                 missing = [(name,) for name in rule.names if name not in names] if rule.names else [()]
                 yield from (Rule((verb,), (group,), (resource,), name) for name in missing)

@@ -23,12 +23,14 @@ def complete(stored: Obj, wanted: Obj) -> None:
     if wanted.get('rules') != stored.get('rules'):
         held = [rule_of(r) for r in stored.get('rules') or ()]
         _add(stored, 'rules', [r for r in wanted.get('rules', ()) if any(uncovered([rule_of(r)], held))])
-    if aggregation := wanted.get('aggregationRule'):
+    aggregation = wanted.get('aggregationRule')
+    if aggregation:
         _add(stored.setdefault('aggregationRule', {}), 'clusterRoleSelectors', aggregation['clusterRoleSelectors'])
     _add(stored, 'subjects', wanted.get('subjects', []))
 
 
 def _add(obj: Obj, field: str, items: list[Obj]) -> None:
     present = obj.get(field) or []
-    if missing := [item for item in items if item not in present]:
+    missing = [item for item in items if item not in present]
+    if missing:
         obj[field] = [*present, *missing]

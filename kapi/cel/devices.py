@@ -65,7 +65,8 @@ def selector_problem(expression: str, gates: Gates, *, stored: bool = False) -> 
         return Problem('invalid', f'compilation failed: {e}')
     if tree.type not in {BOOL, DYN}:
         return Problem('invalid', f'must evaluate to bool or the unknown type, not {tree.type}')
-    if why := instantiation_error(tree):
+    why = instantiation_error(tree)
+    if why:
         return Problem('invalid', f'program {why}')
     if estimate(tree, _SIZES, rule=False) > CALL_COST_MAX:
         return Problem('forbidden', 'too complex, exceeds cost limit')

@@ -62,7 +62,8 @@ def check_schema(
         return sorted(walk.structure, key=lambda e: (e.field, e.message)) + errors
     rules = Compilation(stored, gates)
     compiled = [error for place in walk.ruled for error in rules.check(place)]
-    if defaults := [error for place in walk.defaults for error in _default(*place, rules, gates)]:
+    defaults = [error for place in walk.defaults for error in _default(*place, rules, gates)]
+    if defaults:
         return defaults + errors
     return [*errors, *compiled, *rules.total(at)]
 
@@ -100,12 +101,14 @@ class _Walk:
             self.ruled.append(Ruled(at, props[RULES_WORD], decl, context.times, context.uncorrelatable))
 
     def _below(self, props: Props, at: str, depth: int, context: _Context, decl: Decl | None) -> None:
-        if isinstance(values := props.get('additionalProperties'), dict):
+        values = props.get('additionalProperties')
+        if isinstance(values, dict):
             why = 'inside additionalProperties applying to object metadata' if context.in_metadata else ''
             times = _times(context.times, props.get('maxProperties'))
             inner = replace(context, times=times, in_map=True, no_defaults=why)
             self.visit(values, f'{at}.additionalProperties', FIELD, inner, decl, depth=depth)
-        if isinstance(items := props.get('items'), dict):
+        items = props.get('items')
+        if isinstance(items, dict):
             lost = context.uncorrelatable or ('' if props.get(LIST_TYPE) == 'map' else at)
             inner = replace(context, times=_times(context.times, props.get('maxItems')), uncorrelatable=lost)
             self.visit(items, f'{at}.items', ITEM, inner, decl, depth=depth)
@@ -158,7 +161,8 @@ def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates
     meta = definitions(gates).object_meta
     if not in_metadata and any(unknown(meta, props, value, '')):
         yield invalid(at, value, 'must not have unknown fields')
-    if found := list(check_embedded(gates, props, value, MISSING, at)) or Judge(at, gates).errors(props, value):
+    found = list(check_embedded(gates, props, value, MISSING, at)) or Judge(at, gates).errors(props, value)
+    if found:
         yield from found
     elif failure := rules.failures.get(at.removesuffix('.default')):
         yield invalid(at, props.get('type', ''), f'rule compile error: {failure}')

@@ -55,7 +55,8 @@ def _resource(gates: Gates, obj: Obj) -> Iterator[Invalid]:
         elif text.count('/') > 1:
             yield invalid(key, text, f'unexpected GroupVersion string: {text}')
     if obj.get('metadata') is not None:
-        if why := definitions(gates).object_meta.inspect(obj['metadata']).type_error:
+        why = definitions(gates).object_meta.inspect(obj['metadata']).type_error
+        if why:
             yield invalid('metadata', obj['metadata'], why)
         else:
             yield from validate_embedded(obj['metadata'], gates)

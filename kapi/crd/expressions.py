@@ -143,7 +143,8 @@ class Compilation:
             raise CompileError(f'{prefix}compilation failed: {e}') from None
         if tree.type != wanted and not (tree.type == DYN and source in self._stored):
             raise CompileError(f'{prefix or "cel expression "}must evaluate to a {wanted}')
-        if why := instantiation_error(tree):
+        why = instantiation_error(tree)
+        if why:
             raise CompileError(f'{prefix or "program "}{why}')
         return estimate(tree, decl)
 

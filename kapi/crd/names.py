@@ -74,7 +74,8 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -
 
 def has_bad_bundle(crd: Obj) -> bool:
     """Whether its conversion webhook has a `caBundle` without a certificate, such as a placeholder."""
-    if not (bundle := get_path(crd, 'spec.conversion.webhook.clientConfig.caBundle')):
+    bundle = get_path(crd, 'spec.conversion.webhook.clientConfig.caBundle')
+    if not bundle:
         return False
     try:
         x509.load_pem_x509_certificates(base64.b64decode(bundle))

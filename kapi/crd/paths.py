@@ -26,7 +26,8 @@ def follow(path: str, props: Props, *, brackets: bool = True) -> tuple[str, Prop
             raise BadPath(f'expected [ or . but got: {mark}')
         if mark == '[' and not brackets:
             raise BadPath('array notation is not allowed')
-        if (name := next(tokens, None)) is None:
+        name = next(tokens, None)
+        if name is None:
             raise BadPath('unexpected end of JSON path')
         if mark == '[':
             name = _unquoted(name, next(tokens, ''))

@@ -109,7 +109,8 @@ def _compiled(props: Props) -> RuleNode | None:
         return None
     node = RuleNode(props, tuple(_compile_rule(raw, props) for raw in props.get(RULES_WORD) or ()))
     for key, below in (props.get('properties') or {}).items():
-        if (compiled := _compiled(below)) is not None:
+        compiled = _compiled(below)
+        if compiled is not None:
             node.fields[key] = compiled
     if isinstance(props.get('additionalProperties'), dict):
         node.values = _compiled(props['additionalProperties'])
@@ -170,7 +171,8 @@ class Evaluation:
             return
         if self._ratchet and old is not MISSING:
             same = _Once(partial(unchanged, node.props, new, old))
-        if rules := [rule for rule in node.rules if rule.mentions_old or not known]:
+        rules = [rule for rule in node.rules if rule.mentions_old or not known]
+        if rules:
             given = to_cel(node.props, new, self._converted)
             before = NONE if old is MISSING or old is None else Maybe(to_cel(node.props, old, self._converted))
             for rule in rules:
@@ -179,7 +181,8 @@ class Evaluation:
                     self._one(rule, names, at, node.props.get('type') or '', new, same=same)
         if isinstance(new, dict):
             for key, item in new.items():
-                if (below := node.fields.get(key) or node.values) is not None:
+                below = node.fields.get(key) or node.values
+                if below is not None:
                     previous = old.get(key, MISSING) if isinstance(old, dict) else MISSING
                     self._visit(below, item, previous, step(node.props, at, key), same)
         elif isinstance(new, list) and node.items is not None:

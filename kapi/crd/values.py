@@ -95,7 +95,8 @@ def _repeats(towards: Props, value: Any) -> bool:
         named = towards['properties']
         others = towards.get('additionalProperties')
         for key, item in value.items():
-            if (below := named.get(key, others)) and _repeats(below, item):
+            below = named.get(key, others)
+            if below and _repeats(below, item):
                 return True
     elif isinstance(value, list):
         if towards.get(LIST_TYPE) == 'map' and not all(isinstance(item, dict | None) for item in value):
@@ -111,15 +112,18 @@ def json_schema(props: Props, formats: dict[str, Callable[[str], bool]], gates: 
     built: dict[str, Any] = {word: props[word] for word in _KEPT_WORDS if word in props}
     also: list[dict[str, Any]] = [json_schema(part, formats, gates) for part in props.get('allOf') or ()]
     checks = {f'format {props.get("format")}': text_check(props, gates)}
-    if pattern := props.get('pattern'):
+    pattern = props.get('pattern')
+    if pattern:
         checks[f'pattern {pattern}'] = partial(_matches, pattern)
     formats |= {name: check for name, check in checks.items() if check}
     also += ({'format': name} for name, check in checks.items() if check)
-    if types := _types(props):
+    types = _types(props)
+    if types:
         built['type'] = [*types, 'null'] if props.get('nullable') else types
     if 'integer' in types:
         also.append({'minimum': -_EXACT_MAX, 'maximum': _EXACT_MAX})
-    if limits := number_range(props, gates):
+    limits = number_range(props, gates)
+    if limits:
         also.append({'not': {}} if any(_misfits(props, limits)) else {'minimum': limits[0], 'maximum': limits[1]})
     if props.get('enum'):
         built['enum'] = [value for value in props['enum'] if value is not None] or [{}]
@@ -257,13 +261,16 @@ class Judge:
             yield self._wrong(at, value, f'should be at least {props["minLength"]} chars long')
         elif props.get('pattern') and not _matches(props['pattern'], value):
             yield self._wrong(at, value, f"should match '{props['pattern']}'")
-        if (check := text_check(props, self._gates)) and not check(value):
+        check = text_check(props, self._gates)
+        if check and not check(value):
             yield self._mistyped(at, props['format'], value)
 
     def _number(self, props: Props, value: float, at: str) -> Iterator[Invalid]:
         """Check the bounds of a number. As upstream, they are truncated to integers for an integer."""
-        if limits := number_range(props, self._gates):
-            form = f'with format {word}' if (word := number_format(props, self._gates)) else '(default format)'
+        limits = number_range(props, self._gates)
+        if limits:
+            word = number_format(props, self._gates)
+            form = f'with format {word}' if word else '(default format)'
             for name in _misfits(props, limits, value):
                 why = f'{name} value must be of type {props["type"]} {form} in {at}'
                 yield Invalid(self._field(''), f'Invalid value: "": {why}')
@@ -296,7 +303,8 @@ class Judge:
     def _object(self, props: Props, value: dict[str, Any], old: Any, at: str) -> Iterator[Invalid]:
         yield from self._count(props, len(value), 'Properties', at)
         for key, item in value.items():
-            if (below := child(props, key)) is not None:
+            below = child(props, key)
+            if below is not None:
                 before = old.get(key, MISSING) if isinstance(old, dict) else MISSING
                 yield from self.errors(below, item, before, f'{at}.{key}' if at else key)
             elif props.get('additionalProperties') is False:

@@ -84,7 +84,8 @@ class Faults:
             sent += [event] * copies
         if delaying:
             await _delay(max(delaying, key=lambda rule: rule.delay_s))
-        if (ending := self._ending.get(watcher)) and ending.watch == 'expire':
+        ending = self._ending.get(watcher)
+        if ending and ending.watch == 'expire':
             raise Expired(f'too old resource version: {watcher.progress} (injected fault)')
         return None if ending else sent
 

@@ -51,7 +51,8 @@ class Match:
         """
         plurals = {resource.kind.lower(): resource.plural for resource in known}
         for name in self.resources:
-            if (plural := plurals.get(name.lower(), name.lower())) != name:
+            plural = plurals.get(name.lower(), name.lower())
+            if plural != name:
                 raise ValueError(f'resources are named as in RBAC: {plural!r}, not {name!r}')
 
     def __call__(self, request: Request) -> bool:
@@ -117,5 +118,6 @@ class Rule:
                 'of the watch actions, only "delay" takes a delay, and it needs one': (self.watch == 'delay')
                 != bool(self.delay_s),
             }
-        if problem := next((text for text, found in problems.items() if found), ''):
+        problem = next((text for text, found in problems.items() if found), '')
+        if problem:
             raise ValueError(problem)

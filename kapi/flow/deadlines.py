@@ -59,5 +59,6 @@ class Deadlines:
         for deadline in [d for d, when in self.due.items() if when <= now]:
             del self.due[deadline]
             deadline.task.cancel()
-        if (first := min(self.due.values(), default=math.inf)) < math.inf:
+        first = min(self.due.values(), default=math.inf)
+        if first < math.inf:
             self.arm(first)

@@ -48,7 +48,8 @@ class Demand:
     def look(self) -> None:
         """End the period: its figures are kept, the next one begins."""
         self.note(self.now)
-        if (took := self._since - self._start) > 0:
+        took = self._since - self._start
+        if took > 0:
             self.average = self._sum / took
             self.deviation = math.sqrt(max(0.0, self._squares / took - self.average**2))
         self.high, self.highest = self.highest, self.now

@@ -138,7 +138,8 @@ class Archive:
     def trim(self) -> None:
         """Delete damaged segments, and the oldest ones beyond the limits. Raises FAILURES."""
         now_s = self._running.now_s()
-        if again := now_s - self._verified_s > VERIFY_AGAIN_S:
+        again = now_s - self._verified_s > VERIFY_AGAIN_S
+        if again:
             self._verified_s = now_s
         for segment in self._all:
             if not segment.usable:

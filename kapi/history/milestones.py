@@ -57,7 +57,8 @@ def _pod(old: Obj, new: Obj) -> Iterator[Milestone]:
             end = get_path(c, 'lastState.terminated')
             why = f' after exit code {end.get("exitCode")} ({end.get("reason", "Error")})' if end else ''
             yield Milestone('restart', 'Restarted', 'problem', f'Container {c.get("name")} restarted{why}')
-    if (eviction := eviction_of(new)) and not eviction_of(old):
+    eviction = eviction_of(new)
+    if eviction and not eviction_of(old):
         yield Milestone('eviction', 'Evicted', 'problem', eviction.get('message') or 'Evicted')
 
 
@@ -71,7 +72,8 @@ def _workload(old: Obj, new: Obj) -> Iterator[Milestone]:
         yield Milestone('rollout', 'RolloutStarted', 'info', f'New pod template with {images}')
     elif was.get('replicas') != now.get('replicas'):
         yield Milestone('rollout', 'Scaled', 'info', f'Scaled from {was.get("replicas")} to {now.get("replicas")}')
-    if (progress := _progress(new)) != _progress(old):
+    progress = _progress(new)
+    if progress != _progress(old):
         if progress == 'NewReplicaSetAvailable':
             yield Milestone('rollout', 'RolloutCompleted', 'info', 'All pods have the current template')
         elif progress == 'ProgressDeadlineExceeded':

@@ -63,7 +63,8 @@ async def diff(reader: Reader, refs: Sequence[Ref], start: int, end: int, *, sta
             ref = reader.ref(key)
             if ref is None or (old and new and old.rv == new.rv):
                 continue
-            if item := _difference(reader, ref, old, new, status=status):
+            item = _difference(reader, ref, old, new, status=status)
+            if item:
                 size += len(orjson.dumps(item))
                 if len(items) == DIFF_ITEMS_MAX or (items and size > ANSWER_BYTES_MAX):
                     return {'items': items, 'more': True}

@@ -77,7 +77,8 @@ class Reader:
 
     async def may(self, ref: Ref) -> bool:
         """Whether the user may read `ref`, as `allowed` decides. A refusal is added to `denied`."""
-        if not (allowed := await self.allowed(ref)):
+        allowed = await self.allowed(ref)
+        if not allowed:
             self.denied[f'{"get" if ref.name else "list"} {ref.resource.qualified}'] = None
         return allowed
 

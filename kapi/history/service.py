@@ -54,7 +54,8 @@ class History:
         """Record something that the current request says about an object, without a change of the object."""
         now = self.recorder.now()
         note = REQUEST.get()
-        if (minute := now // (60 * SECOND)) != self._minute:
+        minute = now // (60 * SECOND)
+        if minute != self._minute:
             self._minute, self._remarks = minute, Counter()
         self._remarks[note.user, kind] += 1
         if self.is_running and self._remarks[note.user, kind] <= REMARKS_MAX[kind]:

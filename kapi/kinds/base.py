@@ -76,7 +76,8 @@ class BuiltinStrategy(Strategy):
 
     def new_errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> Iterator[Invalid]:
         """The errors of an update, except those that an update without changes would have too."""
-        if found := self.errors(new, old, *checks):
+        found = self.errors(new, old, *checks)
+        if found:
             old = self._defaulted(old)
             stored = set(self._run(old, old, checks))
             yield from (error for error in found if error not in stored)

@@ -143,7 +143,8 @@ def search_domain(text: str) -> Complaints:
 
 def domain(text: str) -> Complaints:
     labels = text.removesuffix('.').split('.')
-    if found := names.dns_subdomain('.'.join(labels)):
+    found = names.dns_subdomain('.'.join(labels))
+    if found:
         return found
     if len(labels) < 2:
         return ('should be a domain with at least two segments separated by dots',)

@@ -217,7 +217,8 @@ def drop_gated(new: Obj, old: Obj | None, gates: Gates) -> None:
         return
     for name, paths in _closed(kind, gates).items():
         gate = FIELDS[name]
-        if not (found := _uses(new, gate, paths)) or _uses(old, gate, paths):
+        found = _uses(new, gate, paths)
+        if not found or _uses(old, gate, paths):
             continue
         if old and gate.kept_by and get_path(old, gate.kept_by):
             continue

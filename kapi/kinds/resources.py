@@ -156,5 +156,6 @@ def check_requirements(resources: Field, check_name: Callable[[Field], None]) ->
 def warn_fractional_bytes(*lists: Field) -> None:
     for amounts in lists:
         for name in ('memory', 'ephemeral-storage', 'storage') if amounts.value else ():
-            if (size := amounts.value.get(name)) and quantity.parse(size) % 1:
+            size = amounts.value.get(name)
+            if size and quantity.parse(size) % 1:
                 amounts.entry(name).warn(f'fractional byte value "{size}" is invalid, must be an integer')

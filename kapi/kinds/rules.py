@@ -170,7 +170,8 @@ def check_one_per_family(field: Field, values: Sequence[str], what: str = 'IP') 
 def warn_ip(field: Field) -> None:
     plain = formats.without_leading_zeros(field.text)
     address = formats.parse_ip(plain) if ':' in plain or plain != field.text else None
-    if better := getattr(address, 'ipv4_mapped', None) or (plain != field.text and address):
+    better = getattr(address, 'ipv4_mapped', None) or (plain != field.text and address)
+    if better:
         future = 'will be considered invalid in a future Kubernetes release'
         verdict = 'is invalid' if field.gates.is_open(DECLARATIVE) else future
         field.warn(f'non-standard IP address "{field.text}" {verdict}: use "{better}"')

@@ -25,9 +25,11 @@ class WorkloadStrategy(BuiltinStrategy):
     def check_status(self, status: Field) -> None:
         check_counts(status)
         for key in self.parts_of_replicas:
-            if (count := status.get(key) or 0) > (status.get('replicas') or 0):
+            count = status.get(key) or 0
+            if count > (status.get('replicas') or 0):
                 status[key].holding(count).invalid('cannot be greater than status.replicas')
-        if (available := status.get('availableReplicas') or 0) > (status.get('readyReplicas') or 0):
+        available = status.get('availableReplicas') or 0
+        if available > (status.get('readyReplicas') or 0):
             status['availableReplicas'].holding(available).invalid(f'cannot be greater than {self.ready_name}')
         collisions = status['collisionCount']
         if collisions.old is not None and (not collisions.given or collisions.value < collisions.old):

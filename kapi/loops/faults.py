@@ -96,7 +96,8 @@ class FaultRules:
     def _load(self) -> None:
         stored = self._stored()
         for edition in [edition for edition in self._loaded if edition not in stored]:
-            if rule := self._loaded.pop(edition).rule:
+            rule = self._loaded.pop(edition).rule
+            if rule:
                 self._engine.remove(rule)
         for edition, obj in stored.items():
             if edition not in self._loaded:
@@ -106,7 +107,8 @@ class FaultRules:
 
     def _start(self, obj: Obj) -> Loaded:
         try:
-            loaded = Loaded(rule := rule_of(obj))
+            rule = rule_of(obj)
+            loaded = Loaded(rule)
         except ValueError as e:
             return Loaded(None, str(e))
         loaded.catch_up(obj)
@@ -121,7 +123,8 @@ class FaultRules:
             pause_s = REPORT_S
             for edition, obj in self._stored().items():
                 try:
-                    if loaded := self._loaded.get(edition):
+                    loaded = self._loaded.get(edition)
+                    if loaded:
                         await self._report(obj, loaded)
                 except (ApiError, StorageError) as e:
                     log.warning('the status of a fault rule was not written', rule=name_of(obj), err=str(e))

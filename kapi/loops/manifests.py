@@ -23,7 +23,8 @@ def load(config: ApiConfig, env: Env, catalog: Catalog, schemas: Schemas) -> Man
         obj, _ = schemas.conform(kind.resource, manifest, 'Strict')
         obj.setdefault('metadata', {})
         kind.strategy.default(obj)
-        if errors := [error for error in kind.strategy.validate(obj, None) if not error.message.endswith(RESERVED)]:
+        errors = [error for error in kind.strategy.validate(obj, None) if not error.message.endswith(RESERVED)]
+        if errors:
             raise InvalidObject(manifest['kind'], CONFIGURATION_GROUP, name_of(obj), errors)
         return obj
 

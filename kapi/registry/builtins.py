@@ -64,7 +64,8 @@ def rules_for(new: Obj, old: Obj, write: Write) -> Rules:
         return write.rules
     notes = annotations_of(new)
     before = annotations_of(old)
-    if mark := before.get(addons.REPLACES):
+    mark = before.get(addons.REPLACES)
+    if mark:
         new['metadata']['annotations'] = {**notes, addons.REPLACES: mark}
     elif addons.is_built_in(old) and (write.operation == 'Apply' or any(key in notes for key in OF_MANIFESTS)):
         was_default = any(key.endswith(addons.DEFAULT_MARK) and value == 'true' for key, value in before.items())

@@ -45,7 +45,8 @@ def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj:
     marked = obj | {'metadata': metadata}
     if not metadata.get('deletionTimestamp') and _ends_in_two_steps(kind):
         metadata['deletionTimestamp'] = format_time(now)
-        if added := kind.strategy.deletion_finalizers:
+        added = kind.strategy.deletion_finalizers
+        if added:
             metadata['finalizers'] = [*dict.fromkeys((*metadata.get('finalizers', ()), *added))]
             kind.strategy.note_deletion(marked, now)
         if _is_namespace(kind):

@@ -150,7 +150,8 @@ class EarlierObjects:
         kind = self._kinds.get((named[2], named[1])) if named else None
         if kind is None or (schema := _schema_of(kind)) is None:
             return value
-        schema.sift(obj := orjson.loads(value))
+        obj = orjson.loads(value)
+        schema.sift(obj)
         if self._lacks_default(value):
             kind.strategy.default(obj)
         return encode(obj)

@@ -63,7 +63,8 @@ def place(kind: Kind, obj: Obj, namespace: str) -> Obj:
 
 def check_name(obj: Obj, name: str) -> None:
     """Raises BadRequest unless the object has the name of the URL."""
-    if not (given := obj['metadata'].get('name')):
+    given = obj['metadata'].get('name')
+    if not given:
         raise BadRequest(f'the name of the object ({name} based on URL) was undeterminable: name must be provided')
     if given != name:
         raise BadRequest(f'the name of the object ({given}) does not match the name on the URL ({name})')
@@ -168,10 +169,12 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
     metadata = obj['metadata']
     if not metadata.get('name'):
         yield Invalid('metadata.name', 'Required value: name or generateName is required', 'FieldValueRequired')
-    if (generation := metadata.get('generation') or 0) < 0:
+    generation = metadata.get('generation') or 0
+    if generation < 0:
         yield invalid('metadata.generation', generation, 'must be greater than or equal to 0')
     yield from validate_common(metadata, {}, indexed=kind.strategy.gates.is_open(_INDEXED_OWNERS))
-    if finalizers := metadata.get('finalizers'):
+    finalizers = metadata.get('finalizers')
+    if finalizers:
         yield from _finalizers(kind, finalizers)
 
 
@@ -226,12 +229,15 @@ def validate_common(given: Obj, stored: Obj, *, indexed: bool = False) -> Iterat
     A field that equals the stored one has passed before, and is skipped.
     `indexed`: an error names its owner reference by index.
     """
-    if (labels := given.get('labels')) and labels != stored.get('labels'):
+    labels = given.get('labels')
+    if labels and labels != stored.get('labels'):
         for offender, why in names.labels(labels):
             yield invalid('metadata.labels', offender, why)
-    if (annotations := given.get('annotations')) and annotations != stored.get('annotations'):
+    annotations = given.get('annotations')
+    if annotations and annotations != stored.get('annotations'):
         yield from _annotations(annotations)
-    if (owners := given.get('ownerReferences')) and owners != stored.get('ownerReferences'):
+    owners = given.get('ownerReferences')
+    if owners and owners != stored.get('ownerReferences'):
         yield from _owners(owners, indexed=indexed)
     for i, entry in enumerate(given.get('managedFields') or ()):
         for key, limit in _ENTRY_CHARS_MAX:

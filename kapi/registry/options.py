@@ -103,7 +103,8 @@ def admission_options(operation: str, options: WriteOptions | DeleteOptions) -> 
         found['fieldValidation'] = options.field_validation
         return {k: v for k, v in found.items() if v}
     given = {'uid': options.uid, 'resourceVersion': options.resource_version}
-    if preconditions := {k: v for k, v in given.items() if v}:
+    preconditions = {k: v for k, v in given.items() if v}
+    if preconditions:
         found['preconditions'] = preconditions
     if options.grace_period_s is not None:
         found['gracePeriodSeconds'] = options.grace_period_s
@@ -166,11 +167,13 @@ def delete_options(query: Query, body: Mapping[str, Any] | None, *, knows_unsafe
         )
     if policy not in {None, 'Background', 'Foreground', 'Orphan'}:
         broken.append(_unsupported('propagationPolicy', str(policy), ('Foreground', 'Background', 'Orphan', 'nil')))
-    if unsafe := knows_unsafe and bool(given.get(UNSAFE)):
+    unsafe = knows_unsafe and bool(given.get(UNSAFE))
+    if unsafe:
         others = {'propagationPolicy': policy, 'orphanDependents': orphan, 'gracePeriodSeconds': grace}
         clashing = [key for key, value in (others | {'preconditions': conditions or None}).items() if value is not None]
         broken += [invalid(UNSAFE, unsafe, f'cannot be set together with .{key}') for key in clashing]
-    if broken := [*broken, *_dry_run(given.get('dryRun') or ())]:
+    broken = [*broken, *_dry_run(given.get('dryRun') or ())]
+    if broken:
         raise InvalidObject('DeleteOptions', 'meta.k8s.io', '', broken)
     if orphan is not None:
         policy = 'Orphan' if orphan else 'Background'
@@ -246,7 +249,8 @@ def list_options(query: Query, *, hides_built_ins: bool = False) -> ListOptions:
         initial_events=flag(query, 'sendInitialEvents') if 'sendInitialEvents' in query else None,
         timeout_s=number(query, 'timeoutSeconds'),
     )
-    if broken := list(_list_rules(options)):
+    broken = list(_list_rules(options))
+    if broken:
         raise InvalidObject('ListOptions', 'meta.k8s.io', '', broken)
     return options
 

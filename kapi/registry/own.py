@@ -46,7 +46,8 @@ class OwnWrites:
                 name = {'manager': self._options.field_manager}
                 obj['metadata']['managedFields'] = [e if e.get('subresource') else e | name for e in entries]
 
-        if (stored := self.cached(kind, wanted)) is not None and addons.managers(stored) == {MANAGER}:
+        stored = self.cached(kind, wanted)
+        if stored is not None and addons.managers(stored) == {MANAGER}:
             await self.change(kind, stored, rename)
 
     def cached(self, kind: Kind, obj: Obj) -> Obj | None:
@@ -70,7 +71,8 @@ class OwnWrites:
         if stored is None:
             await self.ensure(kind, wanted)
             return
-        merge(merged := clone(stored), wanted)
+        merged = clone(stored)
+        merge(merged, wanted)
         if merged != stored:
             await self.change(kind, stored, lambda obj: merge(obj, clone(wanted)))
 

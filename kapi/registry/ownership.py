@@ -95,7 +95,8 @@ class Ownership:
 
     def _endpoint(self, kind: Kind, write: Write) -> tuple[Node, fields.Endpoint]:
         key = kind.resource.api_version, kind.resource.kind, write.subresource
-        if known := self._endpoints.get(key):
+        known = self._endpoints.get(key)
+        if known:
             return known
         node = self._node_of(kind.resource)
         endpoint = write.rules.endpoint(kind)

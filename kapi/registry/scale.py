@@ -112,7 +112,8 @@ def take_managers(scale: Scale, written: Obj, obj: Obj) -> None:
         if entry.holds(path) and not owners.pop(replace(entry.manager, api_version=''), None):
             entry.lose(fieldsets.encode([path]))
     owned += [fields.Owned(replace(who, api_version=obj['apiVersion']), {path}) for who in owners]
-    if entries := fields.write_managed(owned):
+    entries = fields.write_managed(owned)
+    if entries:
         obj['metadata']['managedFields'] = entries
 
 

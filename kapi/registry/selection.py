@@ -37,7 +37,8 @@ class Selection:
 
 def select(kind: Kind, options: ListOptions) -> Selection:
     """Compile the selectors of a request. Raises BadRequest for bad syntax or a field that cannot be selected."""
-    if (size := len(options.label_selector) + len(options.field_selector)) > SELECTOR_CHARS_MAX:
+    size = len(options.label_selector) + len(options.field_selector)
+    if size > SELECTOR_CHARS_MAX:
         raise BadRequest(f'the selectors are too long: {size} characters, the limit is {SELECTOR_CHARS_MAX}')
     try:
         labels = parse_label_selector(options.label_selector)

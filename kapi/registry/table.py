@@ -66,7 +66,8 @@ def check_include(include: str) -> str:
 
 def _without_annotations(obj: Obj, keys: tuple[str, ...]) -> Obj:
     metadata = dict(obj['metadata'])
-    if kept := {key: value for key, value in (metadata.pop('annotations', None) or {}).items() if key not in keys}:
+    kept = {key: value for key, value in (metadata.pop('annotations', None) or {}).items() if key not in keys}
+    if kept:
         metadata['annotations'] = kept
     return {'metadata': metadata}
 

@@ -72,10 +72,12 @@ def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]
     """Judge the object as if it were created again, as its manifest or its controller may do at any time."""
     now = kind.strategy
     then = later.strategy
-    if errors := [*then.validate(obj, None)]:
+    errors = [*then.validate(obj, None)]
+    if errors:
         known = {error.field for error in now.validate(obj, None)}  # fields, because a message may be reworded
         yield from (('refused', f'{e.field}: {e.message}') for e in errors if e.field not in known)
-    if warnings := [*then.warnings(obj, None)]:
+    warnings = [*then.warnings(obj, None)]
+    if warnings:
         known = {text.partition(': ')[0] for text in now.warnings(obj, None)} | {error.field for error in errors}
         for text in warnings:
             if 'deprecated' in text or text.partition(': ')[0] not in known:
@@ -93,7 +95,8 @@ def _of_pods(obj: Obj, kind: Kind, target: Gates, cache: Cache) -> Iterator[tupl
     if r != PODS and (r.group, r.plural) not in TEMPLATES:
         return
     pod = obj if r == PODS else template_of(obj)
-    if namespace := cache.peek(f'/registry/namespaces/{namespace_of(obj)}'):
+    namespace = cache.peek(f'/registry/namespaces/{namespace_of(obj)}')
+    if namespace:
         before, after = (enforced_violations(labels_of(namespace.obj), pod, gates) for gates in (now, target))
         yield from (('refused', f'violates {text}') for text in after if text not in before)
     is_static = r == PODS and MIRROR in annotations_of(obj)

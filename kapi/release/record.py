@@ -86,7 +86,8 @@ async def change(storage: Storage, wish: Wish, address: str) -> Choice:
     while True:
         with contextlib.suppress(KeyMissing):
             return decode((await storage.update(KEY, changed)).value)
-        if (choice := await allowed(storage, INHERITED, wish, address)) == INHERITED:
+        choice = await allowed(storage, INHERITED, wish, address)
+        if choice == INHERITED:
             return choice
         with contextlib.suppress(KeyExists):
             await storage.create(KEY, _encode(choice))
@@ -95,7 +96,8 @@ async def change(storage: Storage, wish: Wish, address: str) -> Choice:
 
 async def allowed(storage: Storage, before: Choice, wish: Wish, address: str) -> Choice:
     """The choice after a wish, if the cluster can follow it. Raises StorageError, BadSetting."""
-    if (after := before.after(wish)) == before:
+    after = before.after(wish)
+    if after == before:
         return before
     kept = {key_prefix(kind.storage or kind.resource) for kind in served(after)}
     for r in (kind.storage or kind.resource for kind in served(before)):
@@ -103,7 +105,8 @@ async def allowed(storage: Storage, before: Choice, wish: Wish, address: str) ->
             flag = '--runtime-config' if after.gates == before.gates else '--feature-gates'
             raise BadSetting(f'{flag}: {r.qualified} would no longer be served; delete all of them first')
     for lease in (await storage.list(MASTER_LEASES)).items if after.release != before.release else ():
-        if (other := lease.key.removeprefix(MASTER_LEASES)) != address and 'release' not in orjson.loads(lease.value):
+        other = lease.key.removeprefix(MASTER_LEASES)
+        if other != address and 'release' not in orjson.loads(lease.value):
             raise BadSetting(
                 f'--kubernetes-version: the API server at {other} runs a Kubeling that serves only {before.release}; '
                 'upgrade it first'

@@ -93,7 +93,8 @@ class Definitions:
             properties = schema.get('properties', {})
             for key, _, shape, flags, go_type in rows:  # after the node is known, because of cycles
                 found.fields[key] = self._field(properties[key], shape, flags, go_type)
-            if type_meta := properties.keys() - found.fields.keys():
+            type_meta = properties.keys() - found.fields.keys()
+            if type_meta:
                 found.fields.update(dict.fromkeys(sorted(type_meta), TEXT))
                 found.omitted |= type_meta
         return found
@@ -112,13 +113,17 @@ class Definitions:
         else:
             node = self._one(schema, shape, go_type)
         rules: Json = {}
-        if (list_type := schema.get('x-kubernetes-list-type', 'atomic')) != 'atomic':
+        list_type = schema.get('x-kubernetes-list-type', 'atomic')
+        if list_type != 'atomic':
             rules |= {'list_type': list_type, 'keys': tuple(schema.get('x-kubernetes-list-map-keys', ()))}
-        if merge_key := schema.get('x-kubernetes-patch-merge-key'):
+        merge_key = schema.get('x-kubernetes-patch-merge-key')
+        if merge_key:
             rules['merge_key'] = merge_key
-        if strategies := schema.get('x-kubernetes-patch-strategy'):
+        strategies = schema.get('x-kubernetes-patch-strategy')
+        if strategies:
             rules['strategies'] = tuple(strategies.split(','))
-        if map_type := schema.get('x-kubernetes-map-type'):
+        map_type = schema.get('x-kubernetes-map-type')
+        if map_type:
             rules['atomic'] = map_type == 'atomic'
         return replace(node, **rules) if rules else node
 

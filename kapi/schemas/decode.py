@@ -41,7 +41,8 @@ def parse_json(body: bytes) -> Obj:
     try:
         obj = orjson.loads(body)
     except orjson.JSONDecodeError as error:
-        if (repaired := gojson.repaired(body)) != body and not gojson.syntax_error(body):
+        repaired = gojson.repaired(body)
+        if repaired != body and not gojson.syntax_error(body):
             return parse_json(repaired)
         raise DecodeError(f'json parse error: {gojson.syntax_error(body) or error}') from None
     obj = as_object(obj)

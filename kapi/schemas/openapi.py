@@ -63,7 +63,8 @@ def referred(value: Any, gates: Gates = DEFAULT) -> dict[str, Json]:
     known = definitions(gates)
     todo = _references(known, value)
     while todo:
-        if (name := todo.pop()) not in found:
+        name = todo.pop()
+        if name not in found:
             found[name], further = _schema(known, name)
             todo += further
     return found

@@ -94,7 +94,8 @@ class Structural:
             if isinstance(plain.get('metadata'), dict):
                 self.meta.prune(plain['metadata'])
                 self.meta.sift(plain['metadata'])
-            if why := next(_malformed(self.meta, self.props, plain, ''), None):
+            why = next(_malformed(self.meta, self.props, plain, ''), None)
+            if why:
                 raise DecodeError(self._cannot(why))
             if strict:
                 prune(self.meta, self._written.props, plain, root=True)
@@ -151,11 +152,13 @@ class Shape:
 
     @cached_property
     def _values(self) -> Shape | None:
-        return Shape(props) if isinstance(props := self.props.get('additionalProperties'), dict) else None
+        props = self.props.get('additionalProperties')
+        return Shape(props) if isinstance(props, dict) else None
 
     @cached_property
     def _items(self) -> Shape | None:
-        return None if (props := items_of(self.props)) is None else Shape(props)
+        props = items_of(self.props)
+        return None if props is None else Shape(props)
 
     def is_clean(self, value: Any, *, defaulted: bool = False) -> bool:
         """Whether `unknown`, `tidy` and, with `defaulted`, `default` surely have nothing to do.
@@ -163,7 +166,8 @@ class Shape:
         False means that they may.
         """
         if type(value) is list:
-            if (items := self._items) is not None:
+            items = self._items
+            if items is not None:
                 for item in value:
                     if type(item) is not str and not items.is_clean(item, defaulted=defaulted):
                         return False
@@ -319,7 +323,8 @@ def _malformed(meta: Schema, props: Props, value: Any, at: str) -> Iterator[str]
 
 
 def _drops_null(props: Props, key: str) -> bool:
-    return (below := child(props, key)) is not None and not below.get('nullable')
+    below = child(props, key)
+    return below is not None and not below.get('nullable')
 
 
 def _is_whole_float(value: Any) -> bool:

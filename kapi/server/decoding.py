@@ -64,7 +64,8 @@ async def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[O
         raise _unrecognized(r, f"couldn't get version/kind; {e}", data) from e
     except (ProtobufError, NotYaml) as e:
         raise _unrecognized(r, str(e), data) from e
-    if (version := obj.get('apiVersion') or '').count('/') > 1:
+    version = obj.get('apiVersion') or ''
+    if version.count('/') > 1:
         raise _unrecognized(r, f'unexpected GroupVersion string: {version}', data)
     return obj, strict_error
 
@@ -138,7 +139,8 @@ def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, stric
 
     Raises BadRequest.
     """
-    if type(meta := obj.get('metadata')) is dict and meta.get('managedFields') == []:
+    meta = obj.get('metadata')
+    if type(meta) is dict and meta.get('managedFields') == []:
         meta['managedFields'] = [{}]  # the same request for a reset, in a form that normalising keeps
     if kind.strategy.tells_empty and ctx.info.verb != 'create':
         nodes = ctx.server.schemas.node(kind.resource).fields

@@ -110,7 +110,8 @@ class Discovery:
     def _groups(self) -> dict[str, dict[str, list[Kind]]]:
         """The local groups. While a metrics-server has one version of its group, clients must not prefer our other."""
         groups = groups_of(self._catalog)
-        if taken := {remote.version for remote in self._aggregator.remotes() if remote.group == _METRICS}:
+        taken = {remote.version for remote in self._aggregator.remotes() if remote.group == _METRICS}
+        if taken:
             groups[_METRICS] = {
                 version: kinds for version, kinds in groups.get(_METRICS, {}).items() if version in taken
             }

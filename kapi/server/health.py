@@ -30,7 +30,8 @@ async def health(path: str, query: Query, checks: Mapping[str, Check]) -> Reply:
         why = await check()
         failed = failed or bool(why)
         lines.append(f'[-]{name} failed: {why}' if why else f'[+]{name} ok')
-    if unknown := sorted(excluded - set(wanted)):
+    unknown = sorted(excluded - set(wanted))
+    if unknown:
         listed = ','.join(f'"{name}"' for name in unknown)
         lines.append(f'warn: some health checks cannot be excluded: no matches for {listed}')
     if failed:

@@ -286,7 +286,8 @@ class _Writer(AbstractStreamWriter):
         for name, value in headers.items():
             if '\n' in value or '\r' in value or '\0' in value:
                 raise ValueError(f'the header {name} has a forbidden character')
-            if (lower := name.lower().encode()) not in OF_CONNECTION:
+            lower = name.lower().encode()
+            if lower not in OF_CONNECTION:
                 fields.append((lower, value.strip().encode(errors='surrogateescape')))
         self._stream.begin(fields)
 

@@ -111,7 +111,8 @@ def url_of(node: Obj) -> str:
     status = status_of(node)
     port = (((status.get('daemonEndpoints') or {}).get('kubeletEndpoint')) or {}).get('Port') or KUBELET_PORT
     addresses = {a['type']: a['address'] for a in status.get('addresses') or ()}
-    if address := machine_address(node):
+    address = machine_address(node)
+    if address:
         addresses['InternalIP'] = address
     for kind in ('InternalIP', 'Hostname', 'ExternalIP'):
         if kind in addresses:

@@ -45,8 +45,10 @@ async def members(ctx: Context) -> Reply | web.StreamResponse:
         sent = b''
         with contextlib.suppress(ConnectionResetError):  # the client left
             while ctx.raw.transport is not None and not ctx.server.cache.closing:
-                if (current := await sample()) != sent:
-                    await sink.write(sent := current)
+                current = await sample()
+                if current != sent:
+                    sent = current
+                    await sink.write(sent)
                 await asyncio.sleep(SAMPLE_S)
             await sink.write_eof()
     return sink.socket if isinstance(sink, websockets.Messages) else sink

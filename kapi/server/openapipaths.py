@@ -202,7 +202,8 @@ def _item(path: str, operations: Obj) -> Obj:
     """A path item, which holds the parameters that all its operations share."""
     shared = set.intersection(*({*operation['parameters']} for operation in operations.values()))
     for operation in operations.values():
-        if own := [_parameter(name) for name in operation.pop('parameters') if name not in shared]:
+        own = [_parameter(name) for name in operation.pop('parameters') if name not in shared]
+        if own:
             operation['parameters'] = own
     if operations.get('get', {}).get('x-kubernetes-action') != 'connect':
         shared.add('pretty')

@@ -143,7 +143,8 @@ def v2_schema(schema: Mapping[str, Any]) -> Obj:
         found = {k: v for k, v in found.items() if k not in _SHAPE - kept}
     elif 'oneOf' in schema and 'type' not in schema and not schema.get('x-kubernetes-int-or-string'):
         found = {**found, 'type': 'string'}
-    if required := [key for key in found.pop('required', ()) if not (child(found, key) or {}).get('nullable')]:
+    required = [key for key in found.pop('required', ()) if not (child(found, key) or {}).get('nullable')]
+    if required:
         found['required'] = required  # kubectl takes null for missing
     if 'properties' in found:
         found['properties'] = {k: v2_schema(v) for k, v in found['properties'].items()}

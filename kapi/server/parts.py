@@ -41,7 +41,8 @@ def _copy_resources(wanted: Obj, pod: Obj, gates: Gates) -> None:
 
 def _copy_finalizers(wanted: Obj, namespace: Obj, _gates: Gates) -> None:
     namespace['metadata'] = wanted['metadata']
-    namespace['spec'] = {'finalizers': list(names)} if (names := spec_of(wanted).get('finalizers')) else {}
+    names = spec_of(wanted).get('finalizers')
+    namespace['spec'] = {'finalizers': list(names)} if names else {}
 
 
 def _validate_namespace(new: Obj, old: Obj, gates: Gates) -> Iterable[Invalid]:

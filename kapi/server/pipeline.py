@@ -87,7 +87,8 @@ async def fairness(ctx: Context) -> None:
         ticket = fair.classify(info, ctx.user)
         fair.turns.note_request(ticket.flow)
         ctx.answer_headers |= ticket.headers
-        if connection := connection_of(ctx.raw):
+        connection = connection_of(ctx.raw)
+        if connection:
             # Probes are exempt for all users, so they may begin at any time, but are not all read at once.
             connection.flow = '' if MASTERS in ctx.user.groups else ticket.flow
         if not inflight.exempt(info, ctx.user):
@@ -235,7 +236,8 @@ async def run_stages(ctx: Context) -> None:
     try:
         with Deadline(ctx.server.deadlines, time_limit(ctx)):
             for stage in PIPELINE:
-                if (waiting := stage(ctx)) is not None:
+                waiting = stage(ctx)
+                if waiting is not None:
                     await waiting
     except TimeoutError as e:
         raise DeadlineExceeded from e
@@ -279,6 +281,7 @@ async def serve(ctx: Context) -> Answer:
 
 async def _refuse(ctx: Context) -> None:
     """Let other requests run before a refusal is sent, because the client may retry at once."""
-    if (connection := connection_of(ctx.raw)) and connection.flow in {'', UNKNOWN}:
+    connection = connection_of(ctx.raw)
+    if connection and connection.flow in {'', UNKNOWN}:
         connection.flow = REFUSED
     await ctx.server.fairness.turns.refusals.turn()

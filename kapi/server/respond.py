@@ -116,7 +116,8 @@ def in_form(ctx: Context, kind: Kind, obj: Obj) -> Obj:
     if ctx.form.transform != 'Table':
         return shown(kind, obj, ctx.form)
     include = table.check_include(text(ctx.info.query, 'includeObject'))
-    meta = {'resourceVersion': rv} if (rv := obj['metadata'].get('resourceVersion')) else {}
+    rv = obj['metadata'].get('resourceVersion')
+    meta = {'resourceVersion': rv} if rv else {}
     now = ctx.as_of or ctx.server.env.clock.wall()
     return table.table(kind, [obj], now, include=include, meta=meta, version=ctx.form.version)
 

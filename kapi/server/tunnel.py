@@ -108,7 +108,8 @@ class Frames:
             if not self._left:
                 self._head += data[at : at + 1]
                 at += 1
-                if (size := _payload_size(self._head)) is None:
+                size = _payload_size(self._head)
+                if size is None:
                     continue
                 self._head = b''
                 self._left = size

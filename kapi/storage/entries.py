@@ -46,7 +46,8 @@ class Entry:
     @property
     def raw(self) -> bytes:
         """JSON with resourceVersion; shared by all readers."""
-        if (value := self._value) is not None:
+        value = self._value
+        if value is not None:
             self._raw = stamp(value, self.rv)
             self._value = None  # last, because the recorder's thread reads `value`
         return self._raw

@@ -168,7 +168,8 @@ class Group:
         size = 0
         lacked: Deliveries = ()
         for watcher in watchers:
-            if count := end - members.get(watcher, end):
+            count = end - members.get(watcher, end)
+            if count:
                 if count != len(lacked):
                     lacked = tuple(self.log[-count:])
                     size = sum([delivery.entry.size for delivery in lacked])
@@ -272,7 +273,8 @@ class Hub:
     def _deliver(self, event: CacheEvent, route: Route) -> int:
         notified = 0
         for only, group in self._groups.get(route, {}).items():
-            if kind := event.type if only is None else _transition(only.matches, event):
+            kind = event.type if only is None else _transition(only.matches, event)
+            if kind:
                 notified += len(group.members)
                 delivery = Delivery(kind, event)
                 if group.log or len(group.members) > SMALL_GROUP:

@@ -51,7 +51,8 @@ class Figures:
         for name in [n for n, a in self._asked.items() if a.good_until < now]:
             del self._asked[name]
         asked = {n['metadata']['name']: self._ask(n) for n in nodes}
-        if waiting := [a.task for a in asked.values() if not a.task.done()]:
+        waiting = [a.task for a in asked.values() if not a.task.done()]
+        if waiting:
             await asyncio.wait(waiting)
         return {name: found for name, a in asked.items() if (found := a.task.result()) is not None}
 

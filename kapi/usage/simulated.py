@@ -18,7 +18,8 @@ def summaries(nodes: Iterable[str], pods: Iterable[Obj], now: datetime) -> dict[
     stamp = format_time(now)
     found: dict[str, list[Obj]] = {name: [] for name in nodes}
     for pod in pods:
-        if (neighbours := found.get(spec_of(pod).get('nodeName', ''))) is not None:
+        neighbours = found.get(spec_of(pod).get('nodeName', ''))
+        if neighbours is not None:
             containers = [_container(pod, name, stamp) for name in _running(pod)]
             neighbours.append({'podRef': pod['metadata'], 'containers': containers, **_total(containers, stamp)})
     return {name: {'node': _total(held, stamp), 'pods': held} for name, held in found.items()}

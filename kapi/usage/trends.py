@@ -74,7 +74,9 @@ class Trends:
             if not any(series.memory):
                 del self._series[subject]
         for node in nodes:
-            if summary := summaries.get(name := name_of(node)):
+            name = name_of(node)
+            summary = summaries.get(name)
+            if summary:
                 self._record(Subject('', name), labels_of(node), [summary['node']], slot)
                 for stats in summary['pods']:
                     namespace = stats['podRef']['namespace']

@@ -25,7 +25,8 @@ def of_ingress(ingress: Obj) -> Iterator[Backend]:
     spec = spec_of(ingress)
     paths = (path for rule in spec.get('rules') or () for path in get_path(rule, 'http.paths') or ())
     for backend in (spec.get('defaultBackend') or {}, *(path['backend'] for path in paths)):
-        if service := backend.get('service'):
+        service = backend.get('service')
+        if service:
             port = service['port'].get('number') or service['port'].get('name')
             yield Backend(Ref(SERVICES, namespace_of(ingress), service['name']), port)
 

@@ -40,7 +40,8 @@ def _questions(ref: Ref, obj: Obj, *, gone: bool) -> Iterator[tuple[str, str | W
     for field, verb in (('paused', 'paused'), ('suspend', 'suspended'), ('unschedulable', 'cordoned')):
         if get_path(obj, f'spec.{field}') is True:
             yield f'Who {verb} it?', f'spec.{field}'
-    if isinstance(replicas := get_path(obj, 'spec.replicas'), int):
+    replicas = get_path(obj, 'spec.replicas')
+    if isinstance(replicas, int):
         yield f'Why {counted(replicas, "replica")}?', 'spec.replicas'
     if get_path(obj, 'spec.template'):
         yield 'Why this pod template?', 'spec.template'

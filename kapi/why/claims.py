@@ -49,7 +49,8 @@ async def _unbound(reader: Reader, spec: Obj, event: Obj) -> tuple[str, list[str
     """Why a claim is unbound, as a clause, and the advice. There is none while the built-in provisioner works."""
     name = spec.get('storageClassName')
     said = event.get('message', '')
-    if volume := spec.get('volumeName'):
+    volume = spec.get('volumeName')
+    if volume:
         if await reader.is_missing(Ref(PERSISTENTVOLUMES, '', volume)):
             return f'the PersistentVolume "{volume}" does not exist', ['Create it, or remove spec.volumeName.']
         return f'it cannot bind to "{volume}"', ['That volume must be free, with the same class and enough capacity.']

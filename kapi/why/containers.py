@@ -50,7 +50,8 @@ class Container:
         reason = get_path(self._state, 'waiting.reason')
         if reason and reason not in _NO_OBSTACLE:
             yield await self._blocked(reason, self._state['waiting'].get('message') or '')
-        if (end := self._state.get('terminated')) and end.get('exitCode'):
+        end = self._state.get('terminated')
+        if end and end.get('exitCode'):
             yield await self._ended(end, previous=False)
         elif last:
             finding = await self._ended(last, previous='waiting' not in self._state)

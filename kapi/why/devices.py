@@ -32,10 +32,12 @@ async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
 
 def _allocated(ref: Ref, obj: Obj) -> Finding:
     driver = "Look at the driver's log."
-    if failed := binding_failure(obj):
+    failed = binding_failure(obj)
+    if failed:
         message = f'A device of claim {ref.name} has failed to bind: {failed["type"]}.'
         return Finding(ref, 'DeviceBindingFailed', message, [failed.get('message')], [driver])
-    if unmet := unmet_conditions(obj):
+    unmet = unmet_conditions(obj)
+    if unmet:
         message = f'Claim {ref.name} waits until the driver has made its devices ready.'
         details = [f'Device {device} lacks the condition {name}.' for device, name in unmet]
         return Finding(ref, 'DeviceBindingPending', message, details, [f'If this lasts: {driver}'], 'waiting')
@@ -51,7 +53,8 @@ async def of_pod(reader: Reader, ref: Ref, pod: Obj) -> Findings:
         return
     survey = Survey(reader, ref.namespace)
     for entry in spec_of(pod).get('resourceClaims') or ():
-        if (name := claim_name(pod, entry)) is None:
+        name = claim_name(pod, entry)
+        if name is None:
             yield await _not_generated(reader, ref, pod, entry['resourceClaimTemplateName'])
         elif name:
             own = Ref(RESOURCECLAIMS, ref.namespace, name)
@@ -63,7 +66,8 @@ async def of_pod(reader: Reader, ref: Ref, pod: Obj) -> Findings:
             name for name, amount in pod_total(spec_of(pod), 'requests', exactly).items() if '/' in name and amount
         ]
         classes = classes_by_resource(await reader.objects(DEVICECLASSES)) if asked else {}
-        if backed := {name: classes[name] for name in asked if name in classes}:
+        backed = {name: classes[name] for name in asked if name in classes}
+        if backed:
             for finding in await survey.explain(ref, f'The request for {listed(backed)}', claim_for(pod, backed)[0]):
                 if finding.severity == 'problem':
                     yield finding

@@ -28,7 +28,8 @@ def node_failure(reader: Reader, ref: Ref, node: Obj) -> Finding | None:
 
 
 async def node(reader: Reader, ref: Ref, obj: Obj) -> Findings:
-    if failure := node_failure(reader, ref, obj):
+    failure = node_failure(reader, ref, obj)
+    if failure:
         yield failure
     for condition, what in _PRESSURES.items():
         if condition_is(obj, condition):
@@ -46,7 +47,8 @@ async def node(reader: Reader, ref: Ref, obj: Obj) -> Findings:
 
 async def budget(_: Reader, ref: Ref, obj: Obj) -> Findings:
     status = status_of(obj)
-    if allowed := status.get('disruptionsAllowed'):
+    allowed = status.get('disruptionsAllowed')
+    if allowed:
         yield Finding(ref, 'DisruptionsAllowed', f'The budget allows {counted(allowed, "eviction")}.', severity='info')
         return
     message = (

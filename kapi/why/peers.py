@@ -42,7 +42,8 @@ def _covers(wanted: Obj, server: Obj, port: Port) -> bool:
 async def include(reader: Inquiry, peers: Iterable[Peer], part: Obj) -> bool:
     """Whether a peer matches one of the `built_in` pods."""
     for policy, peer in peers:
-        if block := peer.get('ipBlock'):
+        block = peer.get('ipBlock')
+        if block:
             if _in_block(block, status_of(part)['podIP']):
                 return True
         elif (group := Group.of(peer, namespace_of(policy))).pods.matches(labels_of(part)):
@@ -97,7 +98,8 @@ async def _examine(reader: Inquiry, group: Group, only: str) -> str:
 
 
 def described(peer: Obj) -> str:
-    if block := peer.get('ipBlock'):
+    block = peer.get('ipBlock')
+    if block:
         exceptions = f' except {listed(block["except"])}' if block.get('except') else ''
         return 'all addresses' if block == {'cidr': '0.0.0.0/0'} else f'{block["cidr"]}{exceptions}'
     pods, namespaces = (from_label_selector(peer.get(field) or {}) for field in ('podSelector', 'namespaceSelector'))

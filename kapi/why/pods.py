@@ -109,7 +109,8 @@ async def _obstacles(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     status = status_of(obj)
     if node.name and not is_pod_finished(obj) and (failure := await _node_failure(reader, node, obj)):
         yield failure
-    if evicted := eviction(ref, obj):
+    evicted = eviction(ref, obj)
+    if evicted:
         yield evicted
     elif status.get('phase') == 'Failed' and status.get('reason'):
         reason = status['reason']
@@ -121,7 +122,8 @@ async def _obstacles(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 
 async def _node_failure(reader: Inquiry, node: Ref, obj: Obj) -> Finding | None:
-    if found := await reader.get(node):
+    found = await reader.get(node)
+    if found:
         return infrastructure.node_failure(reader, node, found)
     if await reader.is_missing(node):
         return Finding(
@@ -138,7 +140,8 @@ async def _without_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
         claim = Ref(PERSISTENTVOLUMECLAIMS, ref.namespace, name)
         if plural != claim.resource.plural:
             continue
-        if found := await reader.get(claim):
+        found = await reader.get(claim)
+        if found:
             provisioning |= claims.is_placed(found)
             async for finding in claims.claim(reader, claim, found):
                 if finding.severity == 'problem':

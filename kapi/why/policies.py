@@ -55,10 +55,12 @@ async def of_pod(reader: Inquiry, pod: Obj) -> Findings:
         ref, subject = _subject(ignored, 'select')
         message = f"{subject} pod {name_of(pod)} without effect, because the pod is on the machine's network."
         yield Finding(ref, 'PolicyNotEnforced', message, severity='info')
-    if blocked := await dns(reader, pod):
+    blocked = await dns(reader, pod)
+    if blocked:
         yield blocked
     for direction in _PREPOSITIONS:
-        if policies := await isolating(reader, pod, direction):
+        policies = await isolating(reader, pod, direction)
+        if policies:
             yield _limits(policies, direction)
 
 
@@ -93,7 +95,8 @@ async def of_service(reader: Inquiry, ref: Ref, pod: Obj, ports: Mapping[peers.P
 
     `pod` is one of its backends, and `ports` are its ports by their target in that pod.
     """
-    if not (policies := await isolating(reader, pod, 'Ingress')):
+    policies = await isolating(reader, pod, 'Ingress')
+    if not policies:
         return
     proxied = await backends.proxied(reader, ref)
     (_, proxy) = built_in('')
@@ -131,7 +134,8 @@ async def mistakes(reader: Inquiry, ref: Ref, policy: Obj) -> Findings:
                 yield Finding(ref, 'RulesIgnored', message, (), [f'Add {direction} to spec.policyTypes.'])
             continue
         for peer in (peer for some, _ in rules_of(policy, direction) for peer in some):
-            if why := await peers.why_empty(reader, policy, peer):
+            why = await peers.why_empty(reader, policy, peer)
+            if why:
                 message = f'A peer of the {direction.lower()} rules matches nothing: {why}.'
                 advice = [
                     'Correct its selectors, unless those pods come later. '

@@ -32,10 +32,12 @@ def mismatch(pod: Obj, sockets: Sockets | None, port: int | None, field: str) ->
     reachable = {number for address, number in sockets if address == own or ip_address(address).is_unspecified}
     if port in reachable:
         return None
-    if local := sorted({address for address, number in sockets if number == port}):
+    local = sorted({address for address, number in sockets if number == port})
+    if local:
         advice = "Make the program listen on 0.0.0.0. Probes and other pods connect to the pod's address."
         return Mismatch(f'the program listens on {listed(local)} only', advice)
-    if others := listed(map(str, sorted(reachable or {number for _, number in sockets}))):
+    others = listed(map(str, sorted(reachable or {number for _, number in sockets})))
+    if others:
         advice = f'Set {field} to the port of the program. If it opens port {port} later, give it more time.'
         return Mismatch(f'the pod listens on port {others}, but not on {port}', advice)
     advice = f'Make the program serve port {port}. If it is still starting, give it more time.'

@@ -42,8 +42,10 @@ def _target(probe: Obj) -> Obj:
 
 
 def _action(probe: Obj) -> str:
-    if http := probe.get('httpGet'):
+    http = probe.get('httpGet')
+    if http:
         return f'requests {http.get("path", "/")} on port {http.get("port")}'
-    if connection := _target(probe):
+    connection = _target(probe)
+    if connection:
         return f'connects to port {connection.get("port")}'
     return f'runs "{" ".join(get_path(probe, "exec.command") or ())}"'

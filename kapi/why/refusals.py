@@ -62,7 +62,8 @@ def refusal(ref: Ref, what: str, text: str) -> Finding:
     `what` is the action, as the start of a sentence, and `text` the server's message.
     """
     for pattern, reason, why, advice in _KINDS:
-        if match := re.search(pattern, text):
+        match = re.search(pattern, text)
+        if match:
             message = f'{what} was refused: {why.format(*match.groups())}.'
             return Finding(ref, reason, message, [text], [advice.format(*match.groups(), namespace=ref.namespace)])
     return Finding(ref, 'Refused', f'{what} was refused.', [text], ['Correct what the message names.'])

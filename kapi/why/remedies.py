@@ -96,6 +96,7 @@ ENDINGS: Remedies = (
 def advice_for(remedies: Remedies, message: str | None) -> str:
     """The advice of the first remedy that matches the message; empty if none does."""
     for pattern, advice in remedies:
-        if match := re.search(pattern, (message or '')[:MESSAGE_CHARS_MAX]):
+        match = re.search(pattern, (message or '')[:MESSAGE_CHARS_MAX])
+        if match:
             return advice.format(*match.groups())
     return ''

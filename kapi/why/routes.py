@@ -40,12 +40,14 @@ _CONDITIONS = {
 
 async def ingress(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     warnings = [finding async for finding in _warnings(reader, ref, obj)]
-    if addresses := [address for entry in entries_of(obj) for address in printed(entry)]:
+    addresses = [address for entry in entries_of(obj) for address in printed(entry)]
+    if addresses:
         yield Finding(ref, 'Served', f'The Ingress is served at {listed(addresses)}.', severity='info')
     elif not any(warning.reason == 'NotServed' for warning in warnings):
         yield await _no_address(reader, ref, class_of(obj))
     for name in sorted({tls['secretName'] for tls in spec_of(obj).get('tls') or () if tls.get('secretName')}):
-        if await reader.allowed(secret := Ref(SECRETS, ref.namespace, name)) and await reader.is_missing(secret):
+        secret = Ref(SECRETS, ref.namespace, name)
+        if await reader.allowed(secret) and await reader.is_missing(secret):
             command = f'kctl create secret tls {name} -n {ref.namespace} --cert FILE --key FILE'
             message = f'The Secret "{name}" does not exist, so HTTPS uses a default certificate.'
             yield Finding(secret, 'MissingSecret', message, (), [f'Create it with `{command}`.'])
@@ -143,7 +145,8 @@ async def gateway(reader: Inquiry, ref: Ref, obj: Obj, section: str | None = Non
     found = [f for one in listeners for f in _failed(ref, f'Listener {one["name"]}', one.get('conditions'))]
     for finding in (*found, *_failed(ref, f'Gateway {ref.name}', status.get('conditions'))):
         yield finding
-    if addresses := listed(address['value'] for address in status.get('addresses') or ()):
+    addresses = listed(address['value'] for address in status.get('addresses') or ())
+    if addresses:
         yield Finding(ref, 'Served', f'Gateway {ref.name} is served at {addresses}.', severity='info')
 
 
@@ -179,7 +182,8 @@ async def _parents(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
             advice = ['Create it, or correct name and namespace in spec.parentRefs. See `kctl get gateways -A`.']
             yield Finding(wanted, 'MissingGateway', message, (), advice)
             continue
-        if found := await reader.get(wanted):
+        found = await reader.get(wanted)
+        if found:
             async for finding in gateway(reader, wanted, found, parent.get('sectionName')):
                 yield finding
         if parent not in answered:

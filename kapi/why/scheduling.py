@@ -53,7 +53,8 @@ _ADVICE = {
 async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
     spec = spec_of(pod)
     condition = get_condition(pod, 'PodScheduled') or {}
-    if gates := spec.get('schedulingGates'):
+    gates = spec.get('schedulingGates')
+    if gates:
         message = f'The pod is held back by scheduling gates: {listed(gate["name"] for gate in gates)}.'
         return Finding(ref, 'SchedulingGated', message, (), ['Remove spec.schedulingGates to release it.'], 'waiting')
     if not condition.get('message'):
@@ -61,7 +62,8 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
         created = f'The pod was created {ago(reader, meta(pod).get("creationTimestamp"))}.'
         check = 'If this lasts, check spec.schedulerName, and that this scheduler runs.'
         return Finding(ref, 'NotScheduled', message, [created], [check], 'waiting')
-    if node := status_of(pod).get('nominatedNodeName'):
+    node = status_of(pod).get('nominatedNodeName')
+    if node:
         message = f'The pod waits for pods of lower priority to leave {node}.'
         return Finding(ref, 'Preempting', message, severity='waiting')
     said = _AFTERTHOUGHTS.split(condition.get('message', ''))[0]
@@ -114,7 +116,8 @@ async def _advice(reader: Reader, pod: Obj, reasons: str) -> list[str]:
         elif taint != _CORDON_TAINT:
             advice.append(f'A node is unhealthy ({taint}). `kctl why node/NODE` explains it.')
     if 'node affinity/selector' in reasons:
-        if selector := spec_of(pod).get('nodeSelector'):
+        selector = spec_of(pod).get('nodeSelector')
+        if selector:
             command = f'kctl label node NODE {pairs(selector).replace(",", " ")}'
             advice.append(f'The nodeSelector requires {pairs(selector)}. Correct it, or label a node: `{command}`.')
         if (spec_of(pod).get('affinity') or {}).get('nodeAffinity'):

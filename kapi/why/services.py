@@ -149,6 +149,7 @@ async def _services_of(reader: Inquiry, namespace: str, selected: Sequence[Obj])
     for obj in await reader.objects(SERVICES, namespace):
         wanted = (spec_of(obj).get('selector') or {}).items()
         candidates = (by_label[label] for label in wanted if label in by_label)
-        if pod := next((pod for pod in candidates if wanted <= labels_of(pod).items()), None):
+        pod = next((pod for pod in candidates if wanted <= labels_of(pod).items()), None)
+        if pod:
             found.append((Ref.of(SERVICES, obj), spec_of(obj), pod))
     return found[:PORTS_MAX]

@@ -65,7 +65,8 @@ class Survey:
             return [waits]
         await self._read()
         try:
-            if (node := await self._node_for(requests)) is not None:
+            node = await self._node_for(requests)
+            if node is not None:
                 sure = node and await self.reader.allowed(Ref(RESOURCECLAIMS))
                 return [replace(waits, details=[f'Node {node} has free devices for it.' if sure else ''])]
             causes = await self._causes(requests)

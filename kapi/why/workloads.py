@@ -47,7 +47,8 @@ async def workload(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     ready = status.get('readyReplicas') or status.get('numberReady') or 0
     owners = await _owned(reader, REPLICASETS, obj) if ref.resource == DEPLOYMENTS else [obj]
     own = [pod for owner in owners for pod in await _owned(reader, PODS, owner)]
-    if failure := await _failed_create(reader, ref, obj, lacking=max(len(own), ready) < wanted):
+    failure = await _failed_create(reader, ref, obj, lacking=max(len(own), ready) < wanted)
+    if failure:
         yield failure
     async for finding in pods.unready(reader, [p for p in own if ready < wanted or not is_pod_finished(p)]):
         yield finding
@@ -219,7 +220,8 @@ async def cronjob(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     message = f'The schedule "{spec.get("schedule")}" ' + (f'last ran {ago(reader, last)}.' if last else 'has not run.')
     blocked = spec.get('concurrencyPolicy') == 'Forbid' and status_of(obj).get('active')
     details = ['No Job starts while one is active, because concurrencyPolicy is Forbid.' if blocked else '']
-    if failure := await _failed_create(reader, ref, obj, lacking=True):
+    failure = await _failed_create(reader, ref, obj, lacking=True)
+    if failure:
         yield failure
     yield Finding(ref, 'Scheduled', message, details, severity='info')
     async for finding in generic.warnings(reader, ref, obj, lambda reason: reason != 'FailedCreate'):

@@ -75,7 +75,8 @@ def _template(text: str) -> list[Loop | Path | str]:
     bodies: list[list[Loop | Path | str]] = [[]]
     at = count = 0
     while at < len(text):
-        if (part := _PART.match(text, at)) is None:
+        part = _PART.match(text, at)
+        if part is None:
             raise CommandError(f'error parsing jsonpath {text}, unclosed action')
         at = part.end()
         count = count + (part['text'] is None)

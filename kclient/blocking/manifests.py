@@ -154,7 +154,8 @@ def _check_texts(meta: Obj, source: str) -> None:
     """
     texts = {field: meta.get(field) for field in ('name', 'namespace')}
     for field in ('labels', 'annotations'):
-        if not isinstance(given := meta.get(field) or {}, dict):
+        given = meta.get(field) or {}
+        if not isinstance(given, dict):
             raise CommandError(f'{source}: metadata.{field}: a mapping is expected, not {type(given).__name__}')
         texts |= {f'{field}.{key}': value for key, value in given.items()}
     for field, value in texts.items():

@@ -173,7 +173,8 @@ class Member:
     async def _update(self, ref: Ref, live: Obj, wanted: Obj) -> str:
         if deleting(live):
             return 'its earlier copy is still being deleted'
-        if patch := copies.update(live, wanted):
+        patch = copies.update(live, wanted)
+        if patch:
             live = await self.client.patch(ref.resource, ref.name, patch, ref.namespace or None)
         if ref.resource == IMPORTS and not copies.contains(status_of(live), status_of(wanted)):
             await self.client.update(IMPORTS, live | {'status': wanted['status']}, subresource='status')

@@ -169,7 +169,8 @@ class Membership:
             taken = {*self._ranges.values(), *(status_of(r).get('mappedCIDR') for r in self._c.list(MEMBERS))}
             # Clusters of one machine have different pod ranges. So they get different ones here, from any hub.
             start = int(agents[0].pods.split('.')[1]) % 32
-            if free := [cidr for p in MAPPED[start:] + MAPPED[:start] if (cidr := f'{p}0.0/16') not in taken]:
+            free = [cidr for p in MAPPED[start:] + MAPPED[:start] if (cidr := f'{p}0.0/16') not in taken]
+            if free:
                 facts['mappedCIDR'] = self._ranges[member.name] = free[0]
         return facts
 

@@ -207,7 +207,8 @@ class Propagation:
         if options.get('preserveResourcesOnDeletion') or self._has_kept_user(ref):
             obj['metadata']['annotations'][KEEP_ANNOTATION] = 'true'
         known = self._hub.policies(OVERRIDES, CLUSTER_OVERRIDES, ref.namespace)
-        if missing := {*options.get('dependentOverrides', ())} - {policy['metadata']['name'] for policy in known}:
+        missing = {*options.get('dependentOverrides', ())} - {policy['metadata']['name'] for policy in known}
+        if missing:
             raise PatchError(f'the override policy {min(missing)} does not exist yet')
         for name, overriders in policies.overriders(known, template, record):
             try:
@@ -266,10 +267,12 @@ class Propagation:
         for name in sorted(bindings.running(binding['spec'])):
             item: Obj = {'clusterName': name, 'applied': False, 'health': 'Unknown'}
             error = errors.get(name)
-            if (member := self._hub.members.get(name)) and condition_is(c.get(MEMBERS, name) or {}, 'Ready'):
+            member = self._hub.members.get(name)
+            if member and condition_is(c.get(MEMBERS, name) or {}, 'Ready'):
                 filled(member.labelled(ref.resource))
                 error = error or member.errors.get(ref)
-                if copy := member.copy(ref):
+                copy = member.copy(ref)
+                if copy:
                     found.append(copy)
                     item |= {
                         'applied': member.is_current(ref),

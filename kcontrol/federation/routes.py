@@ -60,7 +60,8 @@ def _piece(piece: Obj, endpoints: Iterable[Obj]) -> Obj:
 
 def _mapped(piece: Obj, roster: Roster) -> Iterator[Obj]:
     for endpoint in piece.get('endpoints') or ():
-        if (address := endpoint['addresses'][0]).startswith(roster.pods):
+        address = endpoint['addresses'][0]
+        if address.startswith(roster.pods):
             kept = {key: value for key, value in endpoint.items() if key != 'nodeName'}
             yield kept | {'addresses': [moved(address, roster.mapped)]}
 
@@ -69,7 +70,8 @@ def _external(source: Source) -> Pieces | None:
     """The endpoints of an exported Service from outside: its load balancer, or else its node ports."""
     spec = source.service['spec']
     ready = [e for s in source.slices for e in s.get('endpoints') or () if e.get('conditions', {}).get('ready', True)]
-    if balancers := [entry for entry in entries_of(source.service) if _is_routed(entry.get('ip', ''))]:
+    balancers = [entry for entry in entries_of(source.service) if _is_routed(entry.get('ip', ''))]
+    if balancers:
         numbers = [served_port(balancers[0], port['port']) for port in spec['ports']]
         addresses = [entry['ip'] for entry in balancers]
     else:

@@ -123,7 +123,8 @@ class Service:
             member.follow(name_of(new or old or {}))
 
     def _on_copy(self, member: Member, kind: Resource, old: Obj | None, new: Obj | None) -> None:
-        if keys := imports.key_for(new or old or {}):
+        keys = imports.key_for(new or old or {})
+        if keys:
             self._imports.queue.add(*keys)
         else:
             self._on_template(kind, old, new)
@@ -143,7 +144,8 @@ class Service:
             for known in kinds_in(record):
                 kind = served.find(known.api_version, known.kind) or known
                 self._watch(kind)
-                if member := self._hub.members.get(name):
+                member = self._hub.members.get(name)
+                if member:
                     for copy in member.labelled(kind).store.list():
                         self._on_copy(member, kind, None, copy)
         for resource, policy in [(r, p) for r in POLICY_KINDS for p in c.list(r)]:

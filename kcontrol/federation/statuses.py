@@ -86,7 +86,8 @@ def _job(template: Obj, copies: Sequence[Obj], *, complete: bool) -> Obj:
     before = status_of(template)
     status = _sums(copies, 'active', 'ready')
     status |= {key: max(count, before.get(key, 0)) for key, count in _sums(copies, 'succeeded', 'failed').items()}
-    if starts := _times(copies, 'startTime'):
+    starts = _times(copies, 'startTime')
+    if starts:
         status['startTime'] = before.get('startTime') or min(starts)
     if complete and all(map(is_finished, copies)):
         last = max(copies, key=lambda job: (condition_is(job, 'Failed'), get_path(job, 'status.completionTime') or ''))

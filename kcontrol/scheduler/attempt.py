@@ -52,7 +52,8 @@ class Attempt:
     def feasible(self, start: int = 0) -> tuple[NodeSet, int]:
         """Enough feasible nodes from slot `start` on, and where the next search starts. A nominated node is first."""
         table = self.table
-        if (kept := table.by_name.get(self.pod.nominated)) is not None and self.check(kept) is None:
+        kept = table.by_name.get(self.pod.nominated)
+        if kept is not None and self.check(kept) is None:
             return 1 << kept.slot, start
         left = table.all
         doubtful = self._reserved()
@@ -89,9 +90,11 @@ class Attempt:
         ranked = sorted(range(len(loads)), key=by_load.__getitem__, reverse=True)
         for base, group in sorted(groups.items(), reverse=True):
             for i in ranked:
-                if (total := base + by_load[i]) < top:
+                total = base + by_load[i]
+                if total < top:
                     break
-                if both := group & loads[i].nodes:
+                both = group & loads[i].nodes
+                if both:
                     top, winners = total, winners | both if total == top else both
         return winners
 
@@ -103,7 +106,8 @@ class Attempt:
         refusal = self._check(node)
         if refusal is None and (waiting := self.cache.nominated.get(node.name)):
             pod = self.pod
-            if coming := [p for p in waiting.values() if p.uid != pod.uid and p.priority >= pod.priority]:
+            coming = [p for p in waiting.values() if p.uid != pod.uid and p.priority >= pod.priority]
+            if coming:
                 return self._check(node.running([*node.pods.values(), *coming]))
         return refusal
 
@@ -122,7 +126,8 @@ class Attempt:
         one = self.filters[plugin]
         found = {}
         for rejection, rejected in one.rejected.items():
-            if both := nodes & rejected:
+            both = nodes & rejected
+            if both:
                 found[rejection] = both
                 nodes ^= both
         for node in members(nodes & one.undecided, self.table.by_slot):

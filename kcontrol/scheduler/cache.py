@@ -75,7 +75,8 @@ class Cache:
         assert pod.uid not in self.pods, f'{pod.key} is placed already'
         self.pods[pod.uid] = pod
         self.tallies.count(pod, 1)
-        if (node := self.nodes.get(pod.node)) is None:
+        node = self.nodes.get(pod.node)
+        if node is None:
             self._homeless.setdefault(pod.node, {})[pod.uid] = pod
         else:
             node.add(pod)
@@ -83,11 +84,13 @@ class Cache:
 
     def remove(self, uid: str) -> PodInfo | None:
         """Remove a pod, and return it if it was placed or assumed."""
-        if (pod := self.pods.pop(uid, None)) is None:
+        pod = self.pods.pop(uid, None)
+        if pod is None:
             return None
         self._end_assumption(uid)
         self.tallies.count(pod, -1)
-        if (node := self.nodes.get(pod.node)) is None:
+        node = self.nodes.get(pod.node)
+        if node is None:
             _discard(self._homeless, pod.node, uid)
         else:
             node.remove(pod)
@@ -119,7 +122,8 @@ class Cache:
 
     def nominate(self, uid: str, pod: PodInfo | None) -> PodInfo | None:
         """Reserve room for a pod on `pod.nominated`, or with None release it. Returns the pod's previous nomination."""
-        if (old := self._nominees.pop(uid, None)) is not None:
+        old = self._nominees.pop(uid, None)
+        if old is not None:
             _discard(self.nominated, old.nominated, uid)
         if pod is not None and pod.nominated:
             self._nominees[uid] = self.nominated.setdefault(pod.nominated, {})[uid] = pod

@@ -248,7 +248,8 @@ class Scheduler:
                 turn_ends = now() + TURN_S
             self._work.clear()
             began = now()
-            if (decision := self.core.next()) is None:
+            decision = self.core.next()
+            if decision is None:
                 await self._idle()
             else:
                 self._count(decision, now() - began)

@@ -106,7 +106,8 @@ class Devices:
         found: dict[str, Obj] = {}
         entries = spec_of(pod.obj).get('resourceClaims') if self.gates.is_open('DynamicResourceAllocation') else None
         for entry in entries or ():
-            if (name := claim_name(pod.obj, entry)) == '':
+            name = claim_name(pod.obj, entry)
+            if name == '':
                 continue
             claim = self.claims.get(key := f'{pod.namespace}/{name}') if name else None
             if claim is None or deleting(claim) or key in self._allocating:

@@ -46,7 +46,8 @@ def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) 
     gates = attempt.cache.gates
     if attempt.error:
         return Failure(pod, attempt.error, reason=ERROR), []
-    if not (refusals := attempt.refusals()):
+    refusals = attempt.refusals()
+    if not refusals:
         return Failure(pod, NO_NODES), []
     message = attempt.message(refusals)
     notes = []

@@ -53,7 +53,8 @@ class NodeInfo:
         del self.pods[pod.uid]
         used = self.used
         for name, amount in pod.requests.items():
-            if left := used[name] - amount:
+            left = used[name] - amount
+            if left:
                 used[name] = left
             else:
                 del used[name]

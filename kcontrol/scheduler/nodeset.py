@@ -75,10 +75,12 @@ def refine(groups: Mapping[A, NodeSet], by: Mapping[B, NodeSet], merge: Callable
     for old, nodes in groups.items():
         rest = nodes
         for other, others in by.items():
-            if both := rest & others:
+            both = rest & others
+            if both:
                 new = merge(old, other)
                 found[new] = found[new] | both if new in found else both
-                if not (rest := rest ^ both):
+                rest = rest ^ both
+                if not rest:
                     break
         if rest:
             found[old] = found[old] | rest if old in found else rest
@@ -147,7 +149,8 @@ class Column:
         found = {0: nodes} if nodes else {}
         for i, plane in enumerate(self._planes):
             for number, group in [*found.items()]:
-                if ones := group & plane:
+                ones = group & plane
+                if ones:
                     found[number | 1 << i] = ones
                     if ones == group:
                         del found[number]

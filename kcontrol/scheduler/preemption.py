@@ -116,7 +116,8 @@ def _make_room(attempt: Attempt, node: NodeInfo, budgets: Sequence[Budget]) -> C
     """The pods that have to leave `node`, on which the pod does not fit now."""
     priority = attempt.pod.priority
     trial = node.running([p for p in node.pods.values() if p.priority >= priority])
-    if (refusal := attempt.check(trial)) is not None:
+    refusal = attempt.check(trial)
+    if refusal is not None:
         return refusal
     lower = sorted(
         [p for p in node.pods.values() if p.priority < priority], key=lambda p: (-p.priority, p.started, p.uid)

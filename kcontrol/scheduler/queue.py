@@ -99,7 +99,8 @@ class SchedulingQueue:
 
     def remove(self, uid: str) -> None:
         """Remove a pod that is bound, deleted or finished. An unknown uid is ignored."""
-        if (entry := self._entries.pop(uid, None)) is not None:
+        entry = self._entries.pop(uid, None)
+        if entry is not None:
             self._leave(entry)
 
     def pop(self) -> PodInfo | None:

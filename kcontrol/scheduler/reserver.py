@@ -213,7 +213,8 @@ class Reserver:
         latest = self.informer.store.get(key_of(claim)) or {}
         if pod.uid not in self._core.cache.assumed or not is_reserved_for(latest, pod.obj):
             raise Refused(f'claim {key_of(claim)} got deallocated elsewhere in the meantime')
-        if failed := binding_failure(latest):
+        failed = binding_failure(latest)
+        if failed:
             said = orjson.dumps(failed.get('message', '')).decode()
             raise Refused(
                 f'device binding failed: claim={name_of(claim)}, reason={failed.get("reason")}, message={said}'
@@ -245,7 +246,8 @@ class Reserver:
                     await changed.wait()
 
     def _wake(self, old: Obj | None, new: Obj | None) -> None:
-        if (changed := self._changes.pop(key_of(new or old or {}), None)) is not None:
+        changed = self._changes.pop(key_of(new or old or {}), None)
+        if changed is not None:
             changed.set()
 
 

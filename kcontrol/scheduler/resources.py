@@ -48,7 +48,8 @@ def demand(pod: Obj, given: dict[str, Amounts]) -> Demand:
     spec = spec_of(pod)
     relevant = {'resources': spec.get('resources'), 'overhead': spec.get('overhead')}
     for kind in ('containers', 'initContainers'):
-        if containers := spec.get(kind):
+        containers = spec.get(kind)
+        if containers:
             relevant[kind] = [
                 {'resources': c.get('resources'), 'restartPolicy': c.get('restartPolicy'), 'has': given.get(c['name'])}
                 for c in containers
@@ -56,7 +57,8 @@ def demand(pod: Obj, given: dict[str, Amounts]) -> Demand:
     if not given:
         return _shared_demand(orjson.dumps(relevant).decode())  # orjson's bytes take at least 4 KiB
     infeasible = _is_infeasible(pod)
-    if has := given.get(WHOLE_POD):
+    has = given.get(WHOLE_POD)
+    if has:
         asked = in_integers(spec['resources']['requests'])
         amounts = _counted(asked, has, infeasible)
         relevant['resources'] = {'requests': {k: f'{amounts.get(k, 0)}{"m" * (k == CPU)}' for k in asked}}

@@ -26,7 +26,8 @@ FEW_LOADS = 50
 
 
 def _toggle(sets: dict[K, NodeSet], key: K, bit: NodeSet) -> None:
-    if nodes := sets.get(key, 0) ^ bit:
+    nodes = sets.get(key, 0) ^ bit
+    if nodes:
         sets[key] = nodes
     else:
         del sets[key]
@@ -39,7 +40,8 @@ class Groups(dict[V, NodeSet]):
         self._of: dict[int, V | None] = {}
 
     def put(self, slot: int, new: V | None) -> None:
-        if (old := self._of.get(slot)) != new:
+        old = self._of.get(slot)
+        if old != new:
             self._of[slot] = new
             for value in (old, new):
                 if value is not None:
@@ -100,7 +102,8 @@ class Quantities:
         self._of[slot] = new
         bit = 1 << slot
         for name in {**old, **new}:
-            if (before := old.get(name, 0)) != (after := new.get(name, 0)):
+            before = old.get(name, 0)
+            if before != (after := new.get(name, 0)):
                 column = self._columns.pop(name, None) or Column()
                 column.change(bit, before, after)
                 if column:
@@ -216,12 +219,14 @@ class NodeTable:
     def _reload(self, slot: int, node: NodeInfo) -> Load:
         bit = 1 << slot
         self._load_by_slot += [None] * (slot + 1 - len(self._load_by_slot))
-        if (old := self._load_by_slot[slot]) is not None:
+        old = self._load_by_slot[slot]
+        if old is not None:
             old.nodes ^= bit
             if not old.nodes:
                 del self._loads[old.key]
         key = (*node.allocatable.items(), node.scoring_cpu, node.scoring_memory, *node.used.items())
-        if (load := self._loads.get(key)) is None:
+        load = self._loads.get(key)
+        if load is None:
             load = self._loads[key] = Load(key, node)
         load.nodes |= bit
         self._load_by_slot[slot] = load

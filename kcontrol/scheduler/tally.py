@@ -96,14 +96,16 @@ class Tally:
             view = Domains(key, eligible)
             self._views = [view, *self._views][:VIEWS_MAX]
             for name, amount in self.per_node.items():
-                if (node := table.by_name.get(name)) is not None:
+                node = table.by_name.get(name)
+                if node is not None:
                     view.add(node, amount)
         view.refresh(table)
         return view
 
 
 def _bump(counts: dict[str, int], key: str, amount: int) -> None:
-    if total := counts.get(key, 0) + amount:
+    total = counts.get(key, 0) + amount
+    if total:
         counts[key] = total
     else:
         del counts[key]
@@ -136,7 +138,8 @@ class Tallies:
             elif question.counts(pod, self._namespaces):
                 tally.add(pod.node, amount)
         for term in pod.terms:
-            if (held := self._held.get(term)) is None:
+            held = self._held.get(term)
+            if held is None:
                 held = Tally(self._table)
                 self._held.put(term, term.selector.needs, held)
             held.add(pod.node, amount)
@@ -145,7 +148,8 @@ class Tallies:
 
     def matching(self, question: Question) -> Tally:
         """The tally for a question. A new one costs one pass over the pods that have its rarest label."""
-        if (tally := self._recent.get(question)) is not None:
+        tally = self._recent.get(question)
+        if tally is not None:
             self._recent.move_to_end(question)
             return tally
         tally = self._recent[question] = Tally(self._table)

@@ -239,7 +239,8 @@ class SelectorIndex(Generic[K, V]):
 
     def candidates(self, labels: Labels) -> list[tuple[K, V]]:
         """The entries that may select a pod with `labels`."""
-        if not (entries := self._entries):
+        entries = self._entries
+        if not entries:
             return []
         return [entry for label in (None, *labels.items()) if label in entries for entry in entries[label].items()]
 
@@ -259,7 +260,8 @@ def parse_pod_terms(affinity: Obj, namespace: str, labels: Labels) -> tuple[PodT
     """Parse the pod affinity and anti-affinity terms of a pod that has this `namespace` and these `labels`."""
     terms: list[PodTerm] = []
     for kind, repels in (('podAffinity', False), ('podAntiAffinity', True)):
-        if rules := affinity.get(kind):
+        rules = affinity.get(kind)
+        if rules:
             weighted = [(term, 0) for term in rules.get(REQUIRED) or ()]
             weighted += [(one['podAffinityTerm'], int(one['weight'])) for one in rules.get(PREFERRED) or ()]
             terms += [

@@ -72,7 +72,8 @@ class Delayed:
 
     def volume_on(self, node: NodeInfo, taken: Container[str]) -> Obj | None:
         """The best existing volume that `node` can reach, apart from those named in `taken`."""
-        if (volume := self.reserved) is None:
+        volume = self.reserved
+        if volume is None:
             return self.free.best(node.name, node.labels, taken)
         return volume if name_of(volume) not in taken and admits(volume, node.name, node.labels) else None
 
@@ -112,7 +113,8 @@ class Needs:
 
         Existing volumes count if the choice has any, and otherwise the capacities from which volumes would be made.
         """
-        if isinstance(choice := self.on(node), str):
+        choice = self.on(node)
+        if isinstance(choice, str):
             return []
         asked = Counter[str]()
         found = Counter[str]()
@@ -120,7 +122,8 @@ class Needs:
             asked[class_of(claim)] += int(asked_of(claim))
             found[class_of(claim)] += quantity.value(get_path(volume, 'spec.capacity.storage') or 0)
         for one in () if choice.bind else self.delayed:
-            if room := next((room for room in one.rooms or () if _reaches(room, node.labels)), None):
+            room = next((room for room in one.rooms or () if _reaches(room, node.labels)), None)
+            if room:
                 asked[class_of(one.claim)] += int(asked_of(one.claim))
                 found[class_of(one.claim)] = quantity.value(room.get('capacity') or 0)
         return [(amount, found[name]) for name, amount in asked.items()]

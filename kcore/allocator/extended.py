@@ -53,7 +53,8 @@ def _requests(spec: Obj, resource: str) -> tuple[dict[str, int], list[tuple[str,
     brief: list[tuple[int, str, str, int]] = []
     for i, container in enumerate([*inits, *(spec.get('containers') or ())]):
         asked = get_path(container, 'resources.requests') or {}
-        if count := quantity.value(asked.get(resource, 0)):
+        count = quantity.value(asked.get(resource, 0))
+        if count:
             ends = i < len(inits) and container.get('restartPolicy') != 'Always'
             name = f'container-{i}-request-{sorted(asked).index(resource)}'
             (brief if ends else lasting).append((i, container['name'], name, count))

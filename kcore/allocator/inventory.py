@@ -133,7 +133,8 @@ def _counters(sets: Iterable[Obj], key: str) -> Counters:
 
 
 def _reaches(place: Obj, node: str, labels: Mapping[str, str]) -> bool:
-    if selector := place.get('nodeSelector'):
+    selector = place.get('nodeSelector')
+    if selector:
         return selects_node(selector, node, labels)
     return place.get('nodeName') == node or bool(place.get('allNodes'))
 

@@ -113,7 +113,8 @@ def requests_of(claim: Obj, classes: Callable[[str], Obj | None]) -> list[Altern
     devices = spec_of(claim).get('devices') or {}
 
     def parse(name: str, rank: int | None, obj: Obj) -> Request:
-        if (found := classes(obj['deviceClassName'])) is None:
+        found = classes(obj['deviceClassName'])
+        if found is None:
             raise ClassMissing(name, obj['deviceClassName'])
         selectors = (*_selectors(f'class {name_of(found)}', spec_of(found)), *_selectors(f'claim {key_of(claim)}', obj))
         constraints = tuple(

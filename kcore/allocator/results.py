@@ -41,7 +41,8 @@ def binding_failure(claim: Obj) -> Obj | None:
     """A condition which says that an allocated device has failed to bind."""
     for result in results_of(claim):
         for name in result.get('bindingFailureConditions') or ():
-            if found := _true_conditions(claim, result).get(name):
+            found = _true_conditions(claim, result).get(name)
+            if found:
                 return found
     return None
 

@@ -154,7 +154,8 @@ class Search:
         if needed > 1 and next(islice(ahead, needed - 1, None), None) is None and not self._has_errors:
             return
         for i in range(start, len(devices)):
-            if (pick := self._try(request, devices[i])) and self._agrees(pick):
+            pick = self._try(request, devices[i])
+            if pick and self._agrees(pick):
                 self._take(pick)
                 yield from self._some(request, needed - 1, i + 1)
                 self._give_back()
@@ -173,7 +174,8 @@ class Search:
     def _may_fit(self, request: Request, device: Device) -> bool:
         """Whether a device can be picked next. An error is left for the search itself, which may never meet it."""
         try:
-            return (pick := self._try(request, device)) is not None and self._agrees(pick)
+            pick = self._try(request, device)
+            return pick is not None and self._agrees(pick)
         except AllocationError:
             self._has_errors = True
             return True

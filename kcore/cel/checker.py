@@ -86,9 +86,11 @@ class Checker:
         return node
 
     def _name(self, e: Expr) -> Type:
-        if (found := self._names.get(e.word)) is not None:
+        found = self._names.get(e.word)
+        if found is not None:
             return found
-        if (named := TYPE_NAMES.get(e.word)) is not None:
+        named = TYPE_NAMES.get(e.word)
+        if named is not None:
             return Type('type', (Type(named.name, _TYPE_PARAMETERS.get(named.name, ())),))
         return self._undeclared(e, e.word.partition('.')[0])
 

@@ -98,7 +98,8 @@ def parse(source: str, *, strict: bool = False) -> Expr:
 
 def _choice(t: Tokens) -> Expr:
     condition = _binary(t, 0)
-    if not (mark := t.take('?')):
+    mark = t.take('?')
+    if not mark:
         return condition
     then = _binary(t, 0)
     t.need(':')
@@ -136,7 +137,8 @@ def _balanced(operands: list[Expr], signs: list[Token]) -> Expr:
 
 
 def _unary(t: Tokens) -> Expr:
-    if not (sign := t.take('!', '-')):
+    sign = t.take('!', '-')
+    if not sign:
         return _member(t, _primary(t))
     odd = True
     while t.take(sign.text):
@@ -250,7 +252,8 @@ def _primary(t: Tokens) -> Expr:
         return _literal(offset, _CONSTANTS[name])
     if name in RESERVED:
         t.tolerate(offset, f'reserved identifier: {name}')
-    if not (paren := t.take('(')):
+    paren = t.take('(')
+    if not paren:
         return Expr('name', offset, name)
     given = _sequence(t, _choice, ')')
     if name != 'has':

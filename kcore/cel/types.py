@@ -106,7 +106,8 @@ class Inference:
             return True
         if b.variable:
             bound = b.name in self._known
-            if (fitting := self._bind(b, a)) or bound:
+            fitting = self._bind(b, a)
+            if fitting or bound:
                 return fitting
         if a.variable:
             return self._bind(a, b)

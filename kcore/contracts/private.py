@@ -43,7 +43,8 @@ def check_ranges(pods: str, services: str) -> None:
     """Raise ValueError unless a private cluster can have these ranges."""
     found = IPv4Network(pods), IPv4Network(services)
     for network in found:
-        if reserved := [other for other in _UNUSABLE if other.overlaps(network)]:
+        reserved = [other for other in _UNUSABLE if other.overlaps(network)]
+        if reserved:
             raise ValueError(f'{network} overlaps the reserved range {reserved[0]}')
     if not 16 <= found[0].prefixlen <= 24:
         raise ValueError(f'the range of pods must be a /16 to a /24, not {pods}')

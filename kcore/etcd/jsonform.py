@@ -75,7 +75,8 @@ def from_json(message: Any, value: Any, depth: int = 0) -> None:
     message.SetInParent()
     fields = _fields(message.DESCRIPTOR)
     for name, given in value.items():
-        if (field := fields.get(name)) is None or given is None:
+        field = fields.get(name)
+        if field is None or given is None:
             continue
         if not _is_repeated(field):
             if field.type == _MESSAGE:
@@ -144,7 +145,8 @@ def _base64(text: str) -> bytes:
     try:
         return binascii.a2b_base64(text, strict_mode=True)
     except ValueError:
-        at = bad.start() if (bad := _NOT_BASE64(text)) else max(len(text) - 1, 0) // 4 * 4
+        bad = _NOT_BASE64(text)
+        at = bad.start() if bad else max(len(text) - 1, 0) // 4 * 4
         raise Malformed(f'illegal base64 data at input byte {at}') from None
 
 

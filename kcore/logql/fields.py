@@ -75,7 +75,8 @@ def plain(text: bytes) -> bytes:
 def level(line: bytes) -> str:
     """Detect the level from a klog header, else from a level field, else from a word near the start."""
     head = plain(line)[:FIELD_BYTES].lower()
-    if found := _KLOG.match(head) or _LEVEL.search(head) or _SEVERITY.search(head):
+    found = _KLOG.match(head) or _LEVEL.search(head) or _SEVERITY.search(head)
+    if found:
         return _LEVELS.get(found[1], 'unknown')
     return next(filter(None, map(_WORDS.get, head[:WORD_BYTES].translate(_SPACES).split())), 'unknown')
 

@@ -32,7 +32,8 @@ def parse(text: str) -> LogQuery | Metric:
 
 def parse_logs(text: str) -> LogQuery:
     """Parse a log query. Raises QueryError."""
-    if not isinstance(query := parse(text), LogQuery):
+    query = parse(text)
+    if not isinstance(query, LogQuery):
         raise QueryError('a log query is expected here, not a metric query')
     return query
 
@@ -62,7 +63,8 @@ def _stages(t: Tokens) -> list[Stage]:
 
 
 def _stage(t: Tokens) -> Stage:
-    if name := t.accept(*_STAGES):
+    name = t.accept(*_STAGES)
+    if name:
         return _STAGES[name](t)
     if t.peek() != '(' and t.peek(1) not in (*_MATCHES, *COMPARISONS):
         t.fail(f'a label filter or a supported stage: {", ".join(_STAGES)}')
@@ -186,7 +188,8 @@ def _number(t: Tokens) -> float:
 def _range(t: Tokens, function: str) -> Range:
     logs = _logs(t)
     t.expect('[')
-    if not (window := duration(t.take('number'))):
+    window = duration(t.take('number'))
+    if not window:
         raise QueryError('a range must be longer than 0')
     t.expect(']')
     offset = duration(t.take('number')) if t.accept('offset') else 0
@@ -198,7 +201,8 @@ def _aggregation(t: Tokens, function: str) -> Metric:
     count = 0
     t.expect('(')
     if function in metrics.RANKINGS:
-        if (count := int(_number(t))) < 1:
+        count = int(_number(t))
+        if count < 1:
             raise QueryError(f'the first parameter of {function} must be at least 1')
         t.expect(',')
     operand = _binary(t)

@@ -79,7 +79,8 @@ class LogQuery:
 
     def apply(self, line: bytes, labels: Labels) -> bytes | None:
         for stage in self.stages:
-            if (passed := stage(line, labels)) is None:
+            passed = stage(line, labels)
+            if passed is None:
                 return None
             line = passed
         return line
@@ -171,7 +172,8 @@ def template(text: str) -> Callable[[bytes, Labels], str]:
         filled = parts.copy()
         values = labels | {'__line__': line.decode(errors='replace')}
         filled[1::2] = [values.get(name, '') for name in parts[1::2]]
-        if (length := sum(map(len, filled))) > FORMATTED_CHARS_MAX:
+        length = sum(map(len, filled))
+        if length > FORMATTED_CHARS_MAX:
             raise QueryError(f'a template produces {length} characters, the limit is {FORMATTED_CHARS_MAX}')
         return ''.join(filled)
 
@@ -181,7 +183,8 @@ def template(text: str) -> Callable[[bytes, Labels], str]:
 def assignment(sources: Mapping[str, Callable[[bytes, Labels], str]]) -> Stage:
     def assign(line: bytes, labels: Labels) -> bytes:
         for name, source in sources.items():
-            if value := source(line, labels):
+            value = source(line, labels)
+            if value:
                 labels[name] = value
         return line
 

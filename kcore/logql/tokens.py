@@ -55,7 +55,8 @@ class Tokens:
 
     def accept(self, *choices: str) -> str:
         """Consume the next token if it is one of `choices`. Empty if it is not."""
-        if (token := self.peek()) not in choices:
+        token = self.peek()
+        if token not in choices:
             return ''
         self._at += 1
         self._depth += (token == '(') - (token == ')')  # noqa: S105 — no secret

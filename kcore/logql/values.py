@@ -26,7 +26,8 @@ def duration(text: str) -> int:
 
 def size(text: str) -> float:
     """`20KB` or `1MiB` in bytes. Raises QueryError."""
-    if (found := _SIZE.fullmatch(text.lower())) is None:
+    found = _SIZE.fullmatch(text.lower())
+    if found is None:
         raise QueryError(f'"{text}" is not a size such as 20KB')
     return float(found[1]) * float((1024 if found[3] else 1000) ** ' kmgtp'.index(found[2] or ' '))
 

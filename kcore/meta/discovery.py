@@ -75,7 +75,8 @@ def versions(body: Obj) -> Iterator[Version]:
 
 def _aggregated(group: str, version: Obj) -> Iterator[Known]:
     for r in version.get('resources') or ():
-        if kind := (r.get('responseKind') or {}).get('kind'):
+        kind = (r.get('responseKind') or {}).get('kind')
+        if kind:
             resource = Resource(group, version['version'], r['resource'], kind, r.get('scope') == 'Namespaced')
             below = tuple(s['subresource'] for s in r.get('subresources') or ())
             yield _known(resource, r.get('singularResource'), r, below)

@@ -177,7 +177,8 @@ def subtract(tree: Tree, less: Tree) -> Tree:
     for element, taken in less.items():
         if element in tree and element != _SELF:
             own = tree[element]
-            if (left := None if own == taken else subtract(own, taken)) is not own:
+            left = None if own == taken else subtract(own, taken)
+            if left is not own:
                 shrunk[element] = left
     was_member = not tree or _SELF in tree
     member = was_member and bool(less) and _SELF not in less

@@ -15,7 +15,8 @@ def checked(name: str, what: str = 'resource name') -> str:
     """Returns `name` if it is one segment of a path. Raises BadNameError, with the text of client-go."""
     if not name:
         raise BadNameError(f'{what} may not be empty')
-    if complaints := names.path_segment(name):
+    complaints = names.path_segment(name)
+    if complaints:
         raise BadNameError(f'invalid {what} "{name}": [{" ".join(complaints)}]')
     return name
 

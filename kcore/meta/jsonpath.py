@@ -104,7 +104,8 @@ def _steps(text: str) -> list[_Step]:
     steps: list[_Step] = []
     at = 0
     while at < len(text):
-        if (found := _STEP.match(text, at)) is None:
+        found = _STEP.match(text, at)
+        if found is None:
             raise PathError(f'unrecognized character at {text[at:]!r}')
         at = found.end()
         if found['deep']:
@@ -126,7 +127,8 @@ def _member(text: str) -> _Select:
         return _all_items
     if re.fullmatch(QUOTED, text):
         return partial(_quoted, text[1:-1], [name.replace('\\', '') for name in re.split(r'(?<!\\)\.', text[1:-1])])
-    if (found := _SLICE.fullmatch(text)) is None:
+    found = _SLICE.fullmatch(text)
+    if found is None:
         raise PathError(f'invalid array index {text}')
     start, end, stride = (int(number) if number else None for number in found.group(1, 3, 4))
     if stride == 0:
@@ -143,7 +145,9 @@ def _containers(value: Any, search: _Search) -> list[Any]:
     found = []
     stack = [value]
     while stack:
-        if children := _children(top := stack.pop()):
+        top = stack.pop()
+        children = _children(top)
+        if children:
             search.visit(len(children))
             found.append(top)
             stack += reversed(children)

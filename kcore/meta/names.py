@@ -249,8 +249,10 @@ def labels(values: Mapping[str, str]) -> list[tuple[str, str]]:
     """Check a label map, and give each offending key or value with its complaint."""
     found: list[tuple[str, str]] = []
     for key, value in values.items():
-        if complaints := label_key(key):
+        complaints = label_key(key)
+        if complaints:
             found += [(key, text) for text in complaints]
-        if complaints := label_value(value):
+        complaints = label_value(value)
+        if complaints:
             found += [(value, text) for text in complaints]
     return found

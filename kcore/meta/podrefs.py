@@ -57,18 +57,23 @@ def _of_volumes(spec: Obj, pod: str) -> Iterator[tuple[str, str]]:
     for volume in spec.get('volumes') or ():
         sources = [volume, *((volume.get('projected') or {}).get('sources') or ())]
         for source in sources:
-            if secret := source.get('secret'):
+            secret = source.get('secret')
+            if secret:
                 yield 'secrets', secret.get('secretName') or secret.get('name') or ''
-            if config := source.get('configMap'):
+            config = source.get('configMap')
+            if config:
                 yield 'configmaps', config.get('name') or ''
-        if claim := volume.get('persistentVolumeClaim'):
+        claim = volume.get('persistentVolumeClaim')
+        if claim:
             yield 'persistentvolumeclaims', claim.get('claimName') or ''
         if 'ephemeral' in volume:
             yield 'persistentvolumeclaims', f'{pod}-{volume.get("name", "")}'
-        if secret := (volume.get('azureFile') or {}).get('secretName'):
+        secret = (volume.get('azureFile') or {}).get('secretName')
+        if secret:
             yield 'secrets', secret
         for kind, field in SECRET_FIELDS.items():
-            if secret := (volume.get(kind) or {}).get(field):
+            secret = (volume.get(kind) or {}).get(field)
+            if secret:
                 yield 'secrets', secret.get('name') or ''
 
 
@@ -76,13 +81,17 @@ def _of_containers(spec: Obj) -> Iterator[tuple[str, str]]:
     for field in ('initContainers', 'containers', 'ephemeralContainers'):
         for container in spec.get(field) or ():
             for source in container.get('envFrom') or ():
-                if ref := source.get('secretRef'):
+                ref = source.get('secretRef')
+                if ref:
                     yield 'secrets', ref.get('name') or ''
-                if ref := source.get('configMapRef'):
+                ref = source.get('configMapRef')
+                if ref:
                     yield 'configmaps', ref.get('name') or ''
             for variable in container.get('env') or ():
                 source = variable.get('valueFrom') or {}
-                if ref := source.get('secretKeyRef'):
+                ref = source.get('secretKeyRef')
+                if ref:
                     yield 'secrets', ref.get('name') or ''
-                if ref := source.get('configMapKeyRef'):
+                ref = source.get('configMapKeyRef')
+                if ref:
                     yield 'configmaps', ref.get('name') or ''

@@ -50,7 +50,8 @@ class ExtendedDevices:
         self._oldest: dict[str, str] = {}
         """The name of the first claim that says it serves a pod's extended resources, by the pod's uid."""
         for claim in sorted(claims, key=lambda one: (one['metadata']['creationTimestamp'], name_of(one))):
-            if owner := _served_pod(claim):
+            owner = _served_pod(claim)
+            if owner:
                 self._oldest.setdefault(owner['uid'], name_of(claim))
 
     def usage(self, claim: Obj, by_class: Amounts) -> Amounts:

@@ -141,7 +141,8 @@ class _Parser:
                 return
             if tok != ',':
                 raise SelectorError(f"found '{tok}', expected: ',' or 'end of string'")
-            if (after := self._peek()) != '!' and not _is_word(after):
+            after = self._peek()
+            if after != '!' and not _is_word(after):
                 raise SelectorError(f"found '{after}', expected: identifier after ','")
 
     def _requirement(self) -> Requirement:
@@ -165,7 +166,8 @@ class _Parser:
         tok = self._next()
         if not _is_word(tok):
             raise SelectorError(f"found '{tok}', expected: identifier")
-        if complaints := names.label_key(tok):
+        complaints = names.label_key(tok)
+        if complaints:
             raise SelectorError(f'<nil>: Invalid value: "{tok}": {"; ".join(complaints)}')
         return tok
 
@@ -178,7 +180,8 @@ class _Parser:
         return tok
 
     def _values(self) -> tuple[str, ...]:
-        if (tok := self._next()) != '(':
+        tok = self._next()
+        if tok != '(':
             raise SelectorError(f"found '{tok}' expected: '('")
         values: list[str] = []
         expect_value = True
@@ -203,7 +206,8 @@ def _is_word(tok: str) -> bool:
 
 def new_requirement(key: str, op: LabelOp, values: Sequence[str]) -> Requirement:
     """A checked requirement. Raises SelectorError."""
-    if complaints := names.label_key(key):
+    complaints = names.label_key(key)
+    if complaints:
         raise SelectorError(f'key: Invalid value: "{key}": {"; ".join(complaints)}')
     if op in _SET_WORDS and not values:
         raise SelectorError("values: Invalid value: []: for 'in', 'notin' operators, values set can't be empty")

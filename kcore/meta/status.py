@@ -51,7 +51,8 @@ def status(
         'reason': reason,
     }
     found = dict(details or {})
-    if listed := [dict(cause) for cause in causes]:
+    listed = [dict(cause) for cause in causes]
+    if listed:
         found['causes'] = listed
     if found or details is not None:
         body['details'] = found

@@ -81,7 +81,8 @@ def duration_ns(text: str, units: Mapping[str, int] = UNITS) -> int:
         total += int(f'0{whole}{fraction}') * units[unit] // int(10 ** len(fraction))
         if total >= 2**63 + negative:
             break
-        if (at := part.end()) == len(text):
+        at = part.end()
+        if at == len(text):
             return -total if negative else total
     raise ValueError(f'time: invalid duration "{text}"')
 

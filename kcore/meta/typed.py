@@ -76,7 +76,8 @@ def _items(value: list[Any], node: Node, some_keys: bool) -> list[str]:
     for i, item in enumerate(value):
         element = ''
         if node.list_type != 'atomic':
-            if wrong := _unkeyed(item, node, some_keys):
+            wrong = _unkeyed(item, node, some_keys)
+            if wrong:
                 errors.append(f': element {i}: {wrong}')
                 continue
             element = element_of(item, node)
@@ -84,7 +85,8 @@ def _items(value: list[Any], node: Node, some_keys: bool) -> list[str]:
                 errors.append(f': duplicate entries for key {show((element,))}')
                 continue
             seen.add(element)
-        if below := _walk(item, child, some_keys):
+        below = _walk(item, child, some_keys)
+        if below:
             where = show((element,)) if element else f'[{i}]'
             errors += [where + error for error in below]
     return errors

@@ -127,7 +127,8 @@ class Http1Connection(asyncio.Protocol, ABC):
     def connection_lost(self, exc: Exception | None) -> None:
         self._allow(0)
         self._parser.events.clear()
-        if (exchange := self._current) is not None:
+        exchange = self._current
+        if exchange is not None:
             self._current = None
             exchange.lose()
 
@@ -160,7 +161,8 @@ class Http1Connection(asyncio.Protocol, ABC):
             elif isinstance(event := events[0], tuple):
                 if current is not None or self.is_full:
                     break
-                if (begun := begun + 1) > REQUESTS_AT_ONCE:
+                begun = begun + 1
+                if begun > REQUESTS_AT_ONCE:
                     self.advance_soon()
                     break
                 events.popleft()

@@ -30,7 +30,8 @@ def signed_leaf(leaf_pem: str, authority_der: bytes, now: datetime) -> bool:
 
 
 def _may_sign(certificate: x509.Certificate) -> bool:
-    if (constraints := _extension(certificate, x509.BasicConstraints)) is not None:
+    constraints = _extension(certificate, x509.BasicConstraints)
+    if constraints is not None:
         return constraints.ca
     usage = _extension(certificate, x509.KeyUsage)
     return certificate.version is x509.Version.v1 or (usage is not None and usage.key_cert_sign)

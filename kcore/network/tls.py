@@ -121,7 +121,8 @@ class Identity:
                 context.load_verify_locations(file)
             except ssl.SSLError as e:
                 raise BadCertificate(f'{file}: no authority in PEM form ({e})') from e
-        if further := self._trusted():
+        further = self._trusted()
+        if further:
             context.load_verify_locations(cadata=further)
         return context
 

@@ -222,7 +222,8 @@ async def dial(network: Network, address: Address, request: tuple[str, str], hea
     transport, duplex = await network.connect(Duplex, address.host, address.port, tls=address.tls)
     assert isinstance(duplex, Duplex)
     try:
-        if (sock := transport.get_extra_info('socket')) is not None:
+        sock = transport.get_extra_info('socket')
+        if sock is not None:
             keep_alive(sock, address.host, backpressure=True)  # a command need not read its input
         await duplex.send(head(f'{request[0]} {request[1]} HTTP/1.1', headers))
         return await _answer(duplex)

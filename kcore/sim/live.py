@@ -116,7 +116,8 @@ class LiveLoop(SimLoop):
             self._pass_time(next_s)
         self._reorder()
         for _ in range(len(ready)):
-            if not (handle := ready.popleft()).cancelled():
+            handle = ready.popleft()
+            if not handle.cancelled():
                 handle._run()
 
     def _shuffled(self, ready: list[asyncio.Handle]) -> list[asyncio.Handle]:
@@ -140,7 +141,8 @@ class LiveLoop(SimLoop):
         timers = self._timers
         now = self.time()
         while timers and (timers[0][0] <= now or timers[0][2].cancelled()):
-            if not (handle := heappop(timers)[2]).cancelled():
+            handle = heappop(timers)[2]
+            if not handle.cancelled():
                 self._ready.append(handle)
         return timers[0][0] - now if timers else math.inf
 

@@ -85,7 +85,8 @@ class _ReadyQueue(deque[asyncio.Handle]):
     def append(self, handle: asyncio.Handle) -> None:
         if self.held:
             with self._holding:
-                if (held := self.held.get(host_of(handle))) is not None:
+                held = self.held.get(host_of(handle))
+                if held is not None:
                     held.append(handle)
                     return
         super().append(handle)

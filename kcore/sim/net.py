@@ -203,7 +203,8 @@ class SimTransport(asyncio.Transport):
         """Arm the delivery of the oldest segment, if it can pass."""
         blocked = self._switch.is_cut(self.local, self.remote) or self.peer._reading_paused
         if self._out and self._timer is None and not blocked and not self._lost:
-            if delay_s := self._switch.delay(self.local, self.remote):
+            delay_s = self._switch.delay(self.local, self.remote)
+            if delay_s:
                 self._timer = self._loop.call_later(delay_s, self._deliver, context=self.peer._context)
             else:
                 self._timer = self._loop.call_soon(self._deliver, context=self.peer._context)

@@ -72,7 +72,8 @@ class Outside:
         return any(now < max(s.prompted_at + REACTION_S, s.opened_at + JOB_S) for s in clients)
 
     def _under_way(self, one: CountedSocket) -> bool:
-        if (other := self.sockets.get(one.ends[::-1])) is not None:
+        other = self.sockets.get(one.ends[::-1])
+        if other is not None:
             return one.sent > other.received
         return one.sent_last and not (one.accepted or one.paired)
 
@@ -102,7 +103,8 @@ class CountedSocket:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.ends = sock.getsockname(), sock.getpeername()
             self._sockets[self.ends] = self
-            if (other := self._sockets.get(self.ends[::-1])) is not None:
+            other = self._sockets.get(self.ends[::-1])
+            if other is not None:
                 self.paired = other.paired = True
 
     def __getattr__(self, name: str) -> Any:

@@ -21,7 +21,8 @@ def commands(parent: click.Context) -> Iterator[click.Context]:
     if not isinstance(group, click.Group):
         return
     for name in group.list_commands(parent):
-        if command := group.get_command(parent, name):
+        command = group.get_command(parent, name)
+        if command:
             ctx = click.Context(command, parent, name)
             yield ctx
             yield from commands(ctx)
@@ -64,7 +65,8 @@ def section(ctx: click.Context, shared: list[str], connection: list[str]) -> Ite
     yield f'Arguments: `{arguments}`. {description}\n' if arguments else f'{description}\n'
     if path in SAME_AS_ANOTHER:
         return
-    if own := [line for line in found if line not in shared]:
+    own = [line for line in found if line not in shared]
+    if own:
         yield table(own)
     named = [f'`{long_name(o)}`' for line, o in found.items() if line in shared and line not in connection]
     if named:

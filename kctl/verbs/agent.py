@@ -151,7 +151,8 @@ def _run_node(
         from knode.node.config import NodeConfig  # noqa: PLC0415
 
     own = Layout(data_dir, nodes=1, published=published or (), mounts=mounts or ())
-    network.check(own := network.chosen(own, pod_network, pod_range, service_range))
+    own = network.chosen(own, pod_network, pod_range, service_range)
+    network.check(own)
     name = name or socket.gethostname().lower().partition('.')[0]
     where = listen if ':' in listen else f'{listen or own_address(urls[0], name)}:{KUBELET_PORT}'
     gitignore.make_directory(env.disk, data_dir)

@@ -173,7 +173,8 @@ def _start(
 
     env = Env.real()
     progress = Progress(env)
-    if user_ids := wishes.pop('user_ids'):
+    user_ids = wishes.pop('user_ids')
+    if user_ids:
         cluster.ask_for_user_ids(user_ids)
     down.finish_stop(data_dir.resolve(), env, progress.say)
     wish = release.take_wish(wishes)
@@ -212,7 +213,8 @@ def _start(
         except ClusterError as e:
             progress.say(f'! {e} The cluster runs all the same.')
             example = None
-    if hint := volume.hint_at_start(layout.kubeconfig):
+    hint = volume.hint_at_start(layout.kubeconfig)
+    if hint:
         progress.say(f'! {hint}')
     if merge_kubeconfig:
         progress.say(merging.merge(layout, env))

@@ -94,7 +94,8 @@ def delete(data_dir: Path, *, yes: bool) -> None:
     merging.remove(layout, env)
     if layout.storage:
         _say(f'The objects stay in {layout.storage.partition("?")[0]}; delete them there to use it again.')
-    if kept := removal.remove(layout.data, env, tuple(filter(None, (layout.backup_dir, layout.backup_copy_dir)))):
+    kept = removal.remove(layout.data, env, tuple(filter(None, (layout.backup_dir, layout.backup_copy_dir))))
+    if kept:
         _say(f'The cluster is deleted. {layout.data} has other files, so these stay: {", ".join(kept)}')
     else:
         _say(f'{layout.data} is deleted')

@@ -41,7 +41,8 @@ def _set(session: Session, options: dict[str, Any], *, unschedulable: bool) -> N
         raise CommandError('cannot specify both a node name and a --selector option')
     writer = writing.Writer(session, options)
     for target, node in objects(session, {**options, 'args': args if '/' in ''.join(args) else ('nodes', *args)}):
-        if (r := target.known.resource) != NODES:
+        r = target.known.resource
+        if r != NODES:
             raise CommandError(f'expected resource of type node, got "{r.group}/{r.version}, Resource={r.plural}"')
         if bool(spec_of(node).get('unschedulable')) == unschedulable:
             writer.report(node, f'already {word}')

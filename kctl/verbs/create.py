@@ -86,7 +86,8 @@ def _allow(names: Collection[str]) -> None:
 def _from_files(session: Session, writer: Writer, options: dict[str, Any]) -> None:
     """Create the objects of manifests. They need no name, so they are not handled as targets."""
     found = manifests.read(options['files'], recursive=options['recursive'])
-    if not (found := [manifest for manifest in found if targets.selected(options, manifest.obj)]):
+    found = [manifest for manifest in found if targets.selected(options, manifest.obj)]
+    if not found:
         raise CommandError('no objects passed to create')
     for manifest in found:
         with session.going_on(manifest.doing('creating')):

@@ -78,7 +78,8 @@ def _options(options: dict[str, Any]) -> Obj:
     """The DeleteOptions for the command's flags. Raises CommandError."""
     if options['now'] and options['grace_period'] != -1:
         raise CommandError('--now and --grace-period cannot be specified together')
-    if (policy := PROPAGATION.get(options['cascade'])) is None:
+    policy = PROPAGATION.get(options['cascade'])
+    if policy is None:
         raise CommandError(
             f'invalid cascade value ({options["cascade"]}). Must be "background", "foreground", or "orphan"'
         )

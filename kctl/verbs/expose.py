@@ -41,7 +41,8 @@ def command(session: Session, **options: Any) -> None:
         with session.going_on():
             if obj['kind'] not in KINDS:
                 raise CommandError(f'cannot expose a {obj["kind"]}')
-            if not (selector := values.pairs(options['pods']) or _selector(obj)):
+            selector = values.pairs(options['pods']) or _selector(obj)
+            if not selector:
                 raise CommandError(f'cannot expose {target.label}: it selects no pods by labels; --selector names some')
             spec = {'selector': selector, 'ports': _ports(obj, options)}
             spec = values.given(spec | {'type': options['kind'], 'clusterIP': options['cluster_ip']})

@@ -108,11 +108,13 @@ def status(session: Session) -> None:
         raise CommandError('this cluster is not a hub; `kctl federation join CONTEXT` adds its first member') from None
     say(aligned([('MEMBER', 'STATUS', 'NODES', 'SERVER', 'MESSAGE'), *map(_member_row, members)]))
     bindings = session.http.get(BINDINGS.path(session.flags.namespace))['items']
-    if rows := [row for binding in bindings for row in _copy_rows(binding)]:
+    rows = [row for binding in bindings for row in _copy_rows(binding)]
+    if rows:
         say('\n' + aligned([('NAMESPACE', 'TEMPLATE', 'MEMBER', 'READY', 'HEALTH', 'MESSAGE'), *rows]))
     for kind in (POLICIES, CLUSTER_POLICIES, OVERRIDES, CLUSTER_OVERRIDES):
         for policy in session.http.get(kind.path(session.flags.namespace if kind.namespaced else None))['items']:
-            if fault := _fault(policy, 'Valid'):
+            fault = _fault(policy, 'Valid')
+            if fault:
                 say(f'\n{kind.kind} {key_of(policy)}: {fault}')
 
 
@@ -130,7 +132,8 @@ def _member_row(member: Obj) -> tuple[str, ...]:
 def _copy_rows(binding: Obj) -> Iterator[tuple[str, ...]]:
     spec = binding['spec']
     template = spec['key'].split('/')[1] or '-', f'{spec["resource"]["kind"].lower()}/{spec["resource"]["name"]}'
-    if fault := _fault(binding, 'Scheduled'):
+    fault = _fault(binding, 'Scheduled')
+    if fault:
         yield *template, '-', '-', '-', fault
     shares = {entry['name']: entry.get('replicas', 0) for entry in spec.get('clusters', ())}
     notes = {entry['name']: 'waits for its replacements' for entry in spec.get('evicting', ())}

@@ -111,7 +111,8 @@ class Getting:
             tables = [_table(page) for _, page in pairs]
             rows = [row for table in tables for row in table.get('rows') or ()]
             rows = printers.in_order(rows, self.options['sort_by'], lambda row: row['object'])
-            if lines := self._printer(pairs[0][0], several).lines({**tables[0], 'rows': rows}):
+            lines = self._printer(pairs[0][0], several).lines({**tables[0], 'rows': rows})
+            if lines:
                 say(('\n' if shown and not self.options['no_headers'] else '') + '\n'.join(lines))
                 shown = True
         if not (shown or self.session.failures or self.options['ignore_not_found']):
@@ -154,7 +155,8 @@ class Getting:
         else:
             params |= {'labelSelector': what.labels, 'fieldSelector': what.fields}
         for line in self.session.http.lines(what.known.resource.path(what.namespace), params, **self.how):
-            kind = (event := json.loads(line))['type']
+            event = json.loads(line)
+            kind = event['type']
             obj = event['object']
             if kind == 'ERROR':
                 raise Refused(obj)

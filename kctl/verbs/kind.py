@@ -235,7 +235,8 @@ def get_clusters() -> None:
     env = Env.real()
     for name in (names := clusters.names(env)):
         say(name)
-        if stopped := clusters.why_stopped(Layout.load_or_default(clusters.data_of(name), env), env):
+        stopped = clusters.why_stopped(Layout.load_or_default(clusters.data_of(name), env), env)
+        if stopped:
             _warn(stopped)
     if not names:
         _remark('No kind clusters found.')
@@ -248,7 +249,8 @@ def get_nodes(name: str, *, all_clusters: bool) -> None:
     """Print the names of a cluster's nodes."""
     env = Env.real()
     layouts = [Layout.load(clusters.data_of(one), env) for one in (clusters.names(env) if all_clusters else [name])]
-    if nodes := [layout.node_name(n + 1) for layout in layouts if layout for n in range(layout.nodes)]:
+    nodes = [layout.node_name(n + 1) for layout in layouts if layout for n in range(layout.nodes)]
+    if nodes:
         say('\n'.join(nodes))
     else:
         _remark('No kind nodes for any cluster.' if all_clusters else f'No kind nodes found for cluster "{name}".')
@@ -288,7 +290,8 @@ def export_logs(directory: Path | None, name: str) -> None:
 @contextlib.contextmanager
 def _targets(name: str, nodes: Sequence[str]) -> Iterator[list[image_verbs.Node]]:
     layout = clusters.find(name, env := Env.real())
-    if stopped := clusters.why_stopped(layout, env):
+    stopped = clusters.why_stopped(layout, env)
+    if stopped:
         raise ClusterError(f'{stopped}.')
     with contextlib.closing(Session(Flags(kubeconfig=str(layout.kubeconfig)))) as session:
         try:
@@ -322,7 +325,8 @@ def _load_image(image: str, nodes: Sequence[image_verbs.Node]) -> int:
         from kubeling.build.images import built  # noqa: PLC0415 — only this command reads the builder's cache
 
     with built(image) as ours:
-        if engine := images.engine_with(image):
+        engine = images.engine_with(image)
+        if engine:
             if ours:
                 _warn(f'both {engine} and `kctl image build` have "{image}"; that of {engine} is loaded')
             with tempfile.TemporaryDirectory(prefix='kubeling-') as folder:

@@ -108,7 +108,8 @@ def _check(options: dict[str, Any]) -> None:
         '--limit-bytes must be greater than 0': (options['limit_bytes'] or 0) < 0,
         'at most one of `sinceTime` or `sinceSeconds` may be specified': options['since'] and options['since_time'],
     }
-    if problem := next((text for text, found in problems.items() if found), ''):
+    problem = next((text for text, found in problems.items() if found), '')
+    if problem:
         raise CommandError(problem)
     _period(options)
     if len(args) == 2:

@@ -40,7 +40,8 @@ class Forward:
 def command(session: Session, target: str, ports: tuple[str, ...], address: str) -> int:
     """Forward local ports: `port-forward hello-x 8080:80`, `port-forward deploy/hello :http`."""
     pod, service = _pod(session, target)
-    if (phase := status_of(pod).get('phase')) != 'Running':
+    phase = status_of(pod).get('phase')
+    if phase != 'Running':
         raise CommandError(f'unable to forward port because pod is not running. Current status={phase}')
     forwards = [parse(text, pod, service) for text in ports]
     meta = pod['metadata']

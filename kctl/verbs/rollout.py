@@ -49,7 +49,8 @@ def status(session: Session, watch: bool, timeout: str, revision: int, **options
                 raise CommandError('object has been deleted')
             text, done = rollouts.progress(obj, revision)
             if text != said:
-                say(said := text)
+                said = text
+                say(said)
             if done or not watch:
                 break
         else:
@@ -109,7 +110,8 @@ def _patch_all(session: Session, options: dict[str, Any], change: Callable[[Obj]
     writer = writing.Writer(session, options, 'kctl-rollout')
     for target, obj in _workloads(session, options):
         with session.going_on():
-            if isinstance(spec := change(obj), str):
+            spec = change(obj)
+            if isinstance(spec, str):
                 raise CommandError(f'{target.known.resource.qualified} "{target.name}" {spec}')
             writer.report(writer.patch(target.path, 'strategic', {'spec': spec}, obj), done)
 
@@ -147,7 +149,8 @@ def undo(session: Session, to_revision: int, **options: Any) -> None:
             found = rollouts.revisions(session, obj)
             if not to_revision and len(found) < 2:
                 raise CommandError(f'no rollout history found for {obj["kind"].lower()} "{target.name}"')
-            if (number := to_revision or sorted(found)[-2]) not in found:
+            number = to_revision or sorted(found)[-2]
+            if number not in found:
                 raise CommandError(f'unable to find specified revision {number} in history')
             if writer.offline:
                 writer.report(obj, rollouts.described(found[number]))

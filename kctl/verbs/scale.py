@@ -38,7 +38,8 @@ def command(session: Session, replicas: int, current_replicas: int, **options: A
             writer.patch(path, 'merge', change, obj)
         else:
             scale = session.http.get(path)
-            if (present := spec_of(scale).get('replicas', 0)) != current_replicas:
+            present = spec_of(scale).get('replicas', 0)
+            if present != current_replicas:
                 raise CommandError(f'Expected replicas to be {current_replicas}, was {present}')
             writer.send('PUT', path, scale | change)
         writer.report({**obj, 'spec': spec_of(obj) | change['spec']}, 'scaled')

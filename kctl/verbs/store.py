@@ -32,7 +32,8 @@ def status(data_dir: Path) -> None:
         from kubeling.cluster.machines.plan import require_server  # noqa: PLC0415
 
     env = Env.real()
-    require_server(layout := loaded(data_dir, env))
+    layout = loaded(data_dir, env)
+    require_server(layout)
     print(f'The cluster uses {external_store.shown(layout.storage)}.')
     if layout.storage.startswith(external_store.SCHEME):
         print(asyncio.run(external_store.describe(layout.storage, env)))
@@ -49,7 +50,8 @@ def variables(data_dir: Path, member: int) -> None:
         from kubeling.cluster.machines.plan import plan_of, require_server  # noqa: PLC0415
 
     env = Env.real()
-    require_server(layout := loaded(data_dir, env))
+    layout = loaded(data_dir, env)
+    require_server(layout)
     if layout.storage:
         raise ClusterError(f'The cluster uses {external_store.shown(layout.storage)}, not the built-in store.')
     if member > layout.stores:
@@ -77,7 +79,8 @@ def move(data_dir: Path, to: str) -> None:
     env = Env.real()
     url = '' if to == BUILTIN else external_store.normalized(to, '--to')
     with exclusive(loaded(data_dir, env), env, click.echo):
-        require_server(old := loaded(data_dir, env))
+        old = loaded(data_dir, env)
+        require_server(old)
         if old.storage == url:
             click.echo(f'The cluster already uses {external_store.shown(url)}.')
             return

@@ -44,9 +44,11 @@ def ls(session: Session, no_headers: bool) -> None:
     else:
         warn('No volumes found')
     for name, local in ours.items():
-        if error := status_of(local).get('error'):
+        error = status_of(local).get('error')
+        if error:
             warn(f'{name}: {error}')
-    if hint := default_class_hint(session):
+    hint = default_class_hint(session)
+    if hint:
         warn(hint)
 
 
@@ -59,7 +61,8 @@ def rm(session: Session, name: str) -> None:
     for volume in _list(session, PERSISTENTVOLUMES.path()):
         if name == name_of(volume) or name in directory_of(volume).split('/'):
             raise CommandError(f'PersistentVolume {name_of(volume)} uses these data; delete it first')
-    if (status := _status(local, None, name in _snapshot_handles(session))) not in ('Retained', 'Deleting'):
+    status = _status(local, None, name in _snapshot_handles(session))
+    if status not in ('Retained', 'Deleting'):
         raise CommandError(f'{name} belongs to {local["spec"].get("owner")}: its status is {status}, not Retained')
     session.http.call(
         'PATCH',

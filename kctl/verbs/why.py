@@ -65,7 +65,8 @@ def _troubled(session: Session, options: dict[str, Any]) -> list[Obj]:
         with session.going_on():
             answers.append(ask(session, f'why{target.path}'))
     troubled = [answer for answer in answers if answer['state'] in {'problem', 'waiting'}]
-    if (left := len(suspects) - ASKED_MAX) > 0:
+    left = len(suspects) - ASKED_MAX
+    if left > 0:
         warn(f'Warning: {left} more objects were not examined. Select fewer with -l or -n.')
     elif not troubled and len(answers) == len(suspects):
         warn(f'Nothing is waiting or failing among the {len(found)} found.' if found else 'No resources found.')

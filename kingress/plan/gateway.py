@@ -176,7 +176,8 @@ class Gateway:
             tables: dict[bytes, dict[bytes, Paths]] = {one.host: {} for one in self.listeners if one.port == port}
             tables |= {one.host: await one.table() for one in listeners}
             site = Site(tables, contexts or None, origin=origin)
-            if problem := frontend.serve(port, site):
+            problem = frontend.serve(port, site)
+            if problem:
                 for listener in listeners:
                     listener.accepted = Verdict(False, 'PortUnavailable', problem)
             else:

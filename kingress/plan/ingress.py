@@ -165,7 +165,8 @@ class _Table:
         expression = b'(?i)' + text.encode()
         special = regex and not SPECIAL.isdisjoint(text)
         key = (host, 'pattern', expression) if special and kind != 'exact' else (host, kind, path)
-        if (owner := self._owners.setdefault(key, ingress)) is not ingress:
+        owner = self._owners.setdefault(key, ingress)
+        if owner is not ingress:
             plan.warn(ingress, 'Conflict', f'Ingress {key_of(owner)} already serves {host.decode()}{text[:200]}')
         rule = CLOSED
         pattern = outline(text.encode()) if special else None
@@ -185,7 +186,8 @@ class _Table:
     async def _add_fallbacks(self, ingress: Obj, notes: Annotations) -> None:
         """Add the default backends, after all paths. For unknown hosts, that of an Ingress without hosts wins."""
         hosts = hosts_of(ingress)
-        if default := spec_of(ingress).get('defaultBackend'):
+        default = spec_of(ingress).get('defaultBackend')
+        if default:
             for host in {*hosts, b''}:
                 await self._plan.pause()
                 self.hosts[host].add('prefix', b'/', self._rule(ingress, notes, host, {'backend': default}))

@@ -215,7 +215,8 @@ class Plan:
 
     def _granted(self, namespace: str, kind: str, own: str) -> set[tuple[str, str | None]]:
         """Kind and name of the core objects of a namespace that objects of this kind in `own` may use."""
-        if (key := (namespace, kind, own)) not in self._grants:
+        key = (namespace, kind, own)
+        if key not in self._grants:
             asking = {'group': GROUP, 'kind': kind, 'namespace': own}
             grants = map(spec_of, self.stores[REFERENCEGRANTS].by_index(NAMESPACE_INDEX, namespace))
             targets = (to for grant in grants if asking in grant['from'] for to in grant['to'])

@@ -185,7 +185,8 @@ class Rules:
             chain = (*common, *(f for one in ref.get('filters') or () for f in self._filters(one)))
             found = self._backend(ref)
             backend = replace(found, filters=chain) if found else self._failing('the backend is invalid', chain)
-            if weight := ref.get('weight', 1):
+            weight = ref.get('weight', 1)
+            if weight:
                 backends.append(replace(backend, weight=weight))
         mirrors = [_settings(one) for one in specs if one['type'] == 'RequestMirror']
         timeouts = (parse_duration(text).total_seconds() for text in (spec.get('timeouts') or {}).values())
@@ -204,7 +205,8 @@ class Rules:
                 raise Unusable('BackendNotFound', f'backendRef {ref["name"]} needs a port')
             found = self._plan.backend(key, ref['port'], alias=False)  # an alias would avoid ReferenceGrants
             policies = self._plan.tls_policies
-            if closing := policies.get((key, found.port), []) + policies.get((key, None), []):
+            closing = policies.get((key, found.port), []) + policies.get((key, None), [])
+            if closing:
                 self.policies.update(map(key_of, closing))
                 raise Unusable('UnsupportedProtocol', f'BackendTLSPolicy {key_of(closing[0])}: {NO_POLICIES}')
         except Unusable as e:
@@ -225,7 +227,8 @@ class Rules:
             case 'URLRewrite':
                 if 'hostname' in settings:
                     yield filters.edit_headers([filters.header('Host', settings['hostname'])])
-                if target := _target(settings):
+                target = _target(settings)
+                if target:
                     yield filters.rewrite(target)
             case 'CORS':
                 yield filters.cors(
@@ -259,7 +262,8 @@ def _edit(settings: Obj) -> Callable[[Message], None]:
 
 
 def _target(settings: Obj) -> filters.NewTarget | None:
-    if not (path := settings.get('path')):
+    path = settings.get('path')
+    if not path:
         return None
     if _field(path) == 'replaceFullPath':
         return filters.full_path(path['replaceFullPath'])

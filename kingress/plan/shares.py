@@ -47,7 +47,8 @@ class Shares:
             found = self.compiled[key] = self.compiled.get(key) or self._earlier.get(key) or _compile(*key)
             if not isinstance(found, str):
                 self.take(obj, 'instructions', min(max(found.programsize, INSTRUCTIONS_MIN) - patterns.PROGRAM_MAX, 0))
-        if isinstance(found := self.compiled[key], str):
+        found = self.compiled[key]
+        if isinstance(found, str):
             raise ValueError(found)
         return found
 

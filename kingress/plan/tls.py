@@ -73,6 +73,7 @@ class Certificates:
             self._offers.append((ROUTED if (namespace, name) in routed else LISTED, name, namespace, context))
         for host in hosts or [b'']:
             fitting = (known[n] for known in (listed, covered, rest) for n in patterns(host, deep=False) if n in known)
-            if found := next(fitting, None):
+            found = next(fitting, None)
+            if found:
                 self._offers.append((COVERED, host, namespace, found))
                 self.secure.update([host] if host else [])

@@ -162,7 +162,8 @@ class Exchange:
             self.fail(self._failure[0], f'the backend {self._failure[1]}')
             return
         self._address = address
-        if up := pool.take(address, backend.wire, self):
+        up = pool.take(address, backend.wire, self)
+        if up:
             self._reused = True
             self._begin(up)
         else:

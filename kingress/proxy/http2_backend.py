@@ -148,7 +148,8 @@ class Http2Backend(Connection):
         deliver(self._grown)
 
     def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
-        if stream := self._receiving(number):
+        stream = self._receiving(number)
+        if stream:
             _passage(stream).on_fields(found, end=end)
 
     def _on_settings(self, values: dict[int, int]) -> None:

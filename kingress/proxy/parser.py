@@ -83,7 +83,8 @@ class _Chunks:
         while at < len(data) and not self._ends:
             start = at
             if cuts >= 2:  # the first two cuts cover a last chunk that began in earlier data
-                at = _after_empty_line(data, found.end()) if (found := _LAST_CHUNK(data, at - 1)) else len(data)
+                found = _LAST_CHUNK(data, at - 1)
+                at = _after_empty_line(data, found.end()) if found else len(data)
             elif data.startswith((b'\n', b'\r\n'), at):
                 at = data.index(b'\n', at) + 1
             else:
@@ -148,7 +149,8 @@ class Parser:
                 self.rest = self._chunks.read(message, data)
                 return
             due = self._due
-            if piece := data[:due]:
+            piece = data[:due]
+            if piece:
                 self._llhttp.feed_data(piece)
                 message.body += piece
         except HttpParserError as e:

@@ -30,7 +30,8 @@ def server_context() -> ssl.SSLContext:
 
 def load(pair: Pair) -> ssl.SSLContext:
     """The TLS context for a certificate chain and its key. Raises ValueError."""
-    if context := _loaded.get(pair):
+    context = _loaded.get(pair)
+    if context:
         return context
     context = server_context()
     descriptor = linux.memory_file('certificate')

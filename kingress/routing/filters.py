@@ -93,7 +93,8 @@ def define(values: Mapping[bytes, bytes], groups: Any = None) -> Filter:
 
 def substitution(text: str) -> Filter:
     """nginx's `rewrite`: the request's query follows the template's, and an absolute URL makes it a redirect."""
-    variables.check_count(whole := paths.url(text))
+    whole = paths.url(text)
+    variables.check_count(whole)
     absolute = whole.startswith((b'http://', b'https://', b'$scheme'))
     first, mark, second = whole.partition(b'?')
     path = variables.template(first, 'url' if absolute else 'path')
@@ -175,7 +176,8 @@ def sticky(name: str, attributes: Mapping[str, str], new_id: Callable[[], str]) 
     cookie = re.compile(rb'(?:^|[;,] ?)' + re.escape(key) + rb'=([\w-]{1,64})')
 
     def stick(request: Request) -> None:
-        if found := cookie.search(request.header(b'cookie') or b''):
+        found = cookie.search(request.header(b'cookie') or b'')
+        if found:
             request.affinity = found[1]
             return
         request.affinity = new_id().encode()
@@ -192,7 +194,8 @@ def _fits(parts: Sequence[bytes], origin: bytes) -> bool:
     """
     end = len(parts[0])
     for part in parts[1:-1]:
-        if (start := origin.find(part, end + 1)) < 0:
+        start = origin.find(part, end + 1)
+        if start < 0:
             return False
         end = start + len(part)
     return origin.startswith(parts[0]) and origin.endswith(parts[-1], end + 1)

@@ -64,7 +64,8 @@ class Message:
 
     def header(self, name: bytes) -> bytes | None:
         """All values of a header, joined. `name` is in lower case."""
-        return b','.join(values) if (values := self.values(name)) else None
+        values = self.values(name)
+        return b','.join(values) if values else None
 
     def remove(self, names: Collection[bytes]) -> None:
         """Remove the headers with these names, which are in lower case."""

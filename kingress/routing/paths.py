@@ -22,10 +22,12 @@ _DOTS = {b'.', b'..'}
 
 def normalise(request: Request) -> None:
     """Set `request.path`. Raises Malformed."""
-    if plain := _PLAIN(request.target):
+    plain = _PLAIN(request.target)
+    if plain:
         request.path = plain[1]
         return
-    if absolute := _ABSOLUTE.fullmatch(request.target):
+    absolute = _ABSOLUTE.fullmatch(request.target)
+    if absolute:
         request.authority, request.target = absolute[1], b'/' + absolute[2]
     raw = request.target.partition(b'?')[0]
     if not raw.startswith(b'/') or b'#' in raw:
@@ -60,7 +62,8 @@ def without_segments(target: bytes, count: int) -> bytes:
     """The rest of a request target after its first segments, in the client's spelling."""
     at = 0
     for _ in range(count):
-        if segment := _SEGMENT.match(target, at):
+        segment = _SEGMENT.match(target, at)
+        if segment:
             at = segment.end()
     rest = target[at:]
     return b'/' + rest[3:] if rest[:3].lower() == b'%2f' else rest

@@ -191,7 +191,8 @@ class Site:
                 self._cache.clear()
             hosts = self._cache[key] = self._hosts(*key)
         for paths in hosts:
-            if rule := paths.find(path, request):
+            rule = paths.find(path, request)
+            if rule:
                 if request is not None:
                     request.origin = self.origin
                     request.prefix = rule.prefix

@@ -53,7 +53,8 @@ _PLAIN: dict[bytes, Text] = {
 def _variable(name: bytes) -> tuple[Text, bool]:
     """The function that reads a variable, and whether its value is URL-encoded already."""
     family, _, key = name.partition(b'_')
-    if known := _ENCODED.get(name) or _PLAIN.get(name):
+    known = _ENCODED.get(name) or _PLAIN.get(name)
+    if known:
         return known, name in _ENCODED
     if name in OF_RULES or name.isdigit():
         return lambda request: request.variables.get(name, b''), False

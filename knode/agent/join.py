@@ -196,7 +196,8 @@ async def _issued(client: Client, name: str) -> bytes:
     while True:
         page = await client.list(REQUESTS, field_selector=f'metadata.name={name}')
         for csr in page.items:
-            if (pem := certificates.issued(csr)) is not None:
+            pem = certificates.issued(csr)
+            if pem is not None:
                 return pem
         watch = client.watch(REQUESTS, field_selector=f'metadata.name={name}', resource_version=page.resource_version)
         async for event in watch:

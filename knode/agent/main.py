@@ -299,7 +299,8 @@ class Agent:
             try:
                 await first(asyncio.wait({working}), *([self._handover.requested()] if self._handover else []))
             except asyncio.CancelledError:
-                if phases := phases_of(config):
+                phases = phases_of(config)
+                if phases:
                     await self._shut_down(phases)
                 raise
             finally:
@@ -352,7 +353,8 @@ class Agent:
             tasks['volumes'] = self._volumes.run
         if self._network is not None:
             tasks |= self._network.tasks()
-        if (folder := self._config.components_dir) is not None:
+        folder = self._config.components_dir
+        if folder is not None:
             from knode.pods.static.components import ComponentPods  # noqa: PLC0415 — few agents have them
 
             components = ComponentPods(self._env, folder, self._config.name, self._keeper.address, self._mirrors)
@@ -360,7 +362,8 @@ class Agent:
             tasks['component pods'] = components.run
         if self._csi is not None:
             tasks |= {'csi plugins': self._csi.plugins.run, 'csi volumes': self._csi.run}
-        if (path := self._config.pod_manifest_path) is None:
+        path = self._config.pod_manifest_path
+        if path is None:
             self._manager.static.set(())
         else:
             source = StaticSource(

@@ -131,7 +131,8 @@ class NameService:
         try:
             if networks is not None and networks.node is not None and networks.node.covers(host):
                 return await connected(await networks.node.socket(kind), host, port)
-            if found := [*backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]:
+            found = [*backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]
+            if found:
                 host, port = self._env.rng.choice(found)
             if networks is not None and networks.has(host):
                 return await networks.connect(host, port, kind=kind)

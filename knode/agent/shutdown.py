@@ -30,7 +30,8 @@ DISRUPTION = 'TerminationByKubelet'
 
 def phases_of(config: NodeConfig) -> dict[int, float]:
     """The shutdown's seconds by minimum pod priority; empty if the pods keep running without the agent."""
-    if phases := shutdown_phases(config.shutdown_grace_period_by_pod_priority):
+    phases = shutdown_phases(config.shutdown_grace_period_by_pod_priority)
+    if phases:
         return phases
     whole = config.shutdown_grace_period_s
     critical = config.shutdown_grace_period_critical_pods_s

@@ -120,7 +120,8 @@ class _Images(ImageStore):
     def find(self, reference: str, *, stand_in: bool = True) -> Image:
         if not is_machine_program(reference):
             parse(reference)
-        if problem := program_of(self._programs, reference).pull_error:
+        problem = program_of(self._programs, reference).pull_error
+        if problem:
             raise ImageError(problem)
         return Image(reference, f'sha256:{hashlib.sha256(reference.encode()).hexdigest()}', (reference,))
 

@@ -85,7 +85,8 @@ class Container:
         Repeated calls can only bring the end forward.
         """
         assert self._attempt is not None
-        if facts := action.facts:
+        facts = action.facts
+        if facts:
             self._note(**facts)
         signal_at = since + min(self._sleep_s('preStop'), action.grace_s)
         self._signal_at = min(self._signal_at or signal_at, signal_at)
@@ -124,7 +125,8 @@ class Container:
         is_outdated = get_path(known, 'state.waiting.reason') == RESTARTING
         facts = self._facts(pod_spec, known, backoff_s, -1 if is_outdated else 0)
         for path in ('lastState.terminated', 'state.terminated', 'state.running'):
-            if state := get_path(known, path):
+            state = get_path(known, path)
+            if state:
                 key = (state.get('containerID') or known.get('containerID', '')).rpartition('/')[2]
                 record = Record(
                     key,

@@ -93,7 +93,8 @@ class Life:
 
     def _follow_spec(self) -> None:
         for spec, kind in containers_of(self.pod['spec']):
-            if container := self._containers.get(spec['name']):
+            container = self._containers.get(spec['name'])
+            if container:
                 container.update(spec, annotations_of(self.pod))
             else:
                 self._containers[spec['name']] = Container(self.pod, spec, kind, self._site.env, self._wake)

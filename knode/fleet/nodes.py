@@ -89,7 +89,8 @@ class Nodes:
                 self._queue.done(name)
 
     async def _register(self, name: str) -> Obj:
-        if (node := self._nodes.store.get(name)) is None:
+        node = self._nodes.store.get(name)
+        if node is None:
             self._leases.pop(name, None)  # it would belong to a deleted Node
             try:
                 return await self._client.create(
@@ -144,6 +145,7 @@ class Nodes:
     def _remember(self, lease: Obj) -> None:
         """Schedule the lease's next renewal. Jitter spreads the renewals of nodes that were registered together."""
         spec = spec_of(lease)
-        if (renewed := spec.get('renewTime')) and (duration_s := spec.get('leaseDurationSeconds')):
+        renewed = spec.get('renewTime')
+        if renewed and (duration_s := spec.get('leaseDurationSeconds')):
             period_s = duration_s / 4 * (0.5 + self._env.rng.random())
             self._leases[name_of(lease)] = _Lease(duration_s, parse_time(renewed).timestamp() + period_s)

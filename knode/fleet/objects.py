@@ -76,7 +76,8 @@ def _status(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
     if state not in STATES:
         problem = f'the annotation {STATE} must be one of {", ".join(STATES)}, not {state[:63]!r}'
     status = node_status(_machine(name, config), address(node_number(name), 1), 0, gates)
-    if features := status.get('declaredFeatures'):
+    features = status.get('declaredFeatures')
+    if features:
         features[:] = (name for name in features if name != WEBSOCKETS)  # it serves no streams
     elif 'declaredFeatures' in status_of(node):
         status['declaredFeatures'] = None

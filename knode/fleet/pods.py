@@ -28,7 +28,8 @@ class _Node:
         self._lives: dict[str, Life] = {}
 
     def put(self, pod: Obj) -> None:
-        if life := self._lives.get(uid_of(pod)):
+        life = self._lives.get(uid_of(pod))
+        if life:
             life.update(pod)
             self._site.statuses.observe(None, pod)
         elif not is_pod_finished(pod):
@@ -43,11 +44,13 @@ class _Node:
         """Admit a pod or refuse it. A critical pod that does not fit is refused too: only the scheduler preempts."""
         others = (other.pod for other in self._lives.values() if other.holds_resources)
         found = judge(life.pod, others, status_of(self.obj).get('allocatable') or {}, self.obj, self._site.gates)
-        if verdict := found.verdict or next((shortage.verdict for shortage in found.shortages), None):
+        verdict = found.verdict or next((shortage.verdict for shortage in found.shortages), None)
+        if verdict:
             life.refuse(verdict)
 
     def remove(self, pod: Obj) -> None:
-        if life := self._lives.pop(uid_of(pod), None):
+        life = self._lives.pop(uid_of(pod), None)
+        if life:
             life.close()
 
     def close(self) -> None:
@@ -88,5 +91,6 @@ class Pods:
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         pod = new or old or {}
-        if node := self._nodes.get(pod['spec']['nodeName']):
+        node = self._nodes.get(pod['spec']['nodeName'])
+        if node:
             (node.put if new else node.remove)(pod)

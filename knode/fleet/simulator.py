@@ -50,7 +50,8 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
         informers.start(group)
         await informers.synced()
         start_essential(group, 'pod statuses', statuses.run())
-        if publisher := await _publisher(config, client, nodes):
+        publisher = await _publisher(config, client, nodes)
+        if publisher:
             start_essential(group, 'device slices', publisher.run())
         with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates)):
             start_essential(group, 'progress', answer_questions(client))

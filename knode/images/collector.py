@@ -108,7 +108,8 @@ class ImageCollector:
         if not capacity:
             raise self._failure('InvalidDiskCapacity', 'invalid capacity 0 on image filesystem')
         wanted = excess(available, capacity, self._policy)
-        if (freed := await self.free(wanted)) < wanted and collectable:
+        freed = await self.free(wanted)
+        if freed < wanted and collectable:
             raise self._failure(
                 'FreeDiskSpaceFailed',
                 f'Failed to garbage collect required amount of images. Attempted to free {wanted} bytes, '
@@ -132,7 +133,8 @@ class ImageCollector:
             errors.append(_text(e))
         candidates = self._candidates()
         for image_id in list(candidates):
-            if (image := candidates.get(image_id)) is None:
+            image = candidates.get(image_id)
+            if image is None:
                 continue
             age = self._env.clock.monotonic() - self._store.last_used(image)
             expired = 0 < self._policy.maximum_age_s < age

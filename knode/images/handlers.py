@@ -94,12 +94,14 @@ class ImageHandlers:
     def _lookup(self, name: str) -> tuple[Kept, str]:
         """The image with this name, id or id prefix, and the name in its full form."""
         images = self._store.kept()
-        if prefix := _ID.fullmatch(name):
+        prefix = _ID.fullmatch(name)
+        if prefix:
             key = next((image.id for image in images if image.id.startswith(f'sha256:{prefix[1]}')), '')
         elif name.startswith(ID_PREFIX):
             key = name
         elif name.startswith(SCHEME):
-            key = environment.id if (environment := self._store.find(name)) else ''
+            environment = self._store.find(name)
+            key = environment.id if environment else ''
         else:
             key = parse(name).key
         for image in images:

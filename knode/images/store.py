@@ -139,7 +139,8 @@ class ImageStore:
 
     async def close(self) -> None:
         await self.arrivals.close()
-        if tasks := [pull.task for pull in self._pulls]:
+        tasks = [pull.task for pull in self._pulls]
+        if tasks:
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)

@@ -62,7 +62,8 @@ def pack(
         if 'size' in head:
             with trees.opened(entry.pinned) as fd:
                 for at, count in trees.extents(fd, s.st_size, EXTENT_BYTES_MAX):
-                    if data := os.pread(fd, count, at):
+                    data = os.pread(fd, count, at)
+                    if data:
                         out.write(EXTENT.pack(at, len(data)) + data)
                         room += _blocks(at, len(data))
             out.write(EXTENT.pack(0, 0))
@@ -177,6 +178,7 @@ def _place(root: str, path: str, left: _Room, *, directory: bool) -> Iterator[st
 def _read(source: BinaryIO, size: int, limit: int = EXTENT_BYTES_MAX) -> bytes:
     if size > limit:
         raise ValueError(f'a piece has {size} bytes')
-    if len(data := source.read(size)) < size:
+    data = source.read(size)
+    if len(data) < size:
         raise ValueError('it is truncated')
     return data

@@ -128,7 +128,8 @@ class VolumeKeeper:
         if self._informer.store.get(name) is None:
             return ''
         volume = await self._client.get(LOCALVOLUMES, name)  # not the cache's: a recycling must not run twice
-        if (call := self._next_call(volume)) is None:
+        call = self._next_call(volume)
+        if call is None:
             return ''
         if call[0] == 'create' and volume['spec'].get('source'):
             result = await self._copy(call, volume['spec']['source'])

@@ -122,7 +122,8 @@ def copy_ahead(home: str, scratch: str) -> Status:
 def copy_aside(home: str, scratch: str, before: int | None) -> Status:
     """Copy a volume into a scratch directory. The copy is torn if the volume no longer has the fingerprint `before`."""
     own = f'{scratch}/{os.path.basename(home)}'
-    remove(draft := f'{own}/{DRAFT}')
+    draft = f'{own}/{DRAFT}'
+    remove(draft)
     with _locked(home, fcntl.LOCK_SH), _within_room(home, own):
         trees.copy(f'{home}/{DATA}', draft, ahead.Ahead(f'{own}/{AHEAD}').copy_content)
         return {'path': draft, 'torn': trees.fingerprint(f'{home}/{DATA}') != before}
@@ -174,12 +175,14 @@ def unpack(home: str, size: int, fd: int) -> Status:
 def replace(home: str, size: int, aside: str, fd: int) -> Status:
     """Give a volume the data of an archive, once that has arrived whole."""
     with _scratch(os.path.dirname(home)) as scratch:
-        return unpack(new := f'{scratch}/{DRAFT}', size, fd) | put_in_place(new, home, aside)
+        new = f'{scratch}/{DRAFT}'
+        return unpack(new, size, fd) | put_in_place(new, home, aside)
 
 
 def put_in_place(new: str, home: str, aside: str) -> Status:
     """Make `new` the volume's home. An existing one becomes `aside`."""
-    if kept := os.path.lexists(home):
+    kept = os.path.lexists(home)
+    if kept:
         os.makedirs(os.path.dirname(aside), 0o700, exist_ok=True)
         with _locked(home, fcntl.LOCK_EX):
             os.rename(home, aside)
@@ -290,7 +293,8 @@ def _locked(home: str, how: int) -> Iterator[int]:
 
 def read_file(root: int, path: str, size: int) -> Status:
     """The first bytes of a regular file, in hexadecimal. The directory `root` stands for `/` in its path and links."""
-    if (found := kernel.open_path(root, path, kernel.RESOLVE_IN_ROOT)) < 0:
+    found = kernel.open_path(root, path, kernel.RESOLVE_IN_ROOT)
+    if found < 0:
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
     try:
         if not stat.S_ISREG(os.fstat(found).st_mode):

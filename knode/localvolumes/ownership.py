@@ -74,7 +74,8 @@ async def _convert(directory: Path, trees: Sequence[Path], old: Ids, new: Ids) -
     if old is not new and userns.available() is Ids.RANGE:
         operation = 'mark_unowned' if new is Ids.RANGE else 'give_to_root'
         results = await perform(*((operation, str(tree)) for tree in trees))
-        if errors := [result['error'] for result in results if 'error' in result]:
+        errors = [result['error'] for result in results if 'error' in result]
+        if errors:
             log.warning('user ids not changed', err=errors[0])
             return False
     if recorded(directory) is not new:
@@ -85,7 +86,8 @@ async def _convert(directory: Path, trees: Sequence[Path], old: Ids, new: Ids) -
 def _record(directory: Path, ids: Ids) -> None:
     try:
         directory.mkdir(0o700, parents=True, exist_ok=True)
-        (draft := directory / f'{RECORD}-{os.getpid()}').symlink_to(ids)
+        draft = directory / f'{RECORD}-{os.getpid()}'
+        draft.symlink_to(ids)
         draft.replace(directory / RECORD)
     except OSError as e:
         log.warning('user ids not recorded', err=str(e))

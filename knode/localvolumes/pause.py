@@ -88,7 +88,8 @@ def users_of(node: Path, volumes: Collection[str], env: Env) -> dict[str, User]:
         folder = node / 'pods' / uid / 'volumes'
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, ValueError):  # it has no sandbox
             targets = {os.path.realpath(folder / name) for name in env.disk.listdir(folder)}
-            if used := {wanted[target] for target in targets & wanted.keys()}:
+            used = {wanted[target] for target in targets & wanted.keys()}
+            if used:
                 state = latest(env.disk.read(folder.with_name(STATE_FILE)))
                 if host.start_ticks(state['pid']) == state['start_ticks'] != 0:
                     users[uid] = User(state['pid'], used)

@@ -68,7 +68,8 @@ class LogDirectory:
     def _unlink_deleted(self, prefix: str, *, every: bool = False) -> None:
         for name in os.listdir(self._containers):
             with contextlib.suppress(OSError):  # it is a shipper's file, or has just gone
-                target = os.readlink(path := f'{self._containers}/{name}')
+                path = f'{self._containers}/{name}'
+                target = os.readlink(path)
                 if target.startswith(prefix) and (every or not os.path.exists(f'{self.root}{target[len(VAR_LOG) :]}')):
                     os.unlink(path)
 

@@ -124,7 +124,8 @@ def node_status(machine: Machine, address: str, port: int, gates: Gates, own: st
     }
     if gates.is_open('KubeletInUserNamespace'):
         status['nodeInfo']['runningInUserNamespace'] = machine.in_user_namespace
-    if features := declared(gates):
+    features = declared(gates)
+    if features:
         status['declaredFeatures'] = features
     return status
 

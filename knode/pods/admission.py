@@ -170,7 +170,8 @@ def _shortages(pod: Obj, others: Collection[Obj], allocatable: Mapping[str, str]
 
 def _unclaimed(pod: Obj) -> Mapping[str, int]:
     """A pod's requests without the extended resources that a ResourceClaim serves."""
-    if (claim := status_of(pod).get('extendedResourceClaimStatus')) is None:
+    claim = status_of(pod).get('extendedResourceClaimStatus')
+    if claim is None:
         return requests(pod)
     served = {mapping['resourceName'] for mapping in claim.get('requestMappings') or ()}
     return {name: wanted for name, wanted in requests(pod).items() if name not in served}

@@ -128,7 +128,8 @@ class Confinement:
             raise RunError(
                 f'{problem}: this node has no mount namespaces (`kctl cluster status` shows how to get them)'
             )
-        if seen := [path for path in installed() if state.paths.root.resolve().is_relative_to(Path(path).resolve())]:
+        seen = [path for path in installed() if state.paths.root.resolve().is_relative_to(Path(path).resolve())]
+        if seen:
             raise RunError(f'{problem}: move the data directory out of {seen[0]}')
         try:
             return confined(image, state.paths.root / 'stand-in', self._host.env.disk)

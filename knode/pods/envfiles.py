@@ -65,7 +65,8 @@ def _quoted(number: int, line: str, lines: Iterator[tuple[int, str]]) -> str:
     """The text up to the closing quote, which may be in a later line."""
     parts = [line]
     while "'" not in parts[-1]:
-        if (following := next(lines, None)) is None:
+        following = next(lines, None)
+        if following is None:
             raise ValueError(f'the quote in line {number} is not closed')
         parts.append(following[1])
     value, _, after = '\n'.join(parts).partition("'")
@@ -87,7 +88,8 @@ async def read_files(state: PodState, container: Obj, disk: Disk) -> dict[tuple[
         except OSError as e:
             files[volume, path] = EnvFile({}, (e.strerror or str(e)).lower())
             continue
-        if (room := room - len(data)) < 0:
+        room = room - len(data)
+        if room < 0:
             raise ContainerConfigError(f"the container's env files exceed {BYTES_MAX >> 20} MiB")
         files[volume, path] = await disk.offload(parse, data)
     return files
@@ -96,7 +98,8 @@ async def read_files(state: PodState, container: Obj, disk: Disk) -> dict[tuple[
 async def _read(state: PodState, volume: str, path: str, size: int, disk: Disk) -> bytes:
     directory = state.paths.volumes / volume
     if state.driver.capabilities.simulated:  # it also runs on other systems than Linux
-        if not (file := (directory / path).resolve()).is_relative_to(directory.resolve()):
+        file = (directory / path).resolve()
+        if not file.is_relative_to(directory.resolve()):
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
         return disk.read(file)[:size]
     root = os.open(held.reach(state, directory) or directory, os.O_PATH | os.O_CLOEXEC)

@@ -57,15 +57,19 @@ def references(container: Obj) -> tuple[set[str], set[str]]:
     maps = set()
     secrets = set()
     for source in container.get('envFrom') or ():
-        if ref := source.get('configMapRef'):
+        ref = source.get('configMapRef')
+        if ref:
             maps.add(ref['name'])
-        if ref := source.get('secretRef'):
+        ref = source.get('secretRef')
+        if ref:
             secrets.add(ref['name'])
     for entry in container.get('env') or ():
         value_from = entry.get('valueFrom') or {}
-        if ref := value_from.get('configMapKeyRef'):
+        ref = value_from.get('configMapKeyRef')
+        if ref:
             maps.add(ref['name'])
-        if ref := value_from.get('secretKeyRef'):
+        ref = value_from.get('secretKeyRef')
+        if ref:
             secrets.add(ref['name'])
     return maps, secrets
 
@@ -121,11 +125,14 @@ def decode_secret(value: str) -> bytes:
 
 
 def _value_from(pod: Obj, container: Obj, value_from: Obj, facts: Downward, sources: Sources) -> str | None:
-    if ref := value_from.get('fieldRef'):
+    ref = value_from.get('fieldRef')
+    if ref:
         return field_value(pod, ref['fieldPath'], facts)
-    if ref := value_from.get('resourceFieldRef'):
+    ref = value_from.get('resourceFieldRef')
+    if ref:
         return resource_value(pod, container, ref, facts)
-    if ref := value_from.get('fileKeyRef'):
+    ref = value_from.get('fileKeyRef')
+    if ref:
         return _from_file(ref, sources.files[ref['volumeName'], ref['path']])
     kind, shown = ('configmap', 'ConfigMap') if 'configMapKeyRef' in value_from else ('secret', 'Secret')
     ref = value_from.get('configMapKeyRef') or value_from.get('secretKeyRef')
@@ -160,7 +167,8 @@ def field_value(pod: Obj, path: str, facts: Downward) -> str:
     """The downward API's value of a field path. Raises ContainerConfigError for an unsupported one."""
     meta = pod['metadata']
     spec = pod['spec']
-    if found := _SUBSCRIPT.fullmatch(path):
+    found = _SUBSCRIPT.fullmatch(path)
+    if found:
         return str((meta.get(found[1]) or {}).get(found[2], ''))
     if path in {'metadata.labels', 'metadata.annotations'}:
         values = meta.get(path.removeprefix('metadata.')) or {}
@@ -193,7 +201,8 @@ def resource_value(pod: Obj, container: Obj, ref: Obj, facts: Downward) -> str:
 
     Raises ContainerConfigError when there is no such container.
     """
-    if name := ref.get('containerName'):
+    name = ref.get('containerName')
+    if name:
         every = [*(pod['spec'].get('containers') or ()), *(pod['spec'].get('initContainers') or ())]
         found = next((c for c in every if c['name'] == name), None)
         if found is None:

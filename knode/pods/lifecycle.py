@@ -144,7 +144,8 @@ class Lifecycle:
         if handle is None:
             return
         try:
-            if (hook := self._held.get(record.id)) is not None:
+            hook = self._held.get(record.id)
+            if hook is not None:
                 await asyncio.wait({hook}, timeout=max(0.0, deadline - self._now()))
             elif found is not None and action.prestop and (found[0].get('lifecycle') or {}).get('preStop'):
                 await self._pre_stop(found, record, deadline)

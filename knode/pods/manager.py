@@ -195,7 +195,8 @@ class PodManager:
         )
 
     def _judge(self, pod: Obj) -> Judgement:
-        if (verdict := SHUT if self._closing else self._refusal(pod)) is not None:
+        verdict = SHUT if self._closing else self._refusal(pod)
+        if verdict is not None:
             return Judgement(verdict)
         return judge(pod, self._holders(), self._host.allocatable, self._host.node(), self._host.gates)
 

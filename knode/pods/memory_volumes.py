@@ -39,7 +39,8 @@ class Memory:
         if not parent:
             return cls(declined=True)
         root = Path(parent) / f'kubeling-{short_hash(str(data_dir))}'
-        if (system := _file_system(root)) not in SYSTEMS:
+        system = _file_system(root)
+        if system not in SYSTEMS:
             log.warning('--memory-dir is not in memory, and is not used', directory=parent, file_system=system)
             return cls()
         link = data_dir / LINK

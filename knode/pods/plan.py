@@ -167,7 +167,8 @@ def _unwell(view: View) -> list[Action]:
             continue
         grace = float(view.spec.get('terminationGracePeriodSeconds', 30))
         checks = view.check(r)
-        if why := checks.failed:
+        why = checks.failed
+        if why:
             probe = c.get('livenessProbe' if checks.started else 'startupProbe') or {}
             stops.append(Stop(r, float(probe.get('terminationGracePeriodSeconds') or grace), why))
         elif r.facts.post_start_error:

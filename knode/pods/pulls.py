@@ -101,7 +101,8 @@ class Pulls:
         }
         for name in (name for name in volumes if name not in self._of_volumes):
             source = {'image': volumes[name].get('reference', ''), 'imagePullPolicy': volumes[name].get('pullPolicy')}
-            if isinstance(found := await self._get(_Wish(f'/{name}', source, partial(self._host.emit, pod))), Wait):
+            found = await self._get(_Wish(f'/{name}', source, partial(self._host.emit, pod)))
+            if isinstance(found, Wait):
                 return found
             self._of_volumes[name] = found
         say = partial(self._host.emit, pod, container=c['name'], where=WHERE[action.kind])
@@ -132,12 +133,14 @@ class Pulls:
             say('Warning', 'ImageDamaged', damage)
         now = self._host.env.clock.wall().timestamp()
         try:
-            if (pull := self._under_way.get(key)) is not None:
+            pull = self._under_way.get(key)
+            if pull is not None:
                 return self._follow(key, pull, now, say)
             self.release(wish.user)  # the container's image may have been changed during a pull
             if self._host.images.lacks_pushed(reference):  # a push reaches every node, whatever the policy
                 return self._back_off(key, now, say) or self._start(wish, now)
-            if (found := await self._present(wish)) is not None:
+            found = await self._present(wish)
+            if found is not None:
                 self._say_present(reference, found, policy, say)
                 return self._use(key, found)
             if policy != 'Never':

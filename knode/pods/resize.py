@@ -99,12 +99,15 @@ class Resizer:
         """Apply the granted limits to running containers, unless they use more memory. Raises ShimError, OSError."""
         state = self._state
         pod = self._state.pod
-        if (handle := state.handle) is None:
+        handle = state.handle
+        if handle is None:
             return
         running = [r for r in state.driver.observe(handle) if r.running]
-        if lowered := sizes.lowered_limits(pod['spec'], running):
+        lowered = sizes.lowered_limits(pod['spec'], running)
+        if lowered:
             used = await self._host.env.disk.offload(self._usage, handle, running)
-            if problem := sizes.below_usage(lowered, used):
+            problem = sizes.below_usage(lowered, used)
+            if problem:
                 self._fail(problem)
                 self.retry_at = self._host.env.clock.wall().timestamp() + RETRY_S
                 return

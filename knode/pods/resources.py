@@ -106,7 +106,8 @@ def _score(c: Obj, share: int, total: int) -> int:
 
 def _unclaimed_share(spec: Obj) -> int:
     """Each container's share of the memory that its pod requests beyond the containers' own requests."""
-    if not (whole := _asked(spec).get('memory')):
+    whole = _asked(spec).get('memory')
+    if not whole:
         return 0
     containers = {key: spec.get(key) or () for key in ('containers', 'initContainers')}
     claimed = pod_total(containers, 'requests', in_integers, _asked).get('memory', 0)
@@ -132,7 +133,8 @@ def rlimits(c: Obj) -> dict[str, tuple[int, int]]:
     a process that outruns the watchdog gets ENOMEM. It is generous because stacks of threads count in full.
     """
     found = dict(NO_CORE_DUMPS)
-    if memory := limit(c, 'memory'):
+    memory = limit(c, 'memory')
+    if memory:
         most = DATA_FACTOR * memory + DATA_SPARE_BYTES
         found['RLIMIT_DATA'] = (most, most)
     return found

@@ -107,7 +107,8 @@ class Salvage:
 
     async def _shim(self, directory: Path) -> State | None:
         """The shim's state: the saved one, or else the one that a running shim reports."""
-        if (state := self._saved(directory)) is None and (directory / SOCKET_FILE).exists():
+        state = self._saved(directory)
+        if state is None and (directory / SOCKET_FILE).exists():
             with (
                 contextlib.suppress(ShimError),
                 contextlib.closing(await ShimConnection.open(str(directory), SOCKET_FILE)) as connection,

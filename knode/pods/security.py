@@ -50,7 +50,8 @@ def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
     if not can.change_user:
         if security.get('privileged'):
             raise RunError('privileged: this node agent has no privilege to give')
-        if lacking := ', '.join(sorted(add - _DISPENSABLE)):
+        lacking = ', '.join(sorted(add - _DISPENSABLE))
+        if lacking:
             raise RunError(f'capabilities {lacking} cannot be added: this node agent is not privileged')
         return None  # an unprivileged process has none that could be dropped
     if security.get('privileged'):
@@ -152,7 +153,8 @@ def announcements(security: Obj, can: Capabilities) -> list[str]:
     found = [f'{k} RuntimeDefault is not enforced for this container' for k in asked]
     if security.get('seLinuxOptions'):
         found.append('seLinuxOptions are ignored: this node sets no SELinux labels')
-    if unknown := sorted((_listed(security, 'add') | _listed(security, 'drop')) - _KNOWN):
+    unknown = sorted((_listed(security, 'add') | _listed(security, 'drop')) - _KNOWN)
+    if unknown:
         found.append(f'unknown capabilities are ignored: {", ".join(unknown)}')
     strange = set(groups(security)) - {os.getegid(), *os.getgroups()}
     if strange and not can.change_user:

@@ -36,7 +36,8 @@ class Starter:
         name = action.container['name']
         try:
             self._confinement.check(action.container['image'])
-            if damage := await self._host.images.verify(action.container['image']):
+            damage = await self._host.images.verify(action.container['image'])
+            if damage:
                 self._emit(action, 'Warning', 'ImageDamaged', damage)
             found = await self._pulls.images(action)
             if isinstance(found, Wait):

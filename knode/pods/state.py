@@ -94,7 +94,8 @@ class PodState:
     @property
     def grace_s(self) -> float | None:
         """The containers' grace period; None if the pod does not have to end, or a verdict ends it."""
-        if (seconds := deletion_grace_s(self.pod)) is not None:
+        seconds = deletion_grace_s(self.pod)
+        if seconds is not None:
             return MINIMUM_GRACE_S if self.removed else seconds
         if self.removed:
             return MINIMUM_GRACE_S if self.checkpoint.verdict is None else 0.0

@@ -68,7 +68,8 @@ def status(view: View, place: Place) -> dict[str, Any]:
     }
     if place.pod_ip:
         result |= {'podIP': place.pod_ip, 'podIPs': [{'ip': place.pod_ip}]}
-    if generation := _generation(view, place):
+    generation = _generation(view, place)
+    if generation:
         result['observedGeneration'] = generation
     if view.verdict is not None and view.verdict.refused:
         del result['containerStatuses']
@@ -148,12 +149,14 @@ def _container(view: View, place: Place, c: Obj, kind: Kind) -> dict[str, Any]:
         'started': running and (kind == 'init' or checks.started),
         'restartCount': latest.attempt if latest else 0,
     }
-    if mounts := c.get('volumeMounts'):
+    mounts = c.get('volumeMounts')
+    if mounts:
         result['volumeMounts'] = [_mount(m, latest) for m in mounts]
     if latest is not None and kind != 'ephemeral':
         given = None if kind == 'init' and not running else latest.facts.resources
         result['resources'] = (c.get('resources') or {}) if given is None else given
-        if requests := (c.get('resources') or {}).get('requests'):
+        requests = (c.get('resources') or {}).get('requests')
+        if requests:
             result['allocatedResources'] = requests
     if latest is not None and latest.facts.user:
         result['user'] = {'linux': latest.facts.user}
@@ -194,7 +197,8 @@ def _states(
         return {'waiting': {'reason': 'CrashLoopBackOff', 'message': backoff_message(view.pod, latest)}}, ended
     if latest.reason == 'StartError':
         return {'waiting': {'reason': 'RunContainerError', 'message': latest.message}}, ended
-    if why := latest.facts.post_start_error:
+    why = latest.facts.post_start_error
+    if why:
         return {'waiting': {'reason': 'PostStartHookError', 'message': why}}, ended
     if latest.facts.replaced:  # under the policy Never, the API takes a terminated state as final
         return _waiting(view, wait), ended
@@ -230,7 +234,8 @@ def _terminated(place: Place, r: Record) -> dict[str, Any]:
         'finishedAt': _time(r.finished_ns),
         'containerID': f'{RUNTIME}://{r.id}',
     }
-    if message := place.messages.get(r.id) or r.message:
+    message = place.messages.get(r.id) or r.message
+    if message:
         result['message'] = message
     return result
 

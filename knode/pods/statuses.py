@@ -137,7 +137,8 @@ class Statuses:
                 self._queue.done(uid)
 
     async def _send(self, uid: str) -> None:
-        if refused := self._refused.pop(uid, None):
+        refused = self._refused.pop(uid, None)
+        if refused:
             self._pending.setdefault(uid, refused)
         item = self._pending.get(uid)
         if item is None:

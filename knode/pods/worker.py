@@ -208,7 +208,8 @@ class PodWorker:
             await self._host.checkpoints.save(self.state.checkpoint)
             self.state.unsaved = False
         await self._look_after_sandbox()
-        decision = decide(view := self.view())
+        view = self.view()
+        decision = decide(view)
         if decision.restarts:
             self.reporter.report(view, done=False)
         if not view.sandbox and (self.state.ending or finished(view)):
@@ -235,7 +236,8 @@ class PodWorker:
 
     async def _perform(self, actions: Sequence[Action]) -> None:
         self.resizer.retry_at = None
-        if resizes := [action for action in actions if isinstance(action, Resize)]:
+        resizes = [action for action in actions if isinstance(action, Resize)]
+        if resizes:
             await self.resizer.apply(resizes)
             if self.resizer.retry_at is None:
                 self._volumes.stale.set()  # downward API volumes show resources
@@ -253,7 +255,8 @@ class PodWorker:
                         self._lifecycle.started(action, record)
                     self.wake()
                 case Stop():
-                    if facts := action.facts:
+                    facts = action.facts
+                    if facts:
                         await self.state.annotate(action.record, facts)
                     self._lifecycle.stop(action)
 

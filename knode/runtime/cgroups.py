@@ -231,7 +231,8 @@ class Cgroups:
         wanted = files(limits, unified=self._unified)
         for values in (*wanted.values(), {NO_SWAP[self._unified]: '0'}):
             for name, value in values.items():
-                if path := _find(entries, name):
+                path = _find(entries, name)
+                if path:
                     _write(path, value)
 
     def _limit_pod(self, entries: Sequence[str], limits: Limits) -> None:
@@ -240,7 +241,8 @@ class Cgroups:
         if not limits.pod_cpu_milli:
             return
         quota = quota_us(limits.pod_cpu_milli)
-        if path := _find(entries, 'cpu.max'):
+        path = _find(entries, 'cpu.max')
+        if path:
             _write(path, f'{quota} {CPU_PERIOD_US}')
         elif path := _find(entries, 'cpu.cfs_quota_us'):
             for group in _groups(path.parent):  # version 1 refuses a quota below that of a child

@@ -64,7 +64,8 @@ def view(directory: str, limits: Limits, enforced: Collection[str]) -> dict[str,
 
     enforced: the controllers of the container's own control groups.
     """
-    if not (kernel := this_kernel()).has_groups:
+    kernel = this_kernel()
+    if not kernel.has_groups:
         return {}
     files = ''
     if (limits.memory_bytes or limits.cpu_milli) and (kernel.lists_too_few or not {'cpu', 'memory'} <= {*enforced}):

@@ -49,7 +49,8 @@ class Limiter:
     def measure(self, handle: Handle, running: Mapping[str, Record]) -> dict[str, Stats]:
         """The usage of these containers by id, which is also written to their plain files. Blocks."""
         found = {i: stats for i, r in running.items() if (stats := self.groups.stats(r.facts.cgroups))}
-        if others := {i: r for i, r in running.items() if i not in found}:
+        others = {i: r for i, r in running.items() if i not in found}
+        if others:
             found |= usage.by_container(handle.pid, others)
         for i, record in running.items():
             if record.facts.limit_files:

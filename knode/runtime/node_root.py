@@ -81,7 +81,8 @@ def misfit(mounts: Sequence[nodemounts.NodeMount]) -> str:
         is_directory = os.path.isdir(mount.machine)
         node = Path(mount.node)
         fits = is_directory or not any(Path(own).is_relative_to(node) for own in DIRECTORIES)
-        if outer := next((path for path in (node, *node.parents) if str(path) in sources), None):
+        outer = next((path for path in (node, *node.parents) if str(path) in sources), None)
+        if outer:
             covered = sources[str(outer)] / node.relative_to(outer)
             there = next(path for path in (covered, *covered.parents) if os.path.exists(path))
             fits &= there.is_dir() == (is_directory or there != covered)
@@ -177,7 +178,8 @@ class NodeRoot:
                 namespace = os.open(f'/proc/{answer["pid"]}/ns/mnt', os.O_RDONLY | os.O_CLOEXEC)
             self._failed.clear()
             for source, target, _ in furniture['mounts']:
-                if why := answer['failed'].get(target):
+                why = answer['failed'].get(target)
+                if why:
                     log.warning('mount failed', source=source, target=target, err=why)
                     self._failed[target] = f'the mount of {source} at {target} has failed: {why}'
             self.close()

@@ -108,7 +108,8 @@ class SimulatedDriver:
         return handle
 
     async def recover(self, handle: Handle, changed: Callable[[], None]) -> bool:
-        if pod := self._pods.get(handle.uid):
+        pod = self._pods.get(handle.uid)
+        if pod:
             loaded = pod.changed is None
             pod.changed = changed
             for attempt in pod.attempts.values() if loaded else ():
@@ -139,7 +140,8 @@ class SimulatedDriver:
 
     def reannotate(self, uid: str, annotations: Mapping[str, str]) -> None:
         """Make the pod's running containers follow the script in its new annotations."""
-        if (pod := self._pods.get(uid)) is None:
+        pod = self._pods.get(uid)
+        if pod is None:
             return
         pod.sandbox = replace(pod.sandbox, annotations=annotations)
         for attempt in pod.attempts.values():
@@ -158,7 +160,8 @@ class SimulatedDriver:
         pod = self._pod(handle)
         record = Record(spec.id, spec.name, spec.attempt, created_ns=self._now(), log=spec.log, facts=spec.facts)
         script = scripts.for_start(pod.sandbox.annotations, spec.name, spec.facts.kind, self._program(spec))
-        if delay_s := script.get('start-delay'):
+        delay_s = script.get('start-delay')
+        if delay_s:
             await asyncio.sleep(delay_s)
         record = launched(record, script, self._now(), self._serial)
         for old in self.observe(handle):
@@ -196,7 +199,8 @@ class SimulatedDriver:
         raise ShimError('simulated containers have no streams')
 
     async def remove(self, handle: Handle) -> None:
-        if pod := self._pods.get(handle.uid):
+        pod = self._pods.get(handle.uid)
+        if pod:
             pod.kill()
             pod.report()
 
@@ -207,7 +211,8 @@ class SimulatedDriver:
         return reach.listen(handle.address, port)
 
     def forget(self, handle: Handle) -> None:
-        if pod := self._pods.pop(handle.uid, None):
+        pod = self._pods.pop(handle.uid, None)
+        if pod:
             pod.kill()
 
     def memory_bytes(self, handle: Handle, container_id: str) -> int:

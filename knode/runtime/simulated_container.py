@@ -37,7 +37,8 @@ class State:
 
 def launched(record: Record, script: Mapping[str, Any], now_ns: int, pid: int = 0) -> Record:
     """A container's record after its start, which the script may make fail."""
-    if problem := script.get('start-error'):
+    problem = script.get('start-error')
+    if problem:
         return replace(record, finished_ns=now_ns, exit_code=128, reason='StartError', message=problem)
     return replace(record, started_ns=now_ns, pid=pid)
 
@@ -126,7 +127,8 @@ class Attempt:
         self.arm()
 
     def finish(self, code: int, number: int = 0) -> None:
-        if (record := self.state.record).running:
+        record = self.state.record
+        if record.running:
             reason = 'Error' if code else 'Completed'
             self.state.record = replace(record, finished_ns=self._now(), exit_code=code, signal=number, reason=reason)
             self.arm()

@@ -26,9 +26,11 @@ async def read_log(runs: Runs, run: Run, options: LogOptions, ended: Callable[[]
         async for block in blocks:
             records = []
             for line in block.removesuffix(b'\n').split(b'\n'):  # a line without a time belongs to the one before
-                stamp = found[1] if (found := _TIME.search(line)) else stamp
+                found = _TIME.search(line)
+                stamp = found[1] if found else stamp
                 records.append(b'%s stderr F %s' % (stamp, line))
-            if text := formatter.text(b'\n'.join(records)):
+            text = formatter.text(b'\n'.join(records))
+            if text:
                 yield text
             if formatter.full:
                 return

@@ -80,9 +80,11 @@ def _select(path: Path, query: Mapping[str, str]) -> bytes:
     if since or until:
         dated = ((parse_time(found[1].decode()), line) for line in lines if (found := _TIME.search(line)))
         lines = [line for time, line in dated if (since or time) <= time <= (until or time)]
-    if pattern := query.get('pattern'):
+    pattern = query.get('pattern')
+    if pattern:
         lines = _matching(pattern, lines)
-    if tail := query.get('tailLines'):
+    tail = query.get('tailLines')
+    if tail:
         if not tail.isdecimal() or int(tail) > TAIL_LINES_MAX:
             raise BadRequestError(
                 f'tailLines: Invalid value: {tail}: must be between 0 and {TAIL_LINES_MAX}, inclusive'

@@ -247,7 +247,8 @@ class Connector:
             except (OSError, StoreError, BadCertificate) as e:
                 log.debug('endpoint unreachable', endpoint=f'{other[0]}:{other[1]}', err=str(e))
             else:
-                found = split_address(address) if (address := status['members'].get(status['leader'])) else None
+                address = status['members'].get(status['leader'])
+                found = split_address(address) if address else None
                 return found if self._follow and found != ours and found in self.endpoints else None
         return None
 

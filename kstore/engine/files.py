@@ -83,7 +83,8 @@ def _verify_pages(file: Path) -> bool:
         problems = verify(str(file))  # type: ignore[no-untyped-call]
     except VerifyError as e:
         problems = [str(e)]
-    if fatal := [problem for problem in problems if 'freeDB' not in problem]:
+    fatal = [problem for problem in problems if 'freeDB' not in problem]
+    if fatal:
         _fail(file, f'the tables cannot be opened: {fatal[0]}')
     return not problems
 

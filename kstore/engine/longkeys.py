@@ -63,7 +63,8 @@ class LongKeys:
         places = self._ordered()
         stop = (table + 1, b'') if end is None else (table, end)
         for at in range(bisect_left(places, (table, start)), bisect_left(places, stop)):
-            if (value := self.values[places[at]]) is not None:
+            value = self.values[places[at]]
+            if value is not None:
                 yield places[at][1], value
 
     def copy(self) -> LongKeys:

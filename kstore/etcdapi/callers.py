@@ -71,7 +71,8 @@ class Callers:
             if not self._kept[token]:
                 del self._kept[token]
             self._uses.note(token)
-            if use := self._used.get(token):
+            use = self._used.get(token)
+            if use:
                 self._used[token] = use._replace(at=self._clock.monotonic())
 
         self._kept[token] += 1

@@ -102,7 +102,8 @@ class Concurrency:
                 kv = translation.key_value(first)
             else:
                 with self._tap(prefix, prefix_end(prefix), revision) as tap:
-                    if (event := await tap.next()) is None:
+                    event = await tap.next()
+                    if event is None:
                         continue
                 kv = event.kv
                 revision = event.kv.mod_revision

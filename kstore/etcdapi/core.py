@@ -105,7 +105,8 @@ class Door:
 
 async def _await(call: Call, handling: Coroutine[Any, Any, Any]) -> None:
     try:
-        if (result := await handling) is None:
+        result = await handling
+        if result is None:
             call.end()
         else:
             reply(call, result)

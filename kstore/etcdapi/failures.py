@@ -48,7 +48,8 @@ _DENIALS = {
 
 def status_of(error: Exception) -> GrpcError | None:
     """The status for a StoreError; None for any other exception."""
-    if known := _STATUS.get(type(error)):
+    known = _STATUS.get(type(error))
+    if known:
         return known()
     if isinstance(error, ours.Denied) and str(error) in _DENIALS:
         return _DENIALS[str(error)]()

@@ -75,7 +75,8 @@ class Front:
             self._door.close()
 
     def lost(self, connection: _Http1 | _Http2, error: Exception | None) -> None:
-        if on_lost := self.connections.pop(connection, None):
+        on_lost = self.connections.pop(connection, None)
+        if on_lost:
             on_lost(error)
 
     def serve(self, client: Client, exchange: Exchange, head: Head, *, has_api: bool) -> None:

@@ -66,7 +66,8 @@ class JsonCall(Call):
 
     def _convert(self, rest: Iterator[bytes], parts: list[bytes]) -> None:
         if not self._exchange.is_closed:
-            if part := b''.join(islice(rest, PIECES_AT_ONCE)):
+            part = b''.join(islice(rest, PIECES_AT_ONCE))
+            if part:
                 parts.append(part)
                 self._client.loop.call_soon(self._convert, rest, parts)
                 return
@@ -80,11 +81,13 @@ class JsonCall(Call):
     def _take(self) -> bytes | None:
         buffer = self._buffer
         if not self._scanned:
-            if space := _SPACE(buffer):
+            space = _SPACE(buffer)
+            if space:
                 del buffer[: space.end()]
             if buffer and not buffer.startswith(b'{'):
                 raise _invalid(f'invalid character {chr(buffer[0])!r} looking for beginning of value')
-        if not (end := self._scan()):
+        end = self._scan()
+        if not end:
             return None
         text = bytes(buffer[:end])
         del buffer[:end]

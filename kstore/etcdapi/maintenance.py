@@ -162,7 +162,8 @@ class Maintenance:
                 row = b''.join(rows.version_row(version))
                 if version.kv.mod_revision > compacted or await paced(self._is_current(version.kv, current_at)):
                     crc = crc32c(crc, row)
-                if (unpaused := unpaused + len(row)) >= CHUNK_BYTES:
+                unpaused = unpaused + len(row)
+                if unpaused >= CHUNK_BYTES:
                     unpaused = 0
                     await asyncio.sleep(0)
         header = self._door.header(contents.revision)

@@ -112,7 +112,8 @@ class MemberCollector:
     def _calls(self) -> Iterable[Metric]:
         started = CounterMetricFamily('grpc_server_started', 'Calls begun', labels=_GRPC_LABELS)
         handled = CounterMetricFamily('grpc_server_handled', 'Calls ended', labels=(*_GRPC_LABELS, 'grpc_code'))
-        if (dispatcher := self._dispatcher) is not None:
+        dispatcher = self._dispatcher
+        if dispatcher is not None:
             for name, count in dispatcher.started.items():
                 started.add_metric(dispatcher.labels(name), count)
             for (name, code), count in dispatcher.handled.items():

@@ -32,7 +32,8 @@ Transaction = tuple[list[Any], list[Any], list[Any]]
 
 
 def query(request: pb.RangeRequest) -> RangeQuery:
-    if not (key := request.key):
+    key = request.key
+    if not key:
         raise errors.EMPTY_KEY()
     if request.sort_target not in _TARGETS or request.sort_order not in _ORDERS:
         raise GrpcError(Code.INVALID_ARGUMENT, 'etcdserver: invalid sort option')

@@ -81,7 +81,8 @@ class WatchStream:
         key = request.key or b'\0'
         end = request.range_end or None
         watch_id = request.watch_id
-        if reason := self._refusal(request, key, end):
+        reason = self._refusal(request, key, end)
+        if reason:
             self._send(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
             return
         if not watch_id:
@@ -125,7 +126,8 @@ class WatchStream:
         self._remove(watch_id)
 
     def _settled(self, watch_id: int) -> None:
-        if compacted := self._watchers[watch_id].compacted:
+        compacted = self._watchers[watch_id].compacted
+        if compacted:
             response = pb.WatchResponse(header=self._door.header(), watch_id=watch_id, canceled=True)
             response.header.revision = 0
             response.compact_revision = compacted

@@ -44,7 +44,8 @@ class ReadBarrier:
         """Wait until the local state is up to date. Raises NoLeader at the deadline."""
         done: asyncio.Future[StoreError | None] = self._loop.create_future()
         self.read(lambda error: None if done.done() else done.set_result(error))
-        if error := await done:
+        error = await done
+        if error:
             raise error
 
     def sweep(self, now: float) -> None:

@@ -249,7 +249,8 @@ class Connection(asyncio.Protocol):
     def _answer_deferred(self) -> None:
         while self._deferred and self.writable:
             request, result = self._deferred.popleft()
-            if (found := result()) is not None:
+            found = result()
+            if found is not None:
                 self.answer(request, found)
 
     def call_soon_pump(self) -> None:

@@ -85,7 +85,8 @@ class Leader:
             command = ticket.command
             if command is not None and not command.client:
                 raise Denied(USER_EMPTY)
-        if kinds := {kind for _, kind in self._fsm.alarms}:
+        kinds = {kind for _, kind in self._fsm.alarms}
+        if kinds:
             command = ticket.command
             if 'CORRUPT' in kinds and command is not None and not command.retry and command.action <= Action.REVOKE:
                 raise Corrupt('the alarm CORRUPT was raised by hand: no writes until it is disarmed')

@@ -125,7 +125,8 @@ class LeaseKeeper:
         """Whether a write revokes a lease while the former leader may still renew it."""
         if self._leading == self._node.term and self._clock.monotonic() >= self._revocable_from:
             return False
-        return (command := ticket.command) is not None and command.action == Action.REVOKE
+        command = ticket.command
+        return command is not None and command.action == Action.REVOKE
 
     def _describe(self, ticket: Ticket) -> None:
         with_keys = ticket.guard != WITHOUT_KEYS
@@ -193,7 +194,8 @@ class LeaseKeeper:
                 self._barrier.read(self._expire)
             elif look:
                 self._checkpoint()
-                if (idle_s := self._leases.next_duty() - now - CHECKPOINT_S) > 0:
+                idle_s = self._leases.next_duty() - now - CHECKPOINT_S
+                if idle_s > 0:
                     self._started.clear()
                     await set_within(self._started, min(idle_s, IDLE_S_MAX))
 

@@ -70,7 +70,8 @@ class Ticket:
     @property
     def may_be_applied(self) -> bool:
         """Whether an earlier attempt, through any member, may have been applied. A refusal could then be false."""
-        return (command := self.command) is not None and command.retry
+        command = self.command
+        return command is not None and command.retry
 
 
 class Tickets:
@@ -107,7 +108,8 @@ class Tickets:
         """Queue the ticket for the router's next sweep. uncertain: the last attempt may have been applied."""
         if uncertain and ticket.op == Op.WRITE and not ticket.uncertain:
             ticket.uncertain = True
-            if (command := ticket.command) is not None:
+            command = ticket.command
+            if command is not None:
                 ticket.body = replace(command, retry=True).encode()
         self.waiting.append(ticket)
         self._wake()

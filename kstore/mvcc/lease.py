@@ -148,7 +148,8 @@ class LeaseClock:
         """A time before which no lease expires or needs a checkpoint."""
         found = math.inf
         for lease_id, deadline in self._deadlines.items():
-            if (lease := self._book.get(lease_id)) is not None:
+            lease = self._book.get(lease_id)
+            if lease is not None:
                 found = min(found, deadline - max(0.0, lease.remaining_s - lease.checkpoint_s))
         return found
 

@@ -146,7 +146,8 @@ class Node:
             self._reads.applied(self._fsm.applied_index)
             if self._reads.ask(core):
                 self._schedule()
-            if index := cut_point(core.log, self.config, self._fsm):
+            index = cut_point(core.log, self.config, self._fsm)
+            if index:
                 self.writer.cut(core, index)
             timers.arm()
         except Exception as e:

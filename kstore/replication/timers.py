@@ -45,12 +45,14 @@ class Timers:
         return min(int((self._loop.time() - self._counted_at) / self._tick_s), self._planned)
 
     def catch_up(self) -> None:
-        if passed := int((self._loop.time() - self._counted_at) / self._tick_s):
+        passed = int((self._loop.time() - self._counted_at) / self._tick_s)
+        if passed:
             self._count(min(passed, self._planned))
 
     def arm(self) -> None:
         core = self._core
-        if (slack := roles.slack(core)) != self._planned:
+        slack = roles.slack(core)
+        if slack != self._planned:
             self._planned = slack
             if self._ticker is not None:
                 self._ticker.cancel()

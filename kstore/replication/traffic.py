@@ -102,7 +102,8 @@ class Traffic:
                     with contextlib.suppress(asyncio.QueueFull):
                         self._chunks.put_nowait(m)
             elif m.type == MessageType.SNAPSHOT_RESP:
-                if (sender := self._senders.get(m.frm)) is not None:
+                sender = self._senders.get(m.frm)
+                if sender is not None:
                     sender.answer(m)
             else:
                 core.step(m)

@@ -59,7 +59,8 @@ async def run(flags: EtcdFlags, env: Env, ready: process.Ready) -> None:
 
     Raises BadSetting, `server.Unusable`.
     """
-    if unknown := sources.unknown_variables(os.environ):
+    unknown = sources.unknown_variables(os.environ)
+    if unknown:
         log.warning('variables are unknown and ignored', names=unknown)
     try:
         datadir.check_not_etcd(flags.directory, env.disk)
@@ -179,7 +180,8 @@ def _direct_log(target: str) -> None:
 
 def _notify_systemd() -> None:
     """etcd's units have `Type=notify`. Source: sd_notify(3)."""
-    if path := os.environ.get('NOTIFY_SOCKET'):
+    path = os.environ.get('NOTIFY_SOCKET')
+    if path:
         with contextlib.closing(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)) as sock:
             try:
                 sock.sendto(b'READY=1', '\0' + path[1:] if path.startswith('@') else path)

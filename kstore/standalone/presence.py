@@ -48,7 +48,8 @@ async def _settle(member: Member, own: dict[str, Any], peer_urls: list[str]) -> 
         await member.router.ask(Op.WRITE, Command(Action.UPGRADE, [list(member.members)]).encode())
     known = member.fsm.profiles().get(me, {})
     wanted = {'peer_urls': peer_urls} | known | own
-    if changed := {field: value for field, value in wanted.items() if known.get(field) != value}:
+    changed = {field: value for field, value in wanted.items() if known.get(field) != value}
+    if changed:
         await member.router.ask(Op.WRITE, Command(Action.DESCRIBE, [me, changed], caller=Caller(ROOT)).encode())
     if known.get('voter') and member.node.is_learner:
         await member.router.ask(Op.ADMIN, ['promote', me])

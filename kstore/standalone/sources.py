@@ -56,10 +56,12 @@ class BadFlags(Exception):
 def collect(argv: Sequence[str], environ: Mapping[str, str], disk: Disk) -> dict[str, str]:
     """The values for `EtcdFlags`. A flag overrides its variable, and a file replaces both. Raises BadFlags."""
     given = _variables(environ) | _flags(argv)
-    if file := given.get('config-file', ('', ''))[1]:
+    file = given.get('config-file', ('', ''))[1]
+    if file:
         given = _file(Path(file), disk)
     given = {name: (label, value) for name, (label, value) in given.items() if value}
-    if problems := [f'{label} {why}' for name, (label, value) in given.items() if (why := _problem(name, value))]:
+    problems = [f'{label} {why}' for name, (label, value) in given.items() if (why := _problem(name, value))]
+    if problems:
         raise BadFlags(*problems)
     return {name.replace('-', '_'): value for name, (_, value) in given.items() if name in SUPPORTED}
 

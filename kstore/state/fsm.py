@@ -199,7 +199,8 @@ class StoreFsm:
         return at_once(txn.delete(operation, self.store, self.writes.changes))
 
     def _txn(self, compares: Any, success: Any, failure: Any) -> bytes | Steps[bytes]:
-        if (change := txn.swap(self.store, compares, success, failure, self.level)) is not None:
+        change = txn.swap(self.store, compares, success, failure, self.level)
+        if change is not None:
             self.writes.changes.append(change)
             return pack((change.revision, True, ((change.revision, None),)))
         transaction = operations.parse(compares, success, failure, level=self.level)

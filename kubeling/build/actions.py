@@ -123,9 +123,11 @@ def run(scope: Scope) -> Run:
     config = scope.stage.config
     if 'device' in instruction.flags:
         raise BuildError('RUN --device is not supported')
-    if (security := instruction.flag('security', 'sandbox')) != 'sandbox':
+    security = instruction.flag('security', 'sandbox')
+    if security != 'sandbox':
         raise BuildError(f'RUN --security={security} is not supported')
-    if (network := instruction.flag('network', 'default')) not in {'default', 'host', 'none'}:
+    network = instruction.flag('network', 'default')
+    if network not in {'default', 'host', 'none'}:
         raise BuildError('--network must be default, host or none')
     arguments = instruction.arguments
     script = None
@@ -157,9 +159,11 @@ def fields(text: str) -> dict[str, str]:
 def _mount(scope: Scope, text: str) -> Mount:
     scope.budget.spend(OBJECT)
     given = {key: value if key == 'from' else scope.word(value) for key, value in fields(text).items()}
-    if (kind := given.pop('type', 'bind').lower()) not in MOUNT_KEYS:
+    kind = given.pop('type', 'bind').lower()
+    if kind not in MOUNT_KEYS:
         raise BuildError(f'a mount of type {kind} is not supported, only {", ".join(MOUNT_KEYS)}')
-    if unknown := sorted(given.keys() - {'target', 'ro', 'rw', *MOUNT_KEYS[kind]}):
+    unknown = sorted(given.keys() - {'target', 'ro', 'rw', *MOUNT_KEYS[kind]})
+    if unknown:
         raise BuildError(f'a mount of type {kind} has no option {unknown[0]}')
     target = given.get('target', '')
     read_only = not is_true(given, 'rw') if 'rw' in given else is_true(given, 'ro', kind == 'bind')
@@ -181,7 +185,8 @@ def _mount(scope: Scope, text: str) -> Mount:
         raise BuildError('a mount needs a target other than /')
     if kind == 'tmpfs':
         return replace(mount, size_bytes=_size_bytes(given.get('size', '0')))
-    if (sharing := given.get('sharing', 'shared').lower()) not in {'shared', 'private', 'locked'}:
+    sharing = given.get('sharing', 'shared').lower()
+    if sharing not in {'shared', 'private', 'locked'}:
         raise BuildError('sharing must be shared, private or locked')
     if kind == 'bind' or given.get('from'):
         files = Files(scope.origin(given.get('from', '')), _short(given.get('source', '/')), wildcards=False)
@@ -190,13 +195,15 @@ def _mount(scope: Scope, text: str) -> Mount:
 
 
 def _size_bytes(text: str) -> int:
-    if not (size := _SIZE.fullmatch(text)):
+    size = _SIZE.fullmatch(text)
+    if not size:
         raise BuildError(f'size={text[:80]} is not a size such as 64m')
     return int(float(size[1]) * 1024 ** ' kmgt'.index(size[2].lower() or ' '))
 
 
 def _secret(scope: Scope, mount: Mount, given: dict[str, str]) -> Mount:
-    if not (name := given.get('source') or given.get('id') or posixpath.basename(mount.target)):
+    name = given.get('source') or given.get('id') or posixpath.basename(mount.target)
+    if not name:
         raise BuildError('a secret needs an id or a target')
     if is_true(given, 'required') and name not in scope.secrets:
         raise BuildError(f'the secret {name} is required; pass --secret id={name},src=FILE')
@@ -206,7 +213,8 @@ def _secret(scope: Scope, mount: Mount, given: dict[str, str]) -> Mount:
 
 def is_true(given: dict[str, str], key: str, default: bool = False) -> bool:
     """The value of a switch among `fields`. Raises BuildError."""
-    if (value := given.get(key, str(default)).lower()) not in {'1', 't', 'true', '0', 'f', 'false'}:
+    value = given.get(key, str(default)).lower()
+    if value not in {'1', 't', 'true', '0', 'f', 'false'}:
         raise BuildError(f'{key} must be true or false')
     return value[0] in '1t'
 

@@ -78,7 +78,8 @@ def available_ids() -> Ids:
     """The best kind of user ids that this machine gives a build. Raises BuildError."""
     if sys.platform != 'linux':
         raise BuildError('building images needs Linux')
-    if (ids := userns.available()) is None:
+    ids = userns.available()
+    if ids is None:
         raise BuildError(
             'building images needs user namespaces, which this machine refuses; see `kctl help containers`'
         )
@@ -90,7 +91,8 @@ def builder(env: Env, options: Options, progress: Progress) -> Iterator[Builder]
     """A builder with the cache, which is trimmed when the block ends, also by SIGTERM. Raises BuildError."""
     most_bytes = caches.size_bytes()
     best = available_ids()
-    if (chosen := os.environ.get(IDS_VARIABLE) or best) not in {best, Ids.SINGLE}:
+    chosen = os.environ.get(IDS_VARIABLE) or best
+    if chosen not in {best, Ids.SINGLE}:
         raise BuildError(f'{IDS_VARIABLE} must be {" or ".join(dict.fromkeys((best, Ids.SINGLE)))} on this machine')
     with at(0), caches.opened(env) as cache, ExitStack() as stack:
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
@@ -231,7 +233,8 @@ class Builder:
             directory.mkdir(0o700, exist_ok=True)
 
     def _begin(self, stage: Stage) -> State:
-        if not isinstance(base := stage.base, Image):
+        base = stage.base
+        if not isinstance(base, Image):
             return self._done[base] if base else State()
         history = base.document.get('history')
         created = str(base.document.get('created') or _EPOCH)

@@ -100,7 +100,8 @@ class Cache:
         return self.root / 'blobs' / digest.removeprefix('sha256:')
 
     def has_blob(self, digest: str, size: int) -> bool:
-        return self.use(path := self.blob(digest)) and path.stat().st_size == size
+        path = self.blob(digest)
+        return self.use(path) and path.stat().st_size == size
 
     def add_blob(self, file: Path, digest: str) -> None:
         """Move a file of a draft into the cache."""
@@ -125,7 +126,8 @@ class Cache:
 
     def recall(self, key: str) -> dict[str, Any]:
         """A record; empty if it is missing or damaged."""
-        return self.read(path) if self.use(path := self.root / 'records' / key) else {}
+        path = self.root / 'records' / key
+        return self.read(path) if self.use(path) else {}
 
     def record(self, key: str, fact: dict[str, Any]) -> None:
         self.write(self.root / 'records' / key, fact)
@@ -139,7 +141,8 @@ class Cache:
     def write(self, path: Path, fact: dict[str, Any]) -> None:
         """Replace a file that other builds may write too. It is not synced, because its checksum shows damage."""
         self.drafts.mkdir(0o700, exist_ok=True)
-        host.replace_file(draft := str(self.drafts / 'record'), seal(json.dumps(fact).encode()), sync=False)
+        draft = str(self.drafts / 'record')
+        host.replace_file(draft, seal(json.dumps(fact).encode()), sync=False)
         os.rename(draft, path)
 
     def trim(self, most_bytes: int, *, kept_since_ns: int, waiting: Callable[[], None] | None = None) -> int:

@@ -43,7 +43,8 @@ def apply(scope: Scope, *, has_command: bool) -> None:
                 scope.budget.spend(2 * ENTRY * len(ports))
                 config.setdefault('ExposedPorts', {}).update({port: {} for port in ports})
         case 'VOLUME':
-            if not all(paths := [scope.word(argument.strip()) for argument in arguments]):
+            paths = [scope.word(argument.strip()) for argument in arguments]
+            if not all(paths):
                 raise BuildError('a volume needs a path')
             config.setdefault('Volumes', {}).update({path: {} for path in paths})
         case 'USER':
@@ -99,7 +100,8 @@ def _health(instruction: Instruction) -> Obj:
     for flag, [text] in instruction.flags.items():
         if flag == 'retries' and not re.fullmatch(r'[0-9]{0,9}', text):
             raise BuildError(f'--retries={text} is not a number')
-        if value := int(text or 0) if flag == 'retries' else _nanoseconds(flag, text):
+        value = int(text or 0) if flag == 'retries' else _nanoseconds(flag, text)
+        if value:
             check[flag.title().replace('-', '')] = value
     return check
 

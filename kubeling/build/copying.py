@@ -244,7 +244,8 @@ class Copier:
     def _reader(self, file: IO[bytes], item: Item) -> TarReader:
         file.seek(0)
         start = os.pread(file.fileno(), 10, 0)
-        if name := next((name for name, magic in _MODULES.items() if magic.match(start)), ''):
+        name = next((name for name, magic in _MODULES.items() if magic.match(start)), '')
+        if name:
             if name not in self._modules:
                 raise BuildError(f'{item.path} cannot be unpacked, because this Python has no module {name}')
             file = self._modules[name].open(file)

@@ -31,7 +31,8 @@ _TEXTS = (
 
 def recognise(path: str, head: bytes) -> str:
     """What a file that begins with `head` is; empty if it is not known to hold keys or Secrets."""
-    if found := _BEGINNING.match(head):
+    found = _BEGINNING.match(head)
+    if found:
         assert found.lastindex is not None
         return list(_BEGINNINGS.values())[found.lastindex - 1]
     for word, pattern, kind in _TEXTS:

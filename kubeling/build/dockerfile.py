@@ -111,7 +111,8 @@ def _escape(lines: list[str]) -> str:
     """Check the parser directives, and return the escape character."""
     directives: dict[str, str] = {}
     for number, line in enumerate(lines, 1):
-        if not (found := _DIRECTIVE.fullmatch(line)):
+        found = _DIRECTIVE.fullmatch(line)
+        if not found:
             break
         name = found[1].lower()
         value = found[2].strip()
@@ -159,7 +160,8 @@ def _explained(text: str, line: int, escape: str) -> Instruction:
 
 def _instruction(text: str, line: int, escape: str) -> Instruction:
     word, rest = _first_word(text)
-    if (name := word.upper()) not in FLAGS:
+    name = word.upper()
+    if name not in FLAGS:
         raise BuildError(f'unknown instruction: {word[:80]}')
     flags: dict[str, list[str]] = {}
     start = 0
@@ -202,7 +204,8 @@ def _add_flag(flags: dict[str, list[str]], instruction: str, word: str) -> None:
     if name in flags and name not in REPEATABLE:
         raise BuildError(f'--{name} is given twice')
     if name in SWITCHES:
-        if (value := value.lower() if equals else 'true') not in {'true', 'false'}:
+        value = value.lower() if equals else 'true'
+        if value not in {'true', 'false'}:
             raise BuildError(f'--{name} must be true or false')
     elif not equals:
         raise BuildError(f'--{name} needs a value, as in --{name}=VALUE')
@@ -230,12 +233,14 @@ def _arguments(name: str, rest: str, escape: str) -> tuple[list[str], bool]:
             listed = _json(command)
             return [kind.upper(), *(listed or [command])], listed is not None
         case 'ONBUILD':
-            if (trigger := _first_word(rest)[0].upper()) in {'ONBUILD', 'FROM', 'MAINTAINER'}:
+            trigger = _first_word(rest)[0].upper()
+            if trigger in {'ONBUILD', 'FROM', 'MAINTAINER'}:
                 raise BuildError(f'{trigger} is not allowed after ONBUILD')
             return [rest], _instruction(rest, 0, escape).is_json
         case 'ADD' | 'COPY' | 'VOLUME':
             listed = _json(rest)
-            if len(words := rest.split() if listed is None else listed) < 2 and name != 'VOLUME':
+            words = rest.split() if listed is None else listed
+            if len(words) < 2 and name != 'VOLUME':
                 raise BuildError(f'{name} needs a source and a destination')
             return words, listed is not None
         case 'RUN' | 'CMD' | 'ENTRYPOINT' | 'SHELL':
@@ -251,10 +256,12 @@ def _arguments(name: str, rest: str, escape: str) -> tuple[list[str], bool]:
 def _pairs(name: str, rest: str, escape: str) -> list[str]:
     words = [found[0] for found in _words(rest, escape)]
     if '=' not in words[0]:
-        if not (pair := _first_word(rest))[1]:
+        pair = _first_word(rest)
+        if not pair[1]:
             raise BuildError(f'{name} needs a name and a value')
         return list(pair)
-    if bad := [word for word in words if word.find('=') < 1]:
+    bad = [word for word in words if word.find('=') < 1]
+    if bad:
         raise BuildError(f'{bad[0][:80]} is not NAME=VALUE')
     return [part for word in words for part in word.split('=', 1)]
 
@@ -265,7 +272,8 @@ def _from(words: list[str]) -> list[str]:
         return [words[0], '']
     if len(words) != 3 or words[1].upper() != 'AS':
         raise BuildError('FROM needs IMAGE or IMAGE AS NAME')
-    if not _STAGE_NAME.fullmatch(name := words[2].lower()):
+    name = words[2].lower()
+    if not _STAGE_NAME.fullmatch(name):
         raise BuildError(f'{words[2]} is no name for a stage: use a letter, then letters, digits, _, . and -')
     return [words[0], name]
 

@@ -124,7 +124,8 @@ class File(NamedTuple):
 
 def _locate(t: Thread, place: Place, arguments: Sequence[int]) -> File:
     path = t.text(arguments[place.path]) if place.path >= 0 and arguments[place.path] else ''
-    if own := _OWN_DESCRIPTOR.match(path):
+    own = _OWN_DESCRIPTOR.match(path)
+    if own:
         start = own[1]
         path = path[own.end() :]
     elif path.startswith('/'):
@@ -178,7 +179,9 @@ class Emulation:
         """Give a thread the ids of a set-uid or set-gid program."""
         uids, gids = t.ids
         with suppress(OSError):
-            if (mode := os.stat(program := f'/proc/{t.tid}/exe').st_mode) & (stat.S_ISUID | stat.S_ISGID):
+            program = f'/proc/{t.tid}/exe'
+            mode = os.stat(program).st_mode
+            if mode & (stat.S_ISUID | stat.S_ISGID):
                 uid, gid = self._owner(program)
                 uids = uids._replace(effective=uid) if mode & stat.S_ISUID else uids
                 gids = gids._replace(effective=gid) if mode & stat.S_ISGID else gids
@@ -188,7 +191,8 @@ class Emulation:
     # --- owners
 
     def _owner(self, path: str, *, follow: bool = True) -> Owner:
-        if (owner := noted(path, follow=follow)) or not self._pinned:
+        owner = noted(path, follow=follow)
+        if owner or not self._pinned:
             return owner or ROOT
         found = os.stat(path, follow_symlinks=follow)
         return self._pinned.get((found.st_dev, found.st_ino), (-1, ROOT))[1]
@@ -203,7 +207,8 @@ class Emulation:
 
     def _pin(self, fd: int, owner: Owner) -> None:
         found = os.fstat(fd)
-        if old := self._pinned.pop((found.st_dev, found.st_ino), None):
+        old = self._pinned.pop((found.st_dev, found.st_ino), None)
+        if old:
             os.close(old[0])
         if owner == ROOT:
             os.close(fd)
@@ -223,7 +228,8 @@ class Emulation:
     def _stat(self, t: Thread, call: str, arguments: Sequence[int]) -> Answer:
         file = _locate(t, STATS[call], arguments)
         try:
-            if (owner := self._owner(str(file), follow=file.follow)) == ROOT:
+            owner = self._owner(str(file), follow=file.follow)
+            if owner == ROOT:
                 return None
         except FileNotFoundError:  # wait for the result, so that the file is not created meanwhile and seen as root's
             return (lambda _: None) if t.ids.uids.effective else None
@@ -240,7 +246,8 @@ class Emulation:
                 return 0
             raise
         try:
-            old = self._owner(path := f'/proc/self/fd/{fd}')
+            path = f'/proc/self/fd/{fd}'
+            old = self._owner(path)
             asked = (argument & UNCHANGED for argument in arguments[at : at + 2])
             uid, gid = (kept if new == UNCHANGED else new for new, kept in zip(asked, old, strict=True))
             own_group = gid in (old[1], t.ids.gids.effective, *t.groups)
@@ -254,7 +261,8 @@ class Emulation:
 
     def _access(self, t: Thread, call: str, arguments: Sequence[int]) -> Answer:
         place = ACCESSES[call]
-        if not (wanted := arguments[place.path + 1] & 7) or not (t.ids.uids.real or t.ids.uids.effective):
+        wanted = arguments[place.path + 1] & 7
+        if not wanted or not (t.ids.uids.real or t.ids.uids.effective):
             return None
         file = _locate(t, place, arguments)
         effective = place.flags >= 0 and arguments[place.flags] & _EFFECTIVE_ACCESS
@@ -296,7 +304,8 @@ class Emulation:
 
     def _get_ids(self, t: Thread, call: str, arguments: Sequence[int]) -> Answer:
         if call == 'getgroups':
-            if room := arguments[0] & UNCHANGED:
+            room = arguments[0] & UNCHANGED
+            if room:
                 if room < len(t.groups):
                     return -errno.EINVAL
                 if t.groups:

@@ -135,7 +135,8 @@ def options(flags: Flags, outputs: Sequence[Output], given: dict[str, str]) -> O
 
 
 def _pairs(flag: str, texts: Sequence[str]) -> dict[str, str]:
-    if bad := [text for text in texts if text.find('=') < 1]:
+    bad = [text for text in texts if text.find('=') < 1]
+    if bad:
         raise BuildError(f'--{flag} {bad[0]} is not NAME=VALUE')
     return dict(text.split('=', 1) for text in texts)
 

@@ -44,7 +44,8 @@ def _fork(
     result = linux.memory_file('result')
     parent = kernel.open_process(os.getpid())
     pipe = os.pipe() if output else ()
-    if (pid := kernel.fork_into(namespaces) if namespaces else os.fork()) == 0:
+    pid = kernel.fork_into(namespaces) if namespaces else os.fork()
+    if pid == 0:
         _be_child(work, enter, result, parent, pipe)
     try:
         for fd in (parent, *pipe[1:]):
@@ -85,7 +86,8 @@ def _be_child(
             with at(0):
                 enter()
                 host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of ids would clear it
-                (watch := select.poll()).register(parent)
+                watch = select.poll()
+                watch.register(parent)
                 if watch.poll(0):
                     os._exit(code)
                 _RESULT[:] = [result]

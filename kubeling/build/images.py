@@ -61,7 +61,8 @@ def _key(name: Reference, pulled_for: Platform | None) -> str:
 
 def find(cache: Cache, name: Reference, pulled_for: Platform | None = None) -> Image | None:
     """The image that `keep` has recorded, if the cache still has all of it."""
-    if not (found := cache.recall(_key(name, pulled_for))):
+    found = cache.recall(_key(name, pulled_for))
+    if not found:
         return None
     layers = tuple(Layer(*layer) for layer in found['layers'])
     image = Image(found['config'].encode(), layers, found.get('pulled_as', ''))

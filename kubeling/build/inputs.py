@@ -113,7 +113,8 @@ class Inputs:
             self._contexts[context] = Source(root, context.ignored), Digests(self._cache.recall(key))
         source, digests = self._contexts[context]
         digests.now_ns = int(self._cache.env.clock.wall().timestamp() * 1e9)
-        digest = digests.of_picks(picks := source.pick(files))
+        picks = source.pick(files)
+        digest = digests.of_picks(picks)
         if digests.changed:
             self._cache.record(key, digests.saved())
         for warning in credentials.warnings(digests.recognised):
@@ -126,12 +127,14 @@ class Inputs:
 
         wanted = files.pattern, files.exclude, files.parents, files.wildcards
         key = key_of('stage', self._ids, [layer.diff_id for layer in layers], wanted)
-        if not (digest := self._cache.recall(key).get('digest')):
+        digest = self._cache.recall(key).get('digest')
+        if not digest:
             self._cache.record(key, {'digest': (digest := isolated(self._ids, lambda: Digests().of_picks(picks())))})
         return Input(digest, picks)
 
     def _download(self, source: Download) -> Input:
-        known = self._cache.recall(key := key_of('url', source.url))
+        key = key_of('url', source.url)
+        known = self._cache.recall(key)
         if known and not self._cache.has_blob(known['digest'], known['size']):
             known = {}
         if not source.checksum or known.get('digest') != source.checksum:
@@ -153,7 +156,8 @@ class Inputs:
         name = posixpath.basename(posixpath.normpath(f'/{path}')) or '__unnamed__'
 
         def picks() -> list[Pick]:
-            write((directory := self._cache.draft()) / 'file')
+            directory = self._cache.draft()
+            write(directory / 'file')
             [pick] = Source(os.open(directory, os.O_PATH)).pick(Files(Context(directory), 'file', unpack=unpack))
             return [pick._replace(name=name)]
 

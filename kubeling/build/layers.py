@@ -148,7 +148,8 @@ class Trees:
             stream = LayerStream(packed, limits.bytes_max(layer.size))
             below.enter(draft)
             try:
-                applied = applier.apply(reader := TarReader(stream))
+                reader = TarReader(stream)
+                applied = applier.apply(reader)
                 reader.drain()
                 if stream.diff_id != layer.diff_id:
                     raise LayerError(f'its digest is {stream.diff_id}')
@@ -168,7 +169,8 @@ class Trees:
 
 def publish(draft: Path, entry: Path) -> None:
     """Sync a directory and move it into the cache, unless another build was quicker."""
-    overlay.sync(fd := os.open(draft, os.O_RDONLY))
+    fd = os.open(draft, os.O_RDONLY)
+    overlay.sync(fd)
     os.close(fd)
     try:
         draft.rename(entry)

@@ -19,7 +19,8 @@ def changed(old: int, text: str) -> int:
         return int(text, 8)
     mode = stat.S_IMODE(old)
     for clause in text.split(',') if text else ():
-        if not (found := _CLAUSE.fullmatch(clause)):
+        found = _CLAUSE.fullmatch(clause)
+        if not found:
             raise BuildError(f'--chmod={text} is neither an octal mode up to 7777 nor a symbolic one')
         who = 0
         for letter in found[1] or 'a':

@@ -58,7 +58,8 @@ def parse(text: str) -> Output:
     if given.get('type') not in TYPES:
         raise BuildError(f'--output {text} is not supported; its type must be one of {", ".join(TYPES)}')
     ignored = tuple(key for key in given if key not in _READ)
-    if unknown := [key for key in ignored if not key.startswith(_WITHOUT_EFFECT)]:
+    unknown = [key for key in ignored if not key.startswith(_WITHOUT_EFFECT)]
+    if unknown:
         raise BuildError(f'--output has no key {unknown[0]}')
     if is_true(given, 'push-by-digest'):
         raise BuildError('--output with push-by-digest is not supported; give the image a tag')

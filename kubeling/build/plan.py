@@ -88,7 +88,8 @@ class _Planner:
 
     def stages(self) -> list[Stage]:
         wanted = self._request.target.lower()
-        if (index := self._index(wanted, len(self._blocks)) if wanted else len(self._blocks) - 1) is None:
+        index = self._index(wanted, len(self._blocks)) if wanted else len(self._blocks) - 1
+        if index is None:
             names = ', '.join(filter(None, self._names)) or 'none with a name'
             raise BuildError(f'there is no stage {self._request.target}; the Dockerfile has {names}')
         given = {'TARGETSTAGE': self._names[index] or 'default'}
@@ -180,7 +181,8 @@ class _Planner:
         if not name:
             raise BuildError(f'{first.arguments[0]} is empty; is an ARG before the first FROM missing?')
         name = own_name if own_name in self._request.named else name
-        if (earlier := self._index(name.lower(), index)) is not None:
+        earlier = self._index(name.lower(), index)
+        if earlier is not None:
             base = self._stage(earlier)
         else:
             base = self._outside(name, Platform.parse(platform, self._own) if platform else self._platform)
@@ -211,7 +213,8 @@ class _Planner:
             return self._request.context
         if '$' in name:
             raise BuildError(f'from={name} cannot have a variable; add a stage `FROM {name} AS NAME` and use its name')
-        if isinstance(named := self._request.named.get(name), Context):
+        named = self._request.named.get(name)
+        if isinstance(named, Context):
             return named
         index = int(name) if re.fullmatch(r'[0-9]{1,9}', name) else self._index(name.lower(), len(self._blocks))
         if index is None:
@@ -222,10 +225,12 @@ class _Planner:
 
     def _outside(self, name: str, platform: Platform) -> Stage:
         """A stage for what the Dockerfile does not define: an image, a named context or `scratch`."""
-        if stage := self._planned.get((name, platform)):
+        stage = self._planned.get((name, platform))
+        if stage:
             return stage
         stage = Stage(name, None, {**platform.fields, 'config': {'WorkingDir': '/'}})
-        if isinstance(source := self._replaced(name), Context):
+        source = self._replaced(name)
+        if isinstance(source, Context):
             stage.steps.append(Step(0, f'COPY --from={name} / /', Copy((Files(source, '/'),), '/')))
         elif isinstance(source, str) and source.startswith(ARCHIVE):
             raise BuildError(f'only the command line can name an archive: pass --build-context NAME={ARCHIVE}PATH')

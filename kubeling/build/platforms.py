@@ -41,7 +41,8 @@ class Platform(NamedTuple):
         lower = text.lower()
         if lower in {'', 'linux', 'local'}:
             return own
-        if found := _FULL_FORM.fullmatch(lower):
+        found = _FULL_FORM.fullmatch(lower)
+        if found:
             return cls.of(found[1], found[2] or '')
         if manifests.architecture_of(lower) in PROCESSORS:
             return cls.of(lower)

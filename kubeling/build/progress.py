@@ -71,12 +71,14 @@ class Progress:
             print(*(f'{line}\n' for line in self._tail), sep='', end='', file=sys.stderr, flush=True)
             raise
         self._flush()
-        if (took_s := self._clock.monotonic() - began_s) >= 1:
+        took_s = self._clock.monotonic() - began_s
+        if took_s >= 1:
             self.say(f'  done in {took_s:.1f} s')
 
     def note(self, text: str) -> None:
         """Show how far a step has got, unless that was done a moment ago."""
-        if (now_s := self._clock.monotonic()) - self._noted_s >= NOTE_PERIOD_S:
+        now_s = self._clock.monotonic()
+        if now_s - self._noted_s >= NOTE_PERIOD_S:
             self._noted_s = now_s
             self.say(f'  {text}')
 

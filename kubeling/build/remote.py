@@ -184,7 +184,8 @@ class Remote:
                 yield from map(packer.compress, iter(partial(file.read, CHUNK_BYTES), b''))
             yield packer.flush()
 
-        known = self.cache.recall(key := key_of('gzip', layer.diff_id)).get('blob')
+        key = key_of('gzip', layer.diff_id)
+        known = self.cache.recall(key).get('blob')
         if not known or not self.cache.has_blob(*known):
             self.cache.verify([layer.digest])
             self.progress.note(f'compressing {layer.size // MB} MB')
@@ -204,7 +205,8 @@ class Remote:
                 while chunk := file.read(CHUNK_BYTES):
                     yield chunk
 
-        (answer := await repository.request('POST', 'blobs/uploads/', {})).release()
+        answer = await repository.request('POST', 'blobs/uploads/', {})
+        answer.release()
         url = answer.url.join(URL(answer.headers.get('Location', ''), encoded=True)).extend_query(digest=digest)
         headers = {'Content-Type': 'application/octet-stream', 'Content-Length': str(size)}
         (await repository.request('PUT', url, headers, content)).release()
@@ -219,7 +221,8 @@ class Remote:
         size = 0
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=SILENCE_S)
         try:
-            proxy = None if (found := proxy_of(URL(url))) is None or found.scheme in SOCKS else found
+            found = proxy_of(URL(url))
+            proxy = None if found is None or found.scheme in SOCKS else found
             async with self._web() as web, web.http.get(url, headers=headers, timeout=timeout, proxy=proxy) as answer:
                 if answer.status == 304 and known.get('etag'):
                     return known

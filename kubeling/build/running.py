@@ -70,7 +70,8 @@ def run(step: Run, stack: Stack, draft: Path, prepared: list[Spec], around: Surr
     prepared:  its bind and cache mounts.
     """
     kernel.unshare(kernel.CLONE_NEWNS)
-    (empty := draft / 'empty').mkdir()
+    empty = draft / 'empty'
+    empty.mkdir()
     variables = {m.variable: around.secrets[m.id] for m in step.mounts if m.variable and m.id in around.secrets}
     root = {
         'layers': stack.directories or [str(empty)],
@@ -99,7 +100,8 @@ def run(step: Run, stack: Stack, draft: Path, prepared: list[Spec], around: Surr
     top = str(draft / FILES)
     for name, before in reversed(stubs):  # mount points are no change; a parent may have become a link meanwhile
         with suppress(OSError):
-            if _identity(path := f'{top}/{name}', stack.owners) == before:
+            path = f'{top}/{name}'
+            if _identity(path, stack.owners) == before:
                 os.rmdir(path) if stat.S_ISDIR(before[0]) else os.unlink(path)
     return dict(links)
 
@@ -108,14 +110,14 @@ def _in_memory(step: Run, owners: Owners, draft: Path, around: Surroundings) -> 
     """The mounts that never reach a disk: secrets, tmpfs, and files that only this step sees."""
 
     def tmpfs(name: str, size_bytes: int = 0) -> Path:
-        (path := draft / name).mkdir()
+        path = draft / name
+        path.mkdir()
         kernel.mount('tmpfs', str(path), 'tmpfs', kernel.MS_NOSUID, f'size={size_bytes}' if size_bytes else '')
         return path
 
     def file(target: str, data: bytes, like: Mount | None = None, mode: int = 0o644) -> Spec:
-        host.replace_file(
-            path := str(files / str(len(os.listdir(files)))), data, mode=like.mode if like else mode, sync=False
-        )
+        path = str(files / str(len(os.listdir(files))))
+        host.replace_file(path, data, mode=like.mode if like else mode, sync=False)
         if like:
             os.chown(path, like.uid, like.gid) if owners.real else note(path, (like.uid, like.gid))
         return mount_spec(Path(path), target, read_only=bool(like))
@@ -161,7 +163,8 @@ def _be_first(spec: Spec, owners: Owners, *, offline: bool) -> tuple[list[Any], 
     host.write_file('/proc/self/comm', HOSTNAME)  # a command may stop all processes named python
     (attached, attach) = os.pipe()
     (problems, problem) = os.pipe()
-    if (starter := os.fork()) == 0:
+    starter = os.fork()
+    if starter == 0:
         os.close(attach)
         _start(spec, attached, problem, traced=not owners.real)
     os.close(problem)
@@ -173,7 +176,8 @@ def _be_first(spec: Spec, owners: Owners, *, offline: bool) -> tuple[list[Any], 
         status = ended[1]
     else:
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-        follower = tracer.Tracer(calls := Emulation(owners.links), starter)
+        calls = Emulation(owners.links)
+        follower = tracer.Tracer(calls, starter)
         os.close(attach)
         status = follower.follow()
         links = calls.links()
@@ -190,7 +194,8 @@ def _start(spec: Spec, attached: int, problem: int, *, traced: bool) -> NoReturn
         os.read(attached, 1)
         if traced:
             tracer.install_filter()
-        if code := os.waitstatus_to_exitcode(os.waitpid(child.spawn(spec, (0, 1, 2), Users(), tty=False).pid, 0)[1]):
+        code = os.waitstatus_to_exitcode(os.waitpid(child.spawn(spec, (0, 1, 2), Users(), tty=False).pid, 0)[1])
+        if code:
             why = f'the command failed with exit code {code if code > 0 else 128 - code}'
     except BaseException as e:
         why = str(e) or type(e).__name__

@@ -67,7 +67,8 @@ class Source:
     def open(self, item: Item) -> IO[bytes]:
         """Open a regular file. This also works after a chroot. Raises BuildError, OSError."""
         resolve = kernel.RESOLVE_BENEATH | kernel.RESOLVE_NO_SYMLINKS
-        if (fd := kernel.open_path(self._root, item.path, resolve, os.O_RDONLY | os.O_NONBLOCK)) < 0:
+        fd = kernel.open_path(self._root, item.path, resolve, os.O_RDONLY | os.O_NONBLOCK)
+        if fd < 0:
             raise BuildError(f'{item.path} was removed during the build')
         return os.fdopen(fd, 'rb')
 
@@ -116,10 +117,13 @@ class Source:
         waiting = path.split('/')[::-1]
         links = 0
         while waiting:
-            if (name := waiting.pop()) in {'', '.', '..'}:
+            name = waiting.pop()
+            if name in {'', '.', '..'}:
                 del done[len(done) - (name == '..') :]
                 continue
-            if not (found := self._look(here := '/'.join([*done, name]))):
+            here = '/'.join([*done, name])
+            found = self._look(here)
+            if not found:
                 return ''
             if not stat.S_ISLNK(found.st_mode):
                 done.append(name)
@@ -133,7 +137,8 @@ class Source:
 
     def _resolve_parent(self, path: str) -> str:
         directory, name = posixpath.split(path)
-        return posixpath.normpath(f'{parent}/{name}') if (parent := self.resolve(directory)) else ''
+        parent = self.resolve(directory)
+        return posixpath.normpath(f'{parent}/{name}') if parent else ''
 
     def _look(self, path: str) -> os.stat_result | None:
         """A file's status; None if it does not exist, or is ignored with all that is in it."""

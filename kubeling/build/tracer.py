@@ -73,12 +73,14 @@ class Tracer:
             self._threads[tid] = moved = self._threads.pop(Thread(tid).other_thread())
             moved.tid = tid
             self._calls.executed(moved)
-        if (thread := self._threads.get(tid)) is None:
+        thread = self._threads.get(tid)
+        if thread is None:
             self._unannounced.add(tid)
         elif event == tracing.FILTERED:
             self._waiting[tid] = thread
         elif number == tracing.AT_CALL:
-            if (result := thread.stop().value) >= 0:
+            result = thread.stop().value
+            if result >= 0:
                 with suppress(FileNotFoundError, NotADirectoryError):  # another process has already removed it
                     thread.afterwards(result)
             thread.run()

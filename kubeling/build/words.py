@@ -47,7 +47,8 @@ class _Scanner:
         parts = []
         size = 0
         quoted = end == '"'
-        if (depth := self._depth) == DEPTH_MAX:
+        depth = self._depth
+        if depth == DEPTH_MAX:
             raise BuildError(f'variables are nested more than {DEPTH_MAX} deep')
         self._depth += 1
         while (char := self._take()) != end:

@@ -27,7 +27,8 @@ def normalized(url: str, flag: str = '--storage') -> str:
     if not url.startswith(SCHEME):
         raise ClusterError(f'{flag} must begin with {SCHEME}.')
     try:
-        settings.parse(parts := urlsplit(url))
+        parts = urlsplit(url)
+        settings.parse(parts)
     except ValueError as e:
         raise ClusterError(f'{flag}: {e}.') from None
     query = {k: os.path.abspath(os.path.expanduser(v)) if k in settings.FILES else v for k, v in parse_qsl(parts.query)}

@@ -195,7 +195,8 @@ class Assertions(Objects):
 
         with self.clock.thawed():
             while await self.clock.wait(self.clock.poll(written), quiet_s):
-                if (took_s := self.clock.monotonic() - began) > within_s or max(counts.values()) > max_writes:
+                took_s = self.clock.monotonic() - began
+                if took_s > within_s or max(counts.values()) > max_writes:
                     lines = ''.join(f'\n{n:6} {name}' for name, n in counts.most_common(LINES_SHOWN))
                     raise AssertionError(f'{target or "the cluster"} did not settle; writes in {took_s:.1f}s:{lines}')
         if target:

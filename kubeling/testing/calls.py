@@ -26,7 +26,8 @@ class Filter(TypedDict, total=False):
 
 def match_of(given: Filter) -> Match:
     rest: dict[str, Any] = dict(given)
-    if unknown := sorted(rest.keys() - Filter.__annotations__.keys()):
+    unknown = sorted(rest.keys() - Filter.__annotations__.keys())
+    if unknown:
         raise UsageError(
             f'unknown argument {unknown[0]!r}; requests are selected by {", ".join(Filter.__annotations__)}'
         )

@@ -92,7 +92,8 @@ class Api(Machine):
     async def _handle(self, request: web.BaseRequest) -> Answer:
         self._handlers[request.task] = None
         try:
-            if address := self.agents.get(request.headers.get('User-Agent', '')):
+            address = self.agents.get(request.headers.get('User-Agent', ''))
+            if address:
                 return await self._handle_agent(request, address)
             return await self.server.handle(request)
         finally:

@@ -206,7 +206,8 @@ class Cluster(Access):
         return replace(shape, time=time, start=shape.start or present or saved)
 
     def _take_loop(self, cleanup: AsyncExitStack) -> None:
-        if isinstance(loop := asyncio.get_running_loop(), LiveLoop):
+        loop = asyncio.get_running_loop()
+        if isinstance(loop, LiveLoop):
             if loop not in _seeded:
                 loop.reseed(self.seed)
                 _seeded.add(loop)
@@ -291,7 +292,8 @@ def _template(shape: Shape) -> Snapshot:
             return replace(cluster.snapshot(), time=max(start, cluster.clock.now()))  # a file's pods may take longer
 
     with _building:
-        if (key := repr(shape)) not in _templates:
+        key = repr(shape)
+        if key not in _templates:
             if len(_templates) >= TEMPLATES_MAX:
                 del _templates[next(iter(_templates))]
             with ThreadPoolExecutor(1) as thread:

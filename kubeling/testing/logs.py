@@ -27,9 +27,11 @@ def install() -> None:
 
 
 def _divert(_: Any, method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    if (source := SOURCE.get()) is None:
+    source = SOURCE.get()
+    if source is None:
         return event
-    if _LOGGER.isEnabledFor(level := _LEVELS.get(method, logging.ERROR)):
+    level = _LEVELS.get(method, logging.ERROR)
+    if _LOGGER.isEnabledFor(level):
         (name, clock) = source
         text = event.pop('event')
         error = event.pop('exc_info', None)

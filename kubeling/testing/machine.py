@@ -17,13 +17,15 @@ from kubeling.testing.world import Network, World
 
 async def end_tasks(host: str) -> None:
     """Cancel what a component or an operator has left running."""
-    if isinstance(loop := asyncio.get_running_loop(), LiveLoop):
+    loop = asyncio.get_running_loop()
+    if isinstance(loop, LiveLoop):
         left = [task for task in loop.tasks_of(host) if task is not asyncio.current_task()]
         await cancel(*left)
 
 
 async def cancel(*running: asyncio.Task[Any]) -> None:
-    if live := [task for task in running if task.cancel()]:
+    live = [task for task in running if task.cancel()]
+    if live:
         await asyncio.wait(live)
 
 
@@ -94,7 +96,8 @@ class Machine:
     def _start(self) -> asyncio.Task[None]:
         world = self._world
         HOST.set(self._host)
-        if isinstance(loop := asyncio.get_running_loop(), LiveLoop):
+        loop = asyncio.get_running_loop()
+        if isinstance(loop, LiveLoop):
             loop.shuffled.add(self._host)
         logs.SOURCE.set((self.name, world.clock))
         if world.shape.time == 'virtual' and world.shape.skip_idle:

@@ -91,7 +91,8 @@ class Ledger:
 
     def require(self, name: str, problem: Problem) -> None:
         """Raise AssertionError if the name has matched nothing so far."""
-        if error := self._error(name, problem):
+        error = self._error(name, problem)
+        if error:
             raise error
 
     def require_by_the_end(self, scope: Hashable, name: str, problem: Problem) -> None:
@@ -113,9 +114,11 @@ class Ledger:
         errors: list[Exception] = [call.abandon().with_traceback(call.site) for call in calls if not call.is_used]
         if failure is None:
             for name, problem, site in list(names.values()):
-                if error := self._error(name, problem):
+                error = self._error(name, problem)
+                if error:
                     errors.append(error.with_traceback(site))
-        if first := failure or next(iter(errors), None):
+        first = failure or next(iter(errors), None)
+        if first:
             for other in errors:
                 if other is not first:
                     first.add_note(f'{_place(other)}{other}')

@@ -227,6 +227,7 @@ def _is_slip(one: str, other: str) -> bool:
 
 def _hint(name: str, known: Iterable[str]) -> str:
     names = sorted(filter(None, known))
-    if close := get_close_matches(name, names, 1):
+    close = get_close_matches(name, names, 1)
+    if close:
         return f'; did you mean {close[0]!r}?'
     return f'; known are {", ".join(names)}' if 0 < len(names) <= NAMES_SHOWN else ''

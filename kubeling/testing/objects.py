@@ -42,7 +42,8 @@ def _documents(source: Source) -> Iterator[Obj]:
     elif isinstance(source, str | os.PathLike):
         if not os.fspath(source):
             raise UsageError('an empty string names no manifest')
-        if not (read := _read(os.fspath(source))):
+        read = _read(os.fspath(source))
+        if not read:
             raise UsageError(f'{source} has no objects')
         found = iter(read)
     else:
@@ -59,7 +60,8 @@ def _read(source: str) -> list[manifests.Manifest]:
         return manifests.read([source], recursive=True)
     if path not in found:
         raise UsageError(f'{source} contains kustomizations; pass the directory of one, such as {found[0]}')
-    if not (kubectl := shutil.which('kubectl')):
+    kubectl = shutil.which('kubectl')
+    if not kubectl:
         raise UsageError(f'{source} is a kustomization, which needs kubectl on the PATH')
     # It blocks the event loop, so that no virtual time passes. kustomize does not ask the cluster.
     done = subprocess.run([kubectl, 'kustomize', path], capture_output=True, check=False)  # noqa: S603

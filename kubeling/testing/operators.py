@@ -129,7 +129,8 @@ async def _program(argv: Sequence[str], kubeconfig: Path, env: Mapping[str, str]
         *argv, env={**variables(kubeconfig), **(env or {})}, start_new_session=True, **options
     )
     try:
-        if code := await child.wait():
+        code = await child.wait()
+        if code:
             raise CommandFailed(f'{" ".join(argv)} exited with code {code}')
     finally:
         for number in (signal.SIGTERM, signal.SIGKILL):  # to the group, because `go run` starts a child

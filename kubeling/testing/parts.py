@@ -108,7 +108,8 @@ class Parts:
         await self._await(self._world.clock.poll(self._is_usable), 'the cluster')
 
     async def catch_up(self) -> None:
-        if isinstance(loop := asyncio.get_running_loop(), LiveLoop):
+        loop = asyncio.get_running_loop()
+        if isinstance(loop, LiveLoop):
             await loop.idle()
 
     async def _await(self, work: Any, what: str) -> None:

@@ -51,9 +51,11 @@ class Shape:
             'start needs a time zone': self.start and self.start.tzinfo is None,
             'controllers must be a list of names': isinstance(self.controllers, str),
         }
-        if problem := next((text for text, found in problems.items() if found), ''):
+        problem = next((text for text, found in problems.items() if found), '')
+        if problem:
             raise UsageError(problem)
-        if unknown := sorted(self.settings.keys() - {'api', 'manager', 'node', *self.node_names}):
+        unknown = sorted(self.settings.keys() - {'api', 'manager', 'node', *self.node_names})
+        if unknown:
             raise UsageError(f'the keys of settings are "api", "manager", "node" or a node\'s name, not {unknown[0]!r}')
 
     def moved_to(self, release: str) -> Shape:

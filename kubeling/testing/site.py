@@ -172,7 +172,8 @@ class Site:
             self.folder, stores=1, nodes=nodes, managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)
         )
         try:
-            network.require_namespaces(layout := network.chosen(layout, self._shape.pod_network, None, None))
+            layout = network.chosen(layout, self._shape.pod_network, None, None)
+            network.require_namespaces(layout)
         except ClusterError as e:
             raise UsageError(str(e)) from None
         with claims.turn():

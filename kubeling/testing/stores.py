@@ -60,7 +60,8 @@ class MemoryStore(Store):
         if self._task is None or self._hung or switch.is_cut('', self.address):
             await asyncio.sleep(DEADLINE_S)
             raise StorageUnavailable('the store did not answer in time')
-        if lag_s := switch.lag_s.get(self.address):
+        lag_s = switch.lag_s.get(self.address)
+        if lag_s:
             await asyncio.sleep(2 * lag_s)
         if self._full and method in {'create', 'update'}:
             raise StorageFull('database space exceeded')

@@ -54,7 +54,8 @@ def steps_of(path: str) -> Steps:
     steps = []
     while (step := _STEP.match(path, at)) and step[1] != '*':
         at = step.end()
-        if name := step[1] or step[2]:
+        name = step[1] or step[2]
+        if name:
             steps.append(name.replace('\\', ''))
     return tuple(steps)
 
@@ -92,15 +93,18 @@ class Schema:
         todo = [self._root]
         visited = set()
         while todo:
-            if id(node := self._resolved(todo.pop())) not in visited:
+            node = self._resolved(todo.pop())
+            if id(node) not in visited:
                 visited.add(id(node))
                 yield from node.get('properties', ())
                 todo += node.get('properties', {}).values()
-                if isinstance(values := node.get('additionalProperties'), dict):
+                values = node.get('additionalProperties')
+                if isinstance(values, dict):
                     todo.append(values)
 
     def _resolved(self, node: Obj) -> Obj:
         """Follow references, and go from a list to its items."""
-        if reference := node.get('$ref') or node.get('allOf', [{}])[0].get('$ref'):
+        reference = node.get('$ref') or node.get('allOf', [{}])[0].get('$ref')
+        if reference:
             return self._resolved(self._all[reference.rpartition('/')[2]])
         return self._resolved(node['items']) if 'items' in node else node

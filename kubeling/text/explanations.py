@@ -16,9 +16,11 @@ def lines(answer: Obj) -> Iterator[str]:
     for finding in answer['findings']:
         yield f'{label(finding["object"])}: {finding["message"]}'
         yield from (indent(detail.rstrip(), '  ') for detail in finding['details'])
-        if table := finding.get('table'):
+        table = finding.get('table')
+        if table:
             yield f'\n{indent(aligned([table["columns"], *table["rows"]]), "  ")}\n'
-        if output := finding.get('output'):
+        output = finding.get('output')
+        if output:
             yield '  Its last output:'
             yield from (f'  │ {line}'.rstrip() for line in output)
         yield from (f'  → {advice}' for advice in finding['advice'])

@@ -159,7 +159,8 @@ class Churn:
         async with asyncio.timeout(HEAL_S):
             while True:
                 with self._noting_errors():
-                    if (result := await step()) is not False:
+                    result = await step()
+                    if result is not False:
                         return result
                 await asyncio.sleep(PAUSE_S)
 

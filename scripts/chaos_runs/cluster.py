@@ -136,7 +136,8 @@ class Trials:
 
     def check(self) -> None:
         self.problems += self.contents.check()
-        if (count := self._site.count(KEEPER)) != 1:
+        count = self._site.count(KEEPER)
+        if count != 1:
             self.problems.append(f'wrong: the container of the StatefulSet runs {count} times')
 
     def _cut_power(self, *, twice: bool) -> None:
@@ -161,7 +162,8 @@ class Trials:
     def _wrong_clock(self, offset: str) -> None:
         """Start with a wrong clock, which may fail. The next start, with the right time, must find everything."""
         must(self._site.cluster('down'))
-        if refusal := self._site.up(*FAKETIME, offset):
+        refusal = self._site.up(*FAKETIME, offset)
+        if refusal:
             print(f'  the cluster does not start: {refusal.strip().splitlines()[-1]}', flush=True)
         else:
             time.sleep(WRONG_CLOCK_S)
@@ -181,7 +183,8 @@ class Trials:
         sound = file.read_bytes()
         offset = bits.flip(file, rng, CANARY if rng.random() < 0.5 else b'')
         print(f'  byte {offset} of {file.relative_to(site.data)}', flush=True)
-        if refusal := site.up():
+        refusal = site.up()
+        if refusal:
             print(f'  the cluster does not start: {refusal.strip()}', flush=True)
             if file.name not in refusal:
                 self.problems.append(f'unnamed: the refusal does not name {file.name}')

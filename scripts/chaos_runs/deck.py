@@ -14,6 +14,7 @@ class NoSuchFault(Exception):
 def deal(kinds: Iterable[str], only: str, rng: random.Random) -> Iterator[str]:
     """The kinds whose name contains `only`, endlessly. Each comes once before any comes again. Raises NoSuchFault."""
     known = sorted(kinds)
-    if not (chosen := [kind for kind in known if only in kind]):
+    chosen = [kind for kind in known if only in kind]
+    if not chosen:
         raise NoSuchFault(f'no fault has {only!r} in its name; there are: {", ".join(known)}')
     return itertools.chain.from_iterable(rng.sample(chosen, len(chosen)) for _ in itertools.count())

@@ -132,7 +132,8 @@ class Torment:
             await self._stop_in_a_snapshot(member)
         else:
             member.signal(signal.SIGSTOP)
-        if files := bits.by_kind(member.data.rglob('*'), FILES).get(kind):
+        files = bits.by_kind(member.data.rglob('*'), FILES).get(kind)
+        if files:
             file = rng.choice(files)
             member.damaged = True
             offset = bits.flip(file, rng, self._record.some_bytes(rng) if rng.random() < 0.5 else b'')

@@ -46,7 +46,8 @@ def store_errors(text: str) -> tuple[Counter[str], list[str]]:
     expected = Counter[str]()
     others = []
     for error in _STORE_ERROR.findall(text):
-        if known := ETCD_WOULD.search(error):
+        known = ETCD_WOULD.search(error)
+        if known:
             expected[known[0]] += 1
         else:
             others.append(error)

@@ -54,7 +54,8 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add('--shrink', type=int, default=20, metavar='N', help='shrink the requests of at most N causes (default: 20)')
     add('--write', action='store_true', help='put the figures into docs/evidence/twin.md')
     options = parser.parse_args(arguments)
-    if unknown := set(options.category) - set(everything):
+    unknown = set(options.category) - set(everything)
+    if unknown:
         parser.error(f'unknown category: {", ".join(sorted(unknown))}')
     return options
 

@@ -46,7 +46,8 @@ class Corpus:
 
     def subjects(self, catalog: Catalog) -> Iterator[generator.Subject]:
         for (version, kind), objects in self._objects.items():
-            if definition := self._defining(version, kind):
+            definition = self._defining(version, kind)
+            if definition:
                 bases = sorted(objects, key=lambda obj: len(json.dumps(obj)))[:BASES_MAX]
                 yield generator.custom(catalog, definition, [{**base, 'metadata': {'name': 'twin'}} for base in bases])
 

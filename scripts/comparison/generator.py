@@ -100,7 +100,8 @@ class Generator:
         for subject, size in zip(subjects, sizes, strict=True):
             steps: list[Step] = []
             for random in (Random(f'{seed} {category} {subject.name}') for seed in self.seeds):
-                if count := int(requests * size / sum(sizes) + random.random()):
+                count = int(requests * size / sum(sizes) + random.random())
+                if count:
                     steps += _PLANS[category.rpartition('-')[2]](self, subject, count, random)
             if steps:
                 yield Case(category, subject.name, partial(_play, subject, steps), subject.kind)
@@ -128,7 +129,8 @@ class Generator:
         edits.sort(key=lambda edit: random.random() * (4 if edit.value else 1))
         for edit in edits[:count]:
             base = subject.base_for(edit, random)
-            if obj := _as_go_holds(edit.applied(base, subject.shape), self.gates):
+            obj = _as_go_holds(edit.applied(base, subject.shape), self.gates)
+            if obj:
                 headers = {'Content-Type': PROTOBUF, 'Accept': random.choice((PROTOBUF, JSON))}
                 yield Step(f'{edit}', partial(_post, base, protoencode.encode(obj, self.gates), headers=headers))
 

@@ -56,7 +56,8 @@ class Report:
         }.items():
             group = self.groups.get(key)
             if group is None:
-                new.append(group := self.groups.setdefault(key, Group(difference, origin, exchange.request, key[2])))
+                group = self.groups.setdefault(key, Group(difference, origin, exchange.request, key[2]))
+                new.append(group)
             elif len(exchange.request.data or b'') < len(group.request.data or b''):
                 group.difference = difference
                 group.origin = origin

@@ -48,7 +48,8 @@ class Runner:
         """Compare the paired requests. One that only one side got follows from a difference that is counted already."""
         partners = _numbered(ours.exchanges)
         for key, there in _numbered(real.exchanges).items():
-            if here := partners.get(key):
+            here = partners.get(key)
+            if here:
                 new = self.report.add(case, there, judge(there, here, self._service_cidr))
                 if there.request == here.request and _shrinkable(there.request):
                     for group in new:

@@ -204,7 +204,8 @@ class Session:
     def _remove(self, path: str) -> None:
         deleted = self.send('DELETE', path, {'gracePeriodSeconds': 0, 'propagationPolicy': 'Background'})
         finalizers = deleted.body.get('metadata', {}).get('finalizers', ()) if deleted.ok else ()
-        if waiting := [name for name in finalizers if not name.startswith('customresourcecleanup.')]:
+        waiting = [name for name in finalizers if not name.startswith('customresourcecleanup.')]
+        if waiting:
             patch = {'metadata': {'finalizers': [name for name in finalizers if name not in waiting]}}
             self.send('PATCH', path, patch, headers={'Content-Type': PATCHES['merge']})
         if '/customresourcedefinitions/' in path:

@@ -14,9 +14,11 @@ def shrink(body: Any, differs: Callable[[Any], bool], tries: int = TRIES) -> Any
     queue: list[tuple[Any, ...]] = [()]
     for path in queue:
         for step in _steps(_at(body, path), path):
-            if (tries := tries - 1) < 0:
+            tries = tries - 1
+            if tries < 0:
                 return body
-            if differs(smaller := _without(body, (*path, step))):
+            smaller = _without(body, (*path, step))
+            if differs(smaller):
                 body = smaller
         queue.extend((*path, step) for step in _steps(_at(body, path), path))
     return body

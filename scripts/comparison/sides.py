@@ -104,7 +104,8 @@ class Side:
 def program(name: str, folder: Path | None) -> str:
     """The path of one of upstream's programs. One that was installed with kube-apiserver is preferred."""
     server = shutil.which('kube-apiserver', path=folder)
-    if found := server and (shutil.which(name, path=Path(server).resolve().parent) or shutil.which(name)):
+    found = server and (shutil.which(name, path=Path(server).resolve().parent) or shutil.which(name))
+    if found:
         return found
     raise SetupError(f'{name} is not in {folder or "the PATH"}; run `{INSTALL}`, then pass --bin DIR/bin')
 
@@ -117,7 +118,8 @@ def _release_of(side: Side, *, running: bool) -> str:
     else:
         command = [side.program('kube-apiserver'), '--version']
         text = subprocess.run(command, capture_output=True, text=True, check=False).stdout
-    if found := re.search(r'v(1\.\d+)', text):
+    found = re.search(r'v(1\.\d+)', text)
+    if found:
         return found[1]
     raise SetupError(f'kube-apiserver names no release: {text!r}')
 

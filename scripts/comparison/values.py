@@ -90,7 +90,8 @@ def plausible(shape: Shape, wanted: str | int = '') -> Any:
         return [plausible(shape.children[0])]
     if shape.type == 'map':
         return {_key(shape): plausible(shape.children[ANY_KEY])}
-    if choices := samples()['definitions'].get(shape.name):
+    choices = samples()['definitions'].get(shape.name)
+    if choices:
         return copy.deepcopy(next((choice for choice in choices if wanted in choice), choices[0]))
     if shape.type == 'object':
         required = (key for key in shape.schema.get('required', ()) if key in shape.children)

@@ -67,7 +67,8 @@ class Store:
         return next(port for port in self._processes if port != leader)
 
     def kill_leader(self) -> int:
-        self._kill(port := self.leader())
+        port = self.leader()
+        self._kill(port)
         return port
 
     def _kill(self, port: int) -> None:

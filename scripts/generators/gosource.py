@@ -66,7 +66,8 @@ class Source:
         """The fields of a struct, with each alias in their types replaced by what it stands for."""
 
         def resolved(found: re.Match[str]) -> str:
-            return declared.base if (declared := self.type(found[0])).is_alias else found[0]
+            declared = self.type(found[0])
+            return declared.base if declared.is_alias else found[0]
 
         return [replace(one, type=_FULL_NAME.sub(resolved, one.type)) for one in self.type(name).fields]
 
@@ -97,7 +98,8 @@ class Source:
 
     def _declare_constants(self, text: str, full: Callable[[str], str]) -> None:
         for name, declared, converted, literal in _CONSTANT.findall(text):
-            if owner := self._types.get(full(declared or converted)):
+            owner = self._types.get(full(declared or converted))
+            if owner:
                 if literal[0] != '"':
                     self._package(full(literal).rpartition('.')[0])
                 value = literal[1:-1] if literal[0] == '"' else self._constants.get(full(literal))

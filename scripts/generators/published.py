@@ -80,7 +80,8 @@ def _of_stable_kinds(definitions: Json) -> Json:
     todo = [name for name, schema in definitions.items() if GVK in schema and not _UNSTABLE.search(name)] + [_PATCH]
     found: Json = {}
     while todo:
-        if (name := todo.pop()) not in found:
+        name = todo.pop()
+        if name not in found:
             found[name] = definitions[name]
             todo += re.findall('"#/definitions/([^"]+)"', orjson.dumps(found[name]).decode())
     return found

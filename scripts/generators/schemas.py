@@ -103,7 +103,8 @@ def release(published: Json, source: Source, minor: int) -> Json:
 
     metrics = Derivation(published, source, minor)
     for kind in ('NodeMetrics', 'PodMetrics', 'NodeMetricsList', 'PodMetricsList'):
-        metrics.add(name := f'{METRICS}/v1beta1.{kind}')
+        name = f'{METRICS}/v1beta1.{kind}'
+        metrics.add(name)
         metrics.schemas[definition_name(name)][GVK] = [{'group': 'metrics.k8s.io', 'version': 'v1beta1', 'kind': kind}]
     metrics.copy_into(data, 'v1beta1', 'v1beta1')
     metrics.copy_into(data, 'v1beta1', 'v1')
@@ -166,12 +167,14 @@ class Derivation:
             data[part] = orjson.loads(orjson.dumps(found).replace(version.encode(), served.encode())) | data[part]
 
     def add_struct(self, name: str) -> None:
-        if (key := definition_name(name)) not in self.structs:
+        key = definition_name(name)
+        if key not in self.structs:
             self.structs[key] = rows = []
             rows += [self._row(field) for field in self._source.fields(name) if 'protobuf' in field.tags]
 
     def add_schema(self, name: str) -> None:
-        if (key := definition_name(name)) in self.schemas:
+        key = definition_name(name)
+        if key in self.schemas:
             return
         if name in SPECIAL:
             self.schemas[key] = SPECIAL[name][1]
@@ -209,7 +212,8 @@ class Derivation:
         if not self._shape(one) and (collection := _COLLECTION.fullmatch(self._underlying(one))):
             flags = flags + ('r' if collection[1] == '[]' else 'm')
             one = collection[2]
-        if not (shape := self._shape(one)):
+        shape = self._shape(one)
+        if not shape:
             raise SystemExit(f'the type {whole} of the field {key} is not handled')
         printed = re.sub(r'k8s\.io/[^.]*/', '', whole).replace('[]byte', '[]uint8')
         return key, int(field.tags['protobuf'].split(',')[1]), shape, flags, printed
@@ -219,7 +223,8 @@ class Derivation:
         if expression.startswith('k8s.io/') and expression.endswith(STRING_LISTS):
             return 'L'
         base = self._underlying(expression)
-        if known := SPECIAL.get(base) or SCALARS.get(base):
+        known = SPECIAL.get(base) or SCALARS.get(base)
+        if known:
             return known[0]
         if not base.startswith('k8s.io/'):
             return ''
@@ -228,7 +233,8 @@ class Derivation:
 
     def _property(self, owner: str, field: Field, rules: Json) -> Json:
         schema = self._value(field.type, omitted='omitempty' in field.tags['json']) | rules
-        if default := field.markers.get('default'):
+        default = field.markers.get('default')
+        if default:
             constant = re.fullmatch(r'ref\((\w+)\)', default)
             package = owner.rpartition('.')[0]
             schema['default'] = self._source.constant(f'{package}.{constant[1]}') if constant else orjson.loads(default)

@@ -81,7 +81,8 @@ def begin(name: str) -> Path:
     command = psutil.Process()
     inherited = command.children()  # such as the `tee` of `> >(tee log)`
     host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)
-    if keeper := os.fork():
+    keeper = os.fork()
+    if keeper:
         code = _relay(keeper)
         leftovers.remove(name, directory, spared=inherited)
         _exit(code)
@@ -90,7 +91,8 @@ def begin(name: str) -> Path:
     host.prctl(host.PR_SET_PDEATHSIG, AT_ONCE)
     if os.getppid() != command.pid:  # it died before the kernel was asked
         os.kill(os.getpid(), AT_ONCE)
-    if script := os.fork():
+    script = os.fork()
+    if script:
         _keep(name, command.pid, script, directory)
     os.setpgid(0, 0)
     os.environ['TMPDIR'] = tempfile.tempdir = str(directory)

@@ -26,7 +26,8 @@ def remove(name: str, directory: Path, spared: Collection[psutil.Process] = ()) 
 
     This process must be a subreaper, so that daemons remain its descendants. spared: children that are left alone.
     """
-    if survivors := _kill_descendants(spared):
+    survivors = _kill_descendants(spared)
+    if survivors:
         print(f'{name}: these processes do not end: {", ".join(str(one.pid) for one in survivors)}', file=sys.stderr)
     try:
         for node in _nodes(directory):

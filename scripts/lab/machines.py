@@ -53,7 +53,8 @@ class LabError(Exception):
 @functools.cache
 def unavailable() -> str:
     """Why this host cannot run a lab; empty if it can."""
-    if missing := [name for name in ('ip', 'unshare', 'nsenter') if not shutil.which(name, path=PATH)]:
+    missing = [name for name in ('ip', 'unshare', 'nsenter') if not shutil.which(name, path=PATH)]
+    if missing:
         return f'simulated machines need {", ".join(missing)}'
     script = 'ip link add br0 type bridge && ip link add v0 type veth'
     done = subprocess.run([*UNSHARE, 'sh', '-c', script], env={'PATH': PATH}, capture_output=True, check=False)
@@ -109,7 +110,8 @@ class Machine:
             start_new_session=True,
         )
         assert self._holder.stdout is not None
-        if (line := self._holder.stdout.readline()) != b'booted\n':
+        line = self._holder.stdout.readline()
+        if line != b'booted\n':
             raise LabError(f'{self.name} did not boot: {line.decode()}')
         [self._init] = psutil.Process(self._holder.pid).children()
         if self._number != OUTSIDE:

@@ -73,7 +73,8 @@ class Ledger:
     async def write(self) -> None:
         name = f'ledger-{self.writes % COUNTERS}'
         data = {'n': str(self.writes)}
-        if (known := self._known.pop(name, None)) is None:
+        known = self._known.pop(name, None)
+        if known is None:
             stored = await create(
                 self._client, CONFIGMAPS, {'metadata': {'name': name, 'namespace': NAMESPACE}, 'data': data}
             )

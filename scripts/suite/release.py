@@ -103,7 +103,8 @@ def main() -> int:
     args = parser.parse_args()
     into = ROOT / 'dist' / __version__
     try:
-        if found := list(obstacles(ROOT, __version__)):
+        found = list(obstacles(ROOT, __version__))
+        if found:
             raise StepFailed('\n✗ '.join(found))
         release(into, with_tests=not args.without_tests)
     except StepFailed as error:

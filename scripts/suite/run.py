@@ -83,7 +83,8 @@ def main() -> int:
     code = run_tests(argv, environment)
     if code != 0 or for_pytest or not (args.full or args.rest):
         return code
-    if failed := on_other_pythons(environment):
+    failed = on_other_pythons(environment)
+    if failed:
         print(f'✗ the tests did not pass on {" and ".join(failed)}')
         return 1
     return 0

@@ -37,7 +37,8 @@ def main() -> int:
         built = subprocess.run([sys.executable, '-m', 'sphinx', '--quiet', '--fail-on-warning', *places], check=False)
     if built.returncode != 0:
         return built.returncode
-    if remote := remote_files(SITE):
+    remote = remote_files(SITE)
+    if remote:
         print(*remote, sep='\n', file=sys.stderr)
         return 1
     print(f'✓ the site is in {SITE}; open its index.html')

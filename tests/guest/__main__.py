@@ -79,10 +79,12 @@ def main(arguments: list[str]) -> int:
     ]
     folders = {str(folder) for path in (ROOT / 'x', Path(sys.executable).resolve()) for folder in path.parents}
     with tempfile.TemporaryDirectory() as directory:
-        (disk := Path(directory, 'disk')).touch()
+        disk = Path(directory, 'disk')
+        disk.touch()
         os.truncate(disk, 4 << 30)
         subprocess.run([needs.which('mkfs.ext4') or 'mkfs.ext4', '-qF', '-O^has_journal', disk], check=True)
-        (init := Path(directory, 'init')).write_text(
+        init = Path(directory, 'init')
+        init.write_text(
             INIT.format(
                 root=ROOT, folders=shlex.join(folders), masked=MASKED, command=shlex.join(command + files + arguments)
             )
@@ -103,7 +105,8 @@ def main(arguments: list[str]) -> int:
             try:
                 for line in guest.stdout or ():
                     print(line, end='', flush=True)
-                    if found := re.search(r'guest status (\d+)', line):
+                    found = re.search(r'guest status (\d+)', line)
+                    if found:
                         status = int(found[1])
             finally:
                 guest.terminate()

@@ -61,7 +61,8 @@ class Machine(LocalCluster):
 @pytest.fixture
 async def machine():
     """At the end, `kctl cluster down` must leave no scope and no group."""
-    shutil.chown(home := tempfile.mkdtemp(), USER)
+    home = tempfile.mkdtemp()
+    shutil.chown(home, USER)
     made = Machine(Path(home, 'cluster'), 21200)
     yield made
     made.down()
@@ -114,7 +115,8 @@ async def test_a_login_gets_a_scope_that_enforces_limits_and_outlives_its_agent(
 
 
 async def test_a_manager_that_does_not_delegate_cpu_is_reported_with_a_remedy_that_works(machine, registry):
-    (folder := Path(delegation.DROP_IN)).mkdir()
+    folder = Path(delegation.DROP_IN)
+    folder.mkdir()
     (folder / 'before-252.conf').write_text('[Service]\nDelegate=\nDelegate=pids memory\n')
     run('systemctl', 'daemon-reload')
     machine.start()

@@ -38,7 +38,8 @@ class Built:
         return built
 
     def _apply(self, member, layer):
-        folder, base = os.path.split(name := f'/{member.name}')
+        name = f'/{member.name}'
+        folder, base = os.path.split(name)
         if base.startswith('.wh.'):
             gone = f'{folder}/' if base == '.wh..wh..opq' else os.path.join(folder, base[4:])
             below = gone.rstrip('/') + '/'

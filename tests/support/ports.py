@@ -50,7 +50,8 @@ def _is_unused(address: tuple[str, int]) -> bool:
 
 def _own_ports() -> Iterator[int]:
     for first in BATCHES:
-        if lock := _reserve(f'ports-{first}'):
+        lock = _reserve(f'ports-{first}')
+        if lock:
             lock.detach()  # The descriptor stays open until the process ends.
             yield from (port for port in range(first, first + BATCH) if _is_unused(('127.0.0.1', port)))
 
@@ -80,7 +81,8 @@ def _has_no_cluster(base: int) -> bool:
 def port_base() -> Iterator[int]:
     """A `--port-base` for a whole cluster: a hundred ports and a block of addresses, reserved inside the `with`."""
     for base in PORT_BASES:
-        if lock := _reserve(f'base-{base}'):
+        lock = _reserve(f'base-{base}')
+        if lock:
             with lock:
                 if _has_no_cluster(base):
                     yield base

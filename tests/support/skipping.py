@@ -15,14 +15,16 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def needs_of(item: pytest.Item) -> list[str]:
     names = sorted({name for mark in item.iter_markers('needs') for name in mark.args})
-    if unknown := [name for name in names if name not in NEEDS]:
+    unknown = [name for name in names if name not in NEEDS]
+    if unknown:
         raise pytest.UsageError(f'{item.nodeid} needs {unknown[0]!r}, which tests/support/needs.py does not list')
     return names
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if unmet := [name for name in needs_of(item) if not is_met(name)]:
+    unmet = [name for name in needs_of(item) if not is_met(name)]
+    if unmet:
         reason = '\n'.join(map(complaint, unmet))
         if any(map(is_fatal, unmet)):
             pytest.fail(f'{reason}\nWith CI=true a missing program is a failure.', pytrace=False)

@@ -200,7 +200,8 @@ def _supervise(module: str, argv: Sequence[str], kill_at: int) -> Run:
             _run(module, argv, _Counter(shared, kill_at), output.fileno())
         step = ''
         while os.waitid(os.P_PID, child, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
-            if length := HEAD.unpack_from(shared)[1]:
+            length = HEAD.unpack_from(shared)[1]
+            if length:
                 _kill_tree(child)
                 step, modules = json.loads(shared[HEAD.size : HEAD.size + length])
                 _preload(modules, module)

@@ -42,11 +42,14 @@ def main(tools: Path, command: list[str]) -> None:
     os.write(entered, b'.')
     assert (failed, os.wait()[1]) == (0, 0)
     assert not libc.mount(b'tmpfs', bytes(tools), b'tmpfs', 0, b'mode=700')
-    os.chown(dd := shutil.copy(shutil.which('dd'), tools), 0, 0)
+    dd = shutil.copy(shutil.which('dd'), tools)
+    os.chown(dd, 0, 0)
     os.chmod(dd, 0o4755)
-    (ranges := tools / 'ranges').write_text(f'{USER}:{FIRST}:{COUNT}\n')
+    ranges = tools / 'ranges'
+    ranges.write_text(f'{USER}:{FIRST}:{COUNT}\n')
     for kind in ('uid', 'gid'):
-        (tool := tools / f'new{kind}map').write_text(TOOL.format(tools=tools, kind=kind))
+        tool = tools / f'new{kind}map'
+        tool.write_text(TOOL.format(tools=tools, kind=kind))
         tool.chmod(0o755)
         assert not libc.mount(bytes(ranges), f'/etc/sub{kind}'.encode(), None, BIND, None)
     os.execvpe(command[0], command, os.environ | {'PATH': f'{tools}:{os.environ["PATH"]}'})

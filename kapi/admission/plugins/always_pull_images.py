@@ -24,7 +24,8 @@ class AlwaysPullImages(Plugin):
             volume['image']['pullPolicy'] = 'Always'
 
     async def validate(self, a: Attributes) -> None:
-        if found := [c for c in _with_new_images(a) if c.get('imagePullPolicy') != 'Always']:
+        found = [c for c in _with_new_images(a) if c.get('imagePullPolicy') != 'Always']
+        if found:
             raise a.forbidden(f'{named(found)} must set imagePullPolicy to "Always"')
         for volume in _image_volumes(a):
             if volume['image'].get('pullPolicy') != 'Always':

@@ -47,7 +47,8 @@ class DeviceTaintTimes(Plugin):
         spec = spec_of(a.obj or {})
         now = format_time(self._clock.wall())
         taints = [taint for device in spec.get('devices') or () for taint in device.get('taints') or ()]
-        if (taint := spec.get('taint')) is not None:
+        taint = spec.get('taint')
+        if taint is not None:
             taints.append(taint)
             before = spec_of(a.old or {}).get('taint') or {}
             if taint.get('effect') != before.get('effect') and taint.get('timeAdded') == before.get('timeAdded'):
@@ -71,7 +72,8 @@ class DeviceRights(Plugin):
     async def validate(self, a: Attributes) -> None:
         new = a.obj or {}
         errors = []
-        if path := next(_new_admin_access(new, a.old), None):
+        path = next(_new_admin_access(new, a.old), None)
+        if path:
             namespace = await look_up(self._cache, f'/registry/namespaces/{a.namespace}')
             if labels_of(namespace or {}).get(ADMIN_LABEL) != 'true':
                 why = f'admin access to devices requires the `{ADMIN_LABEL}: true` label on the containing namespace'
@@ -96,7 +98,8 @@ class DeviceRights(Plugin):
             verbs.insert(0, f'associated-node:{verb}')
         for driver in _changed_drivers(new, old):
             about = question._replace(subresource='driver', namespace=a.namespace, name=driver)
-            if all(refusals := [await self._refusal(about._replace(verb=one)) for one in verbs]):
+            refusals = [await self._refusal(about._replace(verb=one)) for one in verbs]
+            if all(refusals):
                 right = f'resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
                 yield forbidden('status.devices', f'changing status.devices requires {right}: {refusals[0]}')
 

@@ -49,7 +49,8 @@ class LimitRanger(Plugin):
         spec = spec_of(a.obj or {})
         check = _of_pod if a.kind.resource.plural == 'pods' else _of_claim
         for limits in self._ranges(a):
-            if faults := list(dict.fromkeys(fault for limit in limits for fault in check(limit, spec))):
+            faults = list(dict.fromkeys(fault for limit in limits for fault in check(limit, spec)))
+            if faults:
                 raise a.forbidden(faults[0] if len(faults) == 1 else f'[{", ".join(faults)}]')
 
 
@@ -64,7 +65,8 @@ def _fill(pod: Obj, limits: list[Obj]) -> None:
         for container in pod['spec'].get(field) or ():
             resources = container['resources']
             for side, amounts in defaults.items():
-                if missing := sorted(amounts.keys() - (resources.get(side) or {}).keys()):
+                missing = sorted(amounts.keys() - (resources.get(side) or {}).keys())
+                if missing:
                     resources[side] = amounts | (resources.get(side) or {})
                     notes.append(f'{", ".join(missing)} {side[:-1]} for {word} {container.get("name", "")}')
     if notes:

@@ -120,7 +120,8 @@ class MutatingPolicies(Plugin):
         if any(k in wanted for k in ('apiVersion', 'kind')):
             raise NotApplicable('invalid ApplyConfiguration: may not set apiVersion or kind')
         node = self._node(a.body)
-        if place := _atomic(wanted, node, ''):
+        place = _atomic(wanted, node, '')
+        if place:
             raise NotApplicable(f'invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {place}')
         try:
             merged: Obj = fields.merge(a.obj, wanted, node)

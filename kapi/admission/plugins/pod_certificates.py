@@ -58,7 +58,8 @@ class PodCertificateSigning(Plugin):
         signer = spec_of(a.obj or {})['signerName']
         if status == status_of(a.old or {}):
             return
-        if (start := status.get('notBefore')) and abs(parse_time(start) - self._clock.wall()) >= SKEW:
+        start = status.get('notBefore')
+        if start and abs(parse_time(start) - self._clock.wall()) >= SKEW:
             error = invalid(
                 'status.notBefore', start, "must be set to within 5 minutes of kube-apiserver's current time"
             )

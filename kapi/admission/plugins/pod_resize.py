@@ -25,7 +25,8 @@ class _Resize(Plugin):
     async def _node(self, a: Attributes) -> Obj | None:
         """The node of a pod that the write resizes; None if there is nothing to check. Raises Forbidden."""
         spec = spec_of(a.obj or {})
-        if not (name := spec.get('nodeName')) or spec == spec_of(a.old or {}):
+        name = spec.get('nodeName')
+        if not name or spec == spec_of(a.old or {}):
             return None
         node = await look_up(self._cache, f'/registry/nodes/{name}')
         if node is None:
@@ -52,14 +53,17 @@ class PodResizeValidator(_Resize):
     gate = 'admission refuses a resize beyond the node'
 
     async def validate(self, a: Attributes) -> None:
-        if (node := await self._node(a)) is None:
+        node = await self._node(a)
+        if node is None:
             return
-        if (system := labels_of(node).get('kubernetes.io/os', 'linux')) != 'linux':
+        system = labels_of(node).get('kubernetes.io/os', 'linux')
+        if system != 'linux':
             why = f'pod resize is only supported on linux nodes, node "{name_of(node)}" is "{system}"'
             raise a.forbidden(why, causes=[{'reason': 'UnsupportedPlatform'}])
         asked = pod_total(spec_of(a.obj or {}), 'requests', in_integers)
         room = in_integers(status_of(node).get('allocatable'))
         beyond = [name for name in ('cpu', 'memory') if asked.get(name, 0) > room.get(name, 0)]
-        if listed := '; '.join(f'{n}, requested: {asked[n]}, allocatable: {room.get(n, 0)}' for n in beyond):
+        listed = '; '.join(f'{n}, requested: {asked[n]}, allocatable: {room.get(n, 0)}' for n in beyond)
+        if listed:
             why = f"node didn't have enough allocatable resources: {listed}"
             raise a.forbidden(why, causes=[{'reason': 'NodeCapacity'}])

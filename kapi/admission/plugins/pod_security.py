@@ -62,7 +62,8 @@ class PodSecurity(Plugin):
         faulty = defaultdict[str, list[str]](list)
         standards = version_of(version, self._latest) or self._latest
         for entry in islice(self._cache.resource('/registry/pods/').select(f'/registry/pods/{name}/'), PODS_MAX):
-            if broken := violations(level, standards, entry.obj['metadata'], spec_of(entry.obj)):
+            broken = violations(level, standards, entry.obj['metadata'], spec_of(entry.obj))
+            if broken:
                 faulty[', '.join(dict.fromkeys(v.reason for v in broken))].append(name_of(entry.obj))
         if faulty:
             yield f'existing pods in namespace "{name}" violate the new PodSecurity enforce level "{level}:{version}"'
@@ -101,14 +102,17 @@ def _judge(a: Attributes, labels: Obj, template: Obj, latest: Version, *, pod: b
         found = violations(level, standards, template.get('metadata') or {}, spec_of(template))
         return f'PodSecurity "{level}:{version}": {", ".join(map(str, found))}' if found else ''
 
-    if text := broken(*_policy(labels, 'audit')):
+    text = broken(*_policy(labels, 'audit'))
+    if text:
         a.annotations[f'{PREFIX}audit-violations'] = f'would violate {text}'
     if pod:
         enforced = _policy(labels, 'enforce')
         a.annotations[f'{PREFIX}enforce-policy'] = ':'.join(enforced)
-        if text := broken(*enforced):
+        text = broken(*enforced)
+        if text:
             raise a.forbidden(f'violates {text}')
-    if text := broken(*_policy(labels, 'warn')):
+    text = broken(*_policy(labels, 'warn'))
+    if text:
         a.warnings.append(f'would violate {text}')
 
 

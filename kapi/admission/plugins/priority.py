@@ -54,7 +54,8 @@ class Priority(Plugin):
         if a.obj is None or not a.obj.get('globalDefault') or (a.old or {}).get('globalDefault'):
             return  # earlier releases allowed several defaults, and each of them can still be updated
         await self._cache.fresh()
-        if (other := self._default()) is not None:
+        other = self._default()
+        if other is not None:
             why = f'PriorityClass {name_of(other)} is already marked as default. Only one default can exist'
             raise a.forbidden(why)
 

@@ -28,9 +28,11 @@ class RuntimeClass(Plugin):
         if a.obj is None or (found := await self._class_of(a)) is None:
             return
         spec = a.obj['spec']
-        if fixed := get_path(found, 'overhead.podFixed'):
+        fixed = get_path(found, 'overhead.podFixed')
+        if fixed:
             _check_overhead(a, spec.setdefault('overhead', dict(fixed)), fixed)
-        if (scheduling := found.get('scheduling')) is not None:
+        scheduling = found.get('scheduling')
+        if scheduling is not None:
             _schedule(a, spec, scheduling)
 
     async def validate(self, a: Attributes) -> None:
@@ -43,9 +45,11 @@ class RuntimeClass(Plugin):
             raise a.forbidden(why)
 
     async def _class_of(self, a: Attributes) -> Obj | None:
-        if not (name := spec_of(a.obj or {}).get('runtimeClassName')):
+        name = spec_of(a.obj or {}).get('runtimeClassName')
+        if not name:
             return None
-        if (found := await look_up(self._cache, CLASSES + name)) is None:
+        found = await look_up(self._cache, CLASSES + name)
+        if found is None:
             raise a.forbidden(f'pod rejected: RuntimeClass "{name}" not found')
         return found
 
@@ -57,10 +61,12 @@ def _check_overhead(a: Attributes, overhead: Obj | None, fixed: Obj | None) -> N
 
 def _schedule(a: Attributes, spec: Obj, scheduling: Obj) -> None:
     for key, value in (scheduling.get('nodeSelector') or {}).items():
-        if (own := spec.setdefault('nodeSelector', {}).setdefault(key, value)) != value:
+        own = spec.setdefault('nodeSelector', {}).setdefault(key, value)
+        if own != value:
             at = f'nodeSelector[{key}]'
             raise a.forbidden(f'conflict: runtimeClass.scheduling.{at} = {value}; pod.spec.{at} = {own}')
-    if tolerations := [*(spec.get('tolerations') or ()), *map(dict, scheduling.get('tolerations') or ())]:
+    tolerations = [*(spec.get('tolerations') or ()), *map(dict, scheduling.get('tolerations') or ())]
+    if tolerations:
         spec['tolerations'] = _without_redundant(tolerations)
 
 

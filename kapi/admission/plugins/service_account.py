@@ -87,7 +87,8 @@ class ServiceAccount(Plugin):
 
     async def _account(self, a: Attributes, spec: Obj) -> Obj:
         """The pod's ServiceAccount; empty for a `default` account that does not exist yet."""
-        if not (name := spec.get('serviceAccountName')):
+        name = spec.get('serviceAccountName')
+        if not name:
             raise a.forbidden(f'no service account specified for pod {a.namespace}/{a.name}')
         account = await look_up(self._cache, f'/registry/serviceaccounts/{a.namespace}/{name}')
         if account is None and name != DEFAULT:
@@ -136,7 +137,8 @@ def _check_secrets(a: Attributes, spec: Obj, account: Obj) -> None:
             raise a.forbidden(f'{user} secret.secretName="{name or ""}" {why} secret')
     allowed = {secret.get('name') for secret in account.get('imagePullSecrets') or ()}
     for i, secret in enumerate(() if a.subresource else spec.get('imagePullSecrets') or ()):
-        if (name := secret.get('name')) not in allowed:
+        name = secret.get('name')
+        if name not in allowed:
             raise a.forbidden(f'imagePullSecrets[{i}].name="{name or ""}" {why} imagePullSecret')
 
 
@@ -150,7 +152,8 @@ def _secrets_used(spec: Obj, *, ephemeral: bool) -> Iterator[tuple[str, str | No
         for container in spec.get(key) or ():
             user = f'{word}container {container.get("name")} with'
             for variable in container.get('env') or ():
-                if (ref := get_path(variable, 'valueFrom.secretKeyRef')) is not None:
+                ref = get_path(variable, 'valueFrom.secretKeyRef')
+                if ref is not None:
                     yield f'{user} envVar {variable.get("name")} referencing', ref.get('name')
             for source in container.get('envFrom') or ():
                 if 'secretRef' in source:

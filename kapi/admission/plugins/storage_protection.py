@@ -24,5 +24,6 @@ class StorageProtection(Plugin):
     async def mutate(self, a: Attributes) -> None:
         if a.obj is not None:
             finalizers = a.obj['metadata'].setdefault('finalizers', [])
-            if (finalizer := _FINALIZERS[a.kind.resource.group, a.kind.resource.plural]) not in finalizers:
+            finalizer = _FINALIZERS[a.kind.resource.group, a.kind.resource.plural]
+            if finalizer not in finalizers:
                 finalizers.append(finalizer)

@@ -332,7 +332,8 @@ def _windows(spec: Obj, version: Version) -> bool:
 def non_root(_: Obj, spec: Obj, version: Version) -> Violation | None:
     if _own_users(spec, version):
         return None
-    if who := setters(spec, lambda own: own.get('runAsNonRoot') is False):
+    who = setters(spec, lambda own: own.get('runAsNonRoot') is False)
+    if who:
         return Violation('runAsNonRoot != true', f'{who} must not set securityContext.runAsNonRoot=false')
     lacking = [c for c in containers(spec) if context(c).get('runAsNonRoot') is None]
     if not lacking or context(spec).get('runAsNonRoot'):
@@ -348,7 +349,8 @@ def not_user_zero(_: Obj, spec: Obj, version: Version) -> Violation | None:
 def seccomp_restricted(_: Obj, spec: Obj, version: Version) -> Violation | None:
     if _windows(spec, version):
         return None
-    if bad := _bad_seccomp(spec):
+    bad = _bad_seccomp(spec)
+    if bad:
         return bad
     lacking = [c for c in containers(spec) if _seccomp(context(c)) is None]
     if not lacking or _seccomp(context(spec)) is not None:

@@ -65,7 +65,8 @@ class WebhooksStrategy(ConfigurationStrategy):
 
 
 def _hook_name(name: str) -> names.Complaints:
-    if found := names.dns_subdomain(name):
+    found = names.dns_subdomain(name)
+    if found:
         return (','.join(found),)
     return () if name.count('.') > 1 else ('should be a domain with at least three segments separated by dots',)
 
@@ -118,6 +119,7 @@ def _service_path(path: str) -> names.Complaints:
     if not path.startswith('/'):
         return ("must start with a '/'",)
     for i, segment in enumerate(path.removesuffix('/').split('/')[1:]):
-        if found := names.dns_subdomain(segment):
+        found = names.dns_subdomain(segment)
+        if found:
             return (f'segment[{i}]: {found[0]}' if segment else f'segment[{i}] may not be empty',)
     return ()

@@ -131,7 +131,8 @@ def _versions(crd: Obj) -> list[Obj]:
 
 
 def _group(group: str) -> names.Complaints:
-    if found := names.dns_subdomain(group):
+    found = names.dns_subdomain(group)
+    if found:
         return (','.join(found),)
     return () if '.' in group else ('should be a domain with at least one dot',)
 

@@ -17,11 +17,13 @@ class ControllerRevisionStrategy(PlainStrategy):
         obj.not_negative('revision')
 
     def check_create(self, obj: Field) -> None:
-        if not isinstance((data := obj['data']).value, dict):
+        data = obj['data']
+        if not isinstance(data.value, dict):
             data.required('data must be a valid JSON object' if data.given else 'data is mandatory')
 
     def check_update(self, obj: Field) -> None:
-        if (data := obj['data']).value != data.old:
+        data = obj['data']
+        if data.value != data.old:
             data.invalid(IMMUTABLE)
 
 

@@ -98,7 +98,8 @@ class StatefulSetStrategy(WorkloadStrategy):
         super().warn(obj)
         for claim in obj['spec']['volumeClaimTemplates']:
             warn_claim_spec(claim.holding(claim.get('spec')) if obj.old is None else claim['spec'].named('Spec'))
-        if (limit := obj['spec']['revisionHistoryLimit']).number < 0:
+        limit = obj['spec']['revisionHistoryLimit']
+        if limit.number < 0:
             limit.warn('a negative value retains all historical revisions; a value >= 0 is recommended')
 
 
@@ -106,7 +107,8 @@ def _as_its_pods(spec: Field) -> Field:
     """The template with a volume for each claim template, and without the names that the controller overwrites."""
     template = spec['template']
     pod = without(template.get('spec'), 'hostname', 'subdomain')
-    if claims := dict.fromkeys(claim['metadata']['name'].text for claim in spec['volumeClaimTemplates']):
+    claims = dict.fromkeys(claim['metadata']['name'].text for claim in spec['volumeClaimTemplates'])
+    if claims:
         others = [volume for volume in pod.get('volumes') or () if volume.get('name', '') not in claims]
         pod['volumes'] = [{'name': name, 'persistentVolumeClaim': {'claimName': name}} for name in claims] + others
     return template.holding(without(template.value) | {'spec': pod})

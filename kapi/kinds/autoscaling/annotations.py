@@ -69,7 +69,8 @@ def take_annotations(notes: dict[str, str], stored: Resource) -> Obj:
     """
     found = {}
     for key, (path, convert) in _READERS.items():
-        if (text := notes.pop(PREFIX + key, None)) is not None:
+        text = notes.pop(PREFIX + key, None)
+        if text is not None:
             part, name = path.split('.')
             try:
                 obj, _ = conform({part: {name: convert(orjson.loads(text))}}, schema_for(stored), 'Ignore')
@@ -119,7 +120,8 @@ def _metrics_as_v2(metrics: Any, side: str) -> Any:
     """Convert the metrics of an annotation to v2. A value of the wrong shape is passed on, for the schema to refuse."""
     for metric in metrics if isinstance(metrics, list) else ():
         for source in _FIELDS.keys() & metric if isinstance(metric, dict) else ():
-            if isinstance(fields := metric[source], dict) and not _is_v2(fields, side):
+            fields = metric[source]
+            if isinstance(fields, dict) and not _is_v2(fields, side):
                 metric[source] = _source_as_v2(source, fields, side)
     return metrics
 
@@ -133,7 +135,8 @@ def _source_as_v2(source: str, fields: Obj, side: str) -> Obj:
     converted: Obj = {side: {}}
     for pattern, path in _FIELDS[source].items():
         key = pattern.format(side)
-        if (value := fields.get(key, '0' if f'{source}.{key}' in _ALWAYS_WRITTEN else None)) is not None:
+        value = fields.get(key, '0' if f'{source}.{key}' in _ALWAYS_WRITTEN else None)
+        if value is not None:
             parent, _, name = path.format(side).rpartition('.')
             (converted.setdefault(parent, {}) if parent else converted)[name] = value
     if side == 'target':

@@ -56,7 +56,8 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
             spec['maxReplicas'].at_least(1)
         most = spec['maxReplicas'].holding(spec['maxReplicas'].number)
         most.at_least(spec['minReplicas'].number, 'must be greater than or equal to `minReplicas`')
-        check_reference(target := spec['scaleTargetRef'])
+        target = spec['scaleTargetRef']
+        check_reference(target)
         if obj.old is None or target['apiVersion'].changed or target['kind'].changed:
             _check_api_version(target, needs_group=target.get('kind') != 'ReplicationController')
         for metric in spec['metrics']:
@@ -104,7 +105,8 @@ def _check_source(source: Field) -> None:
         check_reference(source['describedObject'])
         _check_api_version(source['describedObject'], needs_group=False)
     if source.key not in {'resource', 'containerResource'}:
-        if (name := source['metric']['name']).require('must specify a metric name'):
+        name = source['metric']['name']
+        if name.require('must specify a metric name'):
             name.matches(names.path_segment)
     elif source['name'].require('must specify a resource name') and source.key == 'containerResource':
         check_resource_name(source['name'])

@@ -31,9 +31,11 @@ def _to_served(obj: Obj) -> Obj:
     status = without(status_of(obj), 'currentMetrics', 'conditions')
     metrics = spec_of(obj).get('metrics') or []
     current = status_of(obj).get('currentMetrics') or []
-    if percents := [p for metric in metrics if (p := _cpu(metric, 'target')) is not None]:
+    percents = [p for metric in metrics if (p := _cpu(metric, 'target')) is not None]
+    if percents:
         spec[_TARGET] = percents[0]
-    if percents := [p for metric in current if (p := _cpu(metric, 'current')) is not None]:
+    percents = [p for metric in current if (p := _cpu(metric, 'current')) is not None]
+    if percents:
         status[_SEEN] = percents[-1]
     others = [metric for metric in metrics if _cpu(metric, 'target') is None]
     notes = annotations_of(obj) | write_annotations(others, spec_of(obj).get('behavior'), status_of(obj))
@@ -49,10 +51,12 @@ def _to_stored(obj: Obj) -> Obj:
     carried = take_annotations(notes, v2.KIND.resource)
     metrics = carried.get('spec.metrics') or []
     current = carried.get('status.currentMetrics')
-    if (percent := spec.pop(_TARGET, None)) is not None:
+    percent = spec.pop(_TARGET, None)
+    if percent is not None:
         target = {'type': 'Utilization', 'averageUtilization': percent}
         metrics.append({'type': 'Resource', 'resource': {'name': 'cpu', 'target': target}})
-    if (seen := status.pop(_SEEN, None)) is not None and current is None:
+    seen = status.pop(_SEEN, None)
+    if seen is not None and current is None:
         current = [{'type': 'Resource', 'resource': {'name': 'cpu', 'current': {'averageUtilization': seen}}}]
     spec |= _filled(metrics=metrics, behavior=carried.get('spec.behavior'))
     status |= _filled(currentMetrics=current, conditions=carried.get('status.conditions'))

@@ -47,7 +47,8 @@ class CronJobStrategy(BuiltinStrategy):
             job['manualSelector'].unsupported('nil', 'false')
 
     def check_create(self, obj: Field) -> None:
-        if len(name := obj['metadata']['name']) > NAME_MAX:
+        name = obj['metadata']['name']
+        if len(name) > NAME_MAX:
             name.invalid(names.too_long(NAME_MAX))
 
     def warn(self, obj: Field) -> None:

@@ -50,7 +50,8 @@ class JobStrategy(BuiltinStrategy):
         )
         default_failure_rules(spec)
         default_template(spec.setdefault('template', {}), self.gates)
-        if labels := labels_of(spec['template']):
+        labels = labels_of(spec['template'])
+        if labels:
             fill_empty(obj['metadata'], labels=labels)  # one map, as upstream: both get the generated labels
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
@@ -102,7 +103,8 @@ def _generated_labels(job: Obj) -> dict[str, str]:
 def _check_generated_labels(spec: Field, generated: dict[str, str]) -> None:
     labels = spec['template']['metadata']['labels']
     for key, value in generated.items():
-        if not (label := labels.entry(key)).given:
+        label = labels.entry(key)
+        if not label.given:
             label.required(f"must be '{value}'")
         elif label.value != value:
             label.holding(labels.value).invalid(f"must be '{value}'")

@@ -30,12 +30,15 @@ def default_failure_rules(spec: Obj) -> None:
 def check_job_spec(spec: Field) -> None:
     spec.not_negative('parallelism', 'completions', 'backoffLimit', 'backoffLimitPerIndex', 'maxFailedIndexes')
     spec.not_negative('activeDeadlineSeconds', 'ttlSecondsAfterFinished')
-    if (failed := spec['maxFailedIndexes']).given and 'backoffLimitPerIndex' not in spec:
+    failed = spec['maxFailedIndexes']
+    if failed.given and 'backoffLimitPerIndex' not in spec:
         spec['backoffLimitPerIndex'].required('when maxFailedIndexes is specified')
-    if (manager := spec['managedBy']).given:
+    manager = spec['managedBy']
+    if manager.given:
         manager.name(formats.domain_prefixed_path)
         manager.max_bytes(63)
-    (mode := spec['completionMode']).one_of('NonIndexed', 'Indexed')
+    mode = spec['completionMode']
+    mode.one_of('NonIndexed', 'Indexed')
     if mode.value == 'Indexed':
         _indexed(spec, failed)
     else:
@@ -84,7 +87,8 @@ def _success_rules(rules: Field, completions: int) -> None:
         rule.require('at least one of succeededCount or succeededIndexes must be specified')
         rule.not_negative('succeededCount')
         bounds = {'specified completions': completions}
-        if (indexes := rule['succeededIndexes']).given:
+        indexes = rule['succeededIndexes']
+        if indexes.given:
             indexes.max_bytes(64 * 1024)
             bounds['indexes in the specified succeededIndexes field'] = sum(
                 map(len, check_indexes(indexes, completions))

@@ -26,7 +26,8 @@ def check_job_status(status: Field) -> None:
     if now & {'Complete', 'Failed'}:
         for count in status.filled('active', 'terminating'):
             count.at_most(0, f'{count.key}>0 is invalid for finished job')
-        if (uncounted := status['uncountedTerminatedPods']).filled('succeeded', 'failed'):
+        uncounted = status['uncountedTerminatedPods']
+        if uncounted.filled('succeeded', 'failed'):
             uncounted.invalid('uncountedTerminatedPods needs to be empty for finished job')
         if not (spec['suspend'] and spec.get('completions') == 0):
             status['startTime'].require('startTime is required for finished job')

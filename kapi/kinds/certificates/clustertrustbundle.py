@@ -63,7 +63,8 @@ def _fault(block: pem.Block) -> str:
         return f'has bad block type: {block.type}'
     if block.has_headers:
         return 'has PEM block headers'
-    if (certificate := parsed_certificate(block.data)) is None:
+    certificate = parsed_certificate(block.data)
+    if certificate is None:
         return 'does not parse as X.509'
     is_ca = any(isinstance(e.value, x509.BasicConstraints) and e.value.ca for e in certificate.extensions)
     return '' if is_ca else 'does not have the CA bit set'

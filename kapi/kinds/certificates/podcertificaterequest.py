@@ -54,7 +54,8 @@ class PodCertificateRequestStrategy(PlainStrategy):
         high = rules.lifetime_s_max(spec['signerName'].text)
         spec['maxExpirationSeconds'].between(low, high, f'must be in the range [{low}, {high}]')
         stub = spec['stubPKCS10Request']
-        if len(der := base64.b64decode(stub.text)) > REQUEST_BYTES_MAX:
+        der = base64.b64decode(stub.text)
+        if len(der) > REQUEST_BYTES_MAX:
             stub.too_long(REQUEST_BYTES_MAX)
         elif stub.require() and (fault := _stub_fault(der)):
             stub.wrong(fault)
@@ -102,7 +103,8 @@ def _check_answers(conditions: Field) -> None:
         shown = conditions.named(f'conditions.[{condition.key}]').holding(condition.value)
         shown['type'].exactly(*ANSWERS)
         if shown.get('type') in ANSWERS:
-            if (answers := answers + 1) > 1:
+            answers = answers + 1
+            if answers > 1:
                 shown['type'].invalid('There may be at most one condition with type "Issued", "Denied", or "Failed"')
             shown['status'].exactly('True')
     check_conditions(conditions)

@@ -66,7 +66,8 @@ def _type(limit: Field) -> None:
 def _amounts(limit: Field) -> None:
     for lower, higher, blamed, message in _ORDERED[: 1 if limit.get('type') == 'Pod' else None]:
         for low in limit[lower].entries():
-            if (high := limit[higher][low.key]) and low.amount > high.amount:
+            high = limit[higher][low.key]
+            if high and low.amount > high.amount:
                 limit[blamed].entry(low.key).invalid(message.format(low.value, high.value))
     for ratio in limit['maxLimitRequestRatio'].entries():
         low = limit['min'][ratio.key]

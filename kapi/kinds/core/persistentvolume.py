@@ -107,7 +107,8 @@ class PersistentVolumeStrategy(PlainStrategy):
         if changed and not secret_added:
             spec['persistentvolumesource'].forbidden('spec.persistentvolumesource is immutable after creation')
         check_volume_mode(spec)
-        if (name := spec['volumeAttributesClassName']).old is not None and not name.given:
+        name = spec['volumeAttributesClassName']
+        if name.old is not None and not name.given:
             name.forbidden('update from non-nil value to nil is forbidden')
         affinity = spec['nodeAffinity']
         keys = (e['key'] for term in affinity['required']['nodeSelectorTerms'] for e in term['matchExpressions'])
@@ -118,7 +119,8 @@ class PersistentVolumeStrategy(PlainStrategy):
     def warn(self, obj: Field) -> None:
         spec = obj['spec']
         warn_keys(obj['metadata']['annotations'], CLASS_WARNING | _OPTIONS_WARNING)
-        if (policy := spec['persistentVolumeReclaimPolicy']).value == 'Recycle':
+        policy = spec['persistentVolumeReclaimPolicy']
+        if policy.value == 'Recycle':
             advice = 'Instead, the recommended approach is to use dynamic provisioning.'
             policy.warn(f'The Recycle reclaim policy is deprecated. {advice}')
         warn_node_terms(spec['nodeAffinity']['required']['nodeSelectorTerms'])
@@ -152,7 +154,8 @@ def check_volume_spec(spec: Field, name: str) -> None:
     if 'flexVolume' in spec and spec.present(*order[: order.index('flexVolume')]):  # upstream allows it beside these
         check_storage_source(spec['flexVolume'], name, persistent=True)
         order = tuple(key for key in order if key != 'flexVolume')
-    if (source := only_source(spec, order)) is not None:
+    source = only_source(spec, order)
+    if source is not None:
         check_storage_source(source, name, persistent=True)
 
 

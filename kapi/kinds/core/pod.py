@@ -101,7 +101,8 @@ class PodStrategy(BuiltinStrategy):
     def prepare_status(self, new: Obj, old: Obj) -> None:
         status = new.setdefault('status', {})
         before = status_of(old)
-        if qos := before.get('qosClass'):
+        qos = before.get('qosClass')
+        if qos:
             fill_empty(status, qosClass=qos)
         _keep_generations(status, before)
         if self.gates.is_open('a status write keeps the claim statuses of a pod'):
@@ -115,7 +116,8 @@ class PodStrategy(BuiltinStrategy):
         if spec.get('resourceClaims') and MIRROR in annotations_of(obj.value):
             obj.entry('').forbidden('static pods do not support resource claims')
         for container in spec.each(*CONTAINER_LISTS):
-            if (image := container.get('image')) and image != image.strip():
+            image = container.get('image')
+            if image and image != image.strip():
                 container['image'].invalid('must not have leading or trailing whitespace')
 
     def check_create(self, obj: Field) -> None:
@@ -131,7 +133,8 @@ class PodStrategy(BuiltinStrategy):
         check_spec_update(obj['spec'])
 
     def check_status(self, status: Field) -> None:
-        check_annotation_update(pod := status.parent)
+        pod = status.parent
+        check_annotation_update(pod)
         if annotations_of(pod.value) != annotations_of(pod.old):
             _annotations(pod)
         check_pod_status(status)
@@ -160,12 +163,15 @@ class PodStrategy(BuiltinStrategy):
 
 def _keep_generations(status: Obj, before: Obj) -> None:
     """A writer that does not know `observedGeneration` does not clear it, in the status or in a condition."""
-    if generation := before.get('observedGeneration'):
+    generation = before.get('observedGeneration')
+    if generation:
         fill_empty(status, observedGeneration=generation)
-    if unmarked := [c for c in status.get('conditions') or () if not c.get('observedGeneration')]:
+    unmarked = [c for c in status.get('conditions') or () if not c.get('observedGeneration')]
+    if unmarked:
         stored = {c.get('type'): c.get('observedGeneration') for c in reversed(before.get('conditions') or ())}
         for condition in unmarked:
-            if generation := stored.get(condition.get('type')):
+            generation = stored.get(condition.get('type'))
+            if generation:
                 condition['observedGeneration'] = generation
 
 

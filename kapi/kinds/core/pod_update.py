@@ -45,7 +45,8 @@ def check_spec_update(spec: Field) -> None:
             gate['name'].forbidden(f"only deletion is allowed, but found new scheduling gate '{gate.get('name')}'")
     if gates:
         _narrowed_placement(spec)
-    if changed := differences(_fixed(spec.old, gated=bool(gates)), _fixed(spec.value, gated=bool(gates)), 'spec'):
+    changed = differences(_fixed(spec.old, gated=bool(gates)), _fixed(spec.value, gated=bool(gates)), 'spec')
+    if changed:
         spec.forbidden(f'{_UPDATABLE}\nchanged: {", ".join(changed)}')
 
 

@@ -31,7 +31,8 @@ class ReplicationControllerStrategy(WorkloadStrategy):
         spec = obj['spec']
         spec.not_negative('replicas', 'minReadySeconds')
         spec['selector'].require()
-        if not (template := spec['template']).given:
+        template = spec['template']
+        if not template.given:
             template.required()
             return
         if (spec.get('selector') or {}).items() - (template['metadata'].get('labels') or {}).items():

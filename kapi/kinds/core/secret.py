@@ -45,7 +45,8 @@ class SecretStrategy(FreezableStrategy):
         if kind == SERVICE_ACCOUNT_TOKEN:
             obj['metadata']['annotations'].entry(SERVICE_ACCOUNT_NAME).require()
         elif kind in _ONE_KEY:
-            if not (config := data.entry(_ONE_KEY[kind])).given:
+            config = data.entry(_ONE_KEY[kind])
+            if not config.given:
                 config.required()
             elif not _is_json_object(config.text):
                 config.holding('<secret contents redacted>').invalid('must be a JSON object')

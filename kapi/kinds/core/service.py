@@ -113,7 +113,8 @@ def _keep_allocated(spec: Obj, before: Obj) -> None:
         by_name = {port.get('name') or '': port.get('nodePort') for port in before.get('ports') or ()}
         unclaimed = _node_ports(before) - _node_ports(spec)
         for port in spec.get('ports') or ():
-            if (number := by_name.get(port.get('name') or '')) in unclaimed:
+            number = by_name.get(port.get('name') or '')
+            if number in unclaimed:
                 fill_empty(port, nodePort=number)
 
 

@@ -156,7 +156,8 @@ def check_service_update(spec: Field) -> None:
     if stays(has_cluster_ip):
         fixed = ('clusterIPs', 'ipFamilies') if stays(lambda s: s.get('clusterIP') != HEADLESS) else ('clusterIPs',)
         for field in spec.filled(*fixed):
-            if (first := next(iter(field))).old and first.changed:
+            first = next(iter(field))
+            if first.old and first.changed:
                 first.holding(field.value).invalid(_SET_ONCE)
     if stays(is_balancer) and spec['loadBalancerClass'].changed:
         spec['loadBalancerClass'].invalid(_SET_ONCE)

@@ -36,7 +36,8 @@ class FlowControlStrategy(BuiltinStrategy):
 
     def check_mandatory(self, obj: Field, *free: str) -> None:
         """Require that a mandatory object has its default spec, except for the fields `free`."""
-        if (name := name_of(obj.value)) in MANDATORY:
+        name = name_of(obj.value)
+        if name in MANDATORY:
             fixed = next(default['spec'] for default in self.defaults if name_of(default) == name)
             if without(obj['spec'].value, *free) != without(fixed, *free):
                 exceptions = ''.join(f" except the 'spec.{key}' field" for key in free)

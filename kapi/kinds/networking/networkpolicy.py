@@ -44,10 +44,12 @@ class NetworkPolicyStrategy(BuiltinStrategy):
                 _port(port)
             for peer in rule.each('from', 'to'):
                 _peer(peer, stored)
-        if (count := _selectors(spec.value)) > max(SELECTORS_MAX, _selectors(spec.old or {})):
+        count = _selectors(spec.value)
+        if count > max(SELECTORS_MAX, _selectors(spec.old or {})):
             spec.forbidden(f'the rules have {count} peers with selectors, the limit is {SELECTORS_MAX}')
         egress = spec['egress']
-        if (pairs := named_pairs(egress.value)) > NAMED_PAIRS_MAX and pairs > named_pairs(egress.old):
+        pairs = named_pairs(egress.value)
+        if pairs > NAMED_PAIRS_MAX and pairs > named_pairs(egress.old):
             egress.forbidden(f'the rules have {pairs} pairs of a peer and a named port, the limit is {NAMED_PAIRS_MAX}')
 
     def warn(self, obj: Field) -> None:

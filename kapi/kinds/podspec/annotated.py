@@ -71,11 +71,13 @@ def check_pod_annotations(notes: Field, spec: Field) -> None:
             if not _INTEGER.fullmatch(note.text) or not -INT32_MAX - 1 <= float(note.text) <= INT32_MAX:
                 note.invalid('must be a 32bit integer')
         elif note.key == SECCOMP_POD or note.key.startswith(SECCOMP_CONTAINER):
-            if not (profile := profile_of(note.text)):
+            profile = profile_of(note.text)
+            if not profile:
                 notes[note.key].invalid('must be a valid seccomp profile')
             notes[note.key].holding(profile.get('localhostProfile')).optional(formats.relative_path)
         elif note.key.startswith(APPARMOR):
-            if (name := note.key.removeprefix(APPARMOR)) not in containers:
+            name = note.key.removeprefix(APPARMOR)
+            if name not in containers:
                 note.holding(name).invalid('container not found')
             if note and (note.text == 'docker/default' or not profile_of(note.text)):
                 note.invalid(f'invalid AppArmor profile name: "{note.text}"')

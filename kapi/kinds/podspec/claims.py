@@ -76,7 +76,8 @@ def check_extended_claim_status(status: Field) -> None:
     mappings = status['requestMappings']
     mappings.require('at least one request mapping is required')
     for mapping in mappings:
-        if (container := containers.get(mapping['containerName'].text)) is None:
+        container = containers.get(mapping['containerName'].text)
+        if container is None:
             why = 'must match the name of an entry in spec.initContainers.name or spec.containers.name'
             mapping['containerName'].invalid(why)
         elif mapping['resourceName'].text not in container['resources']['requests']:

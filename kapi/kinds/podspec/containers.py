@@ -79,7 +79,8 @@ def _ephemeral(containers: Sequence[Field], targets: Collection[str]) -> None:
         for mount in container['volumeMounts']:
             for field in mount.filled('subPath', 'subPathExpr'):
                 field.forbidden(_NOT_EPHEMERAL)
-        if (target := container['targetContainerName']) and target.value not in targets:
+        target = container['targetContainerName']
+        if target and target.value not in targets:
             target.not_found()
 
 

@@ -73,7 +73,8 @@ def default_template(template: Obj | None, gates: Gates) -> None:
 
 def drop_init_annotations(template: Obj) -> None:
     """Remove the annotations that declared init containers before the spec had a field for them."""
-    if (notes := annotations_of(template)) and not notes.keys().isdisjoint(_INIT_ANNOTATIONS):
+    notes = annotations_of(template)
+    if notes and not notes.keys().isdisjoint(_INIT_ANNOTATIONS):
         for key in _INIT_ANNOTATIONS:
             notes.pop(key, None)
         if not notes:
@@ -116,7 +117,8 @@ def default_container(container: Obj) -> None:
         if isinstance(hook, dict):
             _http(hook)
     for env in container.get('env') or ():
-        if source := env.get('valueFrom'):
+        source = env.get('valueFrom')
+        if source:
             _field_ref(source.get('fieldRef'))
             if 'fileKeyRef' in source:
                 put_defaults(source['fileKeyRef'], optional=False)

@@ -35,7 +35,8 @@ def check_env(env: Field) -> None:
     for variable in env:
         variable.has_name('name', names.env_name)
         if 'valueFrom' in variable.value:
-            _value_from(source := variable['valueFrom'])
+            source = variable['valueFrom']
+            _value_from(source)
             files += source.present('fileKeyRef')
     if files:
         _files(files, pod_spec_of(env.parent))
@@ -46,7 +47,8 @@ def _files(refs: Sequence[Field], spec: Field) -> None:
     for ref in refs:
         ref['key'].name(names.env_name)
         ref['path'].name(formats.no_backsteps)
-        (name := ref['volumeName']).name(names.dns_label)
+        name = ref['volumeName']
+        name.name(names.dns_label)
         if name.text not in volumes:
             name.not_found()
         elif 'emptyDir' not in volumes[name.text]:

@@ -85,6 +85,7 @@ def check_pod_resources(resources: Field) -> None:
                 own.invalid(f'must be greater than or equal to aggregate container {side} of {total}')
     for container in spec['containers']:
         for limit in container['resources']['limits'].entries():
-            if (own := resources['limits'][limit.key]).given and limit.amount > own.amount:
+            own = resources['limits'][limit.key]
+            if own.given and limit.amount > own.amount:
                 place = limit.at(f'{resources.path}.containers[{container.key}][{limit.key}].limits')
                 place.invalid(f'must be less than or equal to pod limits of {own.value}')

@@ -43,6 +43,7 @@ def once_for_replicas(check: Callable[[Field], None]) -> Callable[[Field], None]
 def _digest(spec: Obj) -> bytes:
     """A digest of the spec. The random name of the token's volume is replaced by a byte that JSON never has."""
     text = orjson.dumps(spec)
-    if (volumes := spec.get('volumes')) and _TOKEN_VOLUME.fullmatch(name := volumes[-1].get('name') or ''):
+    volumes = spec.get('volumes')
+    if volumes and _TOKEN_VOLUME.fullmatch(name := volumes[-1].get('name') or ''):
         text = text.replace(name.encode(), b'\0')
     return hashlib.sha256(text).digest()

@@ -33,7 +33,8 @@ def check_restarts(container: Field, *, init: bool) -> None:
     _at_most(rules, RULES_MAX)
     for rule in rules:
         rule['action'].exactly('Restart', *((RESTART_ALL,) if restarts_all else ()))
-        if (codes := rule['exitCodes']).given:
+        codes = rule['exitCodes']
+        if codes.given:
             codes['operator'].exactly('In', 'NotIn')
             _at_most(codes['values'], EXIT_CODES_MAX)
         else:

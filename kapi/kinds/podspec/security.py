@@ -62,7 +62,8 @@ def check_pod_security(spec: Field) -> None:
         _sysctls(context['sysctls'], spec)
         context['fsGroupChangePolicy'].one_of('Always', 'OnRootMismatch')
         context['supplementalGroupsPolicy'].one_of('Merge', 'Strict')
-        if policy := context.present('seLinuxChangePolicy'):
+        policy = context.present('seLinuxChangePolicy')
+        if policy:
             policy[0].one_of(*(('MountOption',) if spec.gates.is_open('SELinuxMount') else ()), 'Recursive')
     if spec.get('shareProcessNamespace') and spec.get('hostPID'):
         shared = spec['securityContext']['shareProcessNamespace'].holding(True)

@@ -33,7 +33,8 @@ def check_template(template: Field) -> None:
 def check_template_metadata(template: Field) -> None:
     """Validate a template's labels and annotations. Upstream's error paths leave out `metadata` here."""
     check_labels(template['labels'].holding(template['metadata'].get('labels')))
-    if notes := template['annotations'].holding(template['metadata'].get('annotations')):
+    notes = template['annotations'].holding(template['metadata'].get('annotations'))
+    if notes:
         check_annotations(notes)
         check_pod_annotations(notes, template['spec'])
 
@@ -53,7 +54,8 @@ def _dns_policy(policy: Field) -> None:
     policy.choice('ClusterFirstWithHostNet', 'ClusterFirst', 'Default', 'None')
     if policy.value != 'None':
         return
-    if (config := policy.parent['dnsConfig']).given:
+    config = policy.parent['dnsConfig']
+    if config.given:
         config['nameservers'].require('must provide at least one DNS nameserver when `dnsPolicy` is None')
     else:
         config.required('must provide `dnsConfig` when `dnsPolicy` is None')

@@ -21,7 +21,8 @@ def check_volumes(volumes: Field) -> dict[str, Obj]:
     valid: dict[str, Obj] = {}
     for volume in volumes:
         before = volumes.reported
-        if (source := only_source(volume, POD_SOURCES)) is not None:
+        source = only_source(volume, POD_SOURCES)
+        if source is not None:
             _source(source)
         volume.has_name('name', names.dns_label)
         if volume.get('name') in valid:
@@ -75,9 +76,11 @@ def _files(source: Field, name_key: str) -> None:
         source.has(name_key)
     for item in source.each('items'):
         if source.key == 'downwardAPI':
-            _downward_file(file := source.holding(item.value))
+            file = source.holding(item.value)
+            _downward_file(file)
         else:
-            (file := item).has('key')
+            file = item
+            file.has('key')
         file.has_name('path', formats.volume_path)
         _mode(file, 'mode')
 
@@ -109,7 +112,8 @@ def _projected(projected: Field) -> None:
             else:
                 _files(projection[key], 'name')
                 for item in value.get('items') or ():
-                    if (path := item.get('path')) and path in paths:
+                    path = item.get('path')
+                    if path and path in paths:
                         projected.holding(value.get('name', path)).invalid('conflicting duplicate paths')
                     paths.add(path)
         if len(projection.value) > 1:

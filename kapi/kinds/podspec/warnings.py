@@ -201,7 +201,8 @@ def _ports(ports: Sequence[Field]) -> None:
             port.warn(f'hostIP set without hostPort: {{{shown}}}')
         earlier = by_number.setdefault((number, protocol), [])
         for other in earlier[:_COMPARED_MAX] if earlier and port.reported < _WARNINGS_MAX else ():
-            if clash := _clash(port.value, other.value):
+            clash = _clash(port.value, other.value)
+            if clash:
                 port.warn(f'{clash} port definition with {other.path}')
         earlier.append(port)
         if name and (other := by_name.setdefault(name, port)) is not port:

@@ -35,7 +35,8 @@ class RoleStrategy(PlainStrategy):
 
     def _rule(self, rule: Field) -> None:
         rule['verbs'].require('verbs must contain at least one value')
-        if urls := rule['nonResourceURLs']:
+        urls = rule['nonResourceURLs']
+        if urls:
             if not self._cluster:
                 urls.invalid('namespaced rules cannot apply to non-resource URLs')
             if rule.filled('apiGroups', 'resources', 'resourceNames'):

@@ -57,7 +57,8 @@ def _range(span: Field, default: Field, capacity: Field) -> None:
         (default if named else default.named('max')).invalid(f'default is more than max: {high.text}')
     amounts = [default, *span.present('min', 'max', 'step')]
     exact = span.gates.is_open(FRACTIONS)
-    if too_fine := [one for one in amounts if exact and (Fraction(one.amount) * 1000).denominator > 1]:
+    too_fine = [one for one in amounts if exact and (Fraction(one.amount) * 1000).denominator > 1]
+    if too_fine:
         for one in too_fine:
             one.invalid('value cannot be represented as a milli value')
     elif span['step'].given:

@@ -51,7 +51,8 @@ def check_spec(spec: Field) -> None:
         _request(request)
     for constraint in items(devices['constraints'], 32):
         check_references(constraint['requests'], known)
-        if attributes := constraint.present('matchAttribute', 'distinctAttribute'):
+        attributes = constraint.present('matchAttribute', 'distinctAttribute')
+        if attributes:
             check_qualified(attributes[0], fully=True)
         elif spec.gates.is_open('DRAConsumableCapacity'):
             constraint.required(

@@ -43,7 +43,8 @@ class ResourceClaimStrategy(PlainStrategy):
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
         """Drop what drivers have reported about the devices that this write deallocates."""
-        if reports := status_of(new).get('devices'):
+        reports = status_of(new).get('devices')
+        if reports:
             freed = {*map(share_of, results_of(old))} - {*map(share_of, results_of(new))}
             new['status']['devices'] = [report for report in reports if share_of(report) not in freed]
 

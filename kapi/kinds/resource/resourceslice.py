@@ -98,7 +98,8 @@ def _device_place(device: Field, *, per_device: bool) -> None:
             device.wrong(f'null: `nodeName`, `nodeSelector` and `allNodes` can only be set if {_PER_DEVICE}')
         return
     why = f'exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when {_PER_DEVICE}'
-    if not (places := _places(device, 'must not be empty', *_PLACES)):
+    places = _places(device, 'must not be empty', *_PLACES)
+    if not places:
         device.required(why)
     elif len(places) > 1:
         device.holding(f'{{{", ".join(places)}}}').invalid(why)
@@ -106,7 +107,8 @@ def _device_place(device: Field, *, per_device: bool) -> None:
 
 def _device(device: Field) -> None:
     device['name'].matches(names.dns_label)
-    if (count := len(device['attributes']) + len(device['capacity'])) > 32:
+    count = len(device['attributes']) + len(device['capacity'])
+    if count > 32:
         device.holding(count).invalid('the total number of attributes and capacities must not exceed 32')
     for key, attribute in _entries(device['attributes'], 96):
         check_qualified(key)

@@ -38,7 +38,8 @@ def distinct(listed: Sequence[Field], key: str = '', identity: Callable[[Field],
     seen: set[Hashable] = set()
     for item in listed:
         value = identity(item) if identity else item[key].text if key else item.value
-        if (mark := orjson.dumps(value)) in seen:
+        mark = orjson.dumps(value)
+        if mark in seen:
             (item[key] if key and not item.gates.is_open(DECLARATIVE) else item).holding(value).duplicate()
         seen.add(mark)
     return listed
@@ -94,7 +95,8 @@ def check_selectors(selectors: Field) -> None:
         else:
             from kapi.cel.devices import selector_problem  # noqa: PLC0415 — most clusters have no devices
 
-            if problem := selector_problem(expression.text, selector.gates, stored=not selectors.changed):
+            problem = selector_problem(expression.text, selector.gates, stored=not selectors.changed)
+            if problem:
                 (expression.forbidden if problem.kind == 'forbidden' else expression.invalid)(problem.detail)
 
 

@@ -45,7 +45,8 @@ class CSIDriverStrategy(PlainStrategy):
         for request in spec['tokenRequests']:
             check_token_lifetime(request['expirationSeconds'])
         spec['nodeAllocatableUpdatePeriodSeconds'].at_least(10, 'must be greater than or equal to 10 seconds')
-        if (secrets := spec['serviceAccountTokenInSecrets']).given and not spec['tokenRequests']:
+        secrets = spec['serviceAccountTokenInSecrets']
+        if secrets.given and not spec['tokenRequests']:
             secrets.invalid('serviceAccountTokenInSecrets is set but no tokenRequests are specified')
 
     def check_update(self, obj: Field) -> None:

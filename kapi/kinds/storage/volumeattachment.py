@@ -28,7 +28,8 @@ class VolumeAttachmentStrategy(PlainStrategy):
     unowned = STATUS_OWNS_NO_METADATA
 
     def default(self, obj: Obj) -> None:
-        if (inline := get_path(obj, 'spec.source.inlineVolumeSpec')) is not None:
+        inline = get_path(obj, 'spec.source.inlineVolumeSpec')
+        if inline is not None:
             default_storage_source(inline)
 
     def check(self, obj: Field) -> None:

@@ -56,7 +56,8 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
                 raise
         await may_create(ctx)
         fresh = await transform(None)
-        if uid := fresh['metadata'].get('uid'):
+        uid = fresh['metadata'].get('uid')
+        if uid:
             why = f'uid mismatch: the provided object specified uid {uid}, and no existing object was found'
             raise Conflict.of(kind.resource, name, why)
         check_name(fresh, name)
@@ -118,7 +119,8 @@ def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
 def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
     """Raise BadRequest unless all of the configuration fits the schema, because an apply never prunes."""
     some_keys = ctx.server.gates.is_open('applied list items need only some of their keys')
-    if errors := misfits(config, ctx.server.schemas.node(kind.resource), some_keys=some_keys):
+    errors = misfits(config, ctx.server.schemas.node(kind.resource), some_keys=some_keys)
+    if errors:
         r = kind.resource
         meta = config['metadata'] if isinstance(config.get('metadata'), dict) else {}
         who = f'{meta.get("namespace", "")}/{meta.get("name", "")}; {r.group}/{r.version}, Kind={r.kind}'

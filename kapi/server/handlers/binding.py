@@ -57,7 +57,8 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
         (get_condition(pod, 'PodScheduled') or {}).pop('observedGeneration', None)  # upstream replaces the condition
         pod['spec']['nodeName'] = target['name']
         for field in copied:
-            if given := binding['metadata'].get(field):
+            given = binding['metadata'].get(field)
+            if given:
                 pod['metadata'].setdefault(field, {}).update(given)
         set_condition(pod, 'PodScheduled', 'True', now)
         if gates.is_open('ClearingNominatedNodeNameAfterBinding'):

@@ -53,8 +53,10 @@ def port_options(info: RequestInfo) -> Obj:
 def process_options(info: RequestInfo) -> Obj:
     """The options object of an exec or an attach."""
     found: Obj = {k: True for k in ('stdin', 'tty') if flag(info.query, k)} | {'stdout': True, 'stderr': True}
-    if container := text(info.query, 'container'):
+    container = text(info.query, 'container')
+    if container:
         found['container'] = container
-    if command := list(info.query.get('command') or ()):
+    command = list(info.query.get('command') or ())
+    if command:
         found['command'] = command
     return found

@@ -28,7 +28,8 @@ from kcore.meta.objects import Obj
 
 async def read_options(ctx: Context) -> DeleteOptions:
     body = None
-    if data := await read_body(ctx):
+    data = await read_body(ctx)
+    if data:
         media = body_media(ctx.raw.headers.get('Content-Type', ''))
         body = ctx.server.schemas.decode_protobuf(data) if media == PROTOBUF else (await parsed(ctx, data, media))[0]
     knows_unsafe = ctx.server.gates.is_open('AllowUnsafeMalformedObjectDeletion')

@@ -131,7 +131,8 @@ async def _may_see_content(reader: Reader, ref: Ref) -> None:
 async def _history(ctx: Context, path: str) -> Obj:
     reader = _reader(ctx)
     ref = await _object(ctx, reader, path)
-    if objects := flag(ctx.info.query, 'objects'):
+    objects = flag(ctx.info.query, 'objects')
+    if objects:
         await _may_see_content(reader, ref)
     await reader.history.settle()
     return await queries.history(
@@ -217,7 +218,8 @@ async def as_of(ctx: Context, kind: Kind) -> Reply:
     await reader.history.settle()
     entries: list[Entry] = []
     for key, record in sorted((await reader.state([ref], at)).items()):
-        if (value := reader.history.opened(record)) is None:
+        value = reader.history.opened(record)
+        if value is None:
             raise Expired(f'the key that encrypted this version of {kind.resource.qualified} is gone')
         entries.append(Entry(key, value, record.rv))
     ctx.as_of = moment_of(at)

@@ -163,7 +163,8 @@ class Patch:
         rest = new | {k: {} for k in kept}
         meta = new.get('metadata')
         managed = meta.get('managedFields') if type(meta) is dict else None
-        if keeps_managers := managed and managed is old['metadata'].get('managedFields'):
+        keeps_managers = managed and managed is old['metadata'].get('managedFields')
+        if keeps_managers:
             rest['metadata'] = new['metadata'] | {'managedFields': None}
         fine = conform(self.ctx, self.kind, rest, self.validation, strict_error=refused)
         if keeps_managers:

@@ -155,7 +155,8 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
 
 async def _node(ctx: Context, kind: Kind, named: Named) -> Target:
     node = (await ctx.server.registry.get(kind, '', named.name)).obj
-    kubelet = URL(url := url_of(node))
+    url = url_of(node)
+    kubelet = URL(url)
     if named.port in ('', str(kubelet.port)):
         return Target(url, is_kubelet=True)
     if not (named.port.isascii() and named.port.isdecimal() and 0 < int(named.port[:6]) < 65536):
@@ -224,7 +225,8 @@ def _forwarded_headers(raw: web.BaseRequest, path: str) -> CIMultiDict[str]:
 
 
 async def _rewritten(ctx: Context, answer: aiohttp.ClientResponse, links: Links) -> web.StreamResponse:
-    if location := answer.headers.get('Location'):
+    location = answer.headers.get('Location')
+    if location:
         return await pass_back(ctx, answer, {'Location': links.url(location)})
     if answer.content_type != 'text/html' or 'Content-Range' in answer.headers:
         return await pass_back(ctx, answer)
@@ -246,7 +248,8 @@ async def _upgraded(
     raw = ctx.raw.headers
     sent = [(k, v) for k, v in headers.items() if k.lower() != 'sec-websocket-protocol']
     sent += [('Connection', 'Upgrade'), ('Upgrade', raw['Upgrade'])]
-    if protocols := offered(ctx.raw):
+    protocols = offered(ctx.raw)
+    if protocols:
         sent.append(('Sec-WebSocket-Protocol', ', '.join(protocols)))
     address = tunnel.address_of(url, tls or foreign_client(insecure=True))
     try:

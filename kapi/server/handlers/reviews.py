@@ -46,7 +46,8 @@ async def _answer(ctx: Context, review: Obj, user: User) -> Reply:
         status['denied'] = True
     if decision.reason:
         status['reason'] = decision.reason
-    if errors := '; '.join(ignored_selectors(spec_of(review).get('resourceAttributes') or {})):
+    errors = '; '.join(ignored_selectors(spec_of(review).get('resourceAttributes') or {}))
+    if errors:
         status['evaluationError'] = errors
     review['status'] = status
     return Reply(orjson.dumps(review), 201)
@@ -131,7 +132,8 @@ async def review(ctx: Context, kind: Kind) -> Reply:
     body = await read_object(ctx, kind, options)
     metadata.wipe(metadata.place(kind, body, ctx.info.namespace), dry_run=True)
     metadata.drop_repeated_owners(body, ctx.warnings)
-    if errors := list(kind.strategy.validate(body, None)):
+    errors = list(kind.strategy.validate(body, None))
+    if errors:
         raise InvalidObject('', kind.resource.group, '', errors)
     ctx.server.registry.ownership.record(kind, body, None, ctx.write(options))
     return await REVIEWS[kind.resource.group, kind.resource.plural](ctx, body)

@@ -54,7 +54,8 @@ async def list_(ctx: Context, kind: Kind) -> Reply:
 def _history(ctx: Context, kind: Kind) -> Reply:
     """The summed usage of the selected objects over the last minutes. Raises BadRequest."""
     selection = select(_measured(ctx, kind), list_options(ctx.info.query))
-    if unknown := [r.field for r in selection.fields.requirements if r.field not in _HISTORY_FIELDS]:
+    unknown = [r.field for r in selection.fields.requirements if r.field not in _HISTORY_FIELDS]
+    if unknown:
         raise BadRequest(f'the usage history cannot be selected by {unknown[0]}')
 
     def wanted(subject: Subject, labels: Mapping[str, str]) -> bool:
@@ -105,7 +106,8 @@ def _scripted_pods(ctx: Context) -> Iterable[Obj]:
 
 def _nodes_of(ctx: Context, pods: Iterable[Obj]) -> Iterable[Obj]:
     for name in sorted({spec_of(p).get('nodeName') or '' for p in pods} - {''}):
-        if (entry := ctx.server.cache.peek(f'{NODES}{name}')) is not None:
+        entry = ctx.server.cache.peek(f'{NODES}{name}')
+        if entry is not None:
             yield entry.obj
 
 

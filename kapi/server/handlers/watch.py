@@ -262,7 +262,8 @@ class _Stream:
             if taken and self._webhook is not None:
                 taken = await self._convert(self._webhook, taken)
             if faults.active:
-                if (disturbed := await faults.disturb(self.watcher, taken)) is None:
+                disturbed = await faults.disturb(self.watcher, taken)
+                if disturbed is None:
                     return
                 taken = disturbed
             if taken:
@@ -288,7 +289,8 @@ class _Stream:
             chunk = self.view.chunk(deliveries, size)
         except Exception:  # `_follow` meets the error again, and it ends this watch alone
             return False
-        if is_sent := outlet(chunk):
+        is_sent = outlet(chunk)
+        if is_sent:
             self._note_sent(deliveries)
         return is_sent
 

@@ -47,7 +47,8 @@ class Nodes:
 
     async def ask(self, name: str, search: Search) -> tuple[Obj | None, list[str]]:
         """Send a permitted search to one node. Returns its answer, if there is one, and warnings. Raises QueryError."""
-        if (node := self._ctx.server.cache.peek(NODES + name)) is None:
+        node = self._ctx.server.cache.peek(NODES + name)
+        if node is None:
             return None, [f'node {name} was deleted']
         try:
             answer = await self._ctx.server.kubelets.search_logs(node.obj, search)
@@ -112,4 +113,5 @@ def as_streams(entries: Iterable[Entry]) -> list[Obj]:
 
 
 def with_warnings(document: Obj, warnings: Iterable[str]) -> Obj:
-    return {**document, 'warnings': listed} if (listed := sorted(warnings)) else document
+    listed = sorted(warnings)
+    return {**document, 'warnings': listed} if listed else document

@@ -35,14 +35,16 @@ def with_step(search: Search, query: Query) -> Search:
     step = min(TIME_MAX, int(Decimal(given) * SECOND) if _NUMBER.fullmatch(given) else duration(given))
     if not step:
         raise QueryError('step must be longer than 0')
-    if (points := (search.end - search.start) // step) > POINTS_MAX:
+    points = (search.end - search.start) // step
+    if points > POINTS_MAX:
         raise QueryError(f'the query has {points} points for each series, the limit is {POINTS_MAX}: increase the step')
     return replace(search, step=step)
 
 
 def moment(query: Query, name: str, default: int) -> int:
     """A time parameter, given as nanoseconds, as seconds (with a fraction or at most ten digits), or in RFC 3339."""
-    if not (given := text(query, name)):
+    given = text(query, name)
+    if not given:
         return default
     if _NUMBER.fullmatch(given):
         return min(TIME_MAX, int(Decimal(given) * (SECOND if '.' in given or len(given) <= 10 else 1)))

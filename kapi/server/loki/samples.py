@@ -41,7 +41,8 @@ async def samples(nodes: Nodes, metric: Metric, search: Search) -> dict[Key, lis
             values = {key: _text(value) for key, value in evaluate(metric, counts).items()}
         for key, value in values.items():
             found[key].append((round(time / SECOND, 3), value))
-        if (total := total + len(values)) > SAMPLES_MAX:
+        total = total + len(values)
+        if total > SAMPLES_MAX:
             raise QueryError(f'the result has more than {SAMPLES_MAX} samples: increase the step')
         if point % 16 == 0:
             await asyncio.sleep(0)  # other requests go on

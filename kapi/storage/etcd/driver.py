@@ -87,7 +87,8 @@ class EtcdStorage:
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         put = messages.put(self._key(key), value, await self._leases.lease(ttl_s))
-        if (rv := await self._write_if(key, 0, put)) is None:
+        rv = await self._write_if(key, 0, put)
+        if rv is None:
             raise KeyExists(key)
         return Versioned(key, value, rv)
 

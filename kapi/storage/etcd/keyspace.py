@@ -137,7 +137,8 @@ class Keyspace:
             # One revision early: a watch that starts at the compacted revision misses its deletions (etcd issue 19179).
             async with aclosing(self._client.watch(self._head, self._end, after)) as watch:
                 async for changes in watch:
-                    if fresh := [change for change in changes if change.now.revision > after]:
+                    fresh = [change for change in changes if change.now.revision > after]
+                    if fresh:
                         if any(change.now.key == self._state for change in fresh):
                             await self.head()
                         after = fresh[-1].now.revision

@@ -49,7 +49,8 @@ def parse(url: SplitResult) -> Settings:
         raise ValueError('the prefix must not contain /registry, where other clusters keep their objects')
     if compact not in ('auto', 'always', 'never'):
         raise ValueError(f'compact must be auto, always or never, not {compact!r}')
-    if (create := query.get('create', 'true')) not in ('true', 'false'):
+    create = query.get('create', 'true')
+    if create not in ('true', 'false'):
         raise ValueError(f'create must be true or false, not {create!r}')
     if not re.fullmatch(r'\d+(\.\d+)?', deadline) or not float(deadline):
         raise ValueError(f'deadline_s must be a positive number, not {deadline!r}')

@@ -85,7 +85,8 @@ async def clean(c: Ctx, key: str) -> Result | None:
     if left is None:
         return None
     meta = secret['metadata']
-    if (left := c.deadlines.left_s(meta['uid'], parse_time(meta['creationTimestamp']), left)) > 0:
+    left = c.deadlines.left_s(meta['uid'], parse_time(meta['creationTimestamp']), left)
+    if left > 0:
         return Result(left)
     try:
         await c.delete(SECRETS, secret)

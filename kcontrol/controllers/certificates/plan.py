@@ -71,7 +71,8 @@ def check(csr: Obj, request: x509.CertificateSigningRequest) -> None:
     usages = frozenset(csr['spec'].get('usages') or ())
     common, groups = names(request)
     if signer == CLIENT:
-        if odd := sorted(usages - _CLIENT_USAGES[0]):
+        odd = sorted(usages - _CLIENT_USAGES[0])
+        if odd:
             raise NotSignable(f'invalid usage for client certificate: {odd[0]}')
         if 'client auth' not in usages:
             raise NotSignable('missing required usage for client certificate: client auth')

@@ -41,7 +41,8 @@ async def publish(c: Ctx, _key: str) -> Result | None:
     anchors = pem.merged([c.client.config.ca_data.decode(errors='replace')])
     name = KEY + hashlib.sha256(anchors.encode()).hexdigest()[:24]
     spec = {'signerName': SIGNER, 'trustBundle': anchors}
-    if (held := c.get(BUNDLES, name)) is None:
+    held = c.get(BUNDLES, name)
+    if held is None:
         with suppress(AlreadyExists):
             await c.create(BUNDLES, {'metadata': {'name': name}, 'spec': spec})
     elif spec_of(held) != spec:
@@ -55,7 +56,8 @@ async def publish(c: Ctx, _key: str) -> Result | None:
 @controller('podcertificatecleaner', primary=REQUESTS)
 async def clean(c: Ctx, key: str) -> Result | None:
     """Delete a request by its age, whether or not it was answered. The node has read the answer, or asks again."""
-    if (request := c.get(REQUESTS, key)) is None:
+    request = c.get(REQUESTS, key)
+    if request is None:
         return None
     created = parse_time(request['metadata']['creationTimestamp'])
     left_s = c.deadlines.left_s(uid_of(request), created, REQUEST_AGE_S_MAX - (c.now() - created).total_seconds())

@@ -146,7 +146,8 @@ async def clean(c: Ctx, key: str) -> Result | None:
     left = p.expired_in_s(csr, issued(csr), c.now())
     if left is None:
         return None
-    if (left := c.deadlines.left_s(csr['metadata']['uid'], p.last_changed(csr), left)) > 0:
+    left = c.deadlines.left_s(csr['metadata']['uid'], p.last_changed(csr), left)
+    if left > 0:
         return Result(left)
     try:
         await c.delete(CERTIFICATESIGNINGREQUESTS, csr)

@@ -66,9 +66,11 @@ class Authority:
             .not_valid_after(end)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         )
-        if (usage := _key_usage(usages)) is not None:
+        usage = _key_usage(usages)
+        if usage is not None:
             builder = builder.add_extension(usage, critical=True)
-        if (known_as := self._key_id()) is not None:
+        known_as = self._key_id()
+        if known_as is not None:
             builder = builder.add_extension(known_as, critical=False)
         extended = dict.fromkeys(_EXTENDED[u] for u in sorted(usages) if u in _EXTENDED)
         if extended:

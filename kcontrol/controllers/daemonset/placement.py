@@ -44,7 +44,8 @@ def fits(ds: Obj, node: Obj) -> tuple[bool, bool]:
         return False, False
     if not _selected(spec, node):
         return False, False
-    if not (taints := spec_of(node).get('taints')):
+    taints = spec_of(node).get('taints')
+    if not taints:
         return True, True
     tolerated = tolerations(spec)
     effects = {t.get('effect') for t in taints if not any(tolerates(held, t) for held in tolerated)}

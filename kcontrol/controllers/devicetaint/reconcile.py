@@ -163,7 +163,8 @@ async def _evict(c: Ctx, key: str, doomed: Doomed) -> Doomed:
         pod = c.get(PODS, key_of(before))
         if uid not in doomed and pod is not None and uid_of(pod) == uid and _is_there(pod):
             c.event(pod, 'Normal', EVENT, 'Cancelling deletion')
-    if waiting := {uid: fate for uid, fate in doomed.items() if fate[1] > 0}:
+    waiting = {uid: fate for uid, fate in doomed.items() if fate[1] > 0}
+    if waiting:
         planned[key] = waiting
     for pod in (pod for pod, wait_s in doomed.values() if wait_s <= 0):
         c.event(pod, 'Normal', EVENT, 'Marking for deletion')

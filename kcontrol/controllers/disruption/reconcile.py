@@ -88,7 +88,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return Result(RETRY_S)
     if not pods:
         c.event(budget, 'Normal', 'NoPods', 'No matching pods found')
-    if text := unmanaged(budget, pods):
+    text = unmanaged(budget, pods)
+    if text:
         c.event(budget, 'Warning', 'UnmanagedPods', text)
     await c.patch_status(PODDISRUPTIONBUDGETS, budget, status)
     _, wait = granted(budget, pods, c.now())

@@ -63,7 +63,8 @@ def by_ports(service: Obj, pods: Iterable[Obj]) -> dict[tuple[Port, ...], list[O
 def _ports(declared: Iterable[Obj], named: dict[tuple[str, str], int]) -> Iterator[Port]:
     for port in declared:
         target = port.get('targetPort') or port['port']
-        if (number := target if isinstance(target, int) else named.get((target, _protocol(port)))) is not None:
+        number = target if isinstance(target, int) else named.get((target, _protocol(port)))
+        if number is not None:
             yield str(port.get('name') or ''), number, _protocol(port), str(port.get('appProtocol') or '')
 
 

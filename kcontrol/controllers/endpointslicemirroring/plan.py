@@ -57,7 +57,8 @@ def plan(endpoints: Obj | None, service: Obj | None, there: Iterable[Obj]) -> Pl
     spare = sorted(there, key=name_of)
     changed = []
     for piece in slices(endpoints) if endpoints is not None and mirrored(endpoints, service) else ():
-        if held := next((one for one in spare if _same(one, piece)), None):
+        held = next((one for one in spare if _same(one, piece)), None)
+        if held:
             spare.remove(held)
         else:
             changed.append(piece)
@@ -65,7 +66,8 @@ def plan(endpoints: Obj | None, service: Obj | None, there: Iterable[Obj]) -> Pl
     update = []
     for piece in changed:
         family = [one for one in spare if one['addressType'] == piece['addressType']]  # which never changes
-        if held := min(family, key=lambda one: one.get('ports') != piece['ports'], default=None):
+        held = min(family, key=lambda one: one.get('ports') != piece['ports'], default=None)
+        if held:
             spare.remove(held)
             change = change_to(held, piece)
             change['metadata']['annotations'] = {**dict.fromkeys(annotations_of(held)), **annotations_of(piece)}

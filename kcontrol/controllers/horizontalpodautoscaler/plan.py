@@ -150,7 +150,8 @@ def _result(
         del status['currentReplicas']
     if metrics:
         status['currentMetrics'] = metrics
-    if generation := hpa['metadata'].get('generation'):
+    generation = hpa['metadata'].get('generation')
+    if generation:
         status['observedGeneration'] = generation
     if old.get('lastScaleTime'):
         status['lastScaleTime'] = old['lastScaleTime']

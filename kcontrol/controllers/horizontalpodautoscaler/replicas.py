@@ -102,7 +102,8 @@ def requests_of(pod: Obj, resource: str, container: str = '', gates: Gates = DEF
     """What the pod, or one container, asks for. Raises NoMetric when a container asks for nothing."""
     own = not container and get_path(pod, 'spec.resources.requests')
     if own and gates.is_open('autoscalers use the requests of the pod'):
-        if (whole := pod_total(spec_of(pod), 'requests', exactly).get(resource)) is None:
+        whole = pod_total(spec_of(pod), 'requests', exactly).get(resource)
+        if whole is None:
             raise NoMetric(f'missing pod-level request for {resource} in Pod {name_of(pod)}')
         return math.ceil(whole * 1000)
     counted = [c for c in long_running(spec_of(pod)) if container in ('', c.get('name'))]

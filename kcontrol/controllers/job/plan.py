@@ -314,7 +314,8 @@ def _carry_on(
     status.setdefault('startTime', format_time(now))
     wanted = _wanted(job, counted, active)
     deadline = _deadline_left_s({**job, 'status': status}, now)
-    if surplus := _surplus(job, active, wanted):
+    surplus = _surplus(job, active, wanted)
+    if surplus:
         return Plan(status, tuple(counted.release), tuple(surplus), recheck_s=deadline, note=note)
     if job['spec'].get('podReplacementPolicy') == 'Failed':
         active = [*active, *ending]  # a terminating pod keeps its place and its index

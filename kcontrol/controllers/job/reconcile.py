@@ -86,14 +86,16 @@ def _lost(c: Ctx, key: str, job: Obj, pods: Sequence[Obj]) -> list[datetime]:
     """When the Job's deleted pods failed, since its last success. They are remembered, because they leave no trace."""
     memory: dict[str, dict[tuple[str, str], datetime]] = c.state.setdefault('lost', {})
     lost = {(uid_of(job), uid_of(p)): ended_at(p) for p in pods if deleting(p) and tracked(p) and failed(job, p)}
-    if lost := lost | memory.pop(key, {}):
+    lost = lost | memory.pop(key, {})
+    if lost:
         success = last_success(pods)
         memory[key] = {ids: at for ids, at in lost.items() if ids[0] == uid_of(job) and not (success and at <= success)}
     return [*memory.get(key, {}).values()]
 
 
 def _ttl_left_s(c: Ctx, job: Obj) -> float | None:
-    if (left_s := ttl_left_s(job, c.now())) is None:
+    left_s = ttl_left_s(job, c.now())
+    if left_s is None:
         return None
     return c.deadlines.left_s(job['metadata']['uid'], parse_time((finished(job) or {})['lastTransitionTime']), left_s)
 

@@ -74,7 +74,8 @@ class _Book:
 
     def requested(self, service: Obj) -> list[str]:
         """The addresses that the Service must have; empty if any will do."""
-        if address := _demanded(service):
+        address = _demanded(service)
+        if address:
             return [address]
         return [*self._settings.pool] if self._settings.whole else []
 
@@ -117,13 +118,16 @@ class _Book:
                 why = self._refusal(service, [address]) if address == wished else 'a Service gets one address'
             if why:
                 yield f'The address {address[:50]} of {annotation} is ignored: {why}'
-        if keys := annotated.without_effect(service):
+        keys = annotated.without_effect(service)
+        if keys:
             yield f'These annotations are for other load balancers, and are ignored: {", ".join(keys[:WISHES_NAMED])}'
-        if ports := [f'{number}/SCTP' for (number, protocol), _ in self._ports(service) if protocol == 'SCTP']:
+        ports = [f'{number}/SCTP' for (number, protocol), _ in self._ports(service) if protocol == 'SCTP']
+        if ports:
             yield f'Only TCP and UDP are forwarded, not {", ".join(ports)}'
 
     def allocate(self, service: Obj) -> Assignment:
-        if addresses := self.requested(service):
+        addresses = self.requested(service)
+        if addresses:
             why = self._refusal(service, addresses)
             return Assignment((), why) if why else self._take(service, addresses)
         if self._settings.whole:
@@ -133,7 +137,8 @@ class _Book:
         shared = (a for a in pool if a != self._reserved)
         is_ingress = annotations_of(service).get(INGRESS_ANNOTATION) == 'true'
         for address in pool if is_ingress else chain(self._unused, shared):
-            if not (why := self._refusal(service, [address])):
+            why = self._refusal(service, [address])
+            if not why:
                 return self._take(service, [address])
         return Assignment((), f'no address of {pool} is free: {why}')
 
@@ -144,7 +149,8 @@ class _Book:
             for port in chain(*self._ports(service)):
                 if f'{address}:{port[0]}' in self._settings.reserved:
                     return f'a component of the cluster uses {address}:{port[0]}'
-                if (owner := self._owners.get(address, {}).get(port)) and owner != key_of(service):
+                owner = self._owners.get(address, {}).get(port)
+                if owner and owner != key_of(service):
                     return f'Service {owner} uses {address}:{port[0]}/{port[1]}'
         return ''
 
@@ -162,7 +168,8 @@ class _Book:
             self._owners.setdefault(address, {}).update(dict.fromkeys(chain(*ports), key_of(service)))
         message = f'Assigned {", ".join(addresses)}'
         more = {}
-        if moved := dict.fromkeys(f'port {a[0]} at {addresses[0]}:{b[0]}' for a, b in ports if a != b):
+        moved = dict.fromkeys(f'port {a[0]} at {addresses[0]}:{b[0]}' for a, b in ports if a != b)
+        if moved:
             more = {'ports': [{'port': number, 'protocol': protocol} for _, (number, protocol) in ports]}
             message += (
                 f'. Without root the machine reaches {", ".join(moved)}. To use the ports themselves, run '

@@ -106,7 +106,8 @@ def _settings(c: Ctx) -> Settings:
     loopback = Pool(c.config.load_balancer_cidr)
     c.pace(KEY, len(nodes))
     data = get_path(c.get(CONFIGMAPS, SETTINGS) or {}, 'data') or {}
-    if unknown := data.keys() - {'addresses'}:
+    unknown = data.keys() - {'addresses'}
+    if unknown:
         raise ValueError(f'its only key is "addresses", not "{min(unknown)}"')
     text = data.get('addresses', '').strip(', \n')
     lowest = max(map(_lowest_port, nodes), default=0)

@@ -25,7 +25,8 @@ _ERROR = 'ModifyVolumeError'
 
 async def check_class(c: Ctx, claim: Obj) -> None:
     """Raise Refusal unless a new local volume can have the claim's class."""
-    if name := spec_of(claim).get(ATTRIBUTES):
+    name = spec_of(claim).get(ATTRIBUTES)
+    if name:
         try:
             why = _mismatch(await c.client.get(VOLUMEATTRIBUTESCLASSES, name))
         except NotFound as e:

@@ -54,7 +54,8 @@ def check_room(c: Ctx, store: str, name: str, size: int) -> None:
 def choose_node(c: Ctx, name: str, size: int, storage: Obj, *, selected: str, store: str) -> Obj:
     """The selected node, or else the ready one with the fewest volumes. store: the only one that will do, if any."""
     if selected:
-        nodes = [node] if (node := c.get(NODES, selected)) else []
+        node = c.get(NODES, selected)
+        nodes = [node] if node else []
     else:
         counts = usage(c).on_node
         nodes = [n for n in c.list(NODES) if condition_is(n, 'Ready') and allows(storage, labels_of(n))]
@@ -63,7 +64,8 @@ def choose_node(c: Ctx, name: str, size: int, storage: Obj, *, selected: str, st
     refusal = Refusal(f'node {selected} does not have {what}' if selected else f'no ready node has {what}')
     best = {store_of_node(n): n for n in reversed(nodes)}
     for node in nodes:
-        if (found := store_of_node(node)) and store in ('', found) and best[found] is node:
+        found = store_of_node(node)
+        if found and store in ('', found) and best[found] is node:
             try:
                 check_room(c, found, name, size)
                 return node

@@ -199,7 +199,8 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
     doomed = volume['spec'].get('persistentVolumeReclaimPolicy') == 'Delete'
     if deleting(volume) and claim is None and phase != 'Bound':
         if doomed and local and not await discard(c, local):
-            if error := status_of(local).get('error'):
+            error = status_of(local).get('error')
+            if error:
                 c.event(volume, 'Warning', 'VolumeFailedDelete', error)
             return RETRY
         await set_finalizer(c, PERSISTENTVOLUMES, volume, FINALIZER, present=False)
@@ -220,7 +221,8 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
 def _report_condition(c: Ctx, claim: Obj, local: Obj) -> None:
     status = status_of(local)
     size = local['spec']['size']
-    if error := status.get('error'):
+    error = status.get('error')
+    if error:
         c.event(claim, 'Warning', 'VolumeConditionAbnormal', f'node {local["spec"]["nodeName"]}: {error}')
     elif status.get('used', 0) > size:
         text = f'the volume holds {shown(status["used"])}, more than its capacity of {shown(size)}'

@@ -76,7 +76,8 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
 
 async def _note_use(c: Ctx, volume: Obj, known: set[str]) -> None:
     nodes = (pod['spec'].get('nodeName', '') for pod in c.indexed(PODS, by_used_claim, claim_key(volume)))
-    if more := {store_of_node(c.get(NODES, node) or {}) for node in nodes} - known - {''}:
+    more = {store_of_node(c.get(NODES, node) or {}) for node in nodes} - known - {''}
+    if more:
         await c.patch(
             PERSISTENTVOLUMES, volume, {'metadata': {'annotations': {USED_IN: ' '.join(sorted(known | more))}}}
         )

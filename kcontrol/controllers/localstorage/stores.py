@@ -153,7 +153,8 @@ async def publish(c: Ctx, store: str) -> Result | None:
     classes = [name_of(s) for s in c.list(STORAGECLASSES) if s.get('provisioner') == DRIVER]
     for storage in classes if nodes_of(c, store) else ():
         name = 'local-' + hashlib.sha256(f'{store}/{storage}'.encode()).hexdigest()[:16]
-        if (known := held.pop(name, None)) is None:
+        known = held.pop(name, None)
+        if known is None:
             wanted = {
                 'metadata': {'name': name, 'namespace': NAMESPACE, 'labels': {STORE: store}},
                 'storageClassName': storage,

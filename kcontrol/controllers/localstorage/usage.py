@@ -24,7 +24,8 @@ class Usage:
             if local is not None:
                 _add(self.in_store, local['spec']['store'], step)
                 _add(self.on_node, local['spec']['nodeName'], step)
-        self._count(name := name_of(new or old or {}), -1)
+        name = name_of(new or old or {})
+        self._count(name, -1)
         if new is None:
             del self._shown[name]
         else:

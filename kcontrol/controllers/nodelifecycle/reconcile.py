@@ -244,7 +244,8 @@ async def _judge(c: Ctx, monitor: Monitor, node: Obj, now: float) -> None:
         await _mark_pods(c, node)
     monitor.ready[uid] = ready
     eviction = eviction_of(node, monitor.all_down, monitor.limiter, monitor.rates, now)
-    if labels := missing_beta_labels(node):
+    labels = missing_beta_labels(node)
+    if labels:
         node = await c.patch(NODES, node, {'metadata': {'labels': labels}})
     taints = wanted_taints(node, eviction, c.now())
     if taints is not None:

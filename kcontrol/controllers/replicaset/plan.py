@@ -93,7 +93,8 @@ def _compare(a: _Victim, b: _Victim, now: datetime) -> int:
     """Compare two pods for deletion; negative when `a` should go first."""
     if a.rank != b.rank:
         return -1 if a.rank < b.rank else 1
-    if order := _younger(a.ready_since, b.ready_since, a.pod, b.pod, now):
+    order = _younger(a.ready_since, b.ready_since, a.pod, b.pod, now)
+    if order:
         return order
     if a.restarts != b.restarts:
         return -1 if a.restarts > b.restarts else 1
@@ -179,7 +180,8 @@ def available_in_s(pod: Obj, min_ready_s: int, now: datetime) -> float | None:
         return None
     if min_ready_s == 0:
         return 0.0
-    if (since := _ready_since(pod)) is None:
+    since = _ready_since(pod)
+    if since is None:
         return None
     return max(0.0, min_ready_s - (now - since).total_seconds())
 

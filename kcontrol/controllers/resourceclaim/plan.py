@@ -51,7 +51,8 @@ def from_template(pod: Obj, entry: Obj, template: Obj, *, blocks_deletion: bool)
 
 def _prefix(pod: str, entry: str) -> str:
     """The start of a generated claim's name. If it is too long, both parts are cut in proportion."""
-    size = len(whole := f'{pod}-{entry}-')
+    whole = f'{pod}-{entry}-'
+    size = len(whole)
     if size <= PREFIX_CHARS_MAX:
         return whole
     pod, entry = (part[: max(1, len(part) * PREFIX_CHARS_MAX // size)] for part in (pod, entry))

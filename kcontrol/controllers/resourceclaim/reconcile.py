@@ -109,7 +109,8 @@ async def _generate(c: Ctx, pod: Obj, entry: Obj) -> Obj | None:
         c.event(pod, 'Warning', 'FailedResourceClaimCreation', f'PodResourceClaim {entry["name"]}: {why}')
 
     name = entry['resourceClaimTemplateName']
-    if (template := c.get(RESOURCECLAIMTEMPLATES, f'{namespace_of(pod)}/{name}')) is None:
+    template = c.get(RESOURCECLAIMTEMPLATES, f'{namespace_of(pod)}/{name}')
+    if template is None:
         complain(f'resource claim template "{name}": resourceclaimtemplate.resource.k8s.io "{name}" not found')
         return None
     blocks = c.gates.is_open('generated claims block the deletion of their pod')

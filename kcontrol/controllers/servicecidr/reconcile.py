@@ -43,7 +43,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if not deleting(found):
         if FINALIZER not in held:
             found = await c.patch(SERVICECIDRS, found, {'metadata': {'finalizers': [*held, FINALIZER]}})
-        if why := why_unusable(found, c.config.cluster_cidr):
+        why = why_unusable(found, c.config.cluster_cidr)
+        if why:
             await _set_ready(c, found, 'False', 'Reserved', why)
         else:
             await _set_ready(c, found, 'True', '', 'Kubernetes Service CIDR is ready')

@@ -118,7 +118,8 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
     create = _verb(c, 'create')
     pod = f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
     for claim in claims_for(owner, ordinal):
-        if (held := c.get(PERSISTENTVOLUMECLAIMS, key_of(claim))) is not None:
+        held = c.get(PERSISTENTVOLUMECLAIMS, key_of(claim))
+        if held is not None:
             if is_doomed(owner, held):
                 return False
             if deleting(held):
@@ -126,7 +127,8 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
                 c.event(owner, 'Warning', 'FailedCreate', text)
                 return False
             continue
-        if owners := claim_owners(owner, claim, None, condemned=False):
+        owners = claim_owners(owner, claim, None, condemned=False)
+        if owners:
             claim['metadata']['ownerReferences'] = owners
         try:
             await c.client.create(PERSISTENTVOLUMECLAIMS, claim)

@@ -52,7 +52,8 @@ def _place(migration: Obj) -> tuple[bool, str, str]:
 def with_condition(obj: Obj, said: Said, now: datetime) -> Obj:
     """The object's whole status with this condition."""
     new: Obj = {**said._asdict(), 'lastTransitionTime': format_time(now)}
-    if generation := obj['metadata'].get('generation'):
+    generation = obj['metadata'].get('generation')
+    if generation:
         new['observedGeneration'] = generation
     conditions = {held['type']: held for held in status_of(obj).get('conditions') or ()}
     return {**status_of(obj), 'conditions': [*(conditions | {said.type: new}).values()]}

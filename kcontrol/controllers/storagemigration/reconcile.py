@@ -67,12 +67,14 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if migration is None or _turn(c, migration) is not migration:
         return None
     if not condition_is(migration, RUNNING):
-        if crd := await _crd_of(c, migration):
+        crd = await _crd_of(c, migration)
+        if crd:
             said = Said(MIGRATING, 'True', 'MigrationRunning', f'Migration {key} is running')
             await c.patch_status(CRDS, crd, with_condition(crd, said, c.now()))
         await _say(c, migration, Said(RUNNING, 'True', 'MigrationRunning', 'The migration is running'))
     elif has_ended(migration):
-        if crd := await _crd_of(c, migration):
+        crd = await _crd_of(c, migration)
+        if crd:
             await c.patch_status(CRDS, crd, crd_afterwards(crd, migration, c.now()))
         await _say(c, migration, Said(RUNNING, 'False', 'MigrationCompleted', 'Migration completed'))
     else:
@@ -126,7 +128,8 @@ async def _list(c: Ctx, migration: Obj) -> Result:
 async def _resource_of(c: Ctx, migration: Obj) -> Resource | None:
     """The migrated resource; None while it is not served. Raises Impossible."""
     for served in (await discover(c.client)).served:
-        if (r := served.resource).qualified == resource_name(migration):
+        r = served.resource
+        if r.qualified == resource_name(migration):
             if served.verbs.issuperset(VERBS):
                 return r
             named = f'{r.group}/{r.version}, Resource={r.plural}'

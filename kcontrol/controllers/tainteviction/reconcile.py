@@ -46,7 +46,8 @@ def _wait_s(c: Ctx, pod: Obj) -> float | None:
 def pod_that_may_go(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """A pod that came to a tainted node, changed what it tolerates, or ended. `pods_of_node` follows the taints."""
     pod = new or old or {}
-    node = c.get(NODES, name) if (name := pod['spec'].get('nodeName')) else None
+    name = pod['spec'].get('nodeName')
+    node = c.get(NODES, name) if name else None
     if not (node and no_execute(node)) and key_of(pod) not in c.state.get('planned', ()):
         return ()
     return () if old is not None and new is not None and _fate(old) == _fate(new) else (key_of(pod),)

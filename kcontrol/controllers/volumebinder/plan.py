@@ -92,7 +92,8 @@ def plan_claim(
     if volume is None:
         return ClaimPlan('Pending')
     if get_path(volume, 'spec.claimRef') is None:
-        if not (why := mismatch(volume, claim)):
+        why = mismatch(volume, claim)
+        if not why:
             return ClaimPlan('Bound', volume)
         text = f'Cannot bind to requested volume "{name}": {why}'
         return ClaimPlan('Pending', note=('Warning', 'VolumeMismatch', text))

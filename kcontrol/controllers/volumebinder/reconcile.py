@@ -32,7 +32,8 @@ BYPASSED = 'The pod sets nodeName itself. Kubernetes leaves this claim pending; 
 
 def claims_for_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """The claim that a volume is reserved for; all pending claims if it is not reserved."""
-    if key := claim_key(new or old or {}):
+    key = claim_key(new or old or {})
+    if key:
         return (key,)
     return map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _unbound, ''))
 
@@ -113,7 +114,8 @@ def _bypasses_scheduler(claim: Obj, storage: Obj | None, volume: Obj) -> bool:
 
 def _candidates(c: Ctx, claim: Obj, node: Obj | None) -> list[Obj | None]:
     """The volume that the claim names. Or else those reserved for it, the best free one, and the best for the node."""
-    if name := get_path(claim, 'spec.volumeName'):
+    name = get_path(claim, 'spec.volumeName')
+    if name:
         return [c.get(PERSISTENTVOLUMES, name)]
     free = derived(c, PERSISTENTVOLUMES, FreeVolumes).search(claim)
     nearby = free.best(name_of(node), labels_of(node)) if node is not None else None
@@ -146,7 +148,8 @@ async def _bind(c: Ctx, claim: Obj, volume: Obj) -> Obj:
 
     Raises Conflict if either has changed.
     """
-    if (change := reservation(volume, claim)) is not None:
+    change = reservation(volume, claim)
+    if change is not None:
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
     await c.patch_status(PERSISTENTVOLUMES, volume, {**status_of(volume), 'phase': 'Bound'})
     notes = annotations_of(claim)

@@ -143,7 +143,8 @@ def classes_left(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     watches=[Watching(PERSISTENTVOLUMECLAIMS, classes_left), Watching(PERSISTENTVOLUMES, classes_left)],
 )
 async def protect_classes(c: Ctx, name: str) -> Result | None:
-    if (found := c.get(VOLUMEATTRIBUTESCLASSES, name)) is not None:
+    found = c.get(VOLUMEATTRIBUTESCLASSES, name)
+    if found is not None:
         used = any(c.indexed(r, attributes_classes, name) for r in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES))
         await _keep(c, VOLUMEATTRIBUTESCLASSES, found, CLASS_FINALIZER, used=used)
     return None

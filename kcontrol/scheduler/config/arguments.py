@@ -113,7 +113,8 @@ class Strategy(Section):
 
     def scorer(self) -> allocation.LoadScorer:
         weights = _weights(self.resources)
-        if ratio := self.requested_to_capacity_ratio:
+        ratio = self.requested_to_capacity_ratio
+        if ratio:
             return allocation.capacity_ratio(weights, [(point.utilization, point.score) for point in ratio.shape])
         return (
             allocation.most_allocated(weights) if self.type == 'MostAllocated' else allocation.least_allocated(weights)

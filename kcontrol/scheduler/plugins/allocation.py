@@ -32,7 +32,8 @@ def least_allocated(weights: Weights = CPU_AND_MEMORY) -> LoadScorer:
         scores = []
         for load in loads:
             used_cpu, all_cpu, used_memory, all_memory = load.scored
-            if (c := all_cpu - used_cpu - cpu) > 0.0 and (m := all_memory - used_memory - memory) > 0.0:
+            c = all_cpu - used_cpu - cpu
+            if c > 0.0 and (m := all_memory - used_memory - memory) > 0.0:
                 scores.append((floor(c * 100.0 / all_cpu) + floor(m * 100.0 / all_memory)) >> 1)
             else:
                 scores.append(general(pod, load))
@@ -96,7 +97,8 @@ def balanced(resources: Sequence[str] = (CPU, MEMORY)) -> Plugin:
         scores = []
         for load in loads:
             used_cpu, all_cpu, used_memory, all_memory = load.requested
-            if (c := used_cpu + cpu) < all_cpu and (m := used_memory + memory) < all_memory:
+            c = used_cpu + cpu
+            if c < all_cpu and (m := used_memory + memory) < all_memory:
                 after = floor((1.0 - abs(c / all_cpu - m / all_memory) * 0.5) * 100.0)
                 scores.append((150 - load.evenness + after) >> 1)
             else:

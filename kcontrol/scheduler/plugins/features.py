@@ -12,7 +12,8 @@ REJECTED = Rejection(("node(s) didn't match Pod's required features",), helpless
 
 
 def check_features(pod: PodInfo, cache: Cache) -> Filter | None:
-    if not (wanted := needed(pod.obj, cache.gates)):
+    wanted = needed(pod.obj, cache.gates)
+    if not wanted:
         return None
     return Filter({REJECTED: sum(nodes for features, nodes in cache.table.features.items() if not wanted <= features)})
 

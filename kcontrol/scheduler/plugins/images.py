@@ -27,7 +27,8 @@ def prefer_present(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
     sums = {0: nodes}
     for image in images:
         name = image if image.rfind(':') > image.rfind('/') else f'{image}:latest'
-        if having := table.images.having(name):
+        having = table.images.having(name)
+        if having:
             share = having.bit_count() / len(table.by_slot)
             sums = refine(sums, table.images.by_value(name), partial(_add_share, share))
     if len(sums) == 1:

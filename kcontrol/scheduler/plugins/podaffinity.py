@@ -38,7 +38,8 @@ class _Presence:
 
     def near(self, node: NodeInfo) -> bool:
         """Whether a counted pod is in the node's domain. `node` may have other pods than the cache knows."""
-        if (value := node.labels.get(self.key)) is None:
+        value = node.labels.get(self.key)
+        if value is None:
             return False
         next_door = self._domains.counts.get(value, 0) > self._tally.per_node.get(node.name, 0)
         return next_door or any(map(self._counts, node.pods.values()))
@@ -136,7 +137,8 @@ def plugin(hard_weight: int = 1, *, needs_own_preference: bool = False) -> Plugi
             wishes += cache.tallies.selecting(pod)
         sums = {0: nodes}
         for term, tally in wishes:
-            if weight := -term.weight if term.repels else term.weight or hard_weight:
+            weight = -term.weight if term.repels else term.weight or hard_weight
+            if weight:
                 counts = tally.by_domain(term.topology_key, cache.table.all).column.groups(nodes)
                 sums = refine(sums, {count * weight: group for count, group in counts.items()}, add)
         if len(sums) == 1:

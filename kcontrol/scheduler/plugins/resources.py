@@ -34,7 +34,8 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
         final = cache.gates.is_open('preemption skips nodes that are too small')
         groups = {_FITS: table.all}
         for name, amount in requests.items():
-            if short := table.free.below(name, amount, table.all):
+            short = table.free.below(name, amount, table.all)
+            if short:
                 if name in backed:
                     short ^= table.allocatable.below(name, 1, short)
                 small = table.allocatable.below(name, amount, short) if final else 0
@@ -46,7 +47,8 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
         """Whether the node has room for the pod now or after a preemption. A nominated pod has had its preemption."""
         requests = wanted(pod)
         backed = cache.devices.backed(pod) if pod.wants_devices else ()
-        if (shortage := _shortage(requests, backed, True, node)) is None:
+        shortage = _shortage(requests, backed, True, node)
+        if shortage is None:
             return True
         large_enough = not shortage.helpless and PODS in node.allocatable
         return large_enough and not pod.nominated and bool(cache.table.with_pods_below(pod.priority) >> node.slot & 1)

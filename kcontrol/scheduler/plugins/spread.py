@@ -51,7 +51,8 @@ def plugin(defaults: Sequence[Spread] = SYSTEM_DEFAULTS) -> Plugin:
         return _filter(hard, pod, cache) if hard else None
 
     def prefer(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
-        if not (soft := rules(pod, cache, hard=False)):
+        soft = rules(pod, cache, hard=False)
+        if not soft:
             return None
         lenient = defaults is SYSTEM_DEFAULTS and not pod.spread  # many clusters have no zones
         labelled = cache.table.all if lenient else _labelled(soft, cache.table)
@@ -153,7 +154,8 @@ def _scores(rules: Sequence[Spread], pod: PodInfo, cache: Cache, nodes: NodeSet,
     sums = {0.0: nodes}
     for rule in rules:
         key = rule.topology_key
-        if not (having := nodes & table.labels.having(key)):
+        having = nodes & table.labels.having(key)
+        if not having:
             continue
         if key == HOSTNAME:
             size = nodes.bit_count()

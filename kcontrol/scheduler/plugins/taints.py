@@ -44,7 +44,8 @@ def check_taints(pod: PodInfo, cache: Cache) -> Filter | None:
 
 def prefer_untainted(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
     """Score highest the nodes with the fewest PreferNoSchedule taints that the pod does not tolerate."""
-    if not (tainted := cache.table.taints):
+    tainted = cache.table.taints
+    if not tainted:
         return None
     bad = regroup(tainted, lambda taints: sum(t.effect == SOFT and not tolerated(t, pod.tolerations) for t in taints))
     counts = refine({0: nodes}, bad, add)

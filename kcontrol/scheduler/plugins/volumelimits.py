@@ -46,7 +46,8 @@ def check_limits(pod: PodInfo, cache: Cache) -> Filter | None:
 
 
 def _of_volume(volume: Obj) -> Iterator[Handle]:
-    if csi := get_path(volume, 'spec.csi'):
+    csi = get_path(volume, 'spec.csi')
+    if csi:
         yield csi['driver'], csi['volumeHandle']
 
 
@@ -57,7 +58,8 @@ def _attached(node: NodeInfo, known: Volumes) -> Iterator[Handle]:
 
 def _of_pods(pods: Iterable[PodInfo], known: Volumes) -> Iterator[Handle]:
     for claim in (claim for pod in pods for claim in known.claims_of(pod)):
-        if volume := known.volume_of(claim):
+        volume = known.volume_of(claim)
+        if volume:
             yield from _of_volume(volume)
         elif storage := known.classes.get(class_of(claim)):
             yield storage['provisioner'], f'claim {key_of(claim)}'

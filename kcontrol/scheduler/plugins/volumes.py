@@ -19,7 +19,8 @@ MOST_FREE = ((0, 10), (100, 0))
 def check_volumes(pod: PodInfo, cache: Cache) -> Filter | str | None:
     if not pod.claims:
         return None
-    if obstacle := cache.volumes.obstacle(pod):
+    obstacle = cache.volumes.obstacle(pod)
+    if obstacle:
         return obstacle
     needs = cache.volumes.needs(pod)
 

@@ -89,7 +89,8 @@ def _no_duration(_: int) -> Duration:
 
 def _zone(name: str) -> tzinfo:
     try:
-        if (offset := _OFFSET.fullmatch(name)) is None:
+        offset = _OFFSET.fullmatch(name)
+        if offset is None:
             return ZoneInfo(name) if name else UTC
         east = timedelta(hours=int(offset[2]), minutes=int(offset[3]))
         return timezone(-east if offset[1] == '-' else east)

@@ -47,7 +47,8 @@ def two_way_merge_patch(old: Mapping[str, Any], new: Mapping[str, Any]) -> Obj:
         if value is None or equal(value, before):
             continue
         if isinstance(value, dict) and isinstance(before, dict):
-            if inner := two_way_merge_patch(before, value):
+            inner = two_way_merge_patch(before, value)
+            if inner:
                 patch[key] = inner
         else:
             patch[key] = value

@@ -35,7 +35,8 @@ def strategic_merge_patch(obj: Obj, patch: Obj, schema: Node) -> Obj:
 def _merge_map(original: Obj, patch: Obj, schema: Node) -> Obj:
     merged = dict(original)
     done: Collection[str] = ()
-    if directed := '$' in ''.join(patch):
+    directed = '$' in ''.join(patch)
+    if directed:
         if _PATCH in patch:
             if patch[_PATCH] not in ('replace', 'delete'):
                 raise BadPatch(f'unknown patch type: {patch[_PATCH]}'[:SHOWN_CHARS_MAX])
@@ -175,7 +176,8 @@ def _merge_list(original: list[Any], patch: list[Any], schema: Node) -> list[Any
 def _check_repeats(items: list[Any], key: str) -> None:
     if len(items) > REPEATS_MAX:
         counts = Counter(_hashable(item, key) for item in items if isinstance(item, dict) and _has_objects(item))
-        if (most := max(counts.values(), default=0)) > REPEATS_MAX:
+        most = max(counts.values(), default=0)
+        if most > REPEATS_MAX:
             raise BadPatch(f'a list of the patch has {most} items with the same {key}, the limit is {REPEATS_MAX}')
 
 

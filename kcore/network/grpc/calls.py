@@ -259,7 +259,8 @@ class Call(ABC):
     def _admit(self, path: bytes) -> None:
         client = self._client
         if b'grpc-timeout' in self.metadata:
-            if not (found := _TIMEOUT(self.metadata[b'grpc-timeout'])):
+            found = _TIMEOUT(self.metadata[b'grpc-timeout'])
+            if not found:
                 raise GrpcError(Code.INTERNAL, 'malformed grpc-timeout')
             late = GrpcError(Code.DEADLINE_EXCEEDED, 'context deadline exceeded')
             self.when_closed(client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self.end, late).cancel)

@@ -189,7 +189,8 @@ class Channel(Connection):
             raise ConnectionError(self.failure)
 
     def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
-        if (stream := self._receiving(number)) and end:
+        stream = self._receiving(number)
+        if stream and end:
             stream.receive_end(found)
             stream.reset(frames.Code.CANCEL)  # if we were still sending
 

@@ -136,7 +136,8 @@ class GrpcCall(Call):
             raise GrpcError(Code.INTERNAL, 'grpc: the method takes one request, but the client has sent more')
 
     def _only(self) -> bytes:
-        if (message := self._take()) is None:
+        message = self._take()
+        if message is None:
             raise GrpcError(Code.INTERNAL, 'unexpected EOF')
         return message
 

@@ -76,7 +76,8 @@ class Decoder:
                 index, at = _integer(block, at, 6 if first & 0x40 else 4)
                 name, at = (table[index - 1][0], at) if index else _string(block, at)
                 value, at = _string(block, at)
-                found.append(field := (name, value))
+                field = (name, value)
+                found.append(field)
                 if first & 0x40:
                     table.insert(_FIRST_DYNAMIC, field)
                     self._size += _size(field)
@@ -96,7 +97,8 @@ def _size(field: Field) -> int:
 def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
     """The integer that begins in the last `bits` of the byte at `at`, and where it ends."""
     full = (1 << bits) - 1
-    if (value := block[at] & full) < full:
+    value = block[at] & full
+    if value < full:
         return value, at + 1
     value, used = decode_integer(block[at : at + 8], bits)
     return value, at + used

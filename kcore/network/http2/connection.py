@@ -127,7 +127,8 @@ class Connection(asyncio.Protocol, ABC):
             size = first >> 8
             if size > frames.FRAME_BYTES_MAX:
                 raise Violation('a frame is too large', Code.FRAME_SIZE_ERROR)
-            if (end := at + HEAD.size + size) > len(data):
+            end = at + HEAD.size + size
+            if end > len(data):
                 return at
             self._is_backlogged = self._output.backlog > HELD_BYTES_MAX
             if self._is_backlogged or (kind == frames.HEADERS and not (self._has_turn or self.may_read())):
@@ -225,7 +226,8 @@ class Connection(asyncio.Protocol, ABC):
         if self._unacknowledged >= CONNECTION_WINDOW // 2:
             self._output.add(frame(frames.WINDOW_UPDATE, 0, 0, self._unacknowledged.to_bytes(4)))
             self._unacknowledged = 0
-        if stream := self._receiving(number):
+        stream = self._receiving(number)
+        if stream:
             stream.receive(data, len(payload))
             if flags & END_STREAM:
                 stream.receive_end()
@@ -252,7 +254,8 @@ class Connection(asyncio.Protocol, ABC):
         output = self._output
         self._has_settings = True
         output.frame_bytes_max = min(values.get(frames.MAX_FRAME_SIZE, output.frame_bytes_max), DATA_BYTES_MAX)
-        if change := values.get(frames.INITIAL_WINDOW_SIZE, output.first_window) - output.first_window:
+        change = values.get(frames.INITIAL_WINDOW_SIZE, output.first_window) - output.first_window
+        if change:
             output.first_window += change
             try:
                 for stream in self.streams.values():

@@ -195,7 +195,8 @@ def one_line_errors(command: Callable[..., None]) -> Callable[..., None]:
         try:
             command(*args, **kwargs)
         except Exception as e:
-            if not (text := _sentence(causes(e)[0])):
+            text = _sentence(causes(e)[0])
+            if not text:
                 raise
             print(f'kubeling: {text}{click.get_current_context().meta.get(_ADVICE, "")}', file=sys.stderr)
             raise SystemExit(getattr(causes(e)[0], 'exit_code', 1)) from None
@@ -220,7 +221,8 @@ def _sentence(e: BaseException) -> str:
 
 def require_outside() -> None:
     """Raise ClusterError inside `kctl shell`, where the machine's own network is out of reach."""
-    if context := os.environ.get(SHELL_VARIABLE):
+    context = os.environ.get(SHELL_VARIABLE)
+    if context:
         raise ClusterError(f'this command does not work inside the network of {context}; leave `kctl shell` first.')
 
 

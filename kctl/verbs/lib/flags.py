@@ -41,14 +41,16 @@ def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = Fal
     words: list[str] = []
     rest = deque(args)
     while rest and not (until_word and words):
-        if (arg := rest.popleft()) == '--':
+        arg = rest.popleft()
+        if arg == '--':
             ctx.meta[BEFORE_DASHES] = len(words)
             break
         if not arg.startswith('-') or arg == '-':
             words.append(arg)
             continue
         name = arg.partition('=')[0] if arg.startswith('--') else arg[:2]
-        if (option := options.get(name)) is None:
+        option = options.get(name)
+        if option is None:
             text = f'flag: {name}' if arg.startswith('--') else f"shorthand flag: '{name[1]}' in {arg}"
             raise click.UsageError(f'unknown {text}', ctx)
         value = _value(ctx, option, name, arg[len(name) :], rest)

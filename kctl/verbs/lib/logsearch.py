@@ -131,7 +131,8 @@ class LogSearch:
                 query, before + 2, direction='backward', start=str(start), end=max(start, match.time + 1)
             )
             later = self._range(query, after, direction='forward', start=match.time + 1) if after else []
-            if lines := [line for line in (*earlier[-before - 1 :], *later) if line.time >= start]:
+            lines = [line for line in (*earlier[-before - 1 :], *later) if line.time >= start]
+            if lines:
                 gap = previous and (query != previous or len(earlier) > before + 1)
                 yield [None, *lines] if gap else [*lines]
                 printed[query] = lines[-1].time

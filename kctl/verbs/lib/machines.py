@@ -92,9 +92,11 @@ def require_usable(layout: Layout, env: Env) -> None:
     with imports.quickly():
         from kubeling.cluster.machines import retirement  # noqa: PLC0415
 
-    if why := retirement.reason(layout, env):
+    why = retirement.reason(layout, env)
+    if why:
         raise ClusterError(f'{why}.')
-    if (owner := layout.data.stat().st_uid) != os.geteuid():
+    owner = layout.data.stat().st_uid
+    if owner != os.geteuid():
         raise ClusterError(f'{layout.data} belongs to user {owner}; run this command as that user.')
 
 

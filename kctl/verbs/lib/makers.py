@@ -47,7 +47,8 @@ def form_of(args: Sequence[str]) -> tuple[Form, str, Sequence[str]]:
     else:
         form = found
     command = len(args) - click.get_current_context().meta.get(flags.BEFORE_DASHES, len(args))
-    if (count := len(rest) - command * form.takes_command) != 1:
+    count = len(rest) - command * form.takes_command
+    if count != 1:
         raise CommandError(f'exactly one NAME is required, got {count}')
     if not rest[0]:
         raise CommandError('name must be specified')

@@ -26,6 +26,7 @@ def passphrase(file: Path | None, env: Env, *, new: bool) -> str:
         found = secret_from(file, '--passphrase-file', 'Passphrase', env)
     elif not (found := os.environ.get(VARIABLE, '')) and sys.stdin.isatty():
         found = click.prompt('Passphrase', hide_input=True, confirmation_prompt=new, err=True)
-    if not (found := found.removeprefix('\ufeff').strip()):
+    found = found.removeprefix('\ufeff').strip()
+    if not found:
         raise ClusterError(f'a backup needs a passphrase; give --passphrase-file or set {VARIABLE}.')
     return found

@@ -72,7 +72,8 @@ def _statefulset(name: str, spec: Obj, status: Obj, _obj: Obj) -> tuple[str, boo
     if ready < wanted:
         return f'Waiting for {wanted - ready} pods to be ready...', False
     updated = status.get('updatedReplicas', 0)
-    if (rolling := (spec.get('updateStrategy') or {}).get('rollingUpdate')) is not None:
+    rolling = (spec.get('updateStrategy') or {}).get('rollingUpdate')
+    if rolling is not None:
         if updated < (asked := wanted - rolling.get('partition', 0)):
             waiting = 'Waiting for partitioned roll out to finish:'
             return f'{waiting} {updated} out of {asked} new pods have been updated...', False

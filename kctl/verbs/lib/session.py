@@ -80,7 +80,8 @@ class Flags:
         """The kubeconfig to use: --kubeconfig, $KUBECONFIG, ./.kubeling/kubeconfig or ~/.kube/config; empty if none."""
         if self.kubeconfig:
             return [Path(self.kubeconfig)]
-        if named := [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]:
+        named = [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]
+        if named:
             return named
         return [path for path in usual_files() if path.exists()][:1]
 
@@ -96,7 +97,8 @@ def _why_stopped(flags: Flags) -> str:
     from kubeling.cluster.settings.layout import Layout  # noqa: PLC0415
 
     env = Env.real()
-    if (data := clusters.data_of(flags.files(), flags.context, env)) is None:
+    data = clusters.data_of(flags.files(), flags.context, env)
+    if data is None:
         return ''
     layout = Layout.load_or_default(data, env)
     if clusters.of(layout, env):
@@ -132,7 +134,8 @@ class Session:
 
         env = Env.real()
         try:
-            if files := self.flags.files():
+            files = self.flags.files()
+            if files:
                 return load(files, env, self.flags.context)
             from kclient.incluster import in_cluster  # noqa: PLC0415 — only in pods
 

@@ -83,11 +83,13 @@ class Commands(click.Group):
         alike = next((words for words in SYNONYMS if word in words), {word})
         names = self.list_commands(ctx)
         root = ctx.find_root()
-        if here := [name for name in names if name in alike]:
+        here = [name for name in names if name in alike]
+        if here:
             return [' '.join([*path, name]) for name in here]
         if not path:
             below = [(group, name) for group, name in _subcommands(self, ctx) if name in alike]
-            if found := [f'{group} {name}' for group, name in below if name == word or group == 'cluster']:
+            found = [f'{group} {name}' for group, name in below if name == word or group == 'cluster']
+            if found:
                 return found
         elif word in HARMLESS and isinstance(root.command, click.Group) and root.command.get_command(root, word):
             return [word]
@@ -97,7 +99,8 @@ class Commands(click.Group):
 
 def _subcommands(root: click.Group, ctx: click.Context) -> Iterator[tuple[str, str]]:
     for name in root.list_commands(ctx):
-        if isinstance(group := root.get_command(ctx, name), click.Group):
+        group = root.get_command(ctx, name)
+        if isinstance(group, click.Group):
             yield from ((name, below) for below in group.list_commands(ctx))
 
 

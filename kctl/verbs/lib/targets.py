@@ -65,7 +65,8 @@ class Selection:
         asked = {'labelSelector': self.labels, 'fieldSelector': self.fields, 'limit': PAGE, **(params or {})}
         while True:
             yield (page := session.http.get(self.known.resource.path(self.namespace), asked, **how))
-            if not (token := (page.get('metadata') or {}).get('continue')):
+            token = (page.get('metadata') or {}).get('continue')
+            if not token:
                 return
             asked['continue'] = token
 
@@ -150,7 +151,8 @@ def fetch(session: Session, target: Target, below: str = '', params: Options | N
 
 def selected(options: Options, obj: Obj) -> bool:
     """Whether `-l` matches an object that a file named. Raises CommandError."""
-    if not (text := options.get('selector')):
+    text = options.get('selector')
+    if not text:
         return True
     from kcore.meta.selectors import SelectorError, parse_label_selector  # noqa: PLC0415 — few commands have -f and -l
 

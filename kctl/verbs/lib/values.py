@@ -48,7 +48,8 @@ def collect(asked: dict[str, Any]) -> dict[str, bytes]:
     """The keys and values from all literals and files. Raises CommandError."""
     found: dict[str, bytes] = {}
     for key, value in _entries(asked):
-        if complaints := names.config_key(key):
+        complaints = names.config_key(key)
+        if complaints:
             raise CommandError(f'"{key}" is not a valid key name: {";".join(complaints)}')
         if key in found:
             raise CommandError(f'cannot add key "{key}", another key by that name already exists')
@@ -63,7 +64,8 @@ def _entries(asked: dict[str, Any]) -> Iterator[tuple[str, bytes]]:
         key, equals, name = text.partition('=')
         if equals and not name:
             raise CommandError(f'file path for key name {key} missing')
-        if not (path := Path(name or text)).is_dir():
+        path = Path(name or text)
+        if not path.is_dir():
             yield key if equals else path.name, read(path)
         elif equals:
             raise CommandError('cannot give a key name for a directory path')

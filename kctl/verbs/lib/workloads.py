@@ -45,7 +45,8 @@ def selector_of(obj: Obj, label: str) -> str:
         if all(isinstance(value, str) for value in selector.values()):
             selector = {'matchLabels': selector}
         try:
-            if text := str(selectors.from_label_selector(selector)):
+            text = str(selectors.from_label_selector(selector))
+            if text:
                 return text
         except selectors.SelectorError as e:
             raise CommandError(f'{label} has an invalid selector: {e}') from None

@@ -115,7 +115,8 @@ class LayerStore:
         return True
 
     def _set_aside(self, chain: str) -> None:
-        if (directory := self.path(chain).parent).exists():
+        directory = self.path(chain).parent
+        if directory.exists():
             log.warning('layer is damaged', directory=str(directory))
             self._env.disk.rename(directory, self._layers / f'damaged-{self._env.new_uid()[:8]}')
 

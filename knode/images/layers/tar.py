@@ -77,12 +77,14 @@ class TarReader:
                 self._expect(entry.size)
                 yield entry
                 continue
-            if (headers := headers + 1) > HEADERS_MAX:
+            headers = headers + 1
+            if headers > HEADERS_MAX:
                 raise LayerError(f'an entry has more than {HEADERS_MAX} extended headers')
             text = self._text(entry.size)
             if entry.kind == _PAX:
                 records = list(_records(text))
-                if (records_left := records_left - len(records)) < 0:
+                records_left = records_left - len(records)
+                if records_left < 0:
                     raise LayerError(f'the archive has more than {RECORDS_PER_ENTRY} PAX records per entry')
                 extended.update(records)
             elif entry.kind != _GLOBAL_PAX:

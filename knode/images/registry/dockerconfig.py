@@ -47,7 +47,8 @@ async def docker_logins(env: Env, directory: Path, hosts: Sequence[str]) -> Keyr
 
 
 def _podman_files() -> list[Path]:
-    if named := os.environ.get('REGISTRY_AUTH_FILE'):
+    named = os.environ.get('REGISTRY_AUTH_FILE')
+    if named:
         return [Path(named)]
     runtime = os.environ.get('XDG_RUNTIME_DIR')
     primary = Path(runtime, 'containers') if runtime else Path(f'/run/containers/{os.getuid()}')

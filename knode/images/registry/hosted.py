@@ -75,7 +75,8 @@ class _Repository:
         file = self.files.blob(digest)
         if file.stat().st_size > manifests.MANIFEST_BYTES_MAX:
             raise ImageError(f'{path} is larger than {manifests.MANIFEST_BYTES_MAX} bytes')
-        if manifests.digest_of(text := self.files.disk.read(file)) != digest:
+        text = self.files.disk.read(file)
+        if manifests.digest_of(text) != digest:
             raise ImageError(f'{file} is damaged; push the image again')
         return text
 

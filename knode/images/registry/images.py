@@ -136,7 +136,8 @@ class RegistryImages:
         """Pull an image from its registry. Raises ImageError."""
         installer = await self.installer()
         place = self.place
-        if hosted := self.hosted(reference):
+        hosted = self.hosted(reference)
+        if hosted:
             stored = await hosted.install(installer, reference, place.architecture, progress)
             return _image(installer.store, reference, stored)
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]

@@ -91,11 +91,14 @@ def _marked(login: Login, uid: str) -> Login:
 def _login(entry: Any) -> Login | None:
     if not isinstance(entry, Mapping):
         return None
-    if token := entry.get('registrytoken'):
+    token = entry.get('registrytoken')
+    if token:
         return Login(BEARER_USER, str(token))
-    if token := entry.get('identitytoken'):
+    token = entry.get('identitytoken')
+    if token:
         return Login(TOKEN_USER, str(token))
-    if auth := entry.get('auth'):
+    auth = entry.get('auth')
+    if auth:
         try:
             username, colon, password = base64.b64decode(_padded(str(auth))).decode().partition(':')
         except (ValueError, binascii.Error):

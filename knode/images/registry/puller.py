@@ -52,7 +52,8 @@ class Puller:
         unreachable = ''
         for repository in self._repositories(reference, keyring):
             try:
-                if unchanged := await self._unchanged(repository, reference):
+                unchanged = await self._unchanged(repository, reference)
+                if unchanged:
                     return unchanged
                 resolved = await resolve(repository, reference, self.architecture)
             except RegistryUnreachable as e:

@@ -62,7 +62,8 @@ class Reach:
         async with asyncio.TaskGroup() as group:
             attempts = [start(group, f'reach {address}', self._connect(address, port)) for address in addresses]
             for attempt in asyncio.as_completed(attempts):
-                if not (why := await attempt):
+                why = await attempt
+                if not why:
                     break
             for other in attempts:
                 other.cancel()

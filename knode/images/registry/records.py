@@ -116,7 +116,8 @@ class Records:
 
     def allow(self, image: StoredImage, name: str, marks: Sequence[str]) -> StoredImage:
         """Record that the registry has confirmed the image for logins with these marks, or for anybody."""
-        self._write(image := _allowed(image, name, marks))
+        image = _allowed(image, name, marks)
+        self._write(image)
         return image
 
     def untag(self, image_id: str, *tags: str) -> None:

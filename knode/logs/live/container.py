@@ -49,7 +49,8 @@ async def read_log(
     blocks = _follow(path, file, ended, changed) if options.follow else _once(file)
     try:
         async for block in blocks:
-            if text := formatter.notice(GAP) if block is None else formatter.text(block):
+            text = formatter.notice(GAP) if block is None else formatter.text(block)
+            if text:
                 yield text
             if formatter.full:
                 return

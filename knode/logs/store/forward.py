@@ -59,7 +59,8 @@ class Forwarder:
         """Send one batch. Returns False if nothing was left to send."""
         offload = self._env.disk.offload
         runs, positions = await offload(self._batch, store)
-        if lines := sum(len(run.lines) for run in runs):
+        lines = sum(len(run.lines) for run in runs)
+        if lines:
             body = await offload(self._target.encode, runs)
             request = session.post(self._url, data=body, headers=self._headers(), ssl=self._tls, allow_redirects=False)
             async with asyncio.timeout(REQUEST_S), request as answer:

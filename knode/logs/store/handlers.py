@@ -110,7 +110,8 @@ class SearchHandlers:
             await asyncio.sleep(TAIL_BATCH_S)
 
     async def _search(self, search: Search) -> Obj:
-        if (store := self._collector.store) is None:
+        store = self._collector.store
+        if store is None:
             return {}
         from knode.logs.store.search import Searcher  # noqa: PLC0415 — most agents are never searched
 

@@ -67,7 +67,8 @@ class Scan:
             if not self.start <= (time := time_of(stamp)) < self.end:
                 return
             labels = {**common, LEVEL: level(stored)} if levels else common.copy()
-            if (line := self._query.apply(stored, labels)) is not None:
+            line = self._query.apply(stored, labels)
+            if line is not None:
                 yield time, line, labels
 
     def _readable_since(self, labels: Labels) -> int:
@@ -82,12 +83,14 @@ class Scan:
         """Stamp and text of the lines that may pass."""
         if self._required and not self._store.may_match(span, self._word_test):
             return []
-        if (block := self._store.read(span)) is None:
+        block = self._store.read(span)
+        if block is None:
             return []
         text, read_stamps = block
         if self._find is None:
             return list(zip(read_stamps(), text.split(b'\n'), strict=True))
-        found = list(self._matching(searched := plain(text), self._find))
+        searched = plain(text)
+        found = list(self._matching(searched, self._find))
         if found and len(searched) != len(text):
             coloured = text.split(b'\n')
             found = [(number, coloured[number]) for number, _ in found]
@@ -100,7 +103,8 @@ class Scan:
         while position <= len(text):
             self._check()
             end = _line_end(text, position + WINDOW_BYTES)
-            if (at := find(text, position, end)) >= 0:
+            at = find(text, position, end)
+            if at >= 0:
                 start = text.rfind(b'\n', 0, at) + 1
                 end = _line_end(text, at)
                 number = number + text.count(b'\n', counted, start)
@@ -110,7 +114,8 @@ class Scan:
 
 
 def _line_end(text: bytes, position: int) -> int:
-    return end if (end := text.find(b'\n', position)) >= 0 else len(text)
+    end = text.find(b'\n', position)
+    return end if end >= 0 else len(text)
 
 
 def _finder(line_filter: LineFilter) -> Callable[[bytes, int, int], int] | None:

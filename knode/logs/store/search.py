@@ -80,7 +80,8 @@ class Searcher:
         return self._scans[-1]
 
     def _warnings(self) -> Iterable[str]:
-        if damaged := sum(scan.damaged for scan in self._scans):
+        damaged = sum(scan.damaged for scan in self._scans)
+        if damaged:
             yield f'damaged blocks were skipped: {damaged}'
         if self._search.positions is None:
             for reason, last in self._store.losses().items():
@@ -154,10 +155,12 @@ def _streams(scan: Scan) -> Obj:
     size = 0
     totals: Counter[str] = Counter()
     for stream in scan.streams():
-        if spans := scan.spans(stream):
+        spans = scan.spans(stream)
+        if spans:
             entries = sum(span.end - span.line for span in spans)
             totals.update(streams=1, chunks=len(spans), entries=entries, bytes=sum(span.size for span in spans))
-            if (size := size + len(stream.encoded_labels)) <= RESULT_BYTES_MAX:
+            size = size + len(stream.encoded_labels)
+            if size <= RESULT_BYTES_MAX:
                 found.append(orjson.Fragment(stream.encoded_labels))
     return {'streams': found, 'totals': totals, 'warnings': [CUT] * (size > RESULT_BYTES_MAX)}
 
@@ -182,7 +185,8 @@ def _following(scan: Scan, known: dict[str, int]) -> Obj:
             warnings = ['lines were dropped before this client read them']
         for time, line, labels in scan.lines(span):
             entries.append((time, line.decode(errors='replace'), labels))
-            if (size := size + len(line) + _size(labels)) > TAIL_BYTES_MAX:
+            size = size + len(line) + _size(labels)
+            if size > TAIL_BYTES_MAX:
                 raise QueryError(f'the query turns {TAIL_LINES} lines into more than {TAIL_BYTES_MAX >> 20} MiB')
         positions[str(span.stream.id)] = span.end
     return {'entries': entries, 'positions': positions, 'warnings': warnings}

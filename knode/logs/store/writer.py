@@ -45,7 +45,8 @@ class Writer:
             batch: list[Chunk] = []
             size = 0
             for source in sources:
-                if chunk := self._read(store, source):
+                chunk = self._read(store, source)
+                if chunk:
                     batch.append(chunk)
                     size += chunk.size
                 if size >= READ_BYTES // 2:

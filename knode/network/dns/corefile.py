@@ -166,7 +166,8 @@ class _Reader:
                 case ['forward', zone, *servers]:
                     block.forwards.append(self._forward(line, zone, servers))
                 case ['kubernetes', *zones]:
-                    if other := {_name(line, zone) for zone in zones} - {DOMAIN, 'in-addr.arpa', 'ip6.arpa'}:
+                    other = {_name(line, zone) for zone in zones} - {DOMAIN, 'in-addr.arpa', 'ip6.arpa'}
+                    if other:
                         raise line.error(f'the cluster domain is {DOMAIN}; {min(other)} needs a rewrite')
                 case [plugin, *_] if plugin not in WITHOUT_EFFECT and not _imports_custom(line):
                     raise line.error(f'{plugin[:80]!r} is not supported in this form; hosts, rewrite and forward are')

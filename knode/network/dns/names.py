@@ -59,10 +59,12 @@ class Names:
 
     def _local(self, block: Block, name: str, kind: str) -> Answer | None:
         for table in (block, self._fixed):
-            if addresses := table.hosts.get(name):
+            addresses = table.hosts.get(name)
+            if addresses:
                 records = (Record(name, 'AAAA' if ':' in ip else 'A', ip) for ip in addresses)
                 return Answer(records=tuple(record for record in records if record.type == kind))
-            if hosts := table.pointers.get(name):
+            hosts = table.pointers.get(name)
+            if hosts:
                 return Answer(records=tuple(Record(name, kind, f'{h}.') for h in hosts)) if kind == 'PTR' else NO_DATA
         return self._zone.zone_for(name).answer(name, kind)
 
@@ -73,7 +75,8 @@ def renamed(records: Iterable[Record], old: str, new: str) -> tuple[Record, ...]
 
 def _rewritten(block: Block, name: str) -> str:
     for rename, goes_on in block.rewrites:
-        if (new := rename(f'{name}.')) is not None:
+        new = rename(f'{name}.')
+        if new is not None:
             name = new.removesuffix('.')
             if not goes_on or not is_name(name):
                 break

@@ -91,7 +91,8 @@ class Settings:
                 await informer.synced()
             while True:
                 self._changed.clear()
-                if (state := self._state | {'files': await self._files(), 'nodes': self._addresses()}) != self._state:
+                state = self._state | {'files': await self._files(), 'nodes': self._addresses()}
+                if state != self._state:
                     self._state = state
                     self._names.set_nodes(state['nodes'])
                     await self._save()

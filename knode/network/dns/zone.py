@@ -190,7 +190,8 @@ class Zone:
             aliases[name] = Record(name, 'CNAME', f'{target}.')
             if kind == 'CNAME':
                 break
-            if (zone := self.zone_for(target)) is not self:
+            zone = self.zone_for(target)
+            if zone is not self:
                 return Answer(records=(*aliases.values(), *(zone.answer(target, kind) or NO_DATA).records))
             if not self.owns(target):
                 return Answer(records=(*aliases.values(),), alias=target)

@@ -65,7 +65,8 @@ class ClusterSet(Links):
             self._changed.set()
         if text:
             try:
-                authorities(roster := Roster.decode(text))
+                roster = Roster.decode(text)
+                authorities(roster)
                 self._rosters[name] = roster
             except ValueError as e:
                 self.warn('InvalidRoster', f'EndpointSlice kube-system/{name} is ignored: {e}')

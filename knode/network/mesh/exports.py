@@ -78,7 +78,8 @@ class Exports:
 
         leaf = x509.load_der_x509_certificate(transport.get_extra_info('ssl_object').getpeercert(binary_form=True))
         for member, roster in self.others.items():
-            if self.is_node(name := f'{member}/{node_of(transport)}'):
+            name = f'{member}/{node_of(transport)}'
+            if self.is_node(name):
                 for authority in authorities(roster):
                     with contextlib.suppress(ValueError, TypeError, exceptions.InvalidSignature):
                         leaf.verify_directly_issued_by(authority)

@@ -79,7 +79,8 @@ class Link(asyncio.Protocol):
             return
         try:
             for kind, number, payload in self._reader.feed(data):
-                if stream := self.streams.get(number):
+                stream = self.streams.get(number)
+                if stream:
                     stream.receive(kind, payload)
                 else:
                     self.control(kind, number, payload)

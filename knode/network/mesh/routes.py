@@ -65,7 +65,8 @@ class Routes:
             return {}
         if table.shares_machine:
             raise NetworkError('another node runs on this machine')
-        if (found := interfaces().get(self._address)) is None:
+        found = interfaces().get(self._address)
+        if found is None:
             raise NetworkError(f'no interface has the address {self._address}')
         interface, link = found
         uplink.open(interface, self._address, table.own, vxlan=mode == 'vxlan')

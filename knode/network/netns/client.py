@@ -146,7 +146,8 @@ class HolderClient:
     async def _connect(self) -> Connection:
         for _ in range(ATTEMPTS):
             started = await self._start()
-            if (sock := started or self._dial()) is None:
+            sock = started or self._dial()
+            if sock is None:
                 await asyncio.sleep(RETRY_S)
                 continue
             connection = Connection(sock, self._lost)

@@ -135,7 +135,8 @@ class Firewall:
                 yield nft.rule(self._table, direction, is_pod, nft.goto(self._chains[direction, permits]))
 
     def _removals(self, used: set[tuple[str, Permits]]) -> Iterator[Message]:
-        if not (unused := self._chains.keys() - used):
+        unused = self._chains.keys() - used
+        if not unused:
             return
         for chain in unused:
             yield nft.no_chain(self._table, self._chains.pop(chain))

@@ -202,7 +202,8 @@ class PodNetworks:
 
     def release(self, uid: str) -> None:
         """Close our descriptors of a pod's namespace, which then ends with the pod's last process."""
-        if (pod := self.pods.pop(uid, None)) is not None:
+        pod = self.pods.pop(uid, None)
+        if pod is not None:
             self.changed(uid)
             self._own.pop(pod.address, None)
             pod.close()
@@ -261,7 +262,8 @@ class PodNetworks:
         except BaseException:
             sock.close()
             raise
-        if (uid := self._own.get(address, '')) in self.pods:
+        uid = self._own.get(address, '')
+        if uid in self.pods:
             self.reached(uid)
         return sock
 

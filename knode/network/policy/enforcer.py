@@ -136,7 +136,8 @@ class Enforcer:
         policies: dict[str, list[Policy]] = {namespace_of(pod): [] for pod in pods.values()}
         for namespace, found in policies.items():
             for key in map(key_of, self._policies.store.by_index(NAMESPACE_INDEX, namespace)):
-                if (policy := self._policy(key)) is not None:
+                policy = self._policy(key)
+                if policy is not None:
                     found.append(policy)
                 await slicer.pause()
         ingress: dict[str, Permits] = {}
@@ -155,7 +156,8 @@ class Enforcer:
                 return
         elif not self._active and not self._policies.store:
             return
-        self._admitting.add(admitted := asyncio.Event())
+        admitted = asyncio.Event()
+        self._admitting.add(admitted)
         self._wake.set()
         try:
             async with asyncio.timeout(ADMIT_S):

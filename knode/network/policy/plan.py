@@ -58,14 +58,17 @@ class Policy:
                     yield Permit(found, group.protocol, _ports(piece.get('ports') or ()))
 
     def _addresses(self, peer: Obj) -> Iterable[tuple[int, int]]:
-        if block := peer.get('ipBlock'):
+        block = peer.get('ipBlock')
+        if block:
             return _block(block)
-        if (group := Group.of(peer, self._namespace)) not in self._members:
+        group = Group.of(peer, self._namespace)
+        if group not in self._members:
             self._members[group] = merged(span for piece in self._slices_of(group) for span in _members(piece))
         return self._members[group]
 
     def _slices_of(self, group: Group) -> Iterable[Obj]:
-        self.groups.add(name := group.name)
+        name = group.name
+        self.groups.add(name)
         return (piece for piece in self._slices(name) if piece.get('addressType') == 'IPv4')
 
 

@@ -80,7 +80,8 @@ class Datagrams:
         """Pass a datagram to its flow. While the flow's socket is being created, all but the first are dropped."""
         known = self._ports.get(server, {})
         if client in known:
-            if port := known[client]:
+            port = known[client]
+            if port:
                 port.receive(data, client)
             return
         lead = self._lead(server)

@@ -132,7 +132,8 @@ class Gate:
 
     def _take(self, sock: socket.socket, client: Address) -> None:
         server: Address = sock.getsockname()
-        if answered := self._answered.pop((client, server), None):
+        answered = self._answered.pop((client, server), None)
+        if answered:
             sink, timer = answered
             timer.cancel()
             relay(sock, sink, client[0], self._work)

@@ -24,7 +24,8 @@ def current(pieces: Iterable[Obj], slices_of: Callable[[str], Iterable[Obj]]) ->
     """Yield the slices, with those of the local Service in place of the hub's list."""
     marks: dict[str, Obj] = {}
     for piece in pieces:
-        if keys := export_of(piece):
+        keys = export_of(piece)
+        if keys:
             marks[keys[0]] = piece['metadata']
         else:
             yield piece

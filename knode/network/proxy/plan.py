@@ -184,7 +184,8 @@ class _Planner:
             yield from ((frontend, target) for frontend in published(facts.published, 'TCP', port))
 
     def _is_free(self, frontend: Frontend) -> bool:
-        if reserved := self._facts.is_reserved(frontend.ip, frontend.port):
+        reserved = self._facts.is_reserved(frontend.ip, frontend.port)
+        if reserved:
             self._warnings.append(_reserved(frontend))
         return not reserved
 

@@ -107,7 +107,8 @@ class Ports:
         claim = self._owner(frontend)
         lead = self.lead(frontend)
         self.on_change(frontend, lead)
-        if (other := self._first(frontend, allocated=False)) and other is not claim and other.target:
+        other = self._first(frontend, allocated=False)
+        if other and other is not claim and other.target:
             self._refused(other.target.service, frontend, ALLOCATED)
         in_router = not frontend.on_node and self._work.is_private(frontend.ip)
         if claim is None or lead is None or lead.target.pods_only or in_router:
@@ -116,7 +117,8 @@ class Ports:
             return
         if not lead.target.affinity_s:
             lead.choice.forget()
-        if port := self._open.get(frontend):
+        port = self._open.get(frontend)
+        if port:
             self._shares.add(frontend, claim.namespace)
             port.follow(lead)
         else:
@@ -158,7 +160,8 @@ class Ports:
 
     def _unlisten(self, frontend: Frontend) -> None:
         self._shares.discard(frontend)
-        if port := self._open.pop(frontend, None):
+        port = self._open.pop(frontend, None)
+        if port:
             port.close()
 
 

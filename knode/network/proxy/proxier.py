@@ -226,10 +226,12 @@ class Proxier:
             work.address = facts.address if is_ipv4(facts.address) and not facts.address.startswith(LOOPBACK) else ''
             self._mark([*self._services.store.keys(), *([AGENT] if facts.private else [])])
             self._mark(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
-        if not (waiting := set(self._dirty)):
+        waiting = set(self._dirty)
+        if not waiting:
             return
         while waiting:  # what changes meanwhile has set `_wake`
-            waiting.discard(key := self._dirty.take())
+            key = self._dirty.take()
+            waiting.discard(key)
             made = self._plan(key, facts)
             self._warn(key, made.warnings[:EVENTS_MAX])
             for _ in ports.steps(key, made):
@@ -268,10 +270,12 @@ class Proxier:
         if wanted:
             self._health_of[key] = wanted
         for number in before.keys() - wanted.keys():
-            if port := self._health.pop(number, None):
+            port = self._health.pop(number, None)
+            if port:
                 port.close()
         for number, health in wanted.items():
-            if port := self._health.get(number):
+            port = self._health.get(number)
+            if port:
                 port.health = health
                 continue
             try:
@@ -293,7 +297,8 @@ class Proxier:
                 self._told[key] += 1
                 self._machines[0].warn('RemotePodNotServed', f'programs of this machine cannot reach {frontend}: {why}')
             return
-        if (service := self._services.store.get(key)) and self._is_expected(service, frontend, why):
+        service = self._services.store.get(key)
+        if service and self._is_expected(service, frontend, why):
             return
         self._told[key] += 1
         if frontend.on_node:
@@ -316,7 +321,8 @@ class Proxier:
 
     def _emit(self, key: str, text: str, level: EventType = 'Warning', kind: str = 'ServiceNotServed') -> None:
         log.warning('service is not served', object=key, err=text)
-        if service := self._services.store.get(key):
+        service = self._services.store.get(key)
+        if service:
             self._events.event({'apiVersion': 'v1', 'kind': 'Service', **service}, level, kind, text)
         elif key.startswith(POD) and (pod := self._pods.store.get(key.removeprefix(POD))):
             self._events.event({'apiVersion': 'v1', 'kind': 'Pod', **pod}, level, 'PodPortNotServed', text)

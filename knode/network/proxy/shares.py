@@ -34,7 +34,8 @@ class Shares(Generic[T]):
             self._held.setdefault(owner, {})[item] = None
 
     def discard(self, item: T) -> None:
-        if (owner := self._owners.pop(item, None)) is not None:
+        owner = self._owners.pop(item, None)
+        if owner is not None:
             del self._held[owner][item]
             if not self._held[owner]:
                 del self._held[owner]

@@ -92,7 +92,8 @@ class Work:
         """
         if self.flows < self.flows_max if udp else self.connections < self.connections_max:
             return True
-        if (evicted := (self.flowing if udp else self.relays).giving_way(client)) is not None:
+        evicted = (self.flowing if udp else self.relays).giving_way(client)
+        if evicted is not None:
             evicted.abort()
         return evicted is not None
 

@@ -23,7 +23,8 @@ _SHORT = re.compile(r'([^=/]*)=([^/]*)')
 
 def _checked(check: names.NameCheck) -> AfterValidator:
     def validate(text: str) -> str:
-        if complaints := check(text):
+        complaints = check(text)
+        if complaints:
             raise ValueError(complaints[0])
         return text
 
@@ -32,7 +33,8 @@ def _checked(check: names.NameCheck) -> AfterValidator:
 
 def _file(text: str) -> str:
     """`PATH` is short for `PATH:PATH`."""
-    nodemounts.parse(whole := text if ':' in text else f'{text}:{text}')
+    whole = text if ':' in text else f'{text}:{text}'
+    nodemounts.parse(whole)
     return whole
 
 
@@ -140,7 +142,8 @@ def load(entries: Iterable[str | Mapping[str, Any]], env: Env) -> list[Group]:
 def _maps(entry: str | Mapping[str, Any], env: Env) -> list[Any]:
     if not isinstance(entry, str):
         return [entry]
-    if short := _SHORT.fullmatch(entry):
+    short = _SHORT.fullmatch(entry)
+    if short:
         return [{'name': short[1], 'count': short[2]}]
     try:
         content = goyaml.load_settings(env.disk.read(Path(entry)))

@@ -87,7 +87,8 @@ class Publisher:
         gates = self._client.release.gates
         served = []
         for group in self._groups:
-            if closed := [gate for gate in group.gates if not gates.is_open(gate)]:
+            closed = [gate for gate in group.gates if not gates.is_open(gate)]
+            if closed:
                 self._complain(f'The devices "{group.name}" need the feature gate {closed[0]}, which is off')
             else:
                 served.append(group)
@@ -115,7 +116,8 @@ class Publisher:
         present = {name_of(part): part for part in self._slices.store.by_index('node', name_of(node))}
         devices = devices_of(self._served(), name_of(node))
         for wish in slices.wanted(node, devices, self._labels, list(present.values())):
-            if (part := present.pop(name_of(wish), None)) is None:
+            part = present.pop(name_of(wish), None)
+            if part is None:
                 await self._client.create(RESOURCESLICES, wish)
             elif not slices.is_current(part, wish):
                 wish['metadata']['resourceVersion'] = part['metadata']['resourceVersion']

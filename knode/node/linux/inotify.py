@@ -93,7 +93,8 @@ class DirectoryAlarms:
                     watch, _, _, name_bytes = _EVENT.unpack_from(events, at)
                     at += _EVENT.size + name_bytes
                     for fired in list(self._armed) if watch < 0 else [watch]:  # negative: the queue has overflowed
-                        if (path := self._armed.pop(fired, None)) is not None:
+                        path = self._armed.pop(fired, None)
+                        if path is not None:
                             self._changed(path)
 
     def close(self) -> None:

@@ -154,7 +154,8 @@ class Plugins:
 
     async def _register(self, info: protocol.PluginInfo, endpoint: str) -> Driver:
         if info.kind == 'DRAPlugin':
-            if service := next((one for one in DEVICE_SERVICES if one in info.versions), ''):
+            service = next((one for one in DEVICE_SERVICES if one in info.versions), '')
+            if service:
                 log.info('plugin registered', driver=info.name, endpoint=endpoint)
                 return Driver(info.name, endpoint, device_service=service)
             raise VolumeError(f'none of the services {list(info.versions)} of DRA driver {info.name} is supported')
@@ -224,6 +225,7 @@ def _sockets_in(directory: Path) -> list[Socket]:
     found = []
     for name in os.listdir(directory):
         with contextlib.suppress(FileNotFoundError):
-            if stat.S_ISSOCK((file := (directory / name).lstat()).st_mode) and not name.startswith('.'):
+            file = (directory / name).lstat()
+            if stat.S_ISSOCK(file.st_mode) and not name.startswith('.'):
                 found.append((name, file.st_ino, file.st_mtime_ns))
     return sorted(found, key=lambda socket: socket[2])

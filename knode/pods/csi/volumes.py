@@ -146,7 +146,8 @@ class CsiVolumes:
     @contextlib.asynccontextmanager
     async def _step(self, use: Use, step: Literal['staged', 'published']) -> AsyncIterator[None]:
         """Record a step before it is tried, and take that back if the driver refuses the first attempt."""
-        if first := not getattr(use, step):
+        first = not getattr(use, step)
+        if first:
             setattr(use, step, True)
             await self._save(use)
         try:
@@ -239,7 +240,8 @@ class CsiVolumes:
         raise VolumeError(f'timed out waiting for VolumeAttachment {name}: {why or "no attacher has attached it"}')
 
     async def _secret(self, wish: Wish, field: str) -> dict[str, str]:
-        if (ref := wish.secret(field)) is None:
+        ref = wish.secret(field)
+        if ref is None:
             return {}
         data = (await self._client.get(SECRETS, *ref)).get('data') or {}
         return {key: base64.b64decode(value).decode(errors='replace') for key, value in data.items()}

@@ -64,7 +64,8 @@ class Claims:
         for result in results_of(claim):
             driver = result['driver']
             which = id_of(result['driver'], result['pool'], result['device'])
-            if (device := self.declared.get(which)) is not None:
+            device = self.declared.get(which)
+            if device is not None:
                 found['devices'].append(_given(which, result['request'], device))
             elif state.driver.capabilities.simulated:  # a simulated machine has every device
                 requests = [result['request']]

@@ -111,7 +111,8 @@ async def _call(root: NodeRoot, driver: Driver, method: str, namespace: str, cla
 def given(driver: str, device: bytes, cdi: Cdi) -> Given:
     """A device of a plugin's answer, with the edits of its CDI devices. Raises DeviceError, CsiError."""
     ids = texts_of(device, 4)
-    if unknown := [one for one in ids if one not in cdi]:
+    unknown = [one for one in ids if one not in cdi]
+    if unknown:
         raise DeviceError(f'unresolvable CDI devices {", ".join(unknown)}')
     which = ids[0] if ids else f'{driver}/{text_of(device, 2)}/{text_of(device, 3)}'
     found = Given(id=which, requests=texts_of(device, 1), declared=False, env={}, paths=[], ignored=[])

@@ -168,7 +168,8 @@ class EvictionManager:
         for state in states:
             memory: dict[str, int] = {}
             processes = 0
-            if (found := by_uid.get(state.uid)) is not None:
+            found = by_uid.get(state.uid)
+            if found is not None:
                 memory = {c.name: c.use.memory_bytes for c in found.containers}
                 processes = found.use.processes
             # Walking directories costs: only where a limit or a shortage asks for it.

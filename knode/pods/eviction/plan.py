@@ -112,7 +112,8 @@ def message(used: Used, threshold: Threshold, levels: Mapping[str, Level]) -> st
     least, available = (_shown(n, resource) for n in (threshold.least.of(level.capacity), level.available))
     text = f'The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. '
     by_container = {'memory': used.memory, 'ephemeral-storage': used.disk}.get(resource, {})
-    if whole := get_path(used.pod, 'spec.resources.requests.memory') if resource == 'memory' else None:
+    whole = get_path(used.pod, 'spec.resources.requests.memory') if resource == 'memory' else None
+    if whole:
         text += (
             f'Pod {name_of(used.pod)} was using {_shown(used.total(resource), resource)}, request is {whole}, '
             f'has larger consumption of {resource}. '

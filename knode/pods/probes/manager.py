@@ -134,7 +134,8 @@ class Prober:
 
     def _scripted(self, key: str, r: Record) -> Outcome | None:
         """The scripted probe result of a simulated container; None for a real container."""
-        if (passed := self._pod.driver.probe_result(self._pod.uid, r.id, key)) is None:
+        passed = self._pod.driver.probe_result(self._pod.uid, r.id, key)
+        if passed is None:
             return None
         return (True, '') if passed else (False, 'simulated failure')
 

@@ -53,7 +53,8 @@ class Mirrors:
     def drop(self, pod: Obj) -> None:
         """Delete the mirror of a static pod that has ended for good, unless another of that name has replaced it."""
         key = key_of(pod)
-        if (kept := self._pods.get(key)) is not None and kept['metadata']['uid'] == pod['metadata']['uid']:
+        kept = self._pods.get(key)
+        if kept is not None and kept['metadata']['uid'] == pod['metadata']['uid']:
             del self._pods[key]
             self._words.pop(key, None)
             self._queue.add(key)
@@ -70,7 +71,8 @@ class Mirrors:
             self._statuses.push(pod, status, finished=finished)
             return
         key = key_of(pod)
-        if (kept := self._pods.get(key)) is not None and kept['metadata']['uid'] == pod['metadata']['uid']:
+        kept = self._pods.get(key)
+        if kept is not None and kept['metadata']['uid'] == pod['metadata']['uid']:
             self._words[key] = status
             self._speak(key)
 

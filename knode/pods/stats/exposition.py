@@ -89,7 +89,8 @@ class CadvisorMetrics(Exposed):
         if snapshot is not None:
             yield from _cadvisor(list(_tree(snapshot)))
             yield from _network(snapshot)
-            if (found := self._disks()) is not None:
+            found = self._disks()
+            if found is not None:
                 yield from _disk(snapshot, found)
 
 

@@ -17,7 +17,8 @@ async def processes(state: PodState, container: Container, spec: ContainerSpec) 
     single = len(pod['containers']) == 1 and all(kind != 'sidecar' for _, kind in containers_of(pod))
     alone = single and container.kind != 'ephemeral'
     spec = replace(spec, share_pids=bool(pod.get('shareProcessNamespace')) or (alone and spec.root is None))
-    if target := container.spec.get('targetContainerName'):
+    target = container.spec.get('targetContainerName')
+    if target:
         running = [r for r in state.records().get(target, ()) if r.running]
         if not running:
             raise ContainerConfigError(f'unable to find target container {target}')

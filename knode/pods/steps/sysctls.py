@@ -63,7 +63,8 @@ class Sysctls:
         directory.mkdir(parents=True, exist_ok=True)
         covers = {}
         for name in (*CEILINGS, *EXACT):
-            if value := self._now(name):
+            value = self._now(name)
+            if value:
                 file = covers[f'/proc/sys/{name.replace(".", "/")}'] = str(directory / name)
                 replace_file(file, f'{value}\n'.encode(), mode=0o644, sync=False)
                 os.utime(file, (0, 0))

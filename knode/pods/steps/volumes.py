@@ -48,7 +48,8 @@ class Mounts:
             variable = f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'
             env[variable] = str(state.paths.volumes / m['name'] / sub)
             mount = _mount(state, m, volume, sub)
-            if (image := container.volume_images.get(m['name'])) is not None:
+            image = container.volume_images.get(m['name'])
+            if image is not None:
                 env[variable] = m['mountPath']  # nothing else leads to its files
                 mounts.append(replace(mount, layers=image.layers, read_only=True, propagation=''))
                 if can.simulated:
@@ -83,10 +84,12 @@ class Mounts:
 
     def _logs(self, mount: Mount, path: str) -> list[Mount]:
         """The mounts that show the pods' logs in the machine's /var/log, if `path` is that or in their directories."""
-        if (logs := self._host.log_directory) is None:
+        logs = self._host.log_directory
+        if logs is None:
             return []
         root = str(logs.root)
-        if rest := below_logs(path):
+        rest = below_logs(path)
+        if rest:
             return [replace(mount, source=root, sub_path=rest, read_only=mount.read_only or rest.startswith('pods'))]
         if Path(path) != Path(VAR_LOG):
             return []
@@ -124,7 +127,8 @@ def _is_read_only(m: Obj, volume: Obj) -> bool:
 
 def sub_path(m: Obj, env: Mapping[str, str]) -> str:
     """The mount's subPath; empty for the whole volume. Raises ContainerConfigError, worded as upstream."""
-    if expression := m.get('subPathExpr'):
+    expression = m.get('subPathExpr')
+    if expression:
         missing = sorted({n for n in names(expression) if not env.get(n)})
         if missing:
             raise ContainerConfigError(f'missing value for {", ".join(missing)}')

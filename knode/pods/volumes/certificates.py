@@ -169,7 +169,8 @@ class PodCertificates:
             ('serviceAccount', SERVICEACCOUNTS, account),
             ('node', NODES, self._host.node_name),
         ):
-            if (found := await self._host.objects.read(resource, name, namespace_of(pod))) is None:
+            found = await self._host.objects.read(resource, name, namespace_of(pod))
+            if found is None:
                 raise VolumeError(f'{resource.kind} "{name}" not found')
             spec |= {f'{what}Name': name, f'{what}UID': uid_of(found)}
         owner = {'apiVersion': 'v1', 'kind': 'Pod', 'name': name_of(pod), 'uid': uid_of(pod)}

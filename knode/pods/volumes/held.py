@@ -53,7 +53,8 @@ def reach(state: PodState, path: Path) -> Path | None:
 
 def own_directory(host: Host, state: PodState) -> tuple[Path, Path]:
     """The directory for a pod's files outside volumes: its path for the agent to write, and for containers to mount."""
-    if inside := reach(state, state.paths.root / OWN):
+    inside = reach(state, state.paths.root / OWN)
+    if inside:
         return inside, state.paths.root / OWN
     directory = host.memory.directory(state.uid) or state.paths.root
     return directory, directory

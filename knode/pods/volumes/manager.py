@@ -87,7 +87,8 @@ class Volumes:
             while self._unwritten:
                 path, write = self._unwritten.popitem()
                 try:
-                    if (inside := held.reach(self._state, path)) is None:
+                    inside = held.reach(self._state, path)
+                    if inside is None:
                         raise VolumeError(f'MountVolume.SetUp failed for volume "{path.name}" : the sandbox is gone')
                     await self._host.env.disk.sync_soon(write, inside)
                 except OSError as e:
@@ -175,7 +176,8 @@ class Volumes:
     def _republished(self) -> set[str]:
         """The names of the volumes whose CSI driver wants to publish them again and again."""
         uses = self._host.csi.of_pod(self._state.uid) if self._host.csi is not None and self._made else ()
-        if not (targets := {use.target for use in uses if use.republish}):
+        targets = {use.target for use in uses if use.republish}
+        if not targets:
             return set()
         names = (volume['name'] for volume in self._state.pod['spec']['volumes'])
         return {name for name in names if sharing.in_node(self._host, self._state, name) in targets}

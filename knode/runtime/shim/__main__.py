@@ -121,7 +121,8 @@ def _answer(request: dict[str, Any], agent: Client) -> None:
 def _be_shim(request: dict[str, Any], agent: Client) -> None:
     try:
         os.setsid()
-        if in_node := request['node_root'] >= 0:
+        in_node = request['node_root'] >= 0
+        if in_node:
             node_root.enter(request['node_root'])
         if request.get('hostname'):
             kernel.set_hostname(request['hostname'])

@@ -60,7 +60,8 @@ class Children:
             c.record['keeper'] = host.children(self.pids.shim)[-2]
         c.record.update(pid=started.host_pid, start_ticks=host.start_ticks(started.host_pid), started_ns=host.wall_ns())
         c.remember(spec | started.resolved)
-        if user := started.resolved:
+        user = started.resolved
+        if user:
             groups = [user['gid']] if spec.get('one_id') else user['groups']
             c.record['meta']['user'] = {'uid': user['uid'], 'gid': user['gid'], 'supplementalGroups': groups}
             if spec.get('one_id') and started.listener < 0 and not user['uid']:
@@ -78,7 +79,8 @@ class Children:
 
     def _spawn(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> Started:
         """Start the container in the PID namespace that its spec asks for."""
-        if (target := self._containers.get(spec['pids_of'])) and target.running:
+        target = self._containers.get(spec['pids_of'])
+        if target and target.running:
             with self.pids.beside(target.pid):
                 return spawn(spec, stdio, self._users, tty=tty)
         if not self.pids.own or spec['share_pids']:

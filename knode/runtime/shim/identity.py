@@ -38,7 +38,8 @@ def take(spec: Mapping[str, Any], users: Users) -> dict[str, int]:
     gid = spec.get('gid')
     made = {}
     if spec.get('one_id') and (uid or gid):
-        if (known := users.namespaces.get(key(spec))) is None:
+        known = users.namespaces.get(key(spec))
+        if known is None:
             made['namespace'] = enter_new(key(spec))
         else:
             host.prctl(host.PR_SET_DUMPABLE, 0)  # until the exec, no process of that namespace may trace this one
@@ -50,7 +51,8 @@ def take(spec: Mapping[str, Any], users: Users) -> dict[str, int]:
         kernel.filter_calls(seccomp.default_profile(spec['capabilities'], but=['setns'] if emulated else ()))
     if emulated:
         deny_setns = bool(spec.get('seccomp')) and seccomp.SYS_ADMIN not in spec['capabilities']
-        if (listener := single_user.emulate(deny_setns=deny_setns)) >= 0:
+        listener = single_user.emulate(deny_setns=deny_setns)
+        if listener >= 0:
             made['listener'] = listener
     elif not spec.get('one_id') and (uid is not None or gid is not None):
         groups = spec.get('groups') or []
@@ -81,7 +83,8 @@ def _switch(uid: int | None, gid: int | None, groups: list[int]) -> None:
 def _check_range(what: str, kind: str, wanted: list[int]) -> None:
     """Raise LookupError for an id past those of the caller's user namespace, which begin at 0 and have no gap."""
     count = sum(map(int, host.read_file(f'/proc/self/{kind}_map').split()[2::3]))
-    if beyond := [number for number in wanted if number >= count]:
+    beyond = [number for number in wanted if number >= count]
+    if beyond:
         raise LookupError(
             f'{what} {beyond[0]} is outside the range of ids that the container has, 0 to {count - 1}. '
             f"Without root, the range is that of the agent's user in /etc/sub{kind}"

@@ -227,7 +227,8 @@ def hide_abstract_sockets() -> bool:
     Returns False without Landlock's scopes, which came with Linux 6.12. Source: landlock(7).
     """
     scoped = struct.pack('3Q', 0, 0, _LANDLOCK_SCOPE_ABSTRACT)
-    if (rules := _syscall(NUMBERS['landlock_create_ruleset'], scoped, ctypes.c_long(len(scoped)), 0)) < 0:
+    rules = _syscall(NUMBERS['landlock_create_ruleset'], scoped, ctypes.c_long(len(scoped)), 0)
+    if rules < 0:
         return False
     _done(_syscall(NUMBERS['landlock_restrict_self'], rules, 0), 'Landlock')
     os.close(rules)

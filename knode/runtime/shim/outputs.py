@@ -21,7 +21,8 @@ class Outputs:
 
     def _on_output(self, c: Container, fd: int) -> None:
         """Read a container's output, but pause while an attached client is behind, as containerd does."""
-        if (full := c.full_reader(fd)) is None:
+        full = c.full_reader(fd)
+        if full is None:
             self.read(c, fd, drain=False)
             return
         pipe = os.dup(full)

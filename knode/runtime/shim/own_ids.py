@@ -43,7 +43,8 @@ def make(users: Users, *, reserve: bool = True) -> OwnIds:
         raise OSError(0, 'it has one user id for each container; the package uidmap gives it a range')
     first = (_reserve() if reserve else FIRST) if userns.has_all_ids() else 0
     proc = f'/proc/self/fd/{users.proc()}'
-    if (pid := kernel.fork_into(kernel.CLONE_NEWUSER)) == 0:
+    pid = kernel.fork_into(kernel.CLONE_NEWUSER)
+    if pid == 0:
         while True:
             signal.pause()
     try:

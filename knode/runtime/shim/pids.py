@@ -58,7 +58,8 @@ class Pids:
 
     def kill_orphan(self, pid: int) -> None:
         """Kill an orphan by the pid that it has on the machine."""
-        if inner := host.inner_pid(pid) if self.own else pid:
+        inner = host.inner_pid(pid) if self.own else pid
+        if inner:
             kill(inner, KILL)
 
 

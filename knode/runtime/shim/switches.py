@@ -117,7 +117,8 @@ class Switches:
             asked.leave_to_kernel()
 
     def _ids(self, tid: int) -> Credentials:
-        return thread.ids if (thread := self._threads.get(tid)) else Credentials.of(*self._users.shown(tid))
+        thread = self._threads.get(tid)
+        return thread.ids if thread else Credentials.of(*self._users.shown(tid))
 
     def _change(self, asked: Notification, thread: Thread | None, complain: Complain) -> None:
         old = self._ids(asked.tid)
@@ -168,7 +169,8 @@ class Switches:
         next(thread.script)
 
     def ended(self, tid: int) -> None:
-        if thread := self._threads.pop(tid, None):
+        thread = self._threads.pop(tid, None)
+        if thread:
             thread.script.close()
         self._unannounced.discard(tid)
 
@@ -183,7 +185,8 @@ class Switches:
                 moved.executed = True
                 moved.crowded = False
                 moved.raised = False
-            if (thread := self._threads.get(tid)) is None:
+            thread = self._threads.get(tid)
+            if thread is None:
                 self._unannounced.add(tid)
             elif number == tracing.AT_CALL:
                 self._step(thread)
@@ -218,7 +221,8 @@ class Switches:
         why = 'it has several threads, or has kept the right to switch back'
         try:
             while t.budget.calls > 0:
-                if not (entry := (yield)).entering:
+                entry = yield
+                if not entry.entering:
                     continue
                 if not entry.native:
                     why = 'it is a 32-bit program'
@@ -229,7 +233,8 @@ class Switches:
                     if t.ids == t.shown:
                         return
                     if t.ids.final and (t.executed or t.ids.uids != t.shown.uids) and not t.crowded:
-                        if (status := self._users.status(t.tid))['Threads'] == '1':
+                        status = self._users.status(t.tid)
+                        if status['Threads'] == '1':
                             yield from self._settle(t, entry, status)
                             return
                         t.crowded = True

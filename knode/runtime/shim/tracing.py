@@ -142,7 +142,8 @@ class Tracee:
         while True:
             self._set(registers)
             yield
-            if (result := (yield).value) not in _RESTARTS:
+            result = (yield).value
+            if result not in _RESTARTS:
                 return result
 
     def catch_up(self) -> None:

@@ -104,7 +104,8 @@ def from_fork(work: Callable[[int], int]) -> int:
     ours, theirs = socket.socketpair()
     with ours:
         with theirs:
-            if (pid := os.fork()) == 0:
+            pid = os.fork()
+            if pid == 0:
                 try:
                     send(theirs, b'.', work(theirs.fileno()))
                 except OSError as e:

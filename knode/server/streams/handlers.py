@@ -64,7 +64,8 @@ class StreamHandlers:
         tls = where['scheme'] == 'https'
         if not 0 < port < 65536:
             raise BadRequestError(f'invalid port {where["port"]}')
-        if (address := where.get('address')) is None:
+        address = where.get('address')
+        if address is None:
             return await PodPorts(self._pod(request)).relay(request, port, tls=tls)
         if self._node is None or not self._node.covers(address):
             raise NotFoundError(f'{address} is no private address of this cluster')

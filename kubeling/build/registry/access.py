@@ -74,7 +74,8 @@ class Guard(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast('asyncio.Transport', transport)
         if client_user(transport.get_extra_info('peername'), transport.get_extra_info('sockname')) in {0, os.geteuid()}:
-            transport.set_protocol(protocol := self._admit())
+            protocol = self._admit()
+            transport.set_protocol(protocol)
             protocol.connection_made(transport)
         else:
             self._timer = asyncio.get_running_loop().call_later(STRANGER_S, self._refuse)

@@ -68,10 +68,12 @@ class Api:
             return _json({})
         if method == 'GET' and request.path == '/v2/_catalog':
             return _page(request, {}, 'repositories', self._storage.repositories())
-        if (found := _PATH.fullmatch(request.path)) is None:
+        found = _PATH.fullmatch(request.path)
+        if found is None:
             raise Refusal(404, 'UNSUPPORTED', 'this is no path of the OCI distribution API')
         name, kind, last = found.groups()
-        if (handler := self._routes[kind].get(method)) is None:
+        handler = self._routes[kind].get(method)
+        if handler is None:
             raise Refusal(405, 'UNSUPPORTED', f'this path takes {", ".join(self._routes[kind])}')
         return await handler(request, _name(name), last)
 
@@ -110,7 +112,8 @@ class Api:
         return web.Response(status=202)
 
     async def _get_blob(self, request: web.Request, name: str, digest: str) -> web.StreamResponse:
-        if (file := await self._storage.blob(name, _digest(digest))) is None:
+        file = await self._storage.blob(name, _digest(digest))
+        if file is None:
             raise _no_blob(name, digest)
         return web.FileResponse(file, headers={'Docker-Content-Digest': digest})
 
@@ -174,7 +177,8 @@ class Api:
     async def _referrers(self, request: web.Request, name: str, digest: str) -> web.Response:
         subject = _digest(digest)
         found = [one.document.descriptor for one in self._storage.manifests(name) if one.document.subject == subject]
-        if wanted := request.query.get('artifactType'):
+        wanted = request.query.get('artifactType')
+        if wanted:
             found = [descriptor for descriptor in found if descriptor.get('artifactType') == wanted]
         response = _json({'schemaVersion': 2, 'mediaType': INDEXES[0], 'manifests': found}, INDEXES[0])
         if wanted:
@@ -184,7 +188,8 @@ class Api:
 
 async def _receive(request: web.Request, upload: Upload) -> None:
     """Append the body to an upload. Without a Content-Range it is a stream, as Docker sends it."""
-    if text := request.headers.get('Content-Range'):
+    text = request.headers.get('Content-Range')
+    if text:
         found = _RANGE.fullmatch(text)
         if found is None or int(found[1]) != upload.size:
             raise Refusal(416, 'BLOB_UPLOAD_INVALID', f'the next Content-Range must be {upload.size}-END')

@@ -49,7 +49,8 @@ async def run(config: RegistryConfig, env: Env, ready: Ready) -> None:
         while True:
             try:
                 uploads.expire()
-                if removed := await sweep(storage):
+                removed = await sweep(storage)
+                if removed:
                     log.info('unused blobs removed', count=removed)
             except OSError as e:
                 log.warning('unused blobs not removed', err=str(e))

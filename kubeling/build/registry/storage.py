@@ -62,12 +62,14 @@ class Storage:
 
     def manifests(self, name: str) -> Iterator[Stored]:
         for file in self._disk.listdir(self.files.repository(name) / 'manifests'):
-            if stored := self.manifest(name, f'sha256:{file}'):
+            stored = self.manifest(name, f'sha256:{file}')
+            if stored:
                 yield stored
 
     def manifest(self, name: str, target: str) -> Stored | None:
         """The manifest with this tag or digest."""
-        if not (digest := self.files.digest(name, target)):
+        digest = self.files.digest(name, target)
+        if not digest:
             return None
         with suppress(FileNotFoundError, Damaged, Refusal):
             entry = read_state(self._disk, self.files.entry(name, digest))
@@ -86,14 +88,16 @@ class Storage:
         for part, path in (*needed, *((child, files.entry(name, child.digest)) for child in document.children)):
             if not (self._disk.exists(path) and self._disk.exists(files.blob(part.digest))):
                 raise Refusal(400, 'MANIFEST_BLOB_UNKNOWN', f'{name} has no {part.digest}; push that first')
-            if (size := files.blob(part.digest).stat().st_size) != part.size:
+            size = files.blob(part.digest).stat().st_size
+            if size != part.size:
                 raise Refusal(400, 'MANIFEST_INVALID', f'{part.digest} has {size} bytes, not {part.size}')
         before = self.manifest(name, document.digest)
         self._disk.replace(files.blob(document.digest), document.text)
         first: Kind = 'part' if document.subject else 'named'
         self._enter(name, document, 'tagged' if tags else before.kind if before else first)
         for digest in dict.fromkeys(child.digest for child in document.children):
-            if (child := self.manifest(name, digest)) and child.kind == 'named':
+            child = self.manifest(name, digest)
+            if child and child.kind == 'named':
                 self._enter(name, child.document, 'part')
         for tag in tags:
             self._note_use(name, tag)
@@ -115,7 +119,8 @@ class Storage:
 
     def _note_use(self, name: str, tag: str) -> None:
         """The age of a manifest counts from the time at which it loses its tag."""
-        if digest := self.files.digest(name, tag):
+        digest = self.files.digest(name, tag)
+        if digest:
             self._touch(self.files.entry(name, digest))
 
     async def blob(self, name: str, digest: str) -> Path | None:
@@ -144,7 +149,8 @@ class Storage:
         self._write(self.files.link(name, digest), b'')
 
     def delete_blob(self, name: str, digest: str) -> bool:
-        found = self._disk.exists(link := self.files.link(name, digest))
+        link = self.files.link(name, digest)
+        found = self._disk.exists(link)
         self._disk.remove(link)
         return found
 
@@ -153,7 +159,8 @@ class Storage:
         self._intact.pop(digest, None)
 
     def _enter(self, name: str, document: Document, kind: Kind) -> None:
-        self._disk.mkdir((entry := self.files.entry(name, document.digest)).parent)
+        entry = self.files.entry(name, document.digest)
+        self._disk.mkdir(entry.parent)
         write_state(self._disk, entry, {'mediaType': document.media_type, 'kind': kind})
         self._touch(entry)
 

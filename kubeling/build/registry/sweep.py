@@ -74,7 +74,8 @@ def with_parts(digests: Iterable[str], found: Mapping[str, Stored]) -> set[str]:
     kept = set[str]()
     waiting = list(digests)
     while waiting:
-        if (digest := waiting.pop()) in found and digest not in kept:
+        digest = waiting.pop()
+        if digest in found and digest not in kept:
             kept.add(digest)
             waiting += parts[digest]
     return kept

@@ -67,7 +67,8 @@ class Uploads:
     def begin(self, name: str) -> Upload:
         """A new upload. At the limit it replaces the one that has waited longest. Raises Refusal."""
         if len(self._open) >= UPLOADS_MAX:
-            if not (waiting := self._waiting()):
+            waiting = self._waiting()
+            if not waiting:
                 raise Refusal(429, 'TOOMANYREQUESTS', f'{UPLOADS_MAX} uploads are under way, which is the limit')
             self.end(min(waiting, key=lambda upload: upload.used_s))
         upload = Upload(self._env, name, self.directory / self._env.new_uid())

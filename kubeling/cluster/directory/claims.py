@@ -69,7 +69,8 @@ def claims(env: Env) -> list[Claim]:
     found = []
     for line in lines:
         *about, name = line.split(maxsplit=7)
-        if m := _NAME.fullmatch(name):
+        m = _NAME.fullmatch(name)
+        if m:
             whose = int(m['block']), int(m['base']), m['cluster'], int(m['pid']), m['data']
             found.append(Claim(*whose, m['kind'] == PREFIX, int(about[6])))
     return found

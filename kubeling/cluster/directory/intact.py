@@ -35,7 +35,8 @@ def lost_layout(data: Path, sign: str) -> str:
 
 def obstacle(data: Path, env: Env) -> str:
     """Why no new cluster may be made in a directory without cluster.json; empty if one may."""
-    if sign := remains(data):
+    sign = remains(data)
+    if sign:
         return lost_layout(data, sign)
     layout = Layout(data)
     if env.disk.exists(layout.kubeconfig) and not env.disk.exists(layout.pki):

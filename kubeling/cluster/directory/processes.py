@@ -76,7 +76,8 @@ def in_a_fork(work: Callable[[], T]) -> T:
     """Return or raise what `work` does. It runs in a child, so this process keeps nothing that it imports or reads."""
     reading, writing = os.pipe2(os.O_CLOEXEC)
     parent = os.getpid()
-    if not (child := os.fork()):
+    child = os.fork()
+    if not child:
         try:
             die_with_parent(parent)
             outcome: tuple[T | None, Exception | None]

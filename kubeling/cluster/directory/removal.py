@@ -70,9 +70,11 @@ def _is_own(path: Path, env: Env) -> bool:
         return gitignore.is_ours(env.disk, path.parent)
     if path.name == CONFIG_FILE:
         return path.is_symlink()
-    if not (match := OWN.fullmatch(path.name)):
+    match = OWN.fullmatch(path.name)
+    if not match:
         return path.name == EARLIER_FILE
-    if not (role := match['role'] or match['store']):
+    role = match['role'] or match['store']
+    if not role:
         return True
     return path.is_dir() and (not (names := {p.name for p in path.iterdir()}) or bool(names & CONTENTS[role]))
 

@@ -56,7 +56,8 @@ class Recorder:
             run.log_offset = found.st_size
         name = title if component.number == 1 or component.role == 'node' else f'{title}-{component.number}'
         runs = Runs(name, title, ENTRIES[component.role].package, str(log), 0, run)
-        if before := Runs.load(self._env.disk, self._path(component)):
+        before = Runs.load(self._env.disk, self._path(component))
+        if before:
             runs.restarts = before.restarts + 1
             runs.previous = before.latest
             if not before.latest.finished:

@@ -80,7 +80,8 @@ def shape(
     if before is None:
         if env.disk.exists(data / 'roster.json'):
             raise ClusterError(intact.lost_layout(data, 'roster.json'))
-        if why := intact.obstacle(data, env):
+        why = intact.obstacle(data, env)
+        if why:
             raise ClusterError(why)
     elif before.has_peers:
         raise ClusterError(f'{data} belongs to a cluster of several machines; start it with `kctl {before.command}`.')

@@ -30,7 +30,8 @@ def down(layout: Layout, env: Env, say: Callable[[str], None]) -> bool:
 
 def finish_stop(data: Path, env: Env, say: Callable[[str], None]) -> None:
     """Wait for a cluster that is about to end, so that a start does not take it for a running one."""
-    if ending := clusters.ending(Layout(data), env):
+    ending = clusters.ending(Layout(data), env)
+    if ending:
         say(f'an earlier run in {data} is stopping; waiting for it')
         stop(ending, STOP_TIMEOUT_S, say, lambda: _longest_grace_s(data, env))
 

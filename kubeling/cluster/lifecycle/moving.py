@@ -48,7 +48,8 @@ class Mover:
             print(f'With {after}:', aligned([('VERDICT', 'OBJECT OR USER', 'CLIENTS', 'REASON'), *rows]), sep='\n')
         else:
             print(f'No object and no recent client uses what is deprecated or refused in {after}.')
-        if more := reports[0]['total'] - len(reports[0]['findings']):
+        more = reports[0]['total'] - len(reports[0]['findings'])
+        if more:
             print(f'{more} more are not shown.')
         return all(row[0] != 'refused' for row in rows)
 

@@ -42,7 +42,8 @@ def enter(layout: Layout, node: str | None, env: Env) -> None:
         raise ClusterError(f'the cluster in {layout.data} does not run; `{start}` starts it.')
     uid = os.geteuid()
     gid = os.getegid()
-    if (owner := layout.data.stat().st_uid) != uid:
+    owner = layout.data.stat().st_uid
+    if owner != uid:
         raise ClusterError(f'{layout.data} belongs to user {owner}; run this command as that user.')
     try:
         user, network = asyncio.run(_namespaces(layout, node or names[0], env))

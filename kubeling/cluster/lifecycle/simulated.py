@@ -27,7 +27,8 @@ async def delete_surplus(client: Client, wanted: int, progress: Progress) -> Non
     later = f'{SIMULATOR}>{simulator_of(wanted + 1) - 1}'
     try:
         nodes = (await client.list(NODES, label_selector=later, metadata_only=True)).items
-        if surplus := [name for name in map(name_of, nodes) if node_number(name) > wanted]:
+        surplus = [name for name in map(name_of, nodes) if node_number(name) > wanted]
+        if surplus:
             progress.say(f'Deleting {len(surplus)} simulated node{"s" * (len(surplus) != 1)} of an earlier start.')
             await asyncio.gather(*map(delete, surplus))
     except ClientError as e:

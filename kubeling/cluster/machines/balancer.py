@@ -95,7 +95,8 @@ class Balancer:
     async def _connect(self, client: _ClientEnd) -> None:
         for timeout_s in (CONNECT_S, LAST_CONNECT_S):
             for address in sorted(self._servers, key=self._down.__contains__):
-                if server := await self._dial(address, timeout_s):
+                server = await self._dial(address, timeout_s)
+                if server:
                     self.open.add(server)
                     server.attach(client)
                     client.attach(server)
@@ -122,7 +123,8 @@ class Balancer:
 
     async def _test(self, address: Address) -> None:
         """Test whether a server accepts connections. It gets two attempts, because one packet may be lost."""
-        if end := await self._dial(address, CONNECT_S) or await self._dial(address, CONNECT_S):
+        end = await self._dial(address, CONNECT_S) or await self._dial(address, CONNECT_S)
+        if end:
             end.transport.close()
         else:
             self._down.add(address)

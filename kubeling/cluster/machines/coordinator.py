@@ -115,7 +115,8 @@ class Coordinator:
     def _learn(self, latest: Roster) -> None:
         if latest is self._roster:
             return
-        if why := retirement.verdict(self._layout, self._roster, latest):
+        why = retirement.verdict(self._layout, self._roster, latest)
+        if why:
             log.warning('machine retires', err=why)
             retirement.record(self._layout, self._env, why)
             self._retired.set()
@@ -146,7 +147,8 @@ class Coordinator:
         known = self._roster
         now = self._env.clock.monotonic()
         self._rivals = split.rivals(known, answers, self._rivals)
-        if serves := split.serves(known, answers):
+        serves = split.serves(known, answers)
+        if serves:
             self._named = ()
             self._record(self._rivals)
         if serves or not self._rivals:

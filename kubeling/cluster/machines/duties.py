@@ -116,7 +116,8 @@ class ServerDuties:
         """Carry out a request of `kctl cluster kill`. It is deleted first, so that it is executed at most once."""
         taken: list[tuple[str, str] | None] = []
         await change(self._client, self._layout, lambda r: taken.append(r.signals.pop(self._layout.machine, None)))
-        if request := taken[-1]:
+        request = taken[-1]
+        if request:
             log.info('signal sent', result=await kill_component(self._layout, *request, self._env))
 
     async def _promote(self) -> None:

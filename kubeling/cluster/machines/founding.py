@@ -174,7 +174,9 @@ async def _merge_nodes(store: StoreClient, gone: set[str], name: str) -> None:
     for plural, field in (('pods', 'nodeName'), ('persistentvolumes', 'nodeAffinity')):
         for kv in (await store.range(f'/registry/{plural}/'.encode(), f'/registry/{plural}0'.encode())).kvs:
             obj = orjson.loads(kv.value)
-            if (after := renamed(before := get_path(obj, f'spec.{field}'))) != before:
+            before = get_path(obj, f'spec.{field}')
+            after = renamed(before)
+            if after != before:
                 obj['spec'][field] = after
                 await store.put(kv.key, orjson.dumps(obj))
     for node in gone:

@@ -32,7 +32,8 @@ async def join(base: Layout, options: Options, found: Discovery, env: Env, *, se
         raise ClusterError('that cluster was not started by `kctl server`, so no server can join it.')
     base = replace(base, name=roster.name, port_base=roster.port_base, machine_programs=roster.machine_programs)
     base = replace(base, **{name: getattr(roster, name) for name in network.FIXED})
-    if have := network.conflict(base, **{name: getattr(options, name) for name in network.FIXED}):
+    have = network.conflict(base, **{name: getattr(options, name) for name in network.FIXED})
+    if have:
         raise ClusterError(f'that cluster has {have}; join it without the option.')
     if options.machine_programs not in (None, roster.machine_programs):
         raise ClusterError(
@@ -66,7 +67,8 @@ async def join(base: Layout, options: Options, found: Discovery, env: Env, *, se
 
 def check_version(layout: MachineLayout, roster: Roster) -> None:
     servers = (Release(name, server.version, True) for name, server in roster.servers.items())
-    if why := obstacle(Release(layout.machine, __version__, layout.is_server), servers):
+    why = obstacle(Release(layout.machine, __version__, layout.is_server), servers)
+    if why:
         raise ClusterError(f'{why}.')
 
 

@@ -64,7 +64,8 @@ class Start(Asked):
 def run(start: Start, env: Env) -> None:
     """Start the machine and supervise it. Raises ClusterError."""
     with contextlib.ExitStack() as locked:
-        if inherited := os.environ.pop(LISTENER_VARIABLE, ''):
+        inherited = os.environ.pop(LISTENER_VARIABLE, '')
+        if inherited:
             layout = load_machine(start.data, env)
         else:
             locked.enter_context(exclusive(Layout(start.data), env, say))
@@ -205,7 +206,8 @@ async def _refresh(layout: MachineLayout, urls: tuple[str, ...], env: Env) -> He
         if layout.is_server and urls:  # nothing changes unless its token is accepted
             return Heard(changes_sides=True)
         split.save(layout, env, ())
-    if why := retirement.verdict(layout, known, latest):
+    why = retirement.verdict(layout, known, latest)
+    if why:
         retirement.record(layout, env, why)
     else:
         latest.save(layout, env)

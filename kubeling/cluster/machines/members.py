@@ -34,7 +34,8 @@ def store_client(
 ) -> StoreClient:
     """A client of this epoch's store. It refuses a server that was recovered alone, despite equal keys and address."""
     tls = Plan(layout, env).store_identity().client
-    cluster = roster.cluster if (roster := Roster.of(layout, env)) else ''
+    roster = Roster.of(layout, env)
+    cluster = roster.cluster if roster else ''
     return StoreClient(list(addresses), env, tls=tls, deadline_s=deadline_s, cluster=cluster)
 
 
@@ -64,7 +65,8 @@ async def enrol(layout: MachineLayout, env: Env) -> MachineLayout:
     others = [roster.store(server) for name, server in roster.servers.items() if name != layout.machine]
     if not others:
         raise ClusterError(f'no other server has a copy of {layout.store_data(1)}; put it back, or {intact.RESTORE}.')
-    if all(reasons := await asyncio.gather(*(closed(address, env) for address in others))):
+    reasons = await asyncio.gather(*(closed(address, env) for address in others))
+    if all(reasons):
         raise ClusterError(f'the store at {reasons[0]}.')
     layout = layout.with_member(1, new_id(env))
     try:

@@ -69,7 +69,8 @@ class _MachinePlan(Plan):
             'take-over': '',
             'labels': f'{lay.labels},{UID_LABEL}={lay.uid}',
         }
-        if taints := lay.node_taints:
+        taints = lay.node_taints
+        if taints:
             flags['register-with-taints'] = ','.join(taints)
         if lay.disable_agent:
             flags['pods'] = '0'

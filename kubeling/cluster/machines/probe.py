@@ -55,7 +55,8 @@ async def probe(address: tuple[str, int], env: Env) -> Contact:
             transport.write(REQUEST)
             async with asyncio.timeout(CONNECT_S):
                 head = await reader.readuntil(b'\r\n\r\n')
-            if date := re.search(rb'(?i)\ndate: ([^\r]+)', head):
+            date = re.search(rb'(?i)\ndate: ([^\r]+)', head)
+            if date:
                 offset = round(parsedate_to_datetime(date[1].decode()).timestamp() + 0.5 - env.clock.wall().timestamp())
     finally:
         transport.abort()

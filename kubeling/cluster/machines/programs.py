@@ -46,5 +46,6 @@ def follow(layout: MachineLayout, roster: Roster, env: Env) -> None:
     with contextlib.suppress(BlockingIOError), exclusive(layout, env, wait=False):  # else at the next call
         replace(load_machine(layout.data, env), machine_programs=roster.machine_programs).save(env)
         for name in ('api-1', 'node-1'):
-            if process := running(layout, name, env):
+            process = running(layout, name, env)
+            if process:
                 process.terminate()

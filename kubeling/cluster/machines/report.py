@@ -96,7 +96,8 @@ class Report:
     def warnings(self) -> list[str]:
         lines = [split.alarm(name) for name in sorted(self.found.rivals)]
         for name, contact in sorted(self.contacts.items()):
-            if abs(offset := contact.clock_offset_s or 0) >= CLOCK_WARNING_S:
+            offset = contact.clock_offset_s or 0
+            if abs(offset) >= CLOCK_WARNING_S:
                 how = 'ahead of' if offset > 0 else 'behind'
                 lines.append(f'The clock of {name} is {human_duration(abs(offset))} {how} that of this server.')
         versions = {name: _kubernetes(node) for name, node in self.found.nodes.items() if condition_is(node, 'Ready')}

@@ -22,7 +22,8 @@ def verdict(layout: MachineLayout, known: Roster, latest: Roster) -> str:
         return REMOVED
     if layout.is_server and latest.epoch != known.epoch:
         return f'the cluster was recovered or restored on {next(iter(latest.servers))}, without this server'
-    if (namesake := latest.servers.get(layout.machine)) and namesake.uid != layout.uid:
+    namesake = latest.servers.get(layout.machine)
+    if namesake and namesake.uid != layout.uid:
         return f'the name {layout.machine} is taken by the server at {namesake.ip}'
     return ''
 

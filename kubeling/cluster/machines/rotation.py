@@ -56,7 +56,8 @@ async def rotate(layout: MachineLayout, env: Env, *, authorities: bool, forget_o
     """Rotate the cluster's keys on all machines. Raises ClusterError, ClientError."""
     async with api_client(layout, env) as client:
         nodes = (await client.list(NODES, label_selector=UID_LABEL)).items
-        if absent := [name_of(node) for node in nodes if not condition_is(node, 'Ready')]:
+        absent = [name_of(node) for node in nodes if not condition_is(node, 'Ready')]
+        if absent:
             raise ClusterError(
                 f'{", ".join(absent)} would miss the new keys; start or remove each machine that is down.'
             )
@@ -91,7 +92,8 @@ async def _confirmed(client: Client, roster: Roster) -> None:
     while True:
         nodes = (await client.list(NODES, label_selector=UID_LABEL)).items
         have = dict.fromkeys(roster.servers) | {name_of(n): annotations_of(n).get(KEYS_ANNOTATION) for n in nodes}
-        if not (late := [name for name, generation in have.items() if generation != roster.keys]):
+        late = [name for name, generation in have.items() if generation != roster.keys]
+        if not late:
             return
         if client.env.clock.monotonic() > deadline:
             raise ClusterError(

@@ -65,7 +65,8 @@ def chunks(stream: BinaryIO, passphrase: str, cost: int = PASSPHRASE_COST) -> It
     cipher = _cipher(passphrase, stream.read(SALT_BYTES), cost)
     for number in itertools.count():
         size = min(int.from_bytes(stream.read(4)), CHUNK_BYTES) + TAG_BYTES
-        if len(sealed := stream.read(size)) < size:
+        sealed = stream.read(size)
+        if len(sealed) < size:
             raise Unreadable('is truncated')
         try:
             data = cipher.decrypt(number.to_bytes(NONCE_BYTES), sealed, MAGIC)

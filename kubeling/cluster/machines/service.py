@@ -131,7 +131,8 @@ def install(layout: MachineLayout, env: Env, *, user: bool) -> str:
     runs = bool(clusters.of(layout, env))
     _systemctl('daemon-reload', user=user)
     _systemctl('enable', *([] if runs else ['--now']), NAME, user=user)
-    if why := _rehearse(layout, user=user) if runs else asyncio.run(_await_start(layout, env, user=user)):
+    why = _rehearse(layout, user=user) if runs else asyncio.run(_await_start(layout, env, user=user))
+    if why:
         raise ClusterError(f'{file} is written and enabled, but {why}')
     lines = [f'Wrote and enabled {file}.' if runs else f'Wrote, enabled and started {file}.', keeps]
     if runs:
@@ -150,7 +151,8 @@ async def _await_start(layout: MachineLayout, env: Env, *, user: bool) -> str:
     while (now := env.clock.monotonic()) - absent < SETTLED_S:
         shown = _systemctl('show', '--property=SubState,ExecMainStatus', NAME, user=user)
         state = dict(line.partition('=')[::2] for line in shown.splitlines())
-        if (status := state.get('ExecMainStatus')) == str(EXIT_EXEC):
+        status = state.get('ExecMainStatus')
+        if status == str(EXIT_EXEC):
             return _not_executable()
         if state.get('SubState') != 'running':
             return f'it has ended with status {status}; {journal}'

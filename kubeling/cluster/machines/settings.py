@@ -92,7 +92,8 @@ class Options:
         """The layout with the options that may change between starts. Raises ClusterError for the others."""
         self._check()
         given: dict[str, Any] = {name: value for name, value in asdict(self).items() if value is not None}
-        if (address := given.pop('address', layout.ip)) != layout.ip and layout.is_server:
+        address = given.pop('address', layout.ip)
+        if address != layout.ip and layout.is_server:
             raise ClusterError(f'the --address of this server, {layout.ip}, cannot be changed; {how_to_move(layout)}')
         for name, have in (('name', layout.machine), ('port_base', layout.port_base)):
             if given.pop(name, have) != have:
@@ -180,6 +181,7 @@ def _own_address(peer: tuple[str, int] | None, env: Env) -> str:
     routes = [line.split() for line in env.disk.read(Path('/proc/net/route')).decode().splitlines()[1:]]
     interfaces = _interfaces()
     for route in sorted(routes, key=lambda columns: columns[7] != '00000000'):
-        if addresses := interfaces.get(route[0]):
+        addresses = interfaces.get(route[0])
+        if addresses:
             return addresses[0]
     raise ClusterError('this machine has no network; `kctl cluster up` runs a cluster without one.')

@@ -46,7 +46,8 @@ def choose(
     own = newest(known, *(roster for roster in rosters.values() if roster.epoch == known.epoch))
     if serves(known, answers):
         return own
-    if chosen := [roster for url, roster in rosters.items() if url in named and roster.epoch != known.epoch]:
+    chosen = [roster for url, roster in rosters.items() if url in named and roster.epoch != known.epoch]
+    if chosen:
         return newest(*chosen)
     rest = len(known.servers) - len(rivals(known, answers))
     hopeless = rest <= len(known.servers) // 2 or waited_s >= GRACE_S

@@ -57,7 +57,8 @@ class MachineSupervisor(Supervisor):
             return
         for component in self.components:
             child = self._enlist(component)
-            if process := running(self.layout, component.name, self.env):
+            process = running(self.layout, component.name, self.env)
+            if process:
                 child.pid = process.pid
                 self._outdated.append(child)
             else:

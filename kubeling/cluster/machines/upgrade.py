@@ -48,7 +48,8 @@ async def check(layout: MachineLayout, env: Env) -> None:
     say(aligned([('MACHINE', 'ROLE', 'VERSION', f'CHANGE TO {__version__}'), *rows]))
     for warning in unit_warnings(found, layout, env):
         say(f'! {warning}')
-    if why := hindrance(found, Release(layout.machine, __version__, layout.is_server)):
+    why = hindrance(found, Release(layout.machine, __version__, layout.is_server))
+    if why:
         raise ClusterError(f'{layout.machine} cannot change to {__version__} now: {why}.')
     if all(r.version != __version__ for r in found.releases()):
         say('The way back from this release is a backup that the running release has made; see `kctl help upgrade`.')
@@ -90,7 +91,8 @@ def unit_warnings(found: overview.Overview, layout: MachineLayout, env: Env) -> 
 
 
 def hindrance(found: overview.Overview, machine: Release) -> str:
-    if why := obstacle(machine._replace(version=__version__), (r for r in found.releases() if r.version)):
+    why = obstacle(machine._replace(version=__version__), (r for r in found.releases() if r.version))
+    if why:
         return why
     if (
         len(found.membership['voters']) > 2

@@ -267,7 +267,8 @@ class Authority:
 def signed_by(authorities: bytes, data: bytes, signature: bytes) -> bool:
     """Whether `Authority.sign` of one of these certificates (PEM) made the signature."""
     for certificate in x509.load_pem_x509_certificates(authorities):
-        if isinstance(key := certificate.public_key(), ec.EllipticCurvePublicKey):
+        key = certificate.public_key()
+        if isinstance(key, ec.EllipticCurvePublicKey):
             with contextlib.suppress(InvalidSignature):
                 key.verify(signature, data, ec.ECDSA(hashes.SHA256()))
                 return True

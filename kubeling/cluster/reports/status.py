@@ -107,18 +107,21 @@ async def show(layout: Layout, env: Env) -> None:
         print(f'\n{name} is process {process.pid}; logs are in {layout.data / "logs"}')
     _, end = Plan(layout, env).certified()
     print(f'certificates are good until {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before')
-    if backups := Journal.load(layout, env).summary(env.clock.wall()):
+    backups = Journal.load(layout, env).summary(env.clock.wall())
+    if backups:
         print(backups)
 
 
 def show_release(layout: Layout, env: Env) -> None:
-    if choice := release.known(layout, env):
+    choice = release.known(layout, env)
+    if choice:
         print(f'\nThe cluster serves {choice}.')
 
 
 def show_damage(layout: Layout, env: Env) -> None:
     for n in range(1, layout.stores + 1):
-        if text := damage(layout.store_data(n), env.disk):
+        text = damage(layout.store_data(n), env.disk)
+        if text:
             print(f'! {name_of("store", n)}: {text}')
 
 

@@ -107,7 +107,8 @@ def _user_file() -> Path:
 def user_defaults(ctx: click.Context, given: Mapping[str, Any], env: Env) -> dict[str, Any]:
     """The parameters that the user's own file supplies for a new cluster. Raises ClusterError, OSError."""
     file = _read(_user_file(), env)
-    if unknown := file.texts.keys() - {*USER_KEYS}:
+    unknown = file.texts.keys() - {*USER_KEYS}
+    if unknown:
         raise ClusterError(f'{file.path}: unknown key {min(unknown)}; it may have {", ".join(USER_KEYS)}.')
     found = {name: value for name, value in _parameters(ctx, file).items() if given[name] is None}
     if given.get('source'):  # the saved cluster has the others
@@ -189,7 +190,8 @@ def _converted(ctx: click.Context, option: click.Parameter, key: str, file: _Fil
 
 def _export(file: _File) -> None:
     for role in SECTIONS:
-        if (section := file.texts.get(role)) is None:
+        section = file.texts.get(role)
+        if section is None:
             continue
         if not isinstance(section, dict):
             raise ClusterError(f'{file.path}: {role} needs a map of settings.')

@@ -355,7 +355,8 @@ class Layout:
         """Parse the text of cluster.json. Raises ValueError or TypeError, and ClusterError for unknown keys."""
         shape: dict[str, Any] = {'image_sources': OLD_SOURCES} | unseal(text)
         shape |= {name: tuple(value) for name, value in shape.items() if isinstance(value, list)}
-        if unknown := ', '.join(sorted(shape.keys() - {field.name for field in fields(MachineLayout)})):
+        unknown = ', '.join(sorted(shape.keys() - {field.name for field in fields(MachineLayout)}))
+        if unknown:
             raise ClusterError(f'cluster.json was written by a newer release (unknown keys: {unknown}); use that one.')
         for field in fields(MachineLayout):
             if field.default is not MISSING and not isinstance(

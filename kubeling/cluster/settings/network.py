@@ -155,7 +155,8 @@ def conflict(layout: Layout, **wished: str | None) -> str:
 
 def require_same(layout: Layout, **wished: str | None) -> None:
     """Raise ClusterError if the options ask an existing cluster for another network."""
-    if have := conflict(layout, **wished):
+    have = conflict(layout, **wished)
+    if have:
         raise ClusterError(
             f'{layout.data} holds a cluster with {have}. That cannot change, because its nodes and Services keep their '
             'addresses. For a new cluster, name another --data-dir, or run `kctl cluster delete` first.'
@@ -174,7 +175,8 @@ def check(layout: Layout) -> None:
     if layout.mounts:
         from knode.runtime.node_root import misfit  # noqa: PLC0415 — slow to import, and few clusters have mounts
 
-        if why := misfit([nodemounts.parse(text) for text in layout.mounts]):
+        why = misfit([nodemounts.parse(text) for text in layout.mounts])
+        if why:
             raise ClusterError(f'--mount: {why}.')
     targets: dict[tuple[str, int, str], int] = {}
     for ip, port, target, protocol in map(Published.parse, layout.published):

@@ -121,7 +121,8 @@ class Supervisor:
         awaited = [c for c in self._children.values() if c.component.role in roles]
         deadline = self.env.clock.monotonic() + MANAGERS_WAIT_S
         while any(c.readiness >= 0 for c in awaited) and not self._stopping:
-            if (left := deadline - self.env.clock.monotonic()) <= 0:
+            left = deadline - self.env.clock.monotonic()
+            if left <= 0:
                 return
             self._wait(min(left, self._pause()))
             self._restart_due()

@@ -62,7 +62,8 @@ class Termination:
         started: list[asyncio.Task[None]] = []
         async with asyncio.TaskGroup() as group:
             for c, kind in reversed(containers_of(self._state.pod['spec'])):
-                if record := running.get(c['name']):
+                record = running.get(c['name'])
+                if record:
                     after = tuple(started) if kind == 'sidecar' else ()
                     started.append(start(group, f'stop {record.name}', self._stop(c, record, after)))
 

@@ -26,12 +26,14 @@ CHECK_S = 1.0
 
 
 def main(config: NodeConfig) -> int:
-    if not (agent := os.fork()):
+    agent = os.fork()
+    if not agent:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         return process.main('knode', run, config)
     while not os.waitid(os.P_PID, agent, os.WEXITED | os.WNOHANG | os.WNOWAIT):
         if select.select([0], [], [], CHECK_S)[0]:
-            if not (order := os.read(0, 1)):
+            order = os.read(0, 1)
+            if not order:
                 break
             os.kill(agent, order[0])
     with contextlib.suppress(ProcessLookupError):

@@ -55,7 +55,8 @@ class Upkeep(ABC):
         """How the data directory was lost; empty if it is in its place."""
         if self._env.disk.exists(self._layout.data / 'cluster.json'):
             return ''
-        if (place := self.place()) == self._layout.data:
+        place = self.place()
+        if place == self._layout.data:
             return f'{place / "cluster.json"} has been deleted'
         return f'{self._layout.data} has been ' + (f'moved to {place}' if place.exists() else 'deleted')
 
@@ -93,7 +94,8 @@ class LocalUpkeep(Upkeep):
 
     def look(self) -> str:
         """Renews the certificates and starts the backups that are due."""
-        if loss := self._loss():
+        loss = self._loss()
+        if loss:
             return loss
         if not self._is_fresh():
             with contextlib.suppress(BlockingIOError, ClusterError), exclusive(self._layout, self._env, wait=False):

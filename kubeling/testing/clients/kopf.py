@@ -49,7 +49,8 @@ def _steady_basetime() -> Iterator[None]:
         progression = pkgutil.resolve_name(PROGRESSION)
         _undo.callback(setattr, progression, '_get_basetime', progression._get_basetime)
         progression._get_basetime = partial(_basetime, progression._get_basetime)
-    _running.add(key := object())
+    key = object()
+    _running.add(key)
     try:
         yield
     finally:
@@ -70,7 +71,8 @@ def registry_of(operator: Any) -> kopf.OperatorRegistry:
     default = kopf.get_default_registry()
     if isinstance(operator, ModuleType):
         return _part_of(default, operator)
-    kopf.set_default_registry(own := type(default)())
+    own = type(default)()
+    kopf.set_default_registry(own)
     try:
         runpy.run_path(os.fspath(operator), run_name=Path(operator).stem)
     finally:

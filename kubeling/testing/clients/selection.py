@@ -44,7 +44,8 @@ def pointing_at(kubeconfig: Path) -> Iterator[None]:
 
 def _activate() -> None:
     """Go straight from one cluster to the next, so that a running thread never sees the user's own in between."""
-    if (kubeconfig := next(reversed(_kubeconfigs.values()), None)) is None:
+    kubeconfig = next(reversed(_kubeconfigs.values()), None)
+    if kubeconfig is None:
         _undo.close()
         return
     _export(variables(kubeconfig))

@@ -43,7 +43,8 @@ def an_ended_container_runs_again(api: Session) -> None:
         api.note, statuses = f'{policy} {action} {key}', key.removesuffix('s') + 'Statuses'
         for code in (1, 3):
             with api.temporary():
-                if not (created := api.create(pod(restartPolicy='Never', **{key: [container]}))).ok:
+                created = api.create(pod(restartPolicy='Never', **{key: [container]}))
+                if not created.ok:
                     break
                 for state in ({'terminated': {'exitCode': code}}, {'running': {}}):
                     api.patch(created.body, {'status': {statuses: [{'name': 'd', 'state': state}]}}, sub='status')

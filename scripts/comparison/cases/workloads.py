@@ -122,7 +122,8 @@ def _job(**spec: Any) -> Obj:
 def a_job_is_created_and_changed(api: Session) -> None:
     api.create(_job() | {'metadata': {'name': 'j' * 64}})
     api.create(_job() | {'metadata': {'name': 'j', 'labels': {'a': 'b'}}}, dryRun='All')
-    api.create(job := _job(suspend=True, completionMode='Indexed', completions=2, parallelism=2))
+    job = _job(suspend=True, completionMode='Indexed', completions=2, parallelism=2)
+    api.create(job)
     for spec in (
         {'completions': 3},
         {'completions': 3, 'parallelism': 3},

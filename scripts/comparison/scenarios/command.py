@@ -42,7 +42,8 @@ def main(arguments: list[str]) -> int:
     chosen = [s for s in SCENARIOS if re.search('|'.join(args.patterns), s.name)]
     chosen = [s for s in chosen if not (args.short and (s.alone or s.slow))]
     with both(args.bin, calibrate=args.calibrate, gates=args.feature_gates.split(',')) as (real, ours):
-        if not (chosen := [s for s in chosen if s.runs_with(real.gates)]):
+        chosen = [s for s in chosen if s.runs_with(real.gates)]
+        if not chosen:
             raise SetupError(f'no scenario matches on Kubernetes {real.gates.release}')
         _start_real(real)
         (_start_real if args.calibrate else _start_ours)(ours)
@@ -127,13 +128,15 @@ def _distinct(outcomes: Sequence[Outcome]) -> Iterator[tuple[str, Pair]]:
     for outcome in outcomes:
         for expected, found in outcome.looks:
             for pair in pairs(expected, found):
-                if (text := json.dumps(pair, sort_keys=True)) not in seen:
+                text = json.dumps(pair, sort_keys=True)
+                if text not in seen:
                     seen.add(text)
                     yield outcome.scenario, pair
 
 
 def _report_so_far(finished: Sequence[Outcome], planned: int) -> None:
-    if compared := [*_distinct(finished)]:
+    compared = [*_distinct(finished)]
+    if compared:
         _report(finished, compared)
     print(f'partial: {len(finished)} of {planned} scenarios were played')
 

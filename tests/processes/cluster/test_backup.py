@@ -72,7 +72,8 @@ def newest_backup(directory, kctl, volumes):
 
 @pytest.fixture
 def image(tmp_path):
-    (file := tmp_path / 'image.tar').write_bytes(tar(docker_save([IMAGE], shell()[0], Cmd=['/bin/sh'])))
+    file = tmp_path / 'image.tar'
+    file.write_bytes(tar(docker_save([IMAGE], shell()[0], Cmd=['/bin/sh'])))
     return str(file)
 
 
@@ -265,7 +266,8 @@ def test_a_save_or_a_backup_that_is_killed_at_any_step_leaves_pods_running_and_e
     cluster.kctl('image', 'load', image)
     cluster.kctl('create', '-f-', stdin=pod_with_two_claims('while echo >>/a/n; do echo >>/b/n; sleep 0.02; done', 0))
     counter, _ = until(lambda: [*cluster.data.glob('persistent-volumes/*/data/n')], lambda found: len(found) == 2)
-    (files := tmp_path / 'files').mkdir()
+    files = tmp_path / 'files'
+    files.mkdir()
     where = f'--data-dir={cluster.data}'
 
     def assert_the_pod_writes(step):

@@ -28,7 +28,8 @@ ORPHAN = '(setsid sleep 600 & echo $!)'
 @pytest.fixture
 def start(tmp_path):
     """Starts `kctl cluster run ARGS`, and checks at the end that it has left no file."""
-    (home := tmp_path / 'home').mkdir()
+    home = tmp_path / 'home'
+    home.mkdir()
     env = {**os.environ, 'TMPDIR': str(home), 'HOME': str(home), 'KUBERNETES_SERVICE_HOST': '127.0.0.1'}
 
     def started(*args):

@@ -22,7 +22,8 @@ def test_the_python_examples_of_the_manual_pass_strict_type_checking(tmp_path: P
     for page in PAGES:
         file = tmp_path / f'{re.sub(r"[^a-z]", "_", name(page).lower())}.py'
         for code in blocks(page.read_text(), 'python'):
-            if named := re.match(r'# (\w+\.py)\n', code):
+            named = re.match(r'# (\w+\.py)\n', code)
+            if named:
                 file = tmp_path / named[1]
             if not code.startswith(EXCERPTS):
                 with file.open('a') as text:

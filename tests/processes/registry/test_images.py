@@ -260,7 +260,8 @@ subprocess.run([sys.executable, '-S', unpacker], input=json.dumps(request), text
 
 
 def test_a_file_system_without_extended_attributes_is_refused_and_temporary_clusters_avoid_it(tmp_path):
-    (unfit := tmp_path / 'unfit').mkdir()
+    unfit = tmp_path / 'unfit'
+    unfit.mkdir()
     argv = ['unshare', '--map-root-user', '--mount', sys.executable, '-c', WITHOUT_ATTRIBUTES, unfit, tmp_path, PROGRAM]
     chosen, probed = subprocess.check_output(argv, cwd=ROOT, text=True).splitlines()
     assert chosen == f'{tmp_path} []'

@@ -23,10 +23,12 @@ busybox poweroff -f
 @pytest.mark.needs('uml', 'busybox')
 def test_xfs_and_ext4_enforce_the_size_of_volumes_and_clones(tmp_path):
     for n, mkfs in enumerate(MKFS):
-        (disk := tmp_path / str(n)).touch()
+        disk = tmp_path / str(n)
+        disk.touch()
         os.truncate(disk, 320 << 20)
         subprocess.run([*mkfs, disk], check=True)
-    (init := tmp_path / 'init').write_text(INIT)
+    init = tmp_path / 'init'
+    init.write_text(INIT)
     init.chmod(0o755)
     boot = 'mem=256M root=/dev/root rootfstype=hostfs ro uml_dir=. ubd0=./0 ubd1=./1 con=null con0=null,fd:1 quiet'
     printed = subprocess.run(

@@ -38,7 +38,8 @@ async def test_the_error_of_an_operator_ends_the_wait(shared_cluster, operator, 
 
 
 async def test_apply_builds_a_kustomization(shared_cluster, tmp_path, monkeypatch):
-    (base := tmp_path / 'base').mkdir()
+    base = tmp_path / 'base'
+    base.mkdir()
     (base / 'kustomization.yaml').write_text('{namePrefix: my-, resources: [a.yaml]}')
     with pytest.raises(UsageError, match=r'kubectl kustomize .*a\.yaml'):
         await shared_cluster.apply(base)

@@ -163,7 +163,8 @@ def test_a_receiver_that_stalls_slows_the_sender_and_loses_nothing(lab: Lab, raw
     length = b'Content-Length: %d\r\n\r\n' % (1 << 40)
     with connect(tls=tls) as client:
         client.sendall(POST + length if upload else GET + b'\r\n')
-        read(backend := raw())
+        backend = raw()
+        read(backend)
         if not upload:
             backend.sendall(OK + length)
             read(client)
@@ -203,7 +204,8 @@ def test_silent_backends_and_silent_clients_time_out(lab: Lab, raw):
     with connect() as slow, connect() as waiting, connect() as uploading:
         slow.sendall(GET)
         waiting.sendall(GET + b'\r\n')
-        read(backend := raw())
+        backend = raw()
+        read(backend)
         uploading.sendall(POST + b'Content-Length: 9\r\n\r\n')
         read(raw())
         lab.tick(301)
@@ -219,7 +221,8 @@ def test_a_client_that_leaves_frees_the_backend(lab: Lab, raw):
     lab.ingress('/ raw')
     with connect() as client:
         client.sendall(GET + b'\r\n')
-        read(backend := raw())
+        backend = raw()
+        read(backend)
     assert backend.recv(1) == b''
     until_sync(lambda: not lab.controller.server.connections)
 
@@ -243,7 +246,8 @@ def test_websockets_and_requests_in_flight_outlive_their_rule(lab: Lab, raw, tls
     with connect(tls=tls) as sock, connect(tls=tls) as client:
         ws = websocket.create_connection('ws://x.test/ws', socket=sock)
         client.sendall(GET + b'\r\n')
-        read(backend := raw())
+        backend = raw()
+        read(backend)
         lab.delete(INGRESSES, 'front')
         lab.settle()
         backend.sendall(DONE)
@@ -260,7 +264,8 @@ def test_a_response_with_unclear_framing_is_refused_and_its_connection_closed(la
     lab.ingress('/ raw')
     with connect() as client:
         client.sendall(GET + b'\r\n')
-        read(backend := raw())
+        backend = raw()
+        read(backend)
         backend.sendall(b'HTTP/1.1 %b\r\n\r\nbody' % head + DONE)
         assert read(client).startswith(b'HTTP/1.1 502')
         assert backend.recv(1) == b''
@@ -270,7 +275,8 @@ def test_a_backend_may_end_its_header_lines_with_lf_but_its_connection_is_not_us
     lab.ingress('/ raw')
     with connect() as client:
         client.sendall(GET + b'\r\n')
-        read(backend := raw())
+        backend = raw()
+        read(backend)
         backend.sendall(b'HTTP/1.1 200 OK\nX-A: 1\nContent-Length: 2\n\nok')
         head = read(client, b'ok')
         assert head.startswith(b'HTTP/1.1 200 OK\r\nX-A: 1\r\n'), head
@@ -288,7 +294,8 @@ def test_a_switch_of_protocols_without_its_connection_header_is_refused(lab: Lab
     lab.ingress('/ raw')
     with connect() as client:
         client.sendall(GET + b'Connection: upgrade\r\nUpgrade: x\r\n\r\n')
-        read(backend := raw())
+        backend = raw()
+        read(backend)
         backend.sendall(b'HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\n\r\nfirst bytes')
         assert read(client).startswith(b'HTTP/1.1 502')
 
@@ -297,7 +304,8 @@ def test_a_response_without_content_gets_no_length(lab: Lab, raw):
     lab.ingress('/ raw')
     with connect() as client:
         client.sendall(GET + b'\r\n')
-        read(backend := raw())
+        backend = raw()
+        read(backend)
         backend.sendall(b'HTTP/1.1 204 No Content\r\nContent-Length: 4\r\n\r\n')
         head = read(client).lower()
         assert head.startswith(b'http/1.1 204')

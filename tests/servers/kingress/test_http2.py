@@ -41,7 +41,8 @@ class Frames:
         self.flush()
         while True:
             while self._events:
-                if isinstance(event := self._events.pop(0), kind):
+                event = self._events.pop(0)
+                if isinstance(event, kind):
                     return event
             data = self._sock.recv(1 << 20)
             assert data
@@ -175,7 +176,8 @@ def test_a_post_is_sent_again_only_if_the_backend_says_that_it_has_not_acted(lab
     lab.ingress('/ raw', nginx={'backend-protocol': 'GRPC'})
     with connect() as client:
         client.sendall(b'GET / HTTP/1.1\r\nHost: x\r\n\r\nPOST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nup')
-        backend = Frames(sock := raw(), client=False)
+        sock = raw()
+        backend = Frames(sock, client=False)
         backend.next(events.StreamEnded)
         backend.h2.send_headers(1, [(':status', '200')], end_stream=True)
         assert backend.next(events.StreamEnded).stream_id == 3
@@ -186,7 +188,8 @@ def test_a_post_is_sent_again_only_if_the_backend_says_that_it_has_not_acted(lab
             backend.h2.close_connection(last_stream_id=3 if how == 'reached' else 1)
         backend.flush()
         sock.shutdown(socket.SHUT_WR)
-        if again := how in {'refused', 'not reached'}:
+        again = how in {'refused', 'not reached'}
+        if again:
             backend = Frames(raw(), client=False)
             assert backend.next(events.DataReceived).data == b'up'
             backend.h2.send_headers(1, [(':status', '200')], end_stream=True)

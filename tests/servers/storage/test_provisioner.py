@@ -95,7 +95,8 @@ class Site:
         await self.claim('c', **claim)
         assert await self.use('c', on) == on
         await self.delete(PODS, 'c')
-        (file := await self.path('c') / 'file').write_text('first')
+        file = await self.path('c') / 'file'
+        file.write_text('first')
         return file
 
     async def snapshot(self, name='s', **source):

@@ -38,7 +38,8 @@ def play(snapshot, step, **options) -> None:
 
     async def main():
         async with Cluster(snapshot=snapshot, **options) as cluster:
-            if inspect.iscoroutine(result := step(cluster)):
+            result = step(cluster)
+            if inspect.iscoroutine(result):
                 await result
 
     run(main())

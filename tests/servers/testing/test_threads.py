@@ -116,7 +116,8 @@ async def test_a_thread_never_sees_the_kubeconfig_of_a_template(cluster, monkeyp
         while not stop.wait(0.001):
             seen.add(os.environ['KUBECONFIG'])
 
-    (thread := threading.Thread(target=watch)).start()
+    thread = threading.Thread(target=watch)
+    thread.start()
     try:
         async with Cluster(nodes=0, controllers=()) as other:
             allowed = {str(cluster.kubeconfig), str(other.kubeconfig)}

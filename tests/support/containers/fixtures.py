@@ -53,7 +53,8 @@ def private_machine(user, registry, tmp_path_factory, port_bases):
     """
     base = next(port_bases)
     folder = tmp_path_factory.mktemp(f'private-{user}')
-    (shared := folder / 'shared').mkdir()
+    shared = folder / 'shared'
+    shared.mkdir()
     published = {80: base + 90, 9100: base + 91, 18090: base + 92, 30080: base + 93}
     flags = [word for target, port in published.items() for word in ('--publish', f'{port}:{target}')]
     flags += ['--mount', f'{shared}:/mnt/shared', '--mount', f'{shared}:/mnt/read-only:ro']

@@ -132,7 +132,8 @@ async def settled(mismatches):
     """Wait until there are no mismatches, since changes take a moment. mismatches: called with the attempt's number."""
     deadline = time.monotonic() + WITHIN_S
     for attempt in itertools.count(1):
-        if not (wrong := await mismatches(attempt)):
+        wrong = await mismatches(attempt)
+        if not wrong:
             return
         assert time.monotonic() < deadline, wrong
         await asyncio.sleep(0.05)

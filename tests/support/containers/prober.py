@@ -44,7 +44,8 @@ async def probe(address, port, protocol='TCP', source='', request=''):
 async def probe_all(probes, attempt):
     """Run probes concurrently. probes: the arguments of `probe`, each with whether an answer is expected."""
     tasks = [asyncio.ensure_future(probe(*target)) for target, _ in probes]
-    if expected := [task for task, (_, wanted) in zip(tasks, probes, strict=True) if wanted]:
+    expected = [task for task, (_, wanted) in zip(tasks, probes, strict=True) if wanted]
+    if expected:
         await asyncio.wait(expected, timeout=PATIENCE_S * attempt)
     await asyncio.wait(tasks, timeout=GRACE_S)
     return ['' if task.cancel() else task.result() for task in tasks]

@@ -300,13 +300,15 @@ class Storm:
         uids = {p.name for p in (root / 'pods').iterdir()}
         if uids != set(shims) and len(uids) > len(self.names):
             return f'directories {sorted(uids)} for shims {sorted(shims)}'
-        if strangers := self.in_memory() - uids:
+        strangers = self.in_memory() - uids
+        if strangers:
             return f'volumes of {sorted(strangers)} in memory'
         for uid in uids:
             files = list((root / 'pods' / uid).rglob('*'))
             if len(files) > FILES_MAX:
                 return f'{len(files)} files in {uid}: {Counter(f.parent.name for f in files).most_common(3)}'
-        if len(networks := {_network(shims[uid]) for uid in self.on_node & shims.keys()}) > 1:
+        networks = {_network(shims[uid]) for uid in self.on_node & shims.keys()}
+        if len(networks) > 1:
             return f'the node has several networks: {networks}'
         for uid, pid in shims.items():
             fds = _fds(pid)
@@ -347,7 +349,8 @@ class Storm:
     async def steady(self) -> None:
         """Check that an agent that lives through kills keeps as many descriptors as it had after warming up."""
         agent = self.world.processes['knode'].pid
-        if text := await _until_empty(lambda: '' if _listens(agent) else 'the agent does not serve'):
+        text = await _until_empty(lambda: '' if _listens(agent) else 'the agent does not serve')
+        if text:
             raise Found(text)  # one that still starts, among pods in back-off, would be counted with next to nothing
         counts = []
         for _ in range(WARM_ROUNDS + 2):
@@ -356,7 +359,8 @@ class Storm:
                 await self.agreed()
             counts.append(_fds(agent))
         warm = max(counts[:WARM_ROUNDS])
-        if text := await _until_empty(lambda: _more(_fds(agent), warm)):
+        text = await _until_empty(lambda: _more(_fds(agent), warm))
+        if text:
             raise Found(f'{text}, {counts} on the way')
 
     async def end(self) -> None:
@@ -385,7 +389,8 @@ class Storm:
             }
             return ', '.join(f'{k}: {v}' for k, v in found.items() if v)
 
-        if text := await _until_empty(remains):
+        text = await _until_empty(remains)
+        if text:
             raise Found(f'left at the end: {text}')
 
 
@@ -456,7 +461,8 @@ async def storm(
         await world.close()
         bury(root)
         cgroups.discard(world.env, root / 'n1')
-    if text := await _until_empty(lambda: ' '.join(map(str, holders(world)))):
+    text = await _until_empty(lambda: ' '.join(map(str, holders(world))))
+    if text:
         raise Found(f'the holder keeps the namespaces of a stopped node: pid {text}')
 
 

@@ -135,7 +135,8 @@ def _script(file: Path, args: list[str], complete: bool) -> None:
     """A shell script of the repository passes its arguments on to Python, or takes none."""
     if not file.is_file():
         raise Refused('the program is unknown; if it is not ours, list it in FOREIGN')
-    if passed := re.search(r'(?:bootstrap(?: --dev| --mutation| --site)?|python) (.*) "\$@"', file.read_text()):
+    passed = re.search(r'(?:bootstrap(?: --dev| --mutation| --site)?|python) (.*) "\$@"', file.read_text())
+    if passed:
         check(['python', *shlex.split(passed[1].replace('$root/', '')), *args], complete=complete and bool(args))
     elif args:
         raise Refused('the script takes no arguments')
@@ -193,5 +194,6 @@ def _options(parser: argparse.ArgumentParser) -> Iterator[str]:
 
 def _known_flags(args: list[str], options: set[str]) -> None:
     own = args[: args.index('--')] if '--' in args else args
-    if unknown := {flag[0] for arg in own if (flag := re.match(r'--[\w-]+|-\w', arg))} - options:
+    unknown = {flag[0] for arg in own if (flag := re.match(r'--[\w-]+|-\w', arg))} - options
+    if unknown:
         raise Refused(f'there is no option {min(unknown)}')

@@ -42,7 +42,8 @@ def random_spec(rng: random.Random, modes: int) -> dict:
 
 def random_volume(rng: random.Random, name: str) -> dict:
     spec = random_spec(rng, 3) | {'capacity': {'storage': rng.choice(['1Gi', '1024Mi', '2G', '3Gi'])}}
-    if terms := rng.sample(TERMS, rng.randint(0, 2)):
+    terms = rng.sample(TERMS, rng.randint(0, 2))
+    if terms:
         spec['nodeAffinity'] = {'required': {'nodeSelectorTerms': terms}}
     meta = {'name': name, 'labels': rng.choice([{}, {'disk': 'ssd'}, {'disk': 'hdd'}])}
     status = {}

@@ -472,7 +472,8 @@ def test_a_torn_tail_before_a_reserved_segment_is_cut() -> None:
     for i in range(1, 30):
         wal.append(STATE, entries(i, i))
         wal.flush()
-        if len(names := disk.listdir(Path('/wal'))) == 2:
+        names = disk.listdir(Path('/wal'))
+        if len(names) == 2:
             break
     file = disk.open_append(Path('/wal') / names[0])
     file.append(b'half a record')

@@ -19,7 +19,8 @@ USUAL = ['--secure-port=1', '--etcd-servers=http://127.0.0.1:2', '--client-ca-fi
 
 @pytest.fixture
 def project(tmp_path, monkeypatch):
-    (below := tmp_path / 'internal' / 'controller').mkdir(parents=True)
+    below = tmp_path / 'internal' / 'controller'
+    below.mkdir(parents=True)
     (tmp_path / '.git').mkdir()
     monkeypatch.chdir(below)
     monkeypatch.setenv('XDG_CACHE_HOME', str(tmp_path / 'cache'))

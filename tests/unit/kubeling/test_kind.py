@@ -224,7 +224,8 @@ def test_a_pipe_is_no_kubeconfig(kind):
 
 
 def test_exported_logs_follow_no_link_of_a_pod(kind):
-    (pod := clusters.data_of('one') / 'node-2/log/pods/p').mkdir(parents=True)
+    pod = clusters.data_of('one') / 'node-2/log/pods/p'
+    pod.mkdir(parents=True)
     (pod / '0.log').write_text('line')
     (pod / '1.log').symlink_to(clusters.data_of('one') / 'kubeconfig')
     (pod / 'up').symlink_to(clusters.data_of('one'))

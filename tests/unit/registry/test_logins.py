@@ -55,7 +55,8 @@ class Registry:
             return web.Response(status=405)
         form = parse_qs(await request.text() or request.query_string)
         password = form.get('password') or form.get('refresh_token') or ['']
-        if shown := request.headers.get('Authorization'):
+        shown = request.headers.get('Authorization')
+        if shown:
             password = base64.b64decode(shown.split()[1]).decode().split(':')[1:]
         if password not in ([''], ['valid']):
             return web.json_response({'details': 'the token has expired'}, status=403)

@@ -101,7 +101,8 @@ class Page:
         series = event.get('series') or {}
         first = event.get('firstTimestamp') or event.get('eventTime')
         last = age(series.get('lastObservedTime') or event.get('lastTimestamp') or first, self.now)
-        if (count := series.get('count') or event.get('count') or 1) > 1:
+        count = series.get('count') or event.get('count') or 1
+        if count > 1:
             return f'{last} (x{count} over {age(first, self.now)})'
         return last
 

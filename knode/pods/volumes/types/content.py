@@ -45,7 +45,8 @@ async def content(volume: Volume) -> None:
     nested = volume.nested.get(name, payload.FLAT)
     write = partial(payload.write, payload=files, stamp=stamp, gid=volume.gid, nested=nested)
     volume.unwritten.pop(volume.path, None)
-    if home := _in_memory(volume, volume.path) if volume.type in held.KINDS else volume.path:
+    home = _in_memory(volume, volume.path) if volume.type in held.KINDS else volume.path
+    if home:
         await volume.host.env.disk.sync_soon(write, home)
     else:
         volume.unwritten[volume.path] = write
@@ -53,7 +54,8 @@ async def content(volume: Volume) -> None:
 
 def _in_memory(volume: Volume, path: Path) -> Path | None:
     """The directory to write to for `path`, in memory if possible; None if the next sandbox will hold the volume."""
-    if inside := held.reach(volume.state, path):
+    inside = held.reach(volume.state, path)
+    if inside:
         return inside
     if held.is_possible(volume.host, volume.state) and not (path.is_symlink() or (path / '..data').exists()):
         return None
@@ -105,7 +107,8 @@ def _downward(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
     facts = volume.host.downward(volume.state.address)
     found = {}
     for item in source.get('items') or ():
-        if ref := item.get('fieldRef'):
+        ref = item.get('fieldRef')
+        if ref:
             text = field_value(volume.pod, ref['fieldPath'], facts)
         else:
             ref = item['resourceFieldRef']

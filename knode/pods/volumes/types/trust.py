@@ -20,7 +20,8 @@ async def trust_bundle(volume: Volume, ref: Obj) -> dict[str, bytes]:
         found = await volume.select(BUNDLES, f'metadata.name={ref["name"]}', '')
         missing = f'ClusterTrustBundle "{ref["name"]}" not found'
     else:
-        if (labels := ref.get('labelSelector')) is not None:
+        labels = ref.get('labelSelector')
+        if labels is not None:
             found = await volume.select(
                 BUNDLES, f'spec.signerName={ref["signerName"]}', str(from_label_selector(labels))
             )

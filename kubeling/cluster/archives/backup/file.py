@@ -95,7 +95,8 @@ def new_file(path: Path, env: Env, verify: Callable[[BinaryIO], None]) -> Iterat
         with os.fdopen(_create(draft), 'w+b') as stream:
             yield stream
             stream.flush()
-            os.fsync(fd := stream.fileno())
+            fd = stream.fileno()
+            os.fsync(fd)
             os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
             stream.seek(0)
             verify(stream)
@@ -148,11 +149,14 @@ def reading(path: Path, passphrase: str) -> Iterator[tuple[Obj, Iterator[Part]]]
     try:
         with path.open('rb') as stream:
             try:
-                head = _object(next(chunks := sealing.chunks(stream, passphrase), b''))
+                chunks = sealing.chunks(stream, passphrase)
+                head = _object(next(chunks, b''))
             except sealing.Unreadable:  # 0.2.0 took the byte order mark of a file as part of its passphrase
                 stream.seek(0)
-                head = _object(next(chunks := sealing.chunks(stream, BOM + passphrase), b''))
-            if (version := head.get('format', 1)) not in (1, FORMAT):
+                chunks = sealing.chunks(stream, BOM + passphrase)
+                head = _object(next(chunks, b''))
+            version = head.get('format', 1)
+            if version not in (1, FORMAT):
                 raise sealing.Unreadable(f'has the format {version} of release {head.get("version")}; use that one')
             yield head, _parts(chunks) if version == FORMAT else iter([Part({'kind': 'store'}, chunks)])
             for _ in chunks:

@@ -40,7 +40,8 @@ class Relocation:
         """The keys to change, each with its new object, or with None to delete it."""
         claims = set[str]()
         for key, volume in listed('persistentvolumes'):
-            if moved := name_of(volume) in self.volumes:
+            moved = name_of(volume) in self.volumes
+            if moved:
                 claims.add(claim_key(volume))
                 volume['metadata'].setdefault('annotations', {})[STORE] = self.store
             if self._pin(volume, moved=moved) or moved:
@@ -82,7 +83,8 @@ class Relocation:
         """Edit the directory of a stopped member. Equal members stay equal. Raises OSError."""
         engine = Engine(LmdbBackend(member / 'state'))
         try:
-            store = (fsm := StoreFsm(engine)).store
+            fsm = StoreFsm(engine)
+            store = fsm.store
 
             def listed(plural: str) -> Iterator[tuple[bytes, Obj]]:
                 for key in store.keys(f'/registry/{plural}/'.encode(), f'/registry/{plural}0'.encode()):

@@ -169,7 +169,8 @@ class _Unpacked:
                 done.volumes.append(volume)
             else:
                 done.notes.append(f'Volume {volume} is not restored: the external store binds it to its machine.')
-        if others := sorted({node for v in done.volumes if v.store != store for node in v.nodes} - {*nodes}):
+        others = sorted({node for v in done.volumes if v.store != store for node in v.nodes} - {*nodes})
+        if others:
             done.notes.append(
                 f'The volumes of {", ".join(others)} are on this machine now, as of the backup. If such a machine '
                 'still has its newer data, restore again with --force --leave NAME before you start the cluster.'

@@ -120,7 +120,8 @@ def _run_command(command: str, file: Path) -> None:
     """Run the user's command for a new backup, with its output in the log. Raises ClusterError, OSError."""
     with subprocess.Popen(['/bin/sh', '-c', command, 'sh', file], start_new_session=True) as child:  # noqa: S603
         try:
-            if code := child.wait(COMMAND_S):
+            code = child.wait(COMMAND_S)
+            if code:
                 raise ClusterError(f'{file} was written, but --backup-command ended with status {code}.')
         except subprocess.TimeoutExpired:
             raise ClusterError(f'{file} was written, but --backup-command took over {COMMAND_S:g} s.') from None

@@ -44,10 +44,12 @@ def default_name(layout: Layout, env: Env) -> str:
 def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool = True) -> Saved:
     """Write a backup of the cluster to a file. Raises ClusterError, StoreError, OSError."""
     keys = SharedKeys.read(layout.pki, env)
-    if lost := [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]:
+    lost = [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]
+    if lost:
         raise ClusterError(f'{layout.pki / lost[0]} is missing or empty, and a backup without it cannot be restored.')
     head = {'layout': env.disk.read(layout.data / 'cluster.json').decode(), 'keys': keys.files}
-    if roster := Roster.of(layout, env):
+    roster = Roster.of(layout, env)
+    if roster:
         head['roster'] = roster.model_dump_json()
     with writing(file, head, passphrase, env) as writer:
         if layout.stores:

@@ -69,5 +69,6 @@ def restore(http: Http, fleet: Fleet, volume: Volume, file: Path, passphrase: st
 
 def _require_unused(http: Http, volume: Volume) -> None:
     pods = http.get(PODS.path(volume.owner.partition('/')[0]))['items'] if volume.owner else []
-    if users := [name_of(pod) for pod in pods if not is_pod_finished(pod) and volume.owner in claims_of(pod)]:
+    users = [name_of(pod) for pod in pods if not is_pod_finished(pod) and volume.owner in claims_of(pod)]
+    if users:
         raise ClusterError(f'{volume} is in use by {", ".join(users)}; scale that workload to 0 first.')

@@ -90,7 +90,8 @@ class Copy:
             for key, obj in objects.read(source, part.room):
                 with _checking(key):
                     if objects.scrub(key, obj):
-                        self._adapt(plural := objects.plural_of(key), obj)
+                        plural = objects.plural_of(key)
+                        self._adapt(plural, obj)
                         self._keys.setdefault(plural, []).append(key)
                         self._put(key, obj)
                         yield from inspector.reasons(plural, obj) if inspector else ()
@@ -155,7 +156,8 @@ class Copy:
         place = self._place
         store = self._file.index.store
         for key, pod in self._listed('pods'):
-            if (node := spec_of(pod).get('nodeName')) in place.nodes or node in self._gone:
+            node = spec_of(pod).get('nodeName')
+            if node in place.nodes or node in self._gone:
                 if is_pod_ready(pod) and not deleting(pod) and place.nodes:
                     self.ready.add(key_of(pod))
                 pod['status'] = _status_at_start(pod)
@@ -171,7 +173,8 @@ class Copy:
         services = [*self._listed('services')]
         moved = self._addresses.of_services([spec_of(service).get('clusterIP') or '' for _, service in services])
         for key, service in services:
-            if (spec := spec_of(service)).get('clusterIP') in moved:
+            spec = spec_of(service)
+            if spec.get('clusterIP') in moved:
                 spec['clusterIP'] = moved[spec['clusterIP']]
                 spec['clusterIPs'] = [spec['clusterIP']]
             if spec.get('loadBalancerIP'):
@@ -198,14 +201,16 @@ class _Addresses:
     def moved(self, address: str) -> str:
         """The new address of a node or load balancer. Any other address stays."""
         for old, new in ((self._old.nodes, self._new.nodes), (self._old.balancers, self._new.balancers)):
-            if (offset := _offset(address, old)) is not None and offset < new.num_addresses:
+            offset = _offset(address, old)
+            if offset is not None and offset < new.num_addresses:
                 return str(new[offset])
         return address
 
     def pod_range(self, cidr: str) -> str:
         """A node's new podCIDR; empty if a controller has to choose one."""
         first, _, prefix = cidr.partition('/')
-        if (offset := _offset(first, self._old.pods)) is None:
+        offset = _offset(first, self._old.pods)
+        if offset is None:
             return cidr
         new = self._new.pods
         return f'{new[offset]}/{prefix}' if offset < new.num_addresses and int(prefix) >= new.prefixlen else ''
@@ -225,7 +230,8 @@ class _Addresses:
 
 def _offset(address: str, network: IPv4Network) -> int | None:
     with contextlib.suppress(ValueError):  # `None`, or IPv6
-        if (parsed := IPv4Address(address)) in network:
+        parsed = IPv4Address(address)
+        if parsed in network:
             return int(parsed) - int(network[0])
     return None
 

@@ -44,7 +44,8 @@ OF_NODES = frozenset({'configmaps', 'namespaces', 'nodes', 'persistentvolumes', 
 
 def require(file: SavedFile, reasons: Iterable[str]) -> None:
     """Raise ClusterError if there is a reason to ask the user."""
-    if found := [*islice(reasons, LISTED_MAX + 1)]:
+    found = [*islice(reasons, LISTED_MAX + 1)]
+    if found:
         listed = '; '.join([*map(shown, found[:LISTED_MAX]), *['and more'] * (len(found) > LISTED_MAX)])
         raise ClusterError(f'{file.path} needs your consent: {listed}. If you trust its author, add --trust.')
 
@@ -53,7 +54,8 @@ def of_sizes(file: SavedFile) -> Iterator[str]:
     """Reasons that the index shows: contents that are far larger than the file."""
     objects = file.index.objects
     parts = [part for _, part in file.index.parts()]
-    if (room := sum(part.room for part in parts)) > limits.bytes_max(packed := sum(part.packed for part in parts)):
+    room = sum(part.room for part in parts)
+    if room > limits.bytes_max(packed := sum(part.packed for part in parts)):
         yield f'its {packed:,} bytes unpack to {room:,}'
     elif objects.room > OBJECTS_FREE_BYTES + limits.EXPANSION_MAX * objects.packed:
         yield f'the {objects.packed:,} bytes of its objects unpack to {objects.room:,}'
@@ -114,7 +116,8 @@ class Inspector:
         return {f'{kind.resource.group}/{kind.resource.plural}'.lstrip('/'): kind for kind in stored}
 
     def _error(self, plural: str, obj: Obj) -> str:
-        if (kind := self._kinds.get(plural)) is None or 'create' not in kind.verbs:
+        kind = self._kinds.get(plural)
+        if kind is None or 'create' not in kind.verbs:
             return ''
         from kapi.schemas.builtin import schema_for  # noqa: PLC0415
 
@@ -150,11 +153,13 @@ class Inspector:
             spec = spec | {'hostNetwork': False}
             ignored = ignored | {'hostPort'}
         broken = violations('baseline', (1, self.choice.gates.minor), pod.get('metadata') or {}, spec)
-        if reasons := [violation.reason for violation in broken if violation.reason not in ignored]:
+        reasons = [violation.reason for violation in broken if violation.reason not in ignored]
+        if reasons:
             yield f'goes beyond the Pod Security level baseline ({", ".join(reasons)})'
         elif not self.allows_programs:
             images = [container.get('image') or '' for container in containers(spec)]
-            if program := next(filter(needs_machine, images), ''):
+            program = next(filter(needs_machine, images), '')
+            if program:
                 yield f'runs {program} of this machine'
             elif images and not self.has_namespaces:
                 yield f'runs {images[0]} without namespaces on this machine'

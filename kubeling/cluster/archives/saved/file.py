@@ -74,7 +74,8 @@ class SavedFile:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
             raise ClusterError(f'{path} is not a regular file.')
         head = os.pread(fd, 64, 0)
-        if not (found := _HEAD.match(head)):
+        found = _HEAD.match(head)
+        if not found:
             backup = '; it is a backup, which `kctl restore` reads' * head.startswith(b'kubeling-sealed')
             raise ClusterError(f'{path} is no file of `kctl cluster save`{backup}.')
         if int(found[1]) != VERSION:
@@ -127,7 +128,8 @@ def _index(fd: int) -> Index:
     if own.at + own.packed != end or not parts.is_intact(fd, own):
         raise Damaged('its index is not where or what its end says')
     with parts.reading(fd, own) as source:
-        if len(text := source.read(INDEX_BYTES_MAX + 1)) > INDEX_BYTES_MAX:
+        text = source.read(INDEX_BYTES_MAX + 1)
+        if len(text) > INDEX_BYTES_MAX:
             raise Damaged(f'its index has more than {INDEX_BYTES_MAX >> 20} MiB')
     if len(text) != own.room:
         raise Damaged('its index is not where or what its end says')

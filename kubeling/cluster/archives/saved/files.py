@@ -94,7 +94,8 @@ class Files:
         are_the_same = [*self.nodes] == names_of_nodes(saved)  # else pods move, and every node gets every image
         for node in self.nodes:
             if node in image.nodes or not are_the_same:
-                (records := Records(self.env, self.images, node)).put(stored, [], '')
+                records = Records(self.env, self.images, node)
+                records.put(stored, [], '')
                 for reference in references:
                     records.remember(reference)
 

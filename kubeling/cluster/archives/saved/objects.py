@@ -110,7 +110,8 @@ def read(source: BinaryIO, room: int) -> Iterator[tuple[str, Obj]]:
         key_size, size = LENGTHS.unpack(lengths.ljust(LENGTHS.size, b'\xff'))
         if key_size > KEY_BYTES_MAX or size > VALUE_BYTES_MAX:
             raise Damaged('an object or its key is larger than the store allows')
-        if (room := room - key_size - size - OVERHEAD_BYTES) < 0:
+        room = room - key_size - size - OVERHEAD_BYTES
+        if room < 0:
             raise Damaged('the objects are larger than its index says')
         key = source.read(key_size).decode(errors='replace')
         try:

@@ -71,7 +71,8 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
     written: list[SavedFile] = []
 
     def verify(stream: BinaryIO) -> None:
-        written.append(saved := SavedFile.of(path, stream.fileno()))
+        saved = SavedFile.of(path, stream.fileno())
+        written.append(saved)
         saved.verify()
         with saved.reading(saved.index.objects) as source:
             for _ in objects.read(source, saved.index.objects.room):
@@ -80,7 +81,8 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
     with lock.exclusive(layout, env, say), new_file(Path(os.path.realpath(path)), env, verify) as stream:
         for attempt in range(1, ATTEMPTS + 1):
             try:
-                (saving := _Saving(layout, stream.fileno(), env)).write()
+                saving = _Saving(layout, stream.fileno(), env)
+                saving.write()
                 break
             except Changed as e:
                 if attempt == ATTEMPTS:

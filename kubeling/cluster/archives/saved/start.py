@@ -170,7 +170,8 @@ class Origin:
 
     def _notes(self, layout: Layout) -> Iterator[str]:
         index = self.file.index
-        if lost := [option for option in index.options if option not in machine_options(layout)]:
+        lost = [option for option in index.options if option not in machine_options(layout)]
+        if lost:
             yield f'The saved cluster had {shown(" ".join(lost))}. Give such options again if its pods need them.'
         if index.images and not ids_of_new_nodes():
             yield 'The images of the file were left out, because this machine gives containers no namespaces.'

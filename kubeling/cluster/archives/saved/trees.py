@@ -99,7 +99,8 @@ def _copier(
 def _result(copier: subprocess.Popen[bytes]) -> dict[str, Any]:
     assert copier.stdout is not None
     text = copier.stdout.read().decode(errors='replace')
-    if code := copier.wait():
+    code = copier.wait()
+    if code:
         last = text.strip().rpartition('\n')[2]
         raise ClusterError(f'the process that copies the files ended with status {code}. {shown(last)}'.strip())
     result: dict[str, Any] = json.loads(text)

@@ -20,7 +20,8 @@ WRITERS = 32
 async def require_unused(storage: Storage, name: str, stopped: Collection[str] = ()) -> None:
     """Raise ClusterError if an API server uses the store. stopped: addresses of servers whose leases may linger."""
     for lease in (await storage.list(MASTER_LEASES)).items:
-        if (address := lease.key.removeprefix(MASTER_LEASES)) not in stopped:
+        address = lease.key.removeprefix(MASTER_LEASES)
+        if address not in stopped:
             raise ClusterError(f'the API server at {address} uses {name}; stop it first.')
 
 

@@ -41,7 +41,8 @@ def destination(old: Layout, url: str, env: Env) -> Layout:
     """The layout after a move to `url`, which is empty for the built-in store. Raises ClusterError."""
     if old.storage and not old.storage.startswith(external_store.SCHEME):
         raise ClusterError(f'only the built-in store and etcd can be moved, not {shown(old.storage)}.')
-    if (roster := Roster.of(old, env)) and (others := roster.servers.keys() - {old.node_name(1)}):
+    roster = Roster.of(old, env)
+    if roster and (others := roster.servers.keys() - {old.node_name(1)}):
         raise ClusterError(
             f'a move needs a cluster with one server; remove {", ".join(sorted(others))} with `kctl machines remove`, '
             'and join again after the move.'
@@ -64,7 +65,8 @@ class Move:
         old = self.old
         new = self.new
         env = self.env
-        if not (running := bool(clusters.of(old, env))):
+        running = bool(clusters.of(old, env))
+        if not running:
             require_stopped(old.data, env)
         async with contextlib.AsyncExitStack() as stack:
             enter = stack.enter_async_context

@@ -70,10 +70,13 @@ def settings(flags: Flags, cert_dir: Path, warn: nearest.Warn) -> ApiConfig:
         **_issuer(flags, warn),
         **_plugins(flags, warn),
     }
-    if (modes := flags.many('authorization-mode')) and ('RBAC' not in modes or 'AlwaysAllow' in modes):
+    modes = flags.many('authorization-mode')
+    if modes and ('RBAC' not in modes or 'AlwaysAllow' in modes):
         warn(f'--authorization-mode={",".join(modes)} is ignored: RBAC is always on')
     for name in list(flags.left):
-        if field := ApiConfig.model_fields.get(setting := RENAMED.get(name, name.replace('-', '_'))):
+        setting = RENAMED.get(name, name.replace('-', '_'))
+        field = ApiConfig.model_fields.get(setting)
+        if field:
             found[setting] = flags.many(name) if str(field.annotation).startswith('tuple[') else flags.one(name, '')
     if not found.get('client_ca'):
         raise BadSetting('--client-ca-file is required')
@@ -90,7 +93,8 @@ def _release(flags: Flags, warn: nearest.Warn) -> str:
         component, _, version = entry.rpartition('=')
         if component not in ('', 'kube'):
             continue
-        if not (found := re.fullmatch(r'v?1\.([0-9]{1,3})', version)):
+        found = re.fullmatch(r'v?1\.([0-9]{1,3})', version)
+        if not found:
             raise BadSetting(f'--emulated-version must be a release such as 1.35, not {version!r}')
         release = nearest.release(int(found[1]), '--emulated-version', warn)
     return release
@@ -107,9 +111,11 @@ def _service_range(flags: Flags, warn: nearest.Warn) -> str:
 
 def _node_ports(flags: Flags) -> dict[str, int]:
     """The bounds of `PORT`, `FIRST-LAST` or `FIRST+OFFSET`. Source: apimachinery pkg/util/net/port_range.go."""
-    if not (text := flags.one('service-node-port-range', '').strip()):
+    text = flags.one('service-node-port-range', '').strip()
+    if not text:
         return {}
-    if not (found := re.fullmatch(r'([0-9]{1,5})(?:([-+])([0-9]{1,5}))?', text)):
+    found = re.fullmatch(r'([0-9]{1,5})(?:([-+])([0-9]{1,5}))?', text)
+    if not found:
         raise BadSetting(f'--service-node-port-range must be PORT, FIRST-LAST or FIRST+OFFSET, not {text!r}')
     first = int(found[1])
     last = int(found[3]) if found[2] == '-' else first + int(found[3] or 0)
@@ -119,7 +125,8 @@ def _node_ports(flags: Flags) -> dict[str, int]:
 def _durations(flags: Flags, warn: nearest.Warn) -> dict[str, int]:
     found = {}
     for name, (setting, least) in DURATIONS.items():
-        if not (text := flags.one(name, '')):
+        text = flags.one(name, '')
+        if not text:
             continue
         try:
             seconds = round(duration_ns(text) / 1e9)
@@ -134,7 +141,8 @@ def _durations(flags: Flags, warn: nearest.Warn) -> dict[str, int]:
 
 def _issuer(flags: Flags, warn: nearest.Warn) -> dict[str, Any]:
     """The first issuer signs tokens. All of them are the audiences, unless `--api-audiences` names others."""
-    if not (issuers := flags.each('service-account-issuer')):
+    issuers = flags.each('service-account-issuer')
+    if not issuers:
         return {}
     for issuer in issuers[1:]:
         warn(f'--service-account-issuer: tokens of {issuer} are not accepted, only those of the first issuer')

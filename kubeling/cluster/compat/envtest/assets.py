@@ -23,12 +23,14 @@ _FILES = {
 
 def asked(start: Path, env: Env) -> tuple[int, str] | None:
     """The minor release that the project around a directory asks for, and where it says so. Raises OSError."""
-    if found := re.match(_MINOR, os.environ.get(VARIABLE, '')):
+    found = re.match(_MINOR, os.environ.get(VARIABLE, ''))
+    if found:
         return int(found[1]), VARIABLE
     for folder in (start, *start.parents):
         for name, pattern in _FILES.items():
             text = env.disk.read(folder / name).decode('utf-8-sig', 'replace') if (folder / name).is_file() else ''
-            if minors := pattern.findall(text):
+            minors = pattern.findall(text)
+            if minors:
                 return int(minors[-1]), os.path.relpath(folder / name, start)  # `replace` follows `require`
         if (folder / '.git').exists():
             break
@@ -49,7 +51,8 @@ def write(folder: Path | None, release: str, switch: str, env: Env) -> dict[str,
     if folder is None:  # shells with other settings or installations must not overwrite each other's programs
         name = '-'.join(filter(None, (release, switch, f'{zlib.crc32(ascii(commands).encode()):08x}')))
         folder = user_folder('XDG_CACHE_HOME', '.cache') / 'envtest' / name
-    launchers.write(folder := folder.absolute(), commands, env)
+    folder = folder.absolute()
+    launchers.write(folder, commands, env)
     programs = {f'TEST_ASSET_{name.upper().replace("-", "_")}': str(folder / name) for name in commands}
     return {'KUBEBUILDER_ASSETS': str(folder), 'ENVTEST_USE_ENV': 'true', **programs}
 

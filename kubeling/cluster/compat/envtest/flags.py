@@ -21,7 +21,8 @@ class Flags:
         self.left: dict[str, list[str]] = {}
         words = deque(filter(None, arguments))  # a template of envtest may give an empty argument
         while words:
-            if not (word := words.popleft()).startswith('-'):
+            word = words.popleft()
+            if not word.startswith('-'):
                 raise BadSetting(f'{word!r} is no flag')
             name, equals, value = word.lstrip('-').partition('=')
             if not equals:
@@ -45,7 +46,8 @@ class Flags:
 
     def addresses(self, name: str) -> list[str]:
         """`HOST:PORT` of each URL in a flag; at least one. Raises BadSetting."""
-        if not (urls := self.many(name)):
+        urls = self.many(name)
+        if not urls:
             raise BadSetting(f'--{name} is required')
         found = [url.removeprefix('http://').removesuffix('/') for url in urls]
         if not all(re.fullmatch(r'[^/]+:\d+', address) for address in found):

@@ -12,6 +12,7 @@ SWITCHES = ('gc', 'controllers', 'pods')
 
 def highest(given: Collection[str]) -> str:
     """The switch that includes all the given ones; empty if there are none. Raises BadSetting."""
-    if unknown := {*given} - {*SWITCHES}:
+    unknown = {*given} - {*SWITCHES}
+    if unknown:
         raise BadSetting(f'--with takes {", ".join(SWITCHES)}, not {min(unknown)!r}')
     return max(given, key=SWITCHES.index, default='')

@@ -43,7 +43,8 @@ def names(env: Env) -> list[str]:
 
 def find(name: str, env: Env) -> Layout:
     """The cluster of a name. Raises ClusterError."""
-    if (layout := Layout.load(data_of(name), env)) is None:
+    layout = Layout.load(data_of(name), env)
+    if layout is None:
         raise ClusterError(f'no nodes found for cluster "{name}"')
     return layout
 
@@ -70,7 +71,8 @@ def export_logs(layout: Layout, folder: Path) -> None:
     for target, source in sources.items():
         target.mkdir(parents=True, exist_ok=True)
         for parent, _, files, parent_fd in os.fwalk(source) if source.is_dir() else ():
-            (below := target / os.path.relpath(parent, source)).mkdir(exist_ok=True)
+            below = target / os.path.relpath(parent, source)
+            below.mkdir(exist_ok=True)
             for file in files:
                 _copy(file, parent_fd, below / file)
 

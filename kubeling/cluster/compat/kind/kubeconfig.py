@@ -67,7 +67,8 @@ def merge(path: Path, layout: Layout, env: Env) -> None:
     name = context(layout.data)
     with merging.changing(path, env) as found:
         check(path, layout.data, env)
-        if namespace := (_entry(found, 'contexts', name).get('context') or {}).get('namespace'):
+        namespace = (_entry(found, 'contexts', name).get('context') or {}).get('namespace')
+        if namespace:
             own['contexts'][0]['context']['namespace'] = namespace
         for section in SECTIONS:
             found[section] = merging.without(found.get(section), own[section]) + own[section]

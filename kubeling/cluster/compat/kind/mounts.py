@@ -55,7 +55,8 @@ def plan(nodes: Sequence[Node], warn: Warn) -> tuple[str, ...]:
         if mount.propagation != 'None' or mount.selinux_relabel:
             warn(f'extraMounts: {"selinuxRelabel" if mount.selinux_relabel else "propagation"} of {target} is ignored')
     for target in found:
-        if instead := _equivalent(PurePosixPath(target)):
+        instead = _equivalent(PurePosixPath(target))
+        if instead:
             warn(f'extraMounts: only pods see {target}, as a hostPath; {instead}')
     if any(len(node.extra_mounts) < len(found) for node in nodes):
         warn('extraMounts: each mount appears on all nodes')

@@ -64,7 +64,8 @@ def _nodes(config: Config, nodes: Sequence[Node], cluster: str, warn: Warn) -> I
         labels = node.labels | shared.get(step, {}) | own.get(step, {})
         for what, complaint in names.labels(labels):
             raise ClusterError(f'nodes[{index}].labels: {what!r}: {complaint}.')
-        if complaints := names.dns_subdomain(name) or names.label_value(name):
+        complaints = names.dns_subdomain(name) or names.label_value(name)
+        if complaints:
             raise ClusterError(f'{name} cannot be the name of a node: {complaints[0]}.')
         is_tainted = node.role == CONTROL_PLANE and len(nodes) > 1
         marks = [*([ROLE] if node.role == CONTROL_PLANE else ()), *([NO_BALANCERS] if is_tainted else ())]
@@ -106,7 +107,8 @@ def _leaves(tree: dict[Any, Any], depth: int = 3) -> Iterator[tuple[str, Any]]:
 def _release(images: Sequence[str], warn: Warn) -> str | None:
     asked: dict[int, str] = {}
     for image in filter(None, images):
-        if found := _TAG.fullmatch(image):
+        found = _TAG.fullmatch(image)
+        if found:
             asked.setdefault(int(found[1]), image)
         else:
             warn(f'the image {image} is ignored: its tag names no release of Kubernetes')

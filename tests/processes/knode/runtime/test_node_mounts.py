@@ -59,7 +59,8 @@ async def test_a_mount_that_cannot_work_fails_alone_and_is_named(root, tmp_path)
 
 
 def test_a_mount_of_the_wrong_type_is_known_before_the_start(tmp_path):
-    (file := tmp_path / 'file').touch()
+    file = tmp_path / 'file'
+    file.touch()
     outer = NodeMount(str(tmp_path), '/src')
     assert node_root.misfit([outer, NodeMount(str(file), '/src/file'), NodeMount(str(file), '/usr/sbin/new')]) == ''
     for machine, node in ((tmp_path, '/src/file'), (file, '/src/file/below'), (file, '/usr/sbin'), (file, '/home')):

@@ -179,7 +179,8 @@ async def surprises(client: Client, column: int) -> list[str]:
     tokens = {'stranger': b'abc.1'}
     found = []
     for who, method, fields, *answers in SCRIPT:
-        if (wanted := answers[column]) is None:
+        wanted = answers[column]
+        if wanted is None:
             continue
         client.metadata = {b'token': tokens[who]} if who in tokens and method != 'Authenticate' else {}
         try:

@@ -176,7 +176,8 @@ class Side:
 
     def _masked(self, output: str, *, is_unordered: bool) -> str:
         for name, pattern in (('lease', r'lease (\w+) granted with TTL\(600s\)\n'), ('b', r'Member +(\w+) added')):
-            if found := re.match(pattern, output):
+            found = re.match(pattern, output)
+            if found:
                 self.names[name] = found[1]
         for name, value in self.names.items():
             output = re.sub(rf'(?<!\w){re.escape(value)}\b', f'{{{name}}}', output)

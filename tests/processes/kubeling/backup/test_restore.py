@@ -39,7 +39,8 @@ def files(root):
 
 def write(file, layout, env, /, *volumes, **head):
     """A backup whose volumes each hold the file `value`."""
-    (source := file.with_suffix('.tree')).mkdir()
+    source = file.with_suffix('.tree')
+    source.mkdir()
     (source / 'value').write_text('saved')
     archive.pack(str(source), stream := io.BytesIO())
     keys = SharedKeys.read(layout.pki, env).files
@@ -56,7 +57,8 @@ def write(file, layout, env, /, *volumes, **head):
 @pytest.fixture
 def value(layout):
     """A file in the volume `v` of the cluster."""
-    (folder := layout.data / 'persistent-volumes/v/data').mkdir(parents=True)
+    folder = layout.data / 'persistent-volumes/v/data'
+    folder.mkdir(parents=True)
     (folder / 'value').write_text('newer')
     return folder / 'value'
 

@@ -55,7 +55,8 @@ class Project:
 
     def write(self, contents):
         for name, text in contents.items():
-            (path := self.context / name).parent.mkdir(0o755, parents=True, exist_ok=True)
+            path = self.context / name
+            path.parent.mkdir(0o755, parents=True, exist_ok=True)
             path.write_bytes(text if isinstance(text, bytes) else text.encode())
             path.chmod(0o644)
 

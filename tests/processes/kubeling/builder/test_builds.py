@@ -194,14 +194,16 @@ ADD --checksum={checksum} $URL/src/a.py fetched/
 @pytest.fixture
 def web(project):
     with HTTPServer(('127.0.0.1', 0), partial(SimpleHTTPRequestHandler, directory=project.context)) as server:
-        (thread := threading.Thread(target=server.serve_forever, args=(0.01,))).start()
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+        thread.start()
         yield f'http://127.0.0.1:{server.server_port}'
         server.shutdown()
         thread.join()
 
 
 def test_copy_and_add_take_files_only_from_the_context_and_put_them_only_into_the_image(project, web):
-    (outside := project.folder / 'outside').mkdir()
+    outside = project.folder / 'outside'
+    outside.mkdir()
     archive = tar([directory('.', mode=0o700), Entry(''), Entry('../up', uid=9), link('out', str(outside))])
     project.write({'src/a.py': 'a', 'src/b.md': '', 'src/deep/c.txt': '', 'logs/x': '', 'logs/keep': ''})
     project.write({'files.tar.gz': gzip.compress(archive), 'files.tar.xz': lzma.compress(tar([Entry('x')]))})

@@ -11,7 +11,8 @@ from tests.support.steps import stepping
 
 def test_a_full_disk_leaves_the_earlier_archive_and_is_not_blamed_on_the_cache(project):
     project.write({'a': 'a', 'large': 'x' * 200_000})
-    (small := project.folder / 'small').mkdir()
+    small = project.folder / 'small'
+    small.mkdir()
     script = 'mount -t tmpfs -o size=128k small "$0"; echo earlier > "$0/app.tar"; "$@"; cat "$0/app.tar"; ls -A "$0"'
     project.prefix = ('unshare', '--mount', '--map-root-user', 'sh', '-c', script, str(small), 'unshare')
     project.prefix += ('--map-user=4242', '--map-group=4242')
@@ -24,7 +25,8 @@ def test_a_full_disk_leaves_the_earlier_archive_and_is_not_blamed_on_the_cache(p
 
 
 def test_an_archive_keeps_the_mode_and_the_link_of_the_one_that_it_replaces(project):
-    (real := project.folder / 'real.tar').touch(0o640)
+    real = project.folder / 'real.tar'
+    real.touch(0o640)
     (project.folder / 'image.tar').symlink_to(real)
     project.build('FROM scratch', '--iidfile', '/dev/stdout')
     assert (project.folder / 'image.tar').is_symlink()

@@ -94,10 +94,12 @@ def test_a_component_restarts_alone_and_all_restart_when_their_process_is_killed
     for name in NAMES:
         lines = [json.loads(line) for line in (tmp_path / 'logs' / f'{name}.log').read_text().splitlines()]
         assert [line['component'] for line in lines if line['event'] == 'serving'] == [name]
-    (first := process_of(tmp_path)).kill()
+    first = process_of(tmp_path)
+    first.kill()
     assert all(why.startswith('signal 9') for why in reports(supervisor, 'died', *NAMES).values())
     reports(supervisor, 'ready', *NAMES)
-    assert (second := process_of(tmp_path)) != first
+    second = process_of(tmp_path)
+    assert second != first
 
     supervisor.terminate()
     assert supervisor.wait() == 0
@@ -114,7 +116,8 @@ def test_the_components_stop_in_order_when_the_supervisor_is_killed(supervisor, 
 
 def test_a_components_log_is_rotated_under_its_descriptor_and_may_be_deleted(tmp_path, monkeypatch):
     monkeypatch.setattr(logs, 'LOG_BYTES_MAX', 4)
-    file = logs.LogFile(path := tmp_path / 'api-1.log', logs.NEW)
+    path = tmp_path / 'api-1.log'
+    file = logs.LogFile(path, logs.NEW)
     with open(file.fileno(), 'w') as descriptor:
         file.write('first')
         descriptor.write('next')

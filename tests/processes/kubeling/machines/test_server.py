@@ -17,7 +17,8 @@ __all__ = ['env', 'layout']
 
 @pytest.mark.needs('systemd')
 def test_systemd_accepts_the_unit(layout, tmp_path):
-    (unit := tmp_path / service.NAME).write_text(service.unit(layout, user=False))
+    unit = tmp_path / service.NAME
+    unit.write_text(service.unit(layout, user=False))
     done = subprocess.run(['systemd-analyze', 'verify', unit], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert service.NAME not in done.stderr, done.stderr

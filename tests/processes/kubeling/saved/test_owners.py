@@ -54,7 +54,8 @@ def owners(tree: Path) -> dict[str, tuple[int, int, int]]:
 
 
 def test_the_owners_of_a_volume_survive_a_range_and_one_id(run, tmp_path):
-    (tree := tmp_path / 'tree').mkdir()
+    tree = tmp_path / 'tree'
+    tree.mkdir()
     for name, uid, gid, mode in (('db', 999, 998, 0o400), ('tool', 0, 5, 0o2755), ('far', 1_000_000, 0, 0o600)):
         (tree / name).touch()
         os.chown(tree / name, uid, gid)
@@ -70,7 +71,8 @@ def test_the_owners_of_a_volume_survive_a_range_and_one_id(run, tmp_path):
 
 
 def test_a_container_of_root_cannot_give_its_files_away_or_ask_for_those_of_root(run, tmp_path):
-    (tree := tmp_path / 'tree').mkdir()
+    tree = tmp_path / 'tree'
+    tree.mkdir()
     (tree / 'shell').touch()
     os.chown(tree / 'shell', 1000, 1000)
     os.setxattr(tree / 'shell', OWNER, b'0:0')
@@ -85,8 +87,10 @@ def test_the_owners_of_an_image_that_was_unpacked_with_one_id_reach_root(run, tm
         'upper': [Entry('data/seed', uid=999, mode=0o440), directory('given')],
     }
     for name, entries in layers.items():
-        (draft := tmp_path / name).mkdir()
-        (blob := tmp_path / f'{name}.tar').write_bytes(tar(entries))
+        draft = tmp_path / name
+        draft.mkdir()
+        blob = tmp_path / f'{name}.tar'
+        blob.write_bytes(tar(entries))
         assert 'checksum' in run(
             unpacker.PROGRAM,
             'single',

@@ -57,7 +57,8 @@ def test_pods_go_on_when_the_command(saver, tmp_path, fate):
             until_sync(lambda: halted.status() == 'stopped')
             directory = pod_directory(tmp_path, shim.pid, '/volume')
             saver.stdin.write(f'{tmp_path}\n'.encode())
-            command = (child := psutil.Process(int(saver.stdout.readline()))).parent()
+            child = psutil.Process(int(saver.stdout.readline()))
+            command = child.parent()
             until_sync(lambda: {process.status() for process in pod} == {'stopped'})
             assert shim.status() != 'stopped'
             assert is_paused(directory, Env.real())

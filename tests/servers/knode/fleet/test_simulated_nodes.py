@@ -106,7 +106,8 @@ async def test_a_running_pod_follows_changes_of_its_readiness_gate_annotations_i
     }.items():
         await fleet.api.patch(PODS, 'p', patch, 'default', kind='strategic', subresource=subresource)
         await asyncio.sleep(1)
-        assert is_pod_ready(pod := (await fleet.pods())['p'])
+        pod = (await fleet.pods())['p']
+        assert is_pod_ready(pod)
     assert pod['status']['containerStatuses'][0]['resources']['requests']['cpu'] == '2'
     await fleet.annotate(PODS, 'p', 'ready', 'false')
     assert await fleet.shown(1) == {'p': '0/1 Running 1'}
@@ -129,7 +130,8 @@ async def test_a_node_fails_and_recovers_by_its_annotation(fleet):
     for state, usual_s, ready in (('Unreachable', 48, 'Unknown'), ('NotReady', 0, 'False'), ('oops', 0, 'False')):
         await fleet.annotate(NODES, 'simulated-1', 'state', state)
         assert not usual_s or (await fleet.condition(usual_s))['status'] == 'True'
-        assert (failed := await fleet.condition(4))['status'] == ready
+        failed = await fleet.condition(4)
+        assert failed['status'] == ready
         assert not usual_s or not is_pod_ready((await fleet.pods())['p'])
         await fleet.annotate(NODES, 'simulated-1', 'state', None)
         assert (await fleet.condition(1))['status'] == 'True'

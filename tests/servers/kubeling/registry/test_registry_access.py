@@ -50,7 +50,8 @@ def test_a_closed_socket_and_a_listener_at_its_port_name_no_user():
     with socket.create_server(('127.0.0.1', 0)) as server:
         address = server.getsockname()
         with socket.create_connection(address) as client:
-            assert access.client_user(own := client.getsockname(), address) == os.geteuid()
+            own = client.getsockname()
+            assert access.client_user(own, address) == os.geteuid()
         assert access.client_user(own, address) is None
         assert access.client_user(address, ('127.0.0.1', 1)) is None
 

@@ -72,7 +72,8 @@ def with_fleet(*, everything: bool = False):
         async def main(plane: Plane) -> None:
             await plane.controllers(*(() if everything else CONTROLLERS))
             plane.start(run_scheduler(plane.client('scheduler'), plane.env))
-            await (fleet := Fleet(plane)).start()
+            fleet = Fleet(plane)
+            await fleet.start()
             await scenario(fleet)
             assert not [refusal for refusal in plane.refused if refusal[1] == 422]
 

@@ -14,7 +14,8 @@ LIMITS = Limits(cpu_milli=1500, memory_bytes=1 << 29)
 async def output(rig, handle, script, variables=(), shared=()):
     """What a script prints in a container whose image has this machine's programs."""
     image = Path(tempfile.mkdtemp(dir=rig.root))
-    (layer := image / 'layer').mkdir()
+    layer = image / 'layer'
+    layer.mkdir()
     for name in ('bin', 'lib', 'lib64'):
         (layer / name).symlink_to(f'usr/{name}')
     record = await rig.start(

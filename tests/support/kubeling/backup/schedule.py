@@ -15,7 +15,8 @@ from kubeling.cluster.settings import backups as options
 def missing(monkeypatch):
     """The list of what the next backups lack, set by the test, since no API server runs here."""
     monkeypatch.setattr(save, '_save_volumes', lambda *_: save.Saved(missing=list(sentences)))
-    return (sentences := [])
+    sentences = []
+    return sentences
 
 
 @pytest.fixture

@@ -61,7 +61,8 @@ class Craft:
         index = self.index
         stored = [(key, json.dumps(obj).encode()) for key, obj in self.objects.items()]
         with path.open('w+b', buffering=0) as stream:
-            file.begin(fd := stream.fileno())
+            fd = stream.fileno()
+            file.begin(fd)
             index['objects'] = list(parts.write(fd, lambda out: objects.write(stored, out)))
             index['objects'][3] = rooms.get('objects', index['objects'][3])
             for name, content in self.trees.items():
@@ -71,7 +72,8 @@ class Craft:
                     index['volumes'][key]['part'] = part
                 else:
                     (index['layers'] if key else index)[key or 'registry'] = part
-            change(index := json.loads(json.dumps(index)))
+            index = json.loads(json.dumps(index))
+            change(index)
             own = parts.write(fd, lambda out: out.write(json.dumps(index).encode()))
             os.write(fd, file.TRAILER.pack(*own, file.END))
         return path
@@ -81,4 +83,5 @@ def entry(path: str, mode: int = stat.S_IFDIR | 0o755, *extents: tuple[int, byte
     """One entry of a tree's archive."""
     head = {'path': path, 'attributes': [mode, 0, 0, 0, 0, xattrs], **more}
     content = b''.join(archive.EXTENT.pack(at, len(data)) + data for at, data in (*extents, (0, b'')))
-    return archive.LENGTH.pack(len(text := json.dumps(head).encode())) + text + content * ('size' in more)
+    text = json.dumps(head).encode()
+    return archive.LENGTH.pack(len(text)) + text + content * ('size' in more)

@@ -124,7 +124,8 @@ def glimpses(history: History, ledger: Ledger) -> None:
     """A read of the past, or of one member that may be behind, shows exactly the state of the revision it names."""
     versions = _versions(ledger)
     for key, revision, version in history.glimpses:
-        if (was := _before(versions, key, revision + 1)) != version:
+        was = _before(versions, key, revision + 1)
+        if was != version:
             raise Violation(f'read: {key!r} at {revision} was {was}, the answer says {version}')
 
 

@@ -194,7 +194,8 @@ class _Search:
             if known == self._wanted:
                 return Verdict([self._ops[i] for i, *_ in path])
             for i, after in choices:
-                if (key := (self._mask | 1 << i, after)) not in seen:
+                key = (self._mask | 1 << i, after)
+                if key not in seen:
                     seen.add(key)
                     break
             else:

@@ -288,7 +288,8 @@ class SimCluster:
         self.check_prefixes()
         if len(self.sequence) != len(set(self.sequence)):
             raise Violation('a command was applied twice')
-        if lost := self.acked - set(self.sequence):
+        lost = self.acked - set(self.sequence)
+        if lost:
             raise Violation(f'acknowledged commands are lost: {sorted(lost)[:5]}')
         if len({tuple(f.commands) for f in self.fsms.values()}) != 1:
             raise Violation('states differ at the same index')

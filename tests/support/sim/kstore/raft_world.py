@@ -192,7 +192,8 @@ class Member:
         self.leads = leads
         while True:
             before = core.conf
-            if (rd := core.ready()) is None:
+            rd = core.ready()
+            if rd is None:
                 return
             # A membership applied in this Ready may have committed more, by its own majority.
             confs = {before, core.conf} if leads else set()

@@ -25,7 +25,8 @@ def test_resources_that_pass_the_shortcut_have_no_validation_error(monkeypatch):
 
     def errors():
         for limits, requests in product(sides, sides):
-            resources.check_resources(root := Root({'limits': limits, 'requests': requests}))
+            root = Root({'limits': limits, 'requests': requests})
+            resources.check_resources(root)
             yield root.errors
 
     quick = list(errors())

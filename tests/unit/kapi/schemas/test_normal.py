@@ -56,7 +56,8 @@ def places(value: Any) -> Iterator[tuple[Any, Any]]:
 
 def variants(obj: Any, rng: random.Random, count: int) -> Iterator[Any]:
     for _ in range(count):
-        holder, key = rng.choice(list(places(variant := clone(obj))))
+        variant = clone(obj)
+        holder, key = rng.choice(list(places(variant)))
         holder[key] = clone(rng.choice(ODD))
         yield variant
 
@@ -70,7 +71,8 @@ def test_the_one_pass_normaliser_agrees_with_the_full_check_and_is_idempotent(re
         for obj in variants(value_of(schema.root, rng) | {'kind': 'K'}, rng, 15):
             found = schema.inspect(obj)
             sifted = clone(obj)
-            verdicts.add(passed := schema.sift(sifted))
+            passed = schema.sift(sifted)
+            verdicts.add(passed)
             assert schema.inspect(sifted) == found
             assert passed == (found == Findings()) or resource is gvk.CRDS  # parts of a schema are not strict
             if passed:
@@ -91,7 +93,8 @@ def test_defaults_and_prepare_keep_a_pod_in_its_normal_form():
             pod.STRATEGY.default(obj)
             pod.STRATEGY.adapt(obj, None)
             pod.STRATEGY.prepare(obj, None)
-            assert schema.sift(again := clone(obj))
+            again = clone(obj)
+            assert schema.sift(again)
             assert again == obj
 
 
@@ -109,7 +112,8 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
     one = {'n': 2, 's': 'a'}
     plain = {'kind': 'K', 'list': [one], 'map': {'a': one}, 'free': {**one, 'z': [1]}, 'inner': {**one, 'kind': 'I'}}
     for obj in (*variants(plain, random.Random(1), 400), {'inner': {**one, 'metadata': {'z': 1}}}):
-        verdicts.add(clean := shape.is_clean(obj, defaulted=True))
+        clean = shape.is_clean(obj, defaulted=True)
+        verdicts.add(clean)
         structural.prune(definitions().object_meta, props, settled := clone(obj), root=True)
         structural.tidy(definitions().object_meta, props, settled)
         shape.default(settled)

@@ -58,7 +58,8 @@ async def put(cache: Cache, namespace: str, name: str, node: str = '', app: str 
 
 async def churn(cache: Cache, rng: random.Random, writes: int) -> None:
     for _ in range(writes):
-        if (keys := cache.resource(PODS).keys) and rng.random() < 0.2:
+        keys = cache.resource(PODS).keys
+        if keys and rng.random() < 0.2:
             await cache.delete(rng.choice(keys))
             await cache.fresh()
         else:
@@ -217,7 +218,8 @@ async def test_readers_share_a_revision_request_only_if_it_began_after_they_arri
     asked = asyncio.Queue()
 
     def ask():
-        asked.put_nowait(answer := asyncio.get_running_loop().create_future())
+        answer = asyncio.get_running_loop().create_future()
+        asked.put_nowait(answer)
         return answer
 
     barrier = Barrier(ask)

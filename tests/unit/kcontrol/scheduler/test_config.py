@@ -116,6 +116,7 @@ def test_an_ignored_group_covers_only_extended_resources(configured, node, pod):
     ],
 )
 def test_a_mistake_in_the_configuration_is_named_in_one_line(tmp_path, text, message):
-    (path := tmp_path / 'scheduler.yaml').write_text(f'{HEAD}{text}\n')
+    path = tmp_path / 'scheduler.yaml'
+    path.write_text(f'{HEAD}{text}\n')
     with pytest.raises(BadSetting, match=f'^--scheduler-config {path}:.*{re.escape(message)}.*$'):
         read_policy(path, Env.real())

@@ -33,7 +33,8 @@ class DeviceBench(Bench):
     def ask(self, wanted, **spec):
         """The decision about a new pod that uses a new claim of the same name."""
         self.put(wanted)
-        self.pods(make_pod(name := wanted['metadata']['name'], **using(name), **spec))
+        name = wanted['metadata']['name']
+        self.pods(make_pod(name, **using(name), **spec))
         return self.core.next()
 
     def write(self, decision):
@@ -166,7 +167,8 @@ def test_replicas_fill_many_nodes_with_two_searches_each(monkeypatch):
     bench = DeviceBench(**{f'n{i}': gpus(8) for i in range(30)})
     taken = []
     for i in range(60):
-        bench.write(decision := bench.ask(claim(f'c{i}', wish('A.numa < 4', count=4))))
+        decision = bench.ask(claim(f'c{i}', wish('A.numa < 4', count=4)))
+        bench.write(decision)
         taken += chosen(decision)
     assert len(set(taken)) == 240
     assert '30 cannot allocate all claims' in bench.ask(claim('late', wish('A.numa < 4', count=4))).message

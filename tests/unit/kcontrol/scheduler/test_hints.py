@@ -29,7 +29,8 @@ def test_unrelated_pods_claims_and_heartbeats_wake_no_pod(bench, node, pod, rule
     db = {'labels': {'app': 'db'}, 'nodeName': 'n'}
     bench.pods(pod('big', cpu='2', **db), pod('server', containers=PORT, **db))
     bench.failure(pod('p', **SPECS[rule]))
-    bench.pods(other := pod('other', cpu='1', nodeName='n'), pod('big', cpu='2', status={'phase': 'Running'}, **db))
+    other = pod('other', cpu='1', nodeName='n')
+    bench.pods(other, pod('big', cpu='2', status={'phase': 'Running'}, **db))
     bench.core.pod_changed(other, None)
     bench.core.claim_changed(None, {'metadata': {'namespace': 'default', 'name': 'other'}})
     bench.core.namespace_changed(None, {'metadata': {'name': 'other', 'labels': {'a': 'b'}}})

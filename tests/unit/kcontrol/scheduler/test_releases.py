@@ -52,7 +52,8 @@ def test_a_pod_that_is_resized_as_a_whole_counts_with_the_larger_size(bench, wan
 
 def test_a_pod_waits_for_a_node_that_declares_its_features(bench):
     rules = [{'action': 'RestartAllContainers', 'exitCodes': {'operator': 'In', 'values': [1]}}]
-    bench.nodes(node := make_node('n'))
+    node = make_node('n')
+    bench.nodes(node)
     failure = bench.failure(
         make_pod('p', containers=[{'name': 'c', 'restartPolicy': 'Never', 'restartPolicyRules': rules}])
     )

@@ -322,7 +322,8 @@ async def test_damaged_requests_and_replies_raise_nothing_and_leave_nothing_behi
     paths = [b'/echo', b'/chat', b'/fail', b'/hold']
     rng = random.Random(1)
     asked = requests(paths, [b't'] * 4)
-    Connection(wire := Wire(), App().server, 100).data_received(asked)
+    wire = Wire()
+    Connection(wire, App().server, 100).data_received(asked)
     await asyncio.sleep(0)
     for _ in range(200):
         app = App()

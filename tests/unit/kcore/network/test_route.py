@@ -36,7 +36,8 @@ async def scripted(answers):
                 line, *headers = head.split(b'\r\n')
                 requests.append((line, sorted(headers, key=lambda header: header.partition(b':')[0]), body))
                 self.data = b''
-                self.transport.write(answer := next(answers))
+                answer = next(answers)
+                self.transport.write(answer)
                 if answer != OK:
                     self.transport.close()
 

@@ -150,7 +150,8 @@ def test_a_node_reports_the_fields_of_its_release(release, features, in_namespac
 
 def test_an_agent_that_starts_without_the_api_uses_the_gates_that_it_saw_last(env, tmp_path):
     def start():
-        remember(release := Release(), env.disk, tmp_path)
+        release = Release()
+        remember(release, env.disk, tmp_path)
         return release
 
     (tmp_path / 'pod-cidr').write_text('127.64.9.0/24')

@@ -43,7 +43,8 @@ def test_random_text_behind_a_variable_does_not_change_it():
 def value(env, make_pod, make_state, tmp_path):
     """A function that returns the container's variable X, given the fields of its reference."""
     state = make_state(make_pod(volumes=[{'name': 'v', 'emptyDir': {}}, {'name': 'host', 'hostPath': {}}]))
-    (volume := state.paths.volumes / 'v').mkdir(parents=True)
+    volume = state.paths.volumes / 'v'
+    volume.mkdir(parents=True)
     (tmp_path / 'outside').write_text("A='outside'\n")
     (volume / 'env').write_text("A='1'\nEMPTY=''\n")
     (volume / 'broken').write_text("A='1'\nhidden text\n")

@@ -51,7 +51,8 @@ def test_hierarchies_are_found_where_they_are_mounted():
 def unified(env, tmp_path, monkeypatch) -> Cgroups:
     """A fake cgroup v2 hierarchy on an ordinary file system, with the group of one container."""
     monkeypatch.setattr(cgroups, '_write', lambda path, text: path.write_text(text))
-    (group := tmp_path / 'k/podu1/c1').mkdir(parents=True)
+    group = tmp_path / 'k/podu1/c1'
+    group.mkdir(parents=True)
     (group / 'cpu.max').touch()
     return Cgroups(env, Hierarchies(True, dict.fromkeys(('cpu', 'memory', 'pids'), tmp_path / 'k')))
 
@@ -101,7 +102,8 @@ def test_a_cgroup_that_cannot_be_written_is_skipped(env, tmp_path):
     ],
 )
 def test_groups_are_made_only_in_what_is_delegated(tmp_path, own, systemd, parent):
-    (group := tmp_path / own).mkdir(parents=True)
+    group = tmp_path / own
+    group.mkdir(parents=True)
     for each in (group, group.parent):
         (each / 'cgroup.type').touch()
         (each / 'cgroup.procs').write_text('7\n' if each == group else '')

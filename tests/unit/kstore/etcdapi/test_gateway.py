@@ -41,7 +41,8 @@ async def test_a_large_reply_becomes_json_in_many_turns_of_the_loop_and_counts_a
         def on_request(self, exchange, head) -> None:
             JsonCall(calls.Client(server, wire), exchange, head, METHODS['KV/Txn'], ()).start(b'')
 
-    (connection := Connection()).connection_made(wire)
+    connection = Connection()
+    connection.connection_made(wire)
     connection.data_received(b'POST / HTTP/1.1\r\n\r\n')
     while not wire.written:
         assert server.unsent.used == reply.ByteSize()
@@ -115,7 +116,8 @@ async def test_damaged_json_is_refused_or_read_and_nothing_else():
             messages, code = call_with(method, pieces)
             assert code in (None, Code.INVALID_ARGUMENT)
             for message in map(METHODS[method].request.FromString, messages):
-                from_json(again := METHODS[method].request(), to_json(message))
+                again = METHODS[method].request()
+                from_json(again, to_json(message))
                 assert again == message
                 read += 1
     assert read > 100

@@ -300,7 +300,8 @@ def test_a_single_process_has_one_manager_and_one_api_server_until_the_option_ch
 
 def test_a_registry_and_its_port_are_kept_until_the_options_change(tmp_path: Path) -> None:
     def flags(**options: int) -> list[str]:
-        Plan(layout := start(tmp_path, nodes=1, **options), ENV).prepare()
+        layout = start(tmp_path, nodes=1, **options)
+        Plan(layout, ENV).prepare()
         layout.save(ENV)
         wanted = ('--port', '--registry-port')
         return [c.flags[i + 1] for c in Plan(layout, ENV).components() for i, f in enumerate(c.flags) if f in wanted]

@@ -59,7 +59,8 @@ def test_another_kind_of_file_is_named(tmp_path, content, words):
 
 def test_an_index_that_is_a_bomb_is_refused(tmp_path):
     with (path := tmp_path / 'x').open('w+b', buffering=0) as stream:
-        file.begin(fd := stream.fileno())
+        fd = stream.fileno()
+        file.begin(fd)
         stream.write(file.TRAILER.pack(*parts.write(fd, lambda out: out.write(b' ' * (17 << 20))), file.END))
     with pytest.raises(ClusterError, match='its index has more than 16 MiB'):
         read(path)
@@ -103,7 +104,8 @@ def test_a_file_that_unpacks_to_far_more_needs_consent(tmp_path, rooms, asks):
 
 
 def test_a_file_that_does_not_fit_on_the_disk_is_refused_before_anything_is_written(tmp_path):
-    (new := tmp_path / 'new').mkdir()
+    new = tmp_path / 'new'
+    new.mkdir()
     with (
         file.opened(Craft().write(tmp_path / 'x.kubeling', {'volume': 1 << 59})) as saved,
         pytest.raises(ClusterError, match=r'needs [\d,]+ MB, and .* MB free'),
@@ -132,7 +134,8 @@ def test_a_file_that_does_not_fit_on_the_disk_is_refused_before_anything_is_writ
     ],
 )
 def test_a_hostile_tree_is_refused_and_touches_nothing_outside(tmp_path, kind, entries, words):
-    (outside := tmp_path / 'outside').mkdir(0o700)
+    outside = tmp_path / 'outside'
+    outside.mkdir(0o700)
     (outside / 'file').write_text('mine')
     before = outside.stat(), (outside / 'file').stat()
     assert words in unpacked(tmp_path, b''.join([*entries, entry('.')]), kind)['damaged']

@@ -168,7 +168,8 @@ def container(**fields):
     ],
 )
 def test_an_object_that_reaches_the_machine_needs_consent(copied, change, words, accepted_with):
-    change(craft := Craft())
+    craft = Craft()
+    change(craft)
     with pytest.raises(ClusterError, match=f'needs your consent: .*{words}.* add --trust'):
         copied(craft)
     assert copied(craft, accepted_with and replace(STRICT, **accepted_with))
@@ -191,7 +192,8 @@ def test_any_pod_needs_consent_where_the_machine_gives_no_namespaces(copied):
     ],
 )
 def test_an_object_that_no_cluster_can_have_stored_is_refused(copied, change):
-    change(craft := Craft())
+    craft = Craft()
+    change(craft)
     with pytest.raises(ClusterError, match='is damaged'):
         copied(craft)
 

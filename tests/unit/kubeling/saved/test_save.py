@@ -14,8 +14,10 @@ from tests.support.kubeling.saved.craft import EXAMPLE
 
 
 def saved_over(folder, earlier: bytes) -> None:
-    (path := folder / 'x.kubeling').write_bytes(earlier)
-    (data := folder / 'cluster').mkdir()
+    path = folder / 'x.kubeling'
+    path.write_bytes(earlier)
+    data = folder / 'cluster'
+    data.mkdir()
     try:
         save.save(Layout(data), path, Env.real(), print)
     finally:

@@ -158,7 +158,8 @@ def eviction(s, pod, node):
     protected = [p for i, p in enumerate(lower) if breaks_a_budget(s, p, lower[:i])]
     victims = lower
     for spared in protected + [p for p in lower if p not in protected]:
-        if fits_without(fewer := [p for p in victims if p is not spared]):
+        fewer = [p for p in victims if p is not spared]
+        if fits_without(fewer):
             victims = fewer
     violations = sum(p in protected for p in victims)
     total = sum(priority(p) + 2**31 for p in victims)

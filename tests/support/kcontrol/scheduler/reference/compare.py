@@ -36,7 +36,8 @@ class CheckedCore(Core):
     """Shows each attempt to `inspect` before the decision changes the cache."""
 
     def attempt(self, pod):
-        self.inspect(attempt := super().attempt(pod))
+        attempt = super().attempt(pod)
+        self.inspect(attempt)
         return attempt
 
 
@@ -140,7 +141,8 @@ class Comparison:
     def change_node(self):
         new = self.g.node(self.g.node_name())
         part = self.g.choice(('metadata', 'spec', 'status', None))
-        if (old := self.objects['Node'].get(name(new))) and not part:
+        old = self.objects['Node'].get(name(new))
+        if old and not part:
             self.delete(old)
         else:
             self.put(old | {part: new[part]} if old else new)
@@ -203,7 +205,8 @@ class Comparison:
         totals = [0] * len(nodes)
         loads = attempt.table.loads(feasible)
         for title, (score, default) in choice.SCORERS.items():
-            if not (weight := self.weights.get(title, default) if attempt.pod.scheduler == 'custom' else default):
+            weight = self.weights.get(title, default) if attempt.pod.scheduler == 'custom' else default
+            if not weight:
                 continue
             expected = [*score(s, pod, nodes)]
             plugin = plugins[title]

@@ -154,7 +154,8 @@ def targets(s, holder, term, pod):
 
 def constraints(s, pod, when):
     """The pod's spread constraints, each with the `selectors` that a counted pod matches."""
-    if own := pod['spec']['topologySpreadConstraints']:
+    own = pod['spec']['topologySpreadConstraints']
+    if own:
         return [{**c, 'selectors': [c['labelSelector'] or None]} for c in own if c['whenUnsatisfiable'] == when]
     services = [
         {'matchLabels': x['spec']['selector']} for x in s.others['Service'].values() if namespace(x) == namespace(pod)

@@ -58,7 +58,8 @@ class _Connection(socketserver.BaseRequestHandler):
         for end in (api, self.request):
             poll.register(end, select.POLLIN)
         if self.request.fileno() in dict(poll.poll()):
-            if not (data := self.request.recv(1 << 16)):
+            data = self.request.recv(1 << 16)
+            if not data:
                 return False
             api.setblocking(True)
             api.sendall(data if self._upgraded else b''.join(self._whole_requests(data)))

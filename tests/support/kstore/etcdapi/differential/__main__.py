@@ -195,7 +195,8 @@ def main() -> int:
     parser.add_argument('--etcd', action='append', metavar='PROGRAM', help='may be repeated; default: etcd on the PATH')
     args = parser.parse_args()
     etcds = args.etcd or ['etcd']
-    if missing := [program for program in etcds if not shutil.which(program)]:
+    missing = [program for program in etcds if not shutil.which(program)]
+    if missing:
         parser.error(f'there is no program {missing[0]}')
     try:
         counts = asyncio.run(compare(etcds, args.operations, args.seed))

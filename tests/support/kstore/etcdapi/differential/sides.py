@@ -149,7 +149,8 @@ def _normal(request: Any, response: Any) -> Any:
 
 def _order_ties(request: Any, response: Any) -> None:
     """etcd's sort is not stable. Where the limit cuts through equal keys, only their measure is compared."""
-    if not (measure := _MEASURES[request.sort_target]) or not response.kvs:
+    measure = _MEASURES[request.sort_target]
+    if not measure or not response.kvs:
         return
     measures = [getattr(kv, measure) for kv in response.kvs]
     for kv in response.kvs:

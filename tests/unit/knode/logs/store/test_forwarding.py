@@ -27,7 +27,8 @@ def no_pauses(monkeypatch):
 @contextlib.asynccontextmanager
 async def forwarding(node: Node, name: str, path: str, handle):
     """Run a forwarder to this handler. The block ends when the target has all lines."""
-    (headers := node.root / 'headers').write_text('Authorization: ApiKey a:b\n\n')
+    headers = node.root / 'headers'
+    headers.write_text('Authorization: ApiKey a:b\n\n')
     async with server(handle) as port:
         url = {f'log_forward_{name}': f'http://127.0.0.1:{port}{path}'}
         config = NodeConfig(**CONFIG, **url, log_forward_headers_file=headers)

@@ -51,7 +51,8 @@ def test_a_client_whose_affinity_has_expired_gets_another_backend():
     picks = Choice()
     got = set()
     for now in range(0, 60, 20):
-        got.add(backend := first(picks.order(BACKENDS[:3], 'c', 15, now)))
+        backend = first(picks.order(BACKENDS[:3], 'c', 15, now))
+        got.add(backend)
         picks.keep('c', backend, now)
     assert got == {*BACKENDS[:3]}
 
