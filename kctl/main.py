@@ -1,16 +1,15 @@
 """`kctl`: kubectl's verbs for machines without kubectl, and `kctl cluster` for a cluster on this one.
 
 Start-up is lazy: naming a verb imports that verb's module and nothing else, so that `kctl version` stays under 0.2 s.
-A verb is one file in `kctl/verbs/` with a `command`, and one line in VERBS.
+A verb is one file in `kctl/verbs/` with a `command`, and one line in SECTIONS.
 """
 
 from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from importlib import import_module
-from importlib.util import find_spec
 from typing import Any
 
 import click
@@ -24,76 +23,94 @@ from kctl.verbs.lib.flags import for_click
 from kctl.verbs.lib.session import GLOBAL_OPTIONS, Flags
 from kctl.verbs.lib.suggestions import Commands, with_advice
 
-VERBS = {
-    'agent': 'kctl.verbs.agent:command',
-    'annotate': 'kctl.verbs.label:annotate',
-    'api-resources': 'kctl.verbs.api_resources:command',
-    'api-versions': 'kctl.verbs.api_resources:versions',
-    'apply': 'kctl.verbs.apply:command',
-    'backup': 'kctl.verbs.backup:backup',
-    'caught-up': 'kctl.verbs.caught_up:command',
-    'cluster': 'kctl.verbs.cluster:command',
-    'cluster-info': 'kctl.verbs.cluster_info:command',
-    'completion': 'kctl.verbs.completion:command',
-    'cordon': 'kctl.verbs.cordon:cordon',
-    'create': 'kctl.verbs.create:command',
-    'dashboard': 'kctl.verbs.dashboard:command',
-    'delete': 'kctl.verbs.delete:command',
-    'describe': 'kctl.verbs.describe:command',
-    'diff': 'kctl.verbs.history:diff',
-    'envtest': 'kctl.verbs.envtest:command',
-    'exec': 'kctl.verbs.exec:command',
-    'expose': 'kctl.verbs.expose:command',
-    'federation': 'kctl.verbs.federation:command',
-    'get': 'kctl.verbs.get:command',
-    'help': 'kctl.verbs.help:command',
-    'history': 'kctl.verbs.history:history',
-    'image': 'kctl.verbs.image:command',
-    'kind': 'kctl.verbs.kind:command',
-    'label': 'kctl.verbs.label:command',
-    'logs': 'kctl.verbs.logs:command',
-    'machines': 'kctl.verbs.machines:command',
-    'patch': 'kctl.verbs.patch:command',
-    'port-forward': 'kctl.verbs.port_forward:command',
-    'restore': 'kctl.verbs.backup:restore',
-    'rollout': 'kctl.verbs.rollout:command',
-    'run': 'kctl.verbs.run:command',
-    'scale': 'kctl.verbs.scale:command',
-    'server': 'kctl.verbs.server:command',
-    'shell': 'kctl.verbs.shell:command',
-    'store': 'kctl.verbs.store:command',
-    'token': 'kctl.verbs.token:command',
-    'top': 'kctl.verbs.top:command',
-    'uncordon': 'kctl.verbs.cordon:uncordon',
-    'upgrade': 'kctl.verbs.machines:upgrade',
-    'version': 'kctl.verbs.version:command',
-    'volume': 'kctl.verbs.volume:command',
-    'wait': 'kctl.verbs.wait:command',
-    'why': 'kctl.verbs.why:command',
+SECTIONS = {
+    'Clusters on this machine': {
+        'cluster': 'kctl.verbs.cluster:command',
+        'kind': 'kctl.verbs.kind:command',
+        'envtest': 'kctl.verbs.envtest:command',
+        'image': 'kctl.verbs.image:command',
+        'shell': 'kctl.verbs.shell:command',
+        'dashboard': 'kctl.verbs.dashboard:command',
+    },
+    'Clusters of several machines': {
+        'server': 'kctl.verbs.server:command',
+        'agent': 'kctl.verbs.agent:command',
+        'machines': 'kctl.verbs.machines:command',
+        'token': 'kctl.verbs.token:command',
+        'federation': 'kctl.verbs.federation:command',
+    },
+    'Data and upgrades': {
+        'backup': 'kctl.verbs.backup:backup',
+        'restore': 'kctl.verbs.backup:restore',
+        'volume': 'kctl.verbs.volume:command',
+        'store': 'kctl.verbs.store:command',
+        'upgrade': 'kctl.verbs.machines:upgrade',
+    },
+    'Objects': {
+        'get': 'kctl.verbs.get:command',
+        'create': 'kctl.verbs.create:command',
+        'apply': 'kctl.verbs.apply:command',
+        'patch': 'kctl.verbs.patch:command',
+        'label': 'kctl.verbs.label:command',
+        'annotate': 'kctl.verbs.label:annotate',
+        'delete': 'kctl.verbs.delete:command',
+        'wait': 'kctl.verbs.wait:command',
+        'caught-up': 'kctl.verbs.caught_up:command',
+    },
+    'Workloads and nodes': {
+        'run': 'kctl.verbs.run:command',
+        'expose': 'kctl.verbs.expose:command',
+        'scale': 'kctl.verbs.scale:command',
+        'rollout': 'kctl.verbs.rollout:command',
+        'cordon': 'kctl.verbs.cordon:cordon',
+        'uncordon': 'kctl.verbs.cordon:uncordon',
+    },
+    'Troubleshooting': {
+        'describe': 'kctl.verbs.describe:command',
+        'why': 'kctl.verbs.why:command',
+        'history': 'kctl.verbs.history:history',
+        'diff': 'kctl.verbs.history:diff',
+        'logs': 'kctl.verbs.logs:command',
+        'exec': 'kctl.verbs.exec:command',
+        'port-forward': 'kctl.verbs.port_forward:command',
+        'top': 'kctl.verbs.top:command',
+    },
+    'Other commands': {
+        'help': 'kctl.verbs.help:command',
+        'version': 'kctl.verbs.version:command',
+        'cluster-info': 'kctl.verbs.cluster_info:command',
+        'api-resources': 'kctl.verbs.api_resources:command',
+        'api-versions': 'kctl.verbs.api_resources:versions',
+        'completion': 'kctl.verbs.completion:command',
+    },
 }
-"""Verb → module:attribute."""
-KUBECTLS = frozenset(
+"""The sections of `kctl --help`. Each maps its verbs to the `module:attribute` of their commands."""
+VERBS = {verb: place for verbs in SECTIONS.values() for verb, place in verbs.items()}
+KUBECTL_ONLY = frozenset(
     (
         'attach', 'auth', 'autoscale', 'certificate', 'config', 'cp', 'debug', 'drain', 'edit', 'events',
         'explain', 'kustomize', 'options', 'plugin', 'proxy', 'replace', 'set', 'taint',
     )
 )  # fmt: skip
 """Verbs that kubectl has and `kctl` has not."""
-EPILOG = '`kctl help manual` lists the pages of the manual, and `kctl help first-cluster` is the one to begin with.'
+EPILOG = 'Begin with `kctl help first-cluster`. `kctl help manual` lists all pages.'
 
 
-class Verbs(Commands):
-    """Imports a verb when it is asked for."""
+class Root(Commands):
+    """The group of all verbs. It imports a verb when it is asked for."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         return super().parse_args(ctx, args if ctx.resilient_parsing else for_click(ctx, args, until_word=True))
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return [name for name, where in VERBS.items() if find_spec(where.partition(':')[0]) is not None]
+        return sorted(VERBS)
+
+    def sections(self, ctx: click.Context) -> Mapping[str, Iterable[str]]:
+        return SECTIONS
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         module, _, attribute = VERBS.get(cmd_name, '').partition(':')
-        if not module or find_spec(module) is None:
+        if not module:
             return None
         with imports.quickly():
             command: click.Command = getattr(import_module(module), attribute)
@@ -102,14 +119,14 @@ class Verbs(Commands):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if args[0] in KUBECTLS:
+        if args[0] in KUBECTL_ONLY:
             raise CommandError(f'`{args[0]}` is for kubectl, which takes the same kubeconfig; kctl has not got it')
         if isinstance(ctx.obj, Terminal):
             adapt_to(args)
         return super().resolve_command(ctx, args)
 
 
-@click.group(cls=Verbs, context_settings={'help_option_names': ['-h', '--help']}, epilog=EPILOG)
+@click.group(cls=Root, context_settings={'help_option_names': ['-h', '--help']}, epilog=EPILOG)
 @click.version_option(__version__, prog_name='kubeling', message=f'%(prog)s %(version)s (Kubernetes v{KUBERNETES})')
 @GLOBAL_OPTIONS
 @click.pass_context

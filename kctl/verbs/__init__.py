@@ -1,1 +1,1 @@
-"""The commands of `kctl`, one file each. `kctl.main.VERBS` lists them."""
+"""The commands of `kctl`, one file each. `kctl.main.SECTIONS` lists them."""

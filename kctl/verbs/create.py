@@ -47,7 +47,7 @@ WRITING = ('dry_run', 'output', 'validate', 'field_manager', 'save_config')
 @writing.DRY_RUN
 @writing.OUTPUT
 def command(session: Session, **options: Any) -> None:
-    """Create objects from manifests, or `create namespace x`, `create secret generic x --from-literal=a=b`.
+    """Create objects from manifests or by name: `create namespace x`, `create secret generic x --from-literal=a=b`.
 
     `create user alice --group dev` prints a kubeconfig with a certificate of its own.
     """

@@ -70,7 +70,7 @@ class _Logs(Verb):
 @click.option('--until-time', default='', help='With --search: only before this time (RFC 3339).')
 @click.option('-A', '--all-namespaces', is_flag=True, help='With --search: all namespaces that you may read.')
 def command(session: Session, **options: Any) -> int:
-    """Print logs: `logs x`, `logs -f deploy/hello`, `logs -l app=hello --tail=20`, `logs --search error`."""
+    """Print or search logs: `logs x`, `logs -f deploy/hello`, `logs -l app=hello --tail=20`, `logs --search error`."""
     if options['search'] is not None or options['level']:
         return _search(session, options)
     _refuse(

@@ -38,7 +38,7 @@ class Forward:
 @click.argument('ports', nargs=-1, required=True)
 @click.option('--address', default='127.0.0.1', help='Addresses to listen on, separated by commas.')
 def command(session: Session, target: str, ports: tuple[str, ...], address: str) -> int:
-    """Forward local ports: `port-forward hello-x 8080:80`, `port-forward deploy/hello :http`."""
+    """Forward local ports to a pod: `port-forward hello-x 8080:80`, `port-forward deploy/hello :http`."""
     pod, service = _pod(session, target)
     phase = status_of(pod).get('phase')
     if phase != 'Running':

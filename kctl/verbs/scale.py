@@ -24,7 +24,7 @@ from kctl.verbs.lib.targets import objects
 @writing.DRY_RUN
 @writing.OUTPUT
 def command(session: Session, replicas: int, current_replicas: int, **options: Any) -> None:
-    """Set a new size: `scale deployment hello --replicas=3`."""
+    """Set the number of replicas: `scale deployment hello --replicas=3`."""
     if replicas < 0:
         raise CommandError('The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0')
     writer = writing.Writer(session, options)

@@ -41,7 +41,7 @@ SIGNED_WITHIN_S = 30.0
 
 @click.group('token', cls=Commands)
 def command() -> None:
-    """Join tokens for new nodes."""
+    """Manage the tokens with which new nodes join."""
 
 
 @command.command('create', cls=Verb)
@@ -100,7 +100,7 @@ def join_command(session: Session, token: str) -> str:
 @command.command('list', cls=Verb)
 @with_session
 def list_(session: Session) -> None:
-    """The tokens that there are; their secret halves are not shown."""
+    """List the tokens; their secret halves are not shown."""
     found = token_secrets(session.http)
     rows = [tuple(field_of(s, k) or '<none>' for k in ('token-id', 'expiration', 'description')) for s in found]
     say(aligned([('TOKEN', 'EXPIRES', 'DESCRIPTION'), *rows]))

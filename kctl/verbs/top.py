@@ -25,7 +25,7 @@ SORTS = click.Choice(['cpu', 'memory'])
 
 @click.group('top', cls=Family)
 def command() -> None:
-    """What is used: `top node`, `top pod --containers`."""
+    """Show the use of CPU and memory: `top node`, `top pod --containers`."""
 
 
 @command.command('node', cls=Verb)

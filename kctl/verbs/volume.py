@@ -25,7 +25,7 @@ HEADER = ['NAME', 'FOR', 'STATUS', 'SIZE', 'USED', 'ENFORCED', 'NODE', 'PATH']
 
 @click.group('volume', cls=Commands)
 def command() -> None:
-    """The data of claims and snapshots: `volume ls`, `save`, `restore` and `rm`."""
+    """Manage the data of claims and snapshots: `volume ls`, `save`, `restore` and `rm`."""
 
 
 @command.command('ls', cls=Verb)

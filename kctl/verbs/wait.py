@@ -39,7 +39,7 @@ WEEK_S = 7 * 24 * 3600.0
 @click.option('--timeout', default='30s', help='For all objects together. 0: look once; negative: a week.')
 @writing.OUTPUT
 def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
-    """Wait: `wait --for=condition=Available deploy/hello --timeout=60s`."""
+    """Wait for a condition of objects: `wait --for=condition=Available deploy/hello --timeout=60s`."""
     conditions = [predicate(text) for text in what]
     forms = {text.lower() for text in what}
     writer = writing.Writer(session, options)

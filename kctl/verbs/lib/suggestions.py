@@ -8,6 +8,8 @@ from collections.abc import Iterator, Sequence
 
 import click
 
+from kctl.verbs.lib.summaries import SummarizedGroup
+
 SYNONYMS = (
     {'ls', 'list', 'get'},
     {'rm', 'remove', 'delete', 'destroy'},
@@ -63,7 +65,7 @@ HABITS = {
 """Advice for the first words of commands of kind, k3d, k3s and minikube."""
 
 
-class Commands(click.Group):
+class Commands(SummarizedGroup):
     """A group that answers an unknown word with advice. Click's own would offer `rotate` for `restart`."""
 
     def resolve_command(

@@ -8,8 +8,8 @@ from collections.abc import Callable
 import click
 import pytest
 
-from kctl.main import main
-from kctl.manual import pages, terminal
+from kctl.main import cli, main
+from kctl.manual import commands, pages, terminal
 from tests.support.manual.pages import DOCS
 from tests.support.paths import ROOT
 
@@ -90,3 +90,15 @@ def test_a_narrow_terminal_loses_no_text_of_a_table_and_breaks_no_command() -> N
     shown = click.unstyle(terminal.formatted(markdown, 40))
     assert (shown.count('x'), shown.count('y')) == (60, 60), shown
     assert command in shown.splitlines()
+
+
+def test_the_verbs_stand_in_sections_without_their_examples(kctl: Kctl) -> None:
+    assert '\nObjects:\n  get            Show one or many resources.\n' in kctl('--help')
+
+
+def test_no_group_cuts_a_summary(kctl: Kctl) -> None:
+    root = click.Context(cli, info_name='kctl')
+    for ctx in [root, *commands.commands(root)]:
+        if isinstance(ctx.command, click.Group):
+            shown = kctl(*ctx.command_path.split()[1:], '--help')
+            assert re.findall(r'^  .*\.\.\.$', shown, re.MULTILINE) == []
