@@ -14,10 +14,11 @@ from functools import partial
 from pathlib import Path
 
 from bench import put
-from bench.common import Target, cpu_s, kstore
+from bench.common import Target, kstore
 from bench.figures import reporting
 from kcore import log
 from scripts.lab import guard, progress
+from scripts.lab.usage import cpu_s
 
 CLIENTS = (1, 100, 1000)
 STARTS = 3

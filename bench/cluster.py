@@ -14,11 +14,12 @@ from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
 
-from bench.common import Settings, rss_mb
+from bench.common import Settings
 from bench.figures import Figures, emit
 from kcore.meta.gvk import CONFIGMAPS
 from kubeling import testing
 from scripts.lab import progress
+from scripts.lab.usage import rss_mb
 
 TESTS = """
 import json, time, pytest

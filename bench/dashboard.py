@@ -14,10 +14,11 @@ from pathlib import Path
 import psutil
 from playwright.sync_api import Browser, BrowserContext, Page
 
-from bench.api import PODS, Server, connected, pod, request, serving
+from bench.api import PODS, pod
 from bench.common import Settings, now
 from bench.figures import Figures, emit
 from scripts.lab import progress
+from scripts.lab.apiserver import Server, connected, request, serving
 from scripts.lab.browser import chromium
 
 CHANGES_PER_S = 50

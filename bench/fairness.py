@@ -30,13 +30,15 @@ from typing import Any, Protocol
 import orjson
 import uvloop
 
-from bench.api import PODS, Server, connected, pod, request, serving
-from bench.common import Settings, cpu_s, now, percentile
+from bench.api import PODS, pod
+from bench.common import Settings, now, percentile
 from bench.figures import Figures, emit
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab import progress
+from scripts.lab.apiserver import Server, connected, request, serving
+from scripts.lab.usage import cpu_s
 
 FLOOD_CONNECTIONS = 100
 PACE_S = 0.02

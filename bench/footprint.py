@@ -15,12 +15,13 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Settings, cpu_s, now
+from bench.common import Settings, now
 from bench.figures import Figures, emit, reporting
 from kcore.env import Env
 from kubeling.cluster.directory import clusters
 from kubeling.cluster.settings.layout import Layout
 from scripts.lab.localcluster import OFFLINE
+from scripts.lab.usage import cpu_s
 
 SHAPES = {
     '3 stores, 2 nodes': ('--stores=3', '--nodes=2'),

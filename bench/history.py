@@ -14,11 +14,12 @@ from pathlib import Path
 
 import uvloop
 
-from bench.api import PODS, Connection, Server, connected, pod, request, serving
+from bench.api import PODS, pod
 from bench.common import Settings, kstore, now
 from bench.figures import Figures, emit
 from kcore.contracts.causes import HEADER, Cause
 from scripts.lab import progress
+from scripts.lab.apiserver import Connection, Server, connected, request, serving
 
 CLIENTS = 10
 ROUNDS = 10

@@ -20,11 +20,12 @@ from pathlib import Path
 
 from prometheus_client import CollectorRegistry
 
-from bench.common import Settings, rss_mb
+from bench.common import Settings
 from bench.figures import Figures, emit
 from kcore.env import Env
 from kcore.logql.model import SECOND, Search, format_nano
 from scripts.lab import progress
+from scripts.lab.usage import rss_mb
 
 PODS = 100
 HOURS = 24

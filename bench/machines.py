@@ -19,7 +19,7 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Settings, cpu_s
+from bench.common import Settings
 from bench.figures import Figures, emit
 from bench.images.traffic import WRK, nginx, nginx_config
 from bench.pods import BenchError
@@ -28,6 +28,7 @@ from kcore.meta.objects import Obj
 from scripts.lab import progress
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab, Machine, unavailable
+from scripts.lab.usage import cpu_s
 
 DEFAULT = '/api/v1/namespaces/default'
 PORT = 8080

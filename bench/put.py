@@ -6,8 +6,9 @@ import asyncio
 from dataclasses import replace
 from typing import Any
 
-from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, rss_mb, split
+from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, split
 from bench.figures import Figures
+from scripts.lab.usage import rss_mb
 
 CONNECTIONS_MAX = 100
 """Most connections of a run. At 1000 clients ten share one, as in etcd's own benchmark."""

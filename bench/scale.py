@@ -17,7 +17,7 @@ from pathlib import Path
 
 import uvloop
 
-from bench.common import Settings, cpu_s, now, percentile, split
+from bench.common import Settings, now, percentile, split
 from bench.figures import Figures, emit, reporting
 from kclient.api import Client
 from kclient.errors import ClientError
@@ -26,6 +26,7 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, Resource
 from kcore.meta.objects import condition_is, status_of
 from scripts.lab import localcluster, progress
+from scripts.lab.usage import cpu_s
 
 SIZES = (100, 1_000, 5_000)
 PODS_PER_NODE = 2

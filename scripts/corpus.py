@@ -17,12 +17,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
-from bench.api import Server, serving
 from kclient.blocking import manifests
 from kclient.blocking.errors import CommandError
 from kclient.blocking.manifests import Manifest
 from kcore.meta.objects import Obj
 from scripts.lab import guard
+from scripts.lab.apiserver import Server, serving
 
 DEFINITION = ('apiextensions.k8s.io/v1', 'CustomResourceDefinition')
 CREATED = (

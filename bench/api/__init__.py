@@ -17,21 +17,12 @@ from unittest import mock
 import uvloop
 
 from bench.api import handshakes, lists, rates, watches
-from bench.api.harness import (
-    PODS,
-    Cases,
-    Connection,
-    Server,
-    connected,
-    create_all,
-    load,
-    pod,
-    request,
-    serving,
-)
-from bench.common import Settings, Side, Target, rss_mb
+from bench.api.harness import PODS, Cases, create_all, load, pod
+from bench.common import Settings, Side, Target
 from bench.figures import Figures, emit, reporting
 from scripts.lab import progress
+from scripts.lab.apiserver import Connection, Server, connected, request, serving
+from scripts.lab.usage import rss_mb
 
 __all__ = ['PODS', 'Connection', 'Server', 'connected', 'pod', 'request', 'run', 'serving']
 

@@ -18,9 +18,10 @@ from pathlib import Path
 import uvloop
 
 from bench.api import ACCOUNTS, watches
-from bench.api.harness import PODS, Connection, Server, connected, create_all, pod, request, serving
+from bench.api.harness import PODS, create_all, pod
 from bench.figures import reporting
 from scripts.lab import guard, progress
+from scripts.lab.apiserver import Connection, Server, connected, request, serving
 
 WATCHERS = 100
 STEP = 5

@@ -6,18 +6,11 @@ import re
 
 import orjson
 
-from bench.api.harness import (
-    PODS,
-    Cases,
-    Connection,
-    Server,
-    connected,
-    create_all,
-    pod,
-    request,
-)
-from bench.common import now, percentile, rss_mb
+from bench.api.harness import PODS, Cases, create_all, pod
+from bench.common import now, percentile
 from bench.figures import Figures
+from scripts.lab.apiserver import Connection, Server, connected, request
+from scripts.lab.usage import rss_mb
 
 NODES = '/api/v1/nodes'
 LISTS = {

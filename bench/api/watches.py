@@ -12,17 +12,11 @@ from typing import cast
 
 import orjson
 
-from bench.api.harness import (
-    PODS,
-    Cases,
-    Server,
-    cost,
-    load,
-    request,
-)
+from bench.api.harness import PODS, Cases, cost, load
 from bench.api.lists import placed_pod
 from bench.common import now, percentile
 from bench.figures import Figures
+from scripts.lab.apiserver import Server, request
 
 CONFIGMAPS = '/api/v1/namespaces/default/configmaps'
 WRITERS = (1, 32)

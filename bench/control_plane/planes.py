@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 import psutil
 
-from bench.common import MEMBERS, cpu_s, now
+from bench.common import MEMBERS, now
 from bench.control_plane.wires import JSON_1, PROTOBUF_2, Wire, WrongAnswer
 from kcore.env import Env
 from kcore.features.gates import Gates, gates_of
@@ -24,6 +24,7 @@ from kubeling.cluster.settings.layout import Layout
 from scripts.comparison import sides
 from scripts.comparison.client import Client, Request
 from scripts.lab import localcluster
+from scripts.lab.usage import cpu_s
 from tests.support.ports import free_ports
 
 T = TypeVar('T')

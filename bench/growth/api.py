@@ -11,10 +11,11 @@ from pathlib import Path
 
 import orjson
 
-from bench.api import Connection, Server, connected, request, serving
-from bench.common import kstore, rss_mb
+from bench.common import kstore
 from bench.figures import Figures
 from bench.growth import Case
+from scripts.lab.apiserver import Connection, Server, connected, request, serving
+from scripts.lab.usage import rss_mb
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'

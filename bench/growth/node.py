@@ -9,11 +9,11 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from bench.common import cpu_s
 from bench.figures import Figures
 from bench.growth import Case
 from kubeling.testing import LocalCluster
 from scripts.lab.localcluster import cluster
+from scripts.lab.usage import cpu_s
 
 SIMULATED = '{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: simulated}, handler: simulated}'
 MB = 1_000_000

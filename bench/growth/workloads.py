@@ -13,7 +13,6 @@ from pathlib import Path
 
 import uvloop
 
-from bench.common import cpu_s
 from bench.figures import Figures
 from bench.growth import Case
 from kclient.api import Client
@@ -24,6 +23,7 @@ from kcore.meta.gvk import DEPLOYMENTS, NAMESPACES, NETWORKPOLICIES, PERSISTENTV
 from kcore.meta.objects import Obj, name_of, status_of
 from kubeling.cluster.reports.waiting import seen
 from scripts.lab.localcluster import cluster, components, workload
+from scripts.lab.usage import cpu_s
 
 Objects = Iterable[tuple[Resource, Obj]]
 NAMESPACE = 'growth'

@@ -15,14 +15,16 @@ from pathlib import Path
 import orjson
 import uvloop
 
-from bench.api.harness import PODS, Server, connected, create_all, request, serving
-from bench.common import Target, cpu_s, kstore, now
+from bench.api.harness import PODS, create_all
+from bench.common import Target, kstore, now
 from bench.schedule.alone import check_placements
 from bench.schedule.workloads import node, pod
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import kubeconfig
 from kubeling.cluster.plan import MANAGER, SCHEDULER
+from scripts.lab.apiserver import Server, connected, request, serving
+from scripts.lab.usage import cpu_s
 
 PATIENCE_S = 120.0
 EVENTS = '/api/v1/namespaces/default/events'

@@ -25,3 +25,8 @@ def test_nothing_imports_a_test_or_a_conftest():
 
 def test_no_test_skips_without_declaring_a_need():
     assert files_with(r'pytest\.(skip|importorskip|mark\.skip)') == ['tests/support/skipping.py']
+
+
+def test_the_benchmarks_build_on_the_scripts_and_not_the_other_way():
+    importers = files_with(r'(from|import) bench\b')
+    assert [path for path in importers if path.startswith(('scripts/', 'tests/support/'))] == []

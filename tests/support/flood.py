@@ -11,9 +11,9 @@ from itertools import count
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from bench.api import Connection, request
 from kclient.kubeconfig import load
 from kcore.env import Env
+from scripts.lab.apiserver import Connection, request
 
 ANSWERS = 100
 
