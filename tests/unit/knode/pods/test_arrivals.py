@@ -11,7 +11,7 @@ from kcore.sim import World
 from knode.images.arrivals import Arrivals, Waiter
 from knode.images.catalogue import Image
 from knode.node.errors import ImageError
-from kubeling.testing.rig import VirtualNode
+from tests.support.rig import VirtualNode
 
 NAME = 'localhost:5001/app:1'
 

@@ -15,7 +15,7 @@ from knode.pods.eviction.manager import EvictionManager
 from knode.pods.eviction.plan import State, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.stats.model import Snapshot, Use
 from knode.runtime import disk
-from kubeling.testing.rig import VirtualNode
+from tests.support.rig import VirtualNode
 
 MI = 1 << 20
 HARD = thresholds('memory.available<100Mi', '', '', '')

@@ -10,7 +10,7 @@ import pytest
 from kcore.meta.times import format_time
 from kcore.metrics import render
 from knode.pods.model import Verdict
-from kubeling.testing.rig import VirtualNode
+from tests.support.rig import VirtualNode
 
 CRITICAL = {'priority': 2_000_000_000, 'priorityClassName': 'system-cluster-critical'}
 CLAIMING = {

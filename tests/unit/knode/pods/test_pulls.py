@@ -12,7 +12,7 @@ from kcore.features.gates import gates_of
 from knode.images.catalogue import Image
 from knode.node.errors import RegistryRefused
 from knode.pods.pulls import duration
-from kubeling.testing.rig import VirtualNode
+from tests.support.rig import VirtualNode
 
 ABOUT_IMAGES = ('Pulling', 'Pulled', 'Failed', 'BackOff', 'ImageStandIn')
 PRESENT = 'already present on machine and can be accessed by the pod'

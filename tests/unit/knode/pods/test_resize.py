@@ -13,7 +13,7 @@ from knode.pods.plan import decide
 from knode.pods.resources import memory_limit, oom_score
 from knode.pods.status import obsolete
 from knode.pods.watchdog import Watchdog
-from kubeling.testing.rig import VirtualNode
+from tests.support.rig import VirtualNode
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from knode.pods.model import Start, Stop
 from knode.pods.phase import phase
 from knode.pods.plan import decide
 from knode.pods.restarts import RESTARTING, with_round
-from kubeling.testing.rig import VirtualNode
+from tests.support.rig import VirtualNode
 
 ALL = 'RestartAllContainers'
 

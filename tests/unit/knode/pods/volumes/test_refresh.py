@@ -8,8 +8,8 @@ from datetime import timedelta
 import pytest
 
 from kcore.tasks import start_detached, stop
-from kubeling.testing.rig import VirtualNode
 from tests.support.knode.pods.volumes.fixtures import content
+from tests.support.rig import VirtualNode
 
 
 async def test_a_missing_object_keeps_the_old_files_and_holds_up_no_other_volume(volumes, make_pod):
