@@ -1,0 +1,48 @@
+"""The form of a layer on disk, which needs neither device nodes nor extended attributes nor a second user id.
+
+Whiteouts are empty files with the names that they have in a layer's archive. Every file belongs to the real user, who
+can read and write it. Other owners and modes are listed in one file of notes.
+Source: OCI image-spec layer.md.
+"""
+
+from __future__ import annotations
+
+import json
+import stat
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from knode.node.linux import host
+
+WHITEOUT = '.wh.'
+OPAQUE = '.wh..wh..opq'
+NOTES = '.wh..wh.notes'
+
+
+class Note(NamedTuple):
+    """The owner and the permission bits that a file has in the image."""
+
+    uid: int
+    gid: int
+    mode: int
+
+
+def disk_mode(mode: int) -> int:
+    """The permission bits on disk for a file with this `st_mode`."""
+    if stat.S_ISDIR(mode):
+        return stat.S_IMODE(mode) | stat.S_IRWXU
+    return mode & 0o1777 | stat.S_IRUSR | stat.S_IWUSR
+
+
+def read_notes(layer: str) -> dict[str, Note]:
+    """The notes of a layer, by absolute path in the image."""
+    try:
+        listed = json.loads(host.read_file(f'{layer}/{NOTES}'))
+    except FileNotFoundError:
+        return {}
+    return {path: Note(*note) for path, note in listed.items()}
+
+
+def write_notes(layer: str, notes: Mapping[str, Note]) -> None:
+    if notes:
+        host.replace_file(f'{layer}/{NOTES}', json.dumps(notes, sort_keys=True).encode(), mode=0o644, sync=False)

@@ -1,0 +1,36 @@
+"""What the tracer has to know about a container."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+
+class Mount(NamedTuple):
+    """A directory or file of the machine, and its path in the container."""
+
+    source: str
+    target: str
+    read_only: bool = False
+    layers: Sequence[str] = ()
+    """The layers of an image volume, which take the place of `source`."""
+
+
+class Settings(NamedTuple):
+    layers: Sequence[str]
+    """The image's layers, the topmost first."""
+    upper: str
+    """The directory of the writable layer. It is empty or missing, and only the container changes it."""
+    mounts: Sequence[Mount] = ()
+    hostname: str = ''
+    read_only_root: bool = False
+    writable: Sequence[str] = ()
+    """Directories of the image that stay writable in a read-only root."""
+    share_pids: bool = False
+    """Whether it sees and signals the processes of the whole pod."""
+    host_network: bool = False
+    """Whether its abstract Unix sockets are those of the machine."""
+    owners: bool = False
+    """Whether files have owners. Otherwise each file seems to belong to the process that asks."""
+    diff: bool = False
+    """Whether the writable layer gets its whiteouts and notes when the container has ended."""
