@@ -14,6 +14,7 @@ import struct
 from collections.abc import Iterable
 from typing import Any
 
+from knode.runtime.shim import walk
 from knode.runtime.shim.syscalls import NUMBERS
 
 CLONE_NEWNS = 0x00020000
@@ -31,8 +32,8 @@ MS_PRIVATE = 1 << 18
 MS_SLAVE = 1 << 19
 MS_SHARED = 1 << 20
 RESOLVE_NO_MAGICLINKS = 2
-RESOLVE_NO_SYMLINKS = 4
-RESOLVE_BENEATH = 8
+RESOLVE_NO_SYMLINKS = walk.RESOLVE_NO_SYMLINKS
+RESOLVE_BENEATH = walk.RESOLVE_BENEATH
 RESOLVE_IN_ROOT = 16
 AT_FDCWD = -100
 AT_EMPTY_PATH = 0x1000
@@ -52,6 +53,8 @@ _SECCOMP_SPEC_ALLOW = 4
 _SECCOMP_NEW_LISTENER = 8
 _CAPABILITIES_V3 = 0x20080522
 _SIGCHLD = int(signal.SIGCHLD)
+_UNKNOWN_CALL = (errno.ENOSYS, errno.EPERM)
+"""The errors for a system call that the kernel, or the seccomp profile of an older Docker, does not know."""
 
 _MISSING: Any = None
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -299,4 +302,9 @@ def open_path(directory: int, path: str, resolve: int, flags: int | None = None)
     """Open a path, by default with O_PATH; -1 if it does not exist. Raises OSError."""
     how = _OpenHow(flags=(os.O_PATH if flags is None else flags) | os.O_CLOEXEC, mode=0, resolve=resolve)
     fd = int(_syscall(NUMBERS['openat2'], directory, _bytes(path), ctypes.byref(how), ctypes.sizeof(how)))
+    if fd < 0 and ctypes.get_errno() in _UNKNOWN_CALL and resolve & (RESOLVE_BENEATH | RESOLVE_IN_ROOT):
+        try:
+            return walk.open_below(directory, path, resolve, how.flags)
+        except FileNotFoundError:
+            return -1
     return fd if fd < 0 and ctypes.get_errno() == errno.ENOENT else _done(fd, path)
