@@ -23,6 +23,7 @@ import structlog
 from kcore.env import Env
 from knode.node.linux import host
 from knode.node.machine import short_hash
+from knode.runtime import remedies
 
 log = structlog.get_logger('knode.cgroups')
 
@@ -123,4 +124,5 @@ def remedy(enforced: Collection[str]) -> str:
         return '(as yourself) start the cluster in a login session with dbus-user-session, or by `kctl server install`'
     if {'cpu', 'memory', 'pids'} & {*host.read_file(str(MOUNT / 'cgroup.controllers')).decode().split()} <= {*enforced}:
         return ''
-    return f"mkdir -p {DROP_IN} && printf '[Service]\\nDelegate=cpu memory pids\\n' >{DROP_IN}/delegate.conf && reboot"
+    write = f"printf '[Service]\\nDelegate=cpu memory pids\\n' >{DROP_IN}/delegate.conf"
+    return remedies.in_one_shell([f'mkdir -p {DROP_IN}', write, 'reboot'])

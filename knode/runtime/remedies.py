@@ -1,14 +1,16 @@
 """The commands with which an administrator gives containers more of a machine. Each outlasts a reboot.
 
+A remedy is one command, so that it also works after `sudo`, which would not reach past `>` or `&&`.
 Source: sysctl.d(5), apparmor.d(5), docker-run(1).
 """
 
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from kcore.env import Disk
@@ -22,6 +24,8 @@ SWITCHES: Mapping[str, tuple[str, str]] = {
     APPARMOR: ('1', '0'),
 }
 """The sysctls that deny namespaces to ordinary users, each with the value that denies and one that allows."""
+SYSTEM_DIRECTORIES = ('/usr/bin', '/usr/local/bin')
+INTO_VENV = '(as yourself) install Kubeling into a virtual environment, which can get an AppArmor profile of its own'
 DOCKER_RUN = 'docker run ' + ' '.join(f'--security-opt {o}=unconfined' for o in ('seccomp', 'apparmor', 'systempaths'))
 
 
@@ -34,26 +38,64 @@ def setting(disk: Disk, name: str) -> str:
 
 
 def sysctl(values: Mapping[str, str]) -> str:
-    """Set sysctls now and at each boot: `sysctl -w` prints its settings in the syntax of sysctl.d."""
-    return f'{shlex.join(["sysctl", "-w", *(f"{name}={value}" for name, value in values.items())])} >> {SYSCTL_FILE}'
+    """The command that sets sysctls now and at each boot."""
+    return in_one_shell([_set_sysctls(values)])
 
 
 def in_docker(disk: Disk) -> bool:
-    """Docker's marker alone proves nothing: a machine that was made from an image has it too."""
+    """Whether this is a Docker container. A machine that was made from an image has Docker's marker file too."""
     return disk.exists(Path('/.dockerenv')) and b' /etc/hostname ' in disk.read(Path('/proc/self/mountinfo'))
 
 
 def namespaces(disk: Disk) -> str:
-    """Lift everything that is known to deny this user a user namespace; empty if nothing is known."""
+    """The command that lifts all known refusals of user namespaces; empty if no cause is known."""
     wanted = {name: allows for name, (denies, allows) in SWITCHES.items() if setting(disk, name) == denies}
     if in_docker(disk):
         return f'(on the host) {sysctl(wanted) + " && " if wanted else ""}{DOCKER_RUN} …'
-    profile = [_profile()] if wanted.pop(APPARMOR, None) else []
-    return ' && '.join([sysctl(wanted), *profile] if wanted else profile)
+    commands = []
+    if wanted.pop(APPARMOR, None):
+        commands = _apparmor_profile()
+        if not commands:
+            return INTO_VENV
+    if wanted:
+        commands.append(_set_sysctls(wanted))
+    return in_one_shell(commands) if commands else ''
 
 
-def _profile() -> str:
-    """Allow user namespaces to this Python alone. AppArmor knows a program by its path without links."""
+def in_one_shell(commands: Sequence[str]) -> str:
+    """One command that runs these shell commands until one fails."""
+    script = re.sub(r'["$`\\]', r'\\\g<0>', ' && '.join(commands))
+    return f'sh -c "{script}"'
+
+
+def _set_sysctls(values: Mapping[str, str]) -> str:
+    """A shell command that sets and stores sysctls: `sysctl -w` prints its settings in the syntax of sysctl.d."""
+    settings = shlex.join(f'{name}={value}' for name, value in values.items())
+    return f'sysctl -w {settings} >> {SYSCTL_FILE}'
+
+
+def _apparmor_profile() -> list[str]:
+    """Shell commands that allow user namespaces to this Python alone; none if it is the system's own installation.
+
+    AppArmor knows a program by its path without links. A profile for the system's interpreter would cover every script
+    of every user, so the virtual environment first gets a copy that only this user can run.
+    """
     program = os.path.realpath(sys.executable)
+    commands = []
+    if os.path.dirname(program) in SYSTEM_DIRECTORIES:
+        if sys.prefix == sys.base_prefix:
+            return []
+        copy = _link_out_of_venv()
+        commands.append(shlex.join(['install', '-m', '700', '-o', str(os.getuid()), program, copy]))
+        program = copy
     text = f'abi <abi/4.0>, profile kubeling "{program}" flags=(unconfined) {{ userns, }}'
-    return f'echo {shlex.quote(text)} > {PROFILE_FILE} && apparmor_parser -r {PROFILE_FILE}'
+    return [*commands, f'echo {shlex.quote(text)} > {PROFILE_FILE}', f'apparmor_parser -r {PROFILE_FILE}']
+
+
+def _link_out_of_venv() -> str:
+    """The virtual environment's link to the system's interpreter. Its other names for Python lead to this link."""
+    directory, name = os.path.split(sys.executable)
+    directory = os.path.realpath(directory)
+    while '/' not in os.readlink(f'{directory}/{name}'):
+        name = os.readlink(f'{directory}/{name}')
+    return f'{directory}/{name}'

@@ -69,7 +69,7 @@ async def test_a_privileged_init_container_sets_sysctls_of_the_machine_only_unde
     if user != 'root':
         assert await pods.event('SysctlNotSet') == (
             f'An init container cannot change the machine, which has vm.swappiness={now["swappiness"]}. '
-            f'Run as root: sysctl -w vm.swappiness={now["swappiness"] + 1} >> /etc/sysctl.d/99-kubeling.conf'
+            f'Run as root: sh -c "sysctl -w vm.swappiness={now["swappiness"] + 1} >> /etc/sysctl.d/99-kubeling.conf"'
         )
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import errno
-import os
-import sys
 from unittest.mock import Mock
 
 import pytest
@@ -16,24 +14,9 @@ from knode.runtime.capabilities import encoded, table
 from knode.runtime.driver import Capabilities
 from knode.runtime.shim import probe
 from kubeling.cluster.reports.capabilities import tables
+from tests.support.containers.sysctls import IN_DOCKER, UBUNTU, Settings
 
 NO_NAMESPACE = dict.fromkeys(('mounts', 'pids', 'network'), 'no user namespace')
-
-
-class Settings:
-    """A fake disk with the given files of /proc/sys."""
-
-    def __init__(self, **given):
-        self.given = {name.replace('__', '/'): value for name, value in given.items()}
-
-    def read(self, path):
-        name = str(path).removeprefix('/proc/sys/')
-        if name not in self.given:
-            raise FileNotFoundError(path)
-        return f'{self.given[name]}\n'.encode()
-
-    def exists(self, path):
-        return str(path) in self.given
 
 
 def rows(ids, refusals=(), images=None, **settings):
@@ -49,31 +32,20 @@ def user(monkeypatch):
     monkeypatch.setattr(capabilities, '_name_of_user', lambda: 'ann')
 
 
-KEPT = '>> /etc/sysctl.d/99-kubeling.conf'
-PROFILE = (
-    f"""echo 'abi <abi/4.0>, profile kubeling "{os.path.realpath(sys.executable)}" flags=(unconfined) {{ userns, }}'"""
-    ' > /etc/apparmor.d/kubeling && apparmor_parser -r /etc/apparmor.d/kubeling'
-)
+KEPT = '>> /etc/sysctl.d/99-kubeling.conf"'
 DOCKER = (
     'docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined '
     '--security-opt systempaths=unconfined …'
 )
-UBUNTU = {'kernel__apparmor_restrict_unprivileged_userns': '1'}
-FROM_IMAGE = {'__.dockerenv': '', '__proc__self__mountinfo': '21 1 8:1 / / rw'}
-IN_DOCKER = FROM_IMAGE | {'__proc__self__mountinfo': '22 21 8:1 /hostname /etc/hostname rw'}
 
 
 @pytest.mark.parametrize(
     ('settings', 'remedy'),
     [
-        ({'user__max_user_namespaces': '0'}, f'sysctl -w user.max_user_namespaces=15000 {KEPT}'),
-        (UBUNTU, PROFILE),
-        (UBUNTU | FROM_IMAGE, PROFILE),
-        (UBUNTU | {'kernel__unprivileged_userns_clone': '0'},
-         f'sysctl -w kernel.unprivileged_userns_clone=1 {KEPT} && {PROFILE}'),
+        ({'user__max_user_namespaces': '0'}, f'sh -c "sysctl -w user.max_user_namespaces=15000 {KEPT}'),
         (IN_DOCKER, f'(on the host) {DOCKER}'),
         (IN_DOCKER | UBUNTU,
-         f'(on the host) sysctl -w kernel.apparmor_restrict_unprivileged_userns=0 {KEPT} && {DOCKER}'),
+         f'(on the host) sh -c "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0 {KEPT} && {DOCKER}'),
         ({'user__max_user_namespaces': '100'}, ''),
     ],
 )  # fmt: skip
@@ -96,11 +68,11 @@ def test_a_masked_proc_has_a_remedy_only_in_docker():
 
 
 def test_a_long_remedy_is_printed_once_below_the_table():
-    said = encoded(table(Capabilities(refusals=NO_NAMESPACE), 'no user namespace', Settings(**UBUNTU)))
+    said = encoded(table(Capabilities(refusals=NO_NAMESPACE), 'no user namespace', Settings(**IN_DOCKER)))
     [text] = tables([{'metadata': {'name': 'n', 'annotations': {ANNOTATION: said}}}])
     assert text.splitlines()[1].endswith('[1]')
-    assert text.splitlines()[-1] == f'[1] {PROFILE}'
-    assert text.count(PROFILE) == 1
+    assert text.splitlines()[-1] == f'[1] (on the host) {DOCKER}'
+    assert text.count(DOCKER) == 1
 
 
 def test_a_kernel_without_the_newer_mount_calls_isolates_nothing(monkeypatch):
