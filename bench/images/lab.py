@@ -58,7 +58,7 @@ class Lab:
             yield images
         finally:
             await images.close()
-            await remove_trees(env, self.ids, [root])
+            await remove_trees(self.ids, [root])
 
 
 def report_starts(case: str, cpu_s: Sequence[float], wall_s: Sequence[float]) -> float:

@@ -12,7 +12,7 @@ import fcntl
 import os
 import stat
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +32,20 @@ SCRATCH = '.scratch'
 FREE_SHARE_MIN = 0.2
 """The share of the disk that a backup's copy must leave free.
 With less, the node would soon remove images and evict pods."""
+PATH_CHARS_SHOWN = 300
 Status = dict[str, Any]
+
+
+def perform_all(calls: Sequence[Sequence[object]]) -> list[Status]:
+    """Call functions of this module, each given by its name and its arguments. A failure becomes `{'error': text}`."""
+    results = []
+    for name, *arguments in calls:
+        try:
+            results.append(globals()[str(name)](*arguments))
+        except OSError as e:
+            path = os.fsencode(e.filename or str(arguments[0])).decode(errors='replace')[:PATH_CHARS_SHOWN]
+            results.append({'error': f'{path}: {e.strerror}'})
+    return results
 
 
 def create(home: str, size: int, source: str, agent: int | None = None) -> Status:

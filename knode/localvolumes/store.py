@@ -4,22 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import os
 import shutil
 import socket
-import sys
 from collections.abc import AsyncIterable, Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from subprocess import PIPE
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.tasks import start_detached, stop
+from knode.localvolumes import operations
 from knode.node.linux import userns
+from knode.node.linux.asroot import ChildFailed, RootCall
 
-PROGRAM = str(Path(__file__).parent / '__main__.py')
 AGENTS = '.agents'
 """The directory of a store that has a link to the directory of each agent that uses it."""
 READ_BYTES = 1 << 18
@@ -67,20 +66,10 @@ class Store:
 
 async def perform(*calls: Call, fds: Sequence[int] = ()) -> list[Obj]:
     """Make the calls in one child process. The result of one that failed has the key `error`. Raises OSError."""
-    request = json.dumps({'ids': userns.in_use() or userns.Ids.ROOT, 'calls': calls}).encode()
-    child = await asyncio.create_subprocess_exec(
-        sys.executable, '-I', '-S', PROGRAM, stdin=PIPE, stdout=PIPE, stderr=PIPE, pass_fds=fds
-    )
     try:
-        out, err = await child.communicate(request)
-    finally:
-        if child.returncode is None:
-            child.kill()
-            await child.wait()
-    if child.returncode:
-        last = err.decode(errors='replace').strip().rpartition('\n')[2]
-        return [{'error': f'the volume helper ended with status {child.returncode}: {last}'} for _ in calls]
-    return list(json.loads(out))
+        return list(await RootCall(userns.in_use(), partial(operations.perform_all, calls), fds=fds).run())
+    except ChildFailed as e:
+        return [{'error': str(e)} for _ in calls]
 
 
 async def perform_with(call: Call, connection: socket.socket) -> Obj:

@@ -2,32 +2,30 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 
-import orjson
 import structlog
 
-from knode.node.linux import du, userns
+from knode.node.linux import diskusage, userns
+from knode.node.linux.asroot import ChildFailed, RootCall
 from knode.runtime.shim.logs import BACKLOG_SUFFIX
 
 log = structlog.get_logger('knode.disk')
 
 
 def usage(root: Path, *, skip: tuple[str, ...] = ()) -> tuple[int, int]:
-    """(bytes, inodes) below `root`; see `du.measure`. skip: endings of the file names that do not count.
+    """(bytes, inodes) below `root`; see `diskusage.measure`. skip: endings of the file names that do not count.
 
     A tree in which a container has closed a directory to the agent's user is measured by a child process.
     """
-    found = du.measure(str(root), skip)
+    found = diskusage.measure(str(root), skip)
     if found.closed and (ids := userns.available()) not in {None, userns.Ids.ROOT}:
-        argv = [sys.executable, '-I', '-S', du.__file__, str(ids), str(root), *skip]
         try:
-            found = du.Measured(*orjson.loads(subprocess.run(argv, capture_output=True, check=True).stdout))  # noqa: S603
-        except (OSError, subprocess.CalledProcessError) as e:
-            log.warning('closed directories not measured', directory=str(root), err=str(getattr(e, 'stderr', e)))
+            found = diskusage.Measured(*RootCall(ids, partial(diskusage.measure, str(root), skip)).run_blocking())
+        except (OSError, ChildFailed) as e:
+            log.warning('closed directories not measured', directory=str(root), err=str(e))
     return found.bytes, found.inodes
 
 

@@ -7,7 +7,6 @@ Source: `CacheMap` in BuildKit's solver/llbsolver/ops, and `CacheKey` in its sou
 
 from __future__ import annotations
 
-import asyncio
 import os
 import shutil
 import signal
@@ -22,9 +21,9 @@ from typing import IO
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from knode.images.layers import operations
 from knode.images.layers.tree import remove
 from knode.images.registry.manifests import LAYERS_MAX
-from knode.node.errors import ImageError
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 from kubeling.build import cache as caches
@@ -220,13 +219,11 @@ class Builder:
         """Check once for each cache that the kernel mounts overlays in it."""
         if self._trees.directory.exists() and self._mounts.directory.exists():
             return
-        from knode.images.layers import unpacker  # noqa: PLC0415 — only the first build needs it
-
         try:
-            asyncio.run(unpacker.call(self.cache.env, self._ids, 'probe', draft=str(self.cache.draft())))
-        except (ImageError, OSError) as e:
+            isolated(self._ids, partial(operations.probe, str(self.cache.draft())))
+        except BuildError as e:
             raise BuildError(
-                f'the cache {self.cache.root.parent} cannot hold layers: {getattr(e, "strerror", e)}; '
+                f'the cache {self.cache.root.parent} cannot hold layers: {e}; '
                 f'name a directory on a local disk in {caches.DIRECTORY_VARIABLE}'
             ) from e
         for directory in (self._trees.directory, self._mounts.directory):

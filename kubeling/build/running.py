@@ -21,14 +21,14 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from knode.images.layers.overlay import FILES, WORK
-from knode.node.linux import host
+from knode.node.linux import callee, host
 from knode.runtime.shim import child, kernel, mounts, rootfs
 from knode.runtime.shim.users import Users
 from kubeling.build import tracer
 from kubeling.build.actions import SCRIPTS
 from kubeling.build.emulation import Emulation
 from kubeling.build.errors import BuildError
-from kubeling.build.forks import close_inherited, forked
+from kubeling.build.forks import forked
 from kubeling.build.layers import Stack, walk
 from kubeling.build.owners import Owner, Owners, note
 from kubeling.build.steps import Mount, Run
@@ -158,7 +158,7 @@ def _be_first(spec: Spec, owners: Owners, *, offline: bool) -> tuple[list[Any], 
         raise BuildError(str(e)) from e
     cwd = os.path.realpath(spec['cwd']) + '/'  # it stays, also if it has just been made
     stubs = [(name, _identity(f'{upper}/{name}', owners)) for name, _ in walk(upper) if not cwd.startswith(f'/{name}/')]
-    close_inherited()
+    kernel.close_descriptors(but=callee.needed_descriptors())
     kernel.hide_abstract_sockets()  # they come with the machine's network: X11, D-Bus
     host.write_file('/proc/self/comm', HOSTNAME)  # a command may stop all processes named python
     (attached, attach) = os.pipe()

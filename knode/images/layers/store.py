@@ -19,6 +19,7 @@ import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +27,7 @@ import structlog
 
 from kcore.env import Env
 from kcore.statefile import Damaged, read_state, write_state
-from knode.images.layers import limits, unpacker
+from knode.images.layers import limits, operations, unpacker
 from knode.images.layers.lock import held
 from knode.images.layers.overlay import FILES
 from knode.node.linux.userns import Ids
@@ -70,7 +71,7 @@ class LayerStore:
             self._env.disk.mkdir(directory)
             directory.chmod(0o700)
         async with self.draft() as draft:
-            await unpacker.call(self._env, self._ids, 'probe', draft=str(draft))
+            await unpacker.call(self._ids, partial(operations.probe, str(draft)))
 
     def lock(self, name: str) -> AbstractAsyncContextManager[int]:
         """The lock between agents for RECORDS or for a chain id."""
@@ -105,7 +106,7 @@ class LayerStore:
         metadata = self._metadata(chain)
         if metadata.get('chain') != chain:
             return False
-        found = (await unpacker.call(self._env, self._ids, 'check', directory=str(directory)))['checksum']
+        found = await unpacker.call(self._ids, partial(operations.check, str(directory)))
         if 'checksum' not in metadata:  # an older release has unpacked it
             with suppress(OSError):  # the disk is full, and the next agent tries again
                 write_state(self._env.disk, directory / METADATA, metadata | {'checksum': found})
@@ -138,10 +139,8 @@ class LayerStore:
         """Unpack a blob into the store. The caller holds the layer's lock."""
         packed = os.stat(blob).st_size
         async with self.draft() as draft:
-            applied = await unpacker.call(
-                self._env,
-                self._ids,
-                'unpack',
+            request = operations.Unpacking(
+                ids=self._ids,
                 layers=str(self._layers),
                 draft=str(draft),
                 blob=str(blob),
@@ -150,6 +149,7 @@ class LayerStore:
                 bytes_max=limits.bytes_max(packed),
                 entries_max=limits.entries_max(packed),
             )
+            applied = await unpacker.call(self._ids, partial(operations.unpack, request))
             write_state(self._env.disk, draft / METADATA, {**asdict(layer), **applied})
             self._set_aside(layer.chain)  # its metadata were damaged after it was verified
             self._env.disk.rename(draft, self.path(layer.chain).parent)
@@ -179,7 +179,7 @@ class LayerStore:
 
     async def remove(self, paths: Sequence[Path]) -> int:
         """Delete these directories, and return the bytes freed."""
-        return await unpacker.remove_trees(self._env, self._ids, paths)
+        return await unpacker.remove_trees(self._ids, paths)
 
     def _draft_name(self) -> Path:
         return self._drafts / self._env.new_uid()[:8]

@@ -1,37 +1,38 @@
-"""Calls the unpacker process (`__main__`)."""
+"""Runs the functions of `operations` in a child process, and words their failures."""
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Sequence
+import os
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TypeVar
 
-import orjson
-
-from kcore.env import Env
-from knode.images.children import run
+from knode.images.layers import operations
+from knode.images.layers.errors import LayerError
 from knode.node.errors import ImageError
+from knode.node.linux.asroot import ChildFailed, RootCall
 from knode.node.linux.userns import Ids
 
-PROGRAM = str(Path(__file__).with_name('__main__.py'))
+PATH_CHARS_SHOWN = 200
+T = TypeVar('T')
 
 
-async def call(env: Env, ids: Ids, operation: str, **arguments: Any) -> dict[str, Any]:
-    """Run an operation of the unpacker. Raises ImageError for a bad layer, and OSError for a failed system call."""
-    request = {'operation': operation, 'ids': ids, 'import_path': list(map(str, sys.path)), **arguments}
-    done = await run(env, [sys.executable, '-I', '-S', PROGRAM], stdin=orjson.dumps(request))
-    if done.code:
-        raise ImageError(f'the unpacker failed with {done.failure}')
-    result: dict[str, Any] = orjson.loads(done.stdout)
-    if 'refused' in result:
-        raise ImageError(result['refused'])
-    if 'errno' in result:
-        raise OSError(result['errno'], result['message'])
+async def call(ids: Ids, operation: Callable[[], T]) -> T:
+    """Run an operation on layers. Raises ImageError for a bad layer, and OSError for a failed system call."""
+    try:
+        result: T = await RootCall(ids, operation, raises=[LayerError]).run()
+    except (LayerError, ChildFailed) as e:
+        raise ImageError(str(e)) from e
+    except OSError as e:
+        if not e.filename:
+            raise
+        path = os.fsencode(e.filename).decode(errors='replace')[:PATH_CHARS_SHOWN]
+        raise OSError(e.errno, f'{path}: {e.strerror}') from e
     return result
 
 
-async def remove_trees(env: Env, ids: Ids, paths: Sequence[Path]) -> int:
+async def remove_trees(ids: Ids, paths: Sequence[Path]) -> int:
     """Remove directories whatever the owners and modes of the image files in them. Returns the bytes freed."""
     existing = [str(path) for path in paths if path.exists()]
-    return int((await call(env, ids, 'delete', paths=existing))['bytes']) if existing else 0
+    return await call(ids, partial(operations.delete, existing)) if existing else 0

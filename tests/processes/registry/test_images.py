@@ -17,7 +17,6 @@ import pytest
 
 from kcore.env import Env
 from knode.images.collector import GcPolicy, ImageCollector
-from knode.images.layers.unpacker import PROGRAM
 from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
@@ -25,6 +24,7 @@ from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring, Login
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError
+from knode.node.linux.asroot import COMMAND
 from knode.pods.metrics import KubeletMetrics
 from tests.support.paths import ROOT
 from tests.support.registry.content import Entry, digest_of, tar
@@ -156,7 +156,7 @@ async def test_an_agent_that_is_killed_at_any_moment_leaves_no_part_of_a_layer(t
         found = node.files(await node.pull(f'{served.address}/app:{turn}'))
         assert {n: Path(p).read_bytes() for n, p in found.items()} == {e.name: e.data for part in layers for e in part}
         assert list((tmp_path / 'drafts' / 'node-1').iterdir()) == []
-    unpackers = [p.info for p in psutil.process_iter(['cmdline', 'environ']) if PROGRAM in (p.info['cmdline'] or ())]
+    unpackers = [p.info for p in psutil.process_iter(['cmdline', 'environ']) if p.info['cmdline'] == [*COMMAND]]
     assert not [p for p in unpackers if (p['environ'] or {}).get('STORE') == str(tmp_path)]
 
 
@@ -248,24 +248,26 @@ async def test_a_runtime_that_cannot_change_the_root_pulls_nothing(tmp_path, ser
 
 
 WITHOUT_ATTRIBUTES = """
-import json, os, subprocess, sys, tempfile
-from knode.images.layers import scratch
+import os, sys, tempfile
+from knode.images.layers import errors, operations, scratch
 from knode.runtime.shim import kernel
-tempfile.tempdir, scratch.ON_DISK, unpacker = sys.argv[1:]
+tempfile.tempdir, scratch.ON_DISK = sys.argv[1:]
 kernel.mount('ramfs', tempfile.tempdir, 'ramfs')
 print(scratch.temporary_directory().parent, os.listdir(tempfile.tempdir), flush=True)
-request = {'operation': 'probe', 'ids': 'root', 'draft': tempfile.tempdir, 'import_path': []}
-subprocess.run([sys.executable, '-S', unpacker], input=json.dumps(request), text=True)
+try:
+    operations.probe(tempfile.tempdir)
+except errors.LayerError as e:
+    print(e)
 """
 
 
 def test_a_file_system_without_extended_attributes_is_refused_and_temporary_clusters_avoid_it(tmp_path):
     unfit = tmp_path / 'unfit'
     unfit.mkdir()
-    argv = ['unshare', '--map-root-user', '--mount', sys.executable, '-c', WITHOUT_ATTRIBUTES, unfit, tmp_path, PROGRAM]
+    argv = ['unshare', '--map-root-user', '--mount', sys.executable, '-c', WITHOUT_ATTRIBUTES, unfit, tmp_path]
     chosen, probed = subprocess.check_output(argv, cwd=ROOT, text=True).splitlines()
     assert chosen == f'{tmp_path} []'
-    assert json.loads(probed) == {'refused': 'its file system has no extended attributes'}
+    assert probed == 'its file system has no extended attributes'
 
 
 async def test_an_image_is_private_until_a_pull_needs_no_login_of_a_pod(open_images, served):

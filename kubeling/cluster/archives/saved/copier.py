@@ -1,30 +1,25 @@
-"""The copier: packs directory trees into parts of a file, or unpacks them. `trees` starts it.
+"""Packs directory trees into parts of a saved cluster's file, or unpacks them.
 
-It is a separate process because it becomes root of a user namespace like the containers', where their files have the
-owners that they see. It reads a JSON request from standard input, and prints a JSON result.
+`trees` runs this as root of a user namespace like the containers', where their files have the owners that they see.
 """
 
 from __future__ import annotations
 
 import ctypes
 import errno
-import json
 import os
-import signal
 import stat
-import sys
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
-
-if __name__ == '__main__':
-    REQUEST = json.load(sys.stdin.buffer)
-    sys.path += [os.path.abspath(f'{__file__}/../../../../..'), *REQUEST['import_path']]
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal
 
 from knode.images.layers.apply import OVERLAY_XATTRS, OWNER
 from knode.images.layers.checksum import checksum
 from knode.images.layers.overlay import sync
 from knode.localvolumes import archive, quota, trees
-from knode.node.linux import host, userns
+from knode.node.linux import userns
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
 from kubeling.cluster.archives.saved import parts
 
@@ -38,18 +33,36 @@ OPAQUE = ('user.overlay.opaque', b'y')
 _libc = ctypes.CDLL(None)
 
 
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A directory tree to pack or to unpack."""
+
+    what: str
+    """The tree's name in messages."""
+    kind: Literal['volume', 'layer', 'plain']
+    """A plain tree has only directories and regular files, whose attributes do not matter."""
+    tree: Path
+    checksum: int | None = None
+    """What a layer must have to be packed."""
+    part: parts.Part | None = None
+    size: int = 0
+    """The capacity of a volume that is unpacked."""
+
+
 class Copier:
+    """Moves trees into and out of the open file `fd`, and translates their owners for one kind of user ids."""
+
     def __init__(self, fd: int, ids: userns.Ids, *, durable: bool) -> None:
         self._fd = fd
         self._durable = durable
         self._one_id = ids is userns.Ids.SINGLE or os.geteuid() != 0
         self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
 
-    def pack(self, jobs: list[dict[str, Any]]) -> dict[str, Any]:
+    def pack(self, jobs: Sequence[Job]) -> dict[str, Any]:
         """Append the trees to the file. `changed` has those that were not the same from before the first to the end."""
-        before = [trees.fingerprint(job['tree']) for job in jobs]
-        packed = [self._pack(job['tree'], job['kind'], job['checksum']) for job in jobs]
-        changed = [job['what'] for job, was in zip(jobs, before, strict=True) if trees.fingerprint(job['tree']) != was]
+        before = [trees.fingerprint(str(job.tree)) for job in jobs]
+        packed = [self._pack(str(job.tree), job.kind, job.checksum) for job in jobs]
+        changed = [job.what for job, was in zip(jobs, before, strict=True) if trees.fingerprint(str(job.tree)) != was]
         return {'parts': packed, 'changed': changed}
 
     def _pack(self, tree: str, kind: str, expected: int | None) -> parts.Part:
@@ -68,22 +81,22 @@ class Copier:
 
         return parts.write(self._fd, lambda out: archive.pack(tree, out, attributes_of, whiteouts=kind == 'layer'))
 
-    def unpack(self, jobs: list[dict[str, Any]]) -> dict[str, Any]:
+    def unpack(self, jobs: Sequence[Job]) -> None:
         """Create the trees. The directory above each must exist."""
         for job in jobs:
-            with trees.opened(os.path.dirname(job['tree'])) as home:
-                if job['kind'] == 'volume':
+            assert job.part is not None
+            with trees.opened(str(job.tree.parent)) as home:
+                if job.kind == 'volume':
                     quota.start_project(home)
                 try:
-                    self._unpack(job['tree'], job['kind'], parts.Part(*job['part']))
+                    self._unpack(str(job.tree), job.kind, job.part)
                 except OSError as e:
                     if e.errno in {errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EROFS}:
-                        raise OSError(e.errno, e.strerror, job['tree']) from e
+                        raise OSError(e.errno, e.strerror, str(job.tree)) from e
                     why = e.__cause__ if e.errno == errno.EBADMSG else f'{e.filename}: {e.strerror}'
-                    raise parts.Damaged(f'{job["what"]}: {why}') from e
-                if job['kind'] == 'volume':
-                    quota.limit(home, job['size'])
-        return {}
+                    raise parts.Damaged(f'{job.what}: {why}') from e
+                if job.kind == 'volume':
+                    quota.limit(home, job.size)
 
     def _unpack(self, tree: str, kind: str, part: parts.Part) -> None:
         def set_attributes(new: str, wanted: trees.Attributes) -> bool:
@@ -130,22 +143,14 @@ def _kept(attributes: trees.Attributes, kind: str) -> dict[str, bytes]:
     return {k: v for k, v in kept.items() if not k.startswith(OVERLAY_XATTRS.decode()) or (k, v) == OPAQUE}
 
 
-def serve(request: dict[str, Any]) -> dict[str, Any]:
-    """Carry out a request, in a process that has entered its user namespace."""
-    copier = Copier(request['fd'], userns.Ids(request['ids']), durable=bool(request['sync']))
-    try:
-        result = (copier.pack if request['operation'] == 'pack' else copier.unpack)(request['jobs'])
-        for directory in request['sync']:
-            with trees.opened(directory) as fd:
-                sync(fd)
-    except parts.Damaged as e:
-        return {'damaged': str(e)}
-    except OSError as e:
-        return {'errno': e.errno, 'message': e.strerror, 'path': os.fsdecode(e.filename or '')}
-    return result
+def pack(fd: int, jobs: Sequence[Job], ids: userns.Ids) -> dict[str, Any]:
+    """Append trees to a file. Returns their `parts`, and the names of the trees that `changed` meanwhile."""
+    return Copier(fd, ids, durable=False).pack(jobs)
 
 
-if __name__ == '__main__':
-    userns.enter(userns.Ids(REQUEST['ids']))
-    host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of ids would clear it
-    json.dump(serve(REQUEST), sys.stdout)
+def unpack(fd: int, jobs: Sequence[Job], ids: userns.Ids, synced: Sequence[Path]) -> None:
+    """Create trees from a file, and sync the file systems of the directories `synced`. Raises Damaged, OSError."""
+    Copier(fd, ids, durable=bool(synced)).unpack(jobs)
+    for directory in synced:
+        with trees.opened(str(directory)) as opened:
+            sync(opened)

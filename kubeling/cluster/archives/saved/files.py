@@ -22,10 +22,10 @@ from knode.node.errors import NodeError
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
 from kubeling.cluster.archives.saved import consent, trees
+from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile, refusing
 from kubeling.cluster.archives.saved.index import Image
 from kubeling.cluster.archives.saved.parts import Damaged
-from kubeling.cluster.archives.saved.trees import Job
 from kubeling.cluster.settings.layout import Layout
 
 

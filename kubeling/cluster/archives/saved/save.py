@@ -38,12 +38,13 @@ from kubeling.cluster import external_store
 from kubeling.cluster.archives.backup.file import new_file
 from kubeling.cluster.archives.backup.volumes import has_data
 from kubeling.cluster.archives.saved import file, hosted, objects, parts, pause, trees
+from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile
 from kubeling.cluster.archives.saved.files import names_of_nodes
 from kubeling.cluster.archives.saved.index import Ranges, Settings
 from kubeling.cluster.archives.saved.leaks import Found, Search
 from kubeling.cluster.archives.saved.start import contents, machine_options, served_by
-from kubeling.cluster.archives.saved.trees import Changed, Job
+from kubeling.cluster.archives.saved.trees import Changed
 from kubeling.cluster.archives.store import builtin
 from kubeling.cluster.directory import clusters, intact, lock
 from kubeling.cluster.lifecycle import places

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import json
 import os
 import stat
-import subprocess
-import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from knode.images.layers import unpacker
+from knode.images.layers import operations
 from knode.images.layers.apply import OWNER
+from knode.node.linux import asroot
+from knode.node.linux.userns import Ids
 from knode.runtime.shim import adoption
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
-from kubeling.cluster.archives.saved import trees
+from kubeling.cluster.archives.saved import copier, parts
 from tests.support import subordinate
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.registry.content import Entry, digest_of, directory, tar
@@ -24,27 +24,25 @@ pytestmark = pytest.mark.needs('root', 'userns')
 
 
 @pytest.fixture
-def run(tmp_path):
-    """Runs the copier or the unpacker as a user with this kind of ids."""
+def run(tmp_path, monkeypatch):
+    """Calls a function as a user with this kind of ids."""
+    command = asroot.COMMAND
 
-    def run(program: str, ids: str, fds=(), **request):
-        prefix = {'root': (), 'single': ORDINARY, 'range': subordinate.prefix(tmp_path / 'tools')}[ids]
-        text = json.dumps({'ids': ids, 'import_path': sys.path, 'sync': [], **request}, default=str)
-        return json.loads(
-            subprocess.check_output([*prefix, sys.executable, '-I', '-S', program], input=text.encode(), pass_fds=fds)
-        )
+    def run(ids: str, function, *arguments, fds=()):
+        prefix = {'single': ORDINARY, 'range': subordinate.prefix(tmp_path / 'tools')}.get(ids, ())
+        monkeypatch.setattr(asroot, 'COMMAND', (*prefix, *command))
+        return asroot.RootCall(Ids(ids), partial(function, *arguments), fds=fds).run_blocking()
 
     return run
 
 
 def moved(run, tree: Path, kind: str, old: str, new: str) -> Path:
     """Pack a tree with one kind of ids, and unpack it with another."""
-    job = {'what': 'it', 'kind': kind, 'checksum': None, 'size': 0}
     copy = tree.with_name(f'{tree.name}-{new}')
     with tree.with_suffix('.part').open('w+b') as stream:
         fd = stream.fileno()
-        (part,) = run(trees.PROGRAM, old, [fd], fd=fd, operation='pack', jobs=[job | {'tree': tree}])['parts']
-        assert run(trees.PROGRAM, new, [fd], fd=fd, operation='unpack', jobs=[job | {'tree': copy, 'part': part}]) == {}
+        (part,) = run(old, copier.pack, fd, [copier.Job('it', kind, tree)], Ids(old), fds=[fd])['parts']
+        run(new, copier.unpack, fd, [copier.Job('it', kind, copy, part=parts.Part(*part))], Ids(new), [], fds=[fd])
     return copy
 
 
@@ -91,17 +89,10 @@ def test_the_owners_of_an_image_that_was_unpacked_with_one_id_reach_root(run, tm
         draft.mkdir()
         blob = tmp_path / f'{name}.tar'
         blob.write_bytes(tar(entries))
-        assert 'checksum' in run(
-            unpacker.PROGRAM,
-            'single',
-            operation='unpack',
-            layers=tmp_path,
-            draft=draft,
-            blob=blob,
-            bytes_max=1 << 20,
-            entries_max=10,
-            diff_id=digest_of(tar(entries)),
-            below=['lower'] * (name == 'upper'),
+        below = ['lower'] if name == 'upper' else []
+        request = operations.Unpacking(
+            Ids.SINGLE, str(blob), digest_of(tar(entries)), str(draft), str(tmp_path), below, 1 << 20, 10
         )
+        run('single', operations.unpack, request)
     expected = {'data': (999, 998, 0o755), 'data/seed': (999, 0, 0o440), 'given': (0, 0, 0o755)}
     assert owners(moved(run, tmp_path / 'upper/fs', 'layer', 'single', 'root')) == expected

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from knode.node.linux.userns import Ids
 from kubeling.cluster.archives.saved import copier, parts
 
 
@@ -12,5 +13,8 @@ def unpacked(folder: Path, content: bytes, kind: str = 'volume', room: int = 1 <
     (folder / 'home').mkdir(parents=True)
     with (folder / 'part').open('w+b', buffering=0) as stream:
         part = parts.write(stream.fileno(), lambda out: out.write(content))._replace(room=room)
-        job = {'what': 'it', 'kind': kind, 'tree': str(folder / 'home/tree'), 'part': part, 'size': 0}
-        return copier.serve({'operation': 'unpack', 'fd': stream.fileno(), 'ids': 'root', 'jobs': [job], 'sync': []})
+        try:
+            copier.unpack(stream.fileno(), [copier.Job('it', kind, folder / 'home/tree', part=part)], Ids.ROOT, [])
+        except parts.Damaged as e:
+            return {'damaged': str(e)}
+    return {}

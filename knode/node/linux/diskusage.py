@@ -1,13 +1,8 @@
-"""Measures a directory tree as `du` does. Run as a program, it does so as root of the containers' user namespace.
-
-Standard library only, for a quick start.
-"""
+"""Measures a directory tree as `du` does."""
 
 from __future__ import annotations
 
-import json
 import os
-import sys
 from typing import NamedTuple
 
 
@@ -50,17 +45,3 @@ def measure(root: str, skip: tuple[str, ...]) -> Measured:
             total = total + found.st_blocks * 512
             count = count + 1
     return Measured(total, count, closed)
-
-
-def main() -> None:
-    """Arguments: the kind of ids, the root, and the endings to skip. Prints `Measured` as JSON."""
-    sys.path.insert(0, os.path.abspath(f'{__file__}/../../../..'))
-    from knode.node.linux import userns  # noqa: PLC0415 — found only now
-
-    ids, root, *skip = sys.argv[1:]
-    userns.enter(userns.Ids(ids))
-    print(json.dumps(measure(root, tuple(skip))))
-
-
-if __name__ == '__main__':
-    main()
