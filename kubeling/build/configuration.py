@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import re
 import signal
+from contextlib import suppress
 
 from kcore.meta.objects import Obj
+from kcore.meta.times import duration_ns
 from kubeling.build.actions import Scope
 from kubeling.build.budget import ENTRY
 from kubeling.build.dockerfile import Instruction
 from kubeling.build.errors import BuildError
 
 _PORTS = re.compile(r'(?:.*:)?([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/(tcp|udp|sctp)?)?')
-_UNITS_NS = {'ns': 1, 'us': 10**3, 'µs': 10**3, 'ms': 10**6, 's': 10**9, 'm': 60 * 10**9, 'h': 3600 * 10**9}
-_DURATION = re.compile(rf'([0-9]{{1,9}}(?:\.[0-9]*)?|\.[0-9]+)({"|".join(_UNITS_NS)})')
 _REAL_TIME_SIGNAL = re.compile(r'RTMIN(?:\+\d\d?)?|RTMAX(?:-\d\d?)?|[1-9]\d?')
 
 
@@ -107,6 +107,8 @@ def _health(instruction: Instruction) -> Obj:
 
 
 def _nanoseconds(flag: str, text: str) -> int:
-    if text != '0' and _DURATION.sub('', text):
-        raise BuildError(f'--{flag}={text} is not a duration such as 30s or 1m30s')
-    return sum(round(float(number) * _UNITS_NS[unit]) for number, unit in _DURATION.findall(text))
+    with suppress(ValueError):
+        nanoseconds = duration_ns(text or '0')
+        if nanoseconds >= 0:
+            return nanoseconds
+    raise BuildError(f'--{flag}={text} is not a duration such as 30s or 1m30s')
