@@ -12,8 +12,8 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
-from kctl.verbs.image import NODES
 from kctl.verbs.image_delivery import Delivery
+from kctl.verbs.image_nodes import NODES
 from kctl.verbs.lib.flags import FALSE, listed, together
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kubeling.build import build as builds

@@ -15,7 +15,7 @@ from typing import IO
 from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kcore.contracts import registry
 from kcore.env import Env
-from kctl.verbs.image import Node, load_images, nodes_of
+from kctl.verbs.image_nodes import Node, load_images, nodes_of
 from kctl.verbs.lib.session import Session
 from knode.images.reference import Reference, parse
 from knode.images.registry.manifests import digest_of

@@ -18,7 +18,7 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore import __version__, goyaml, imports
 from kcore.env import Env
-from kctl.verbs import image as image_verbs
+from kctl.verbs import image_nodes
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
 from kctl.verbs.lib.session import Flags, Session, Verb, say
@@ -288,14 +288,14 @@ def export_logs(directory: Path | None, name: str) -> None:
 
 
 @contextlib.contextmanager
-def _targets(name: str, nodes: Sequence[str]) -> Iterator[list[image_verbs.Node]]:
+def _targets(name: str, nodes: Sequence[str]) -> Iterator[list[image_nodes.Node]]:
     layout = clusters.find(name, env := Env.real())
     stopped = clusters.why_stopped(layout, env)
     if stopped:
         raise ClusterError(f'{stopped}.')
     with contextlib.closing(Session(Flags(kubeconfig=str(layout.kubeconfig)))) as session:
         try:
-            yield image_verbs.nodes_of(session, nodes)
+            yield image_nodes.nodes_of(session, nodes)
         except ImageError as e:
             raise CommandError(str(e)) from None
 
@@ -307,7 +307,7 @@ def _targets(name: str, nodes: Sequence[str]) -> Iterator[list[image_verbs.Node]
 def load_archives(archives: Sequence[str], name: str, nodes: Sequence[str]) -> None:
     """Load the output of `docker save`, or an OCI layout."""
     with _targets(name, nodes) as targets:
-        sys.exit(max(image_verbs.load_archive(archive, None, targets) for archive in archives))
+        sys.exit(max(image_nodes.load_archive(archive, None, targets) for archive in archives))
 
 
 @load.command('docker-image')
@@ -320,7 +320,7 @@ def load_images(names: Sequence[str], name: str, nodes: Sequence[str]) -> None:
         sys.exit(max(_load_image(image, targets) for image in dict.fromkeys(names)))
 
 
-def _load_image(image: str, nodes: Sequence[image_verbs.Node]) -> int:
+def _load_image(image: str, nodes: Sequence[image_nodes.Node]) -> int:
     with imports.quickly():
         from kubeling.build.images import built  # noqa: PLC0415 — only this command reads the builder's cache
 
@@ -331,7 +331,7 @@ def _load_image(image: str, nodes: Sequence[image_verbs.Node]) -> int:
                 _warn(f'both {engine} and `kctl image build` have "{image}"; that of {engine} is loaded')
             with tempfile.TemporaryDirectory(prefix='kubeling-') as folder:
                 images.save(engine, image, archive := Path(folder) / 'image.tar')
-                return image_verbs.load_archive(str(archive), image, nodes)  # Podman has named it localhost/…
+                return image_nodes.load_archive(str(archive), image, nodes)  # Podman has named it localhost/…
         if ours is None:
             raise CommandError(f'image: "{image}" not present locally: not in Docker, Podman or `kctl image build`')
-        return image_verbs.load_images([ours], nodes)
+        return image_nodes.load_images([ours], nodes)
