@@ -33,6 +33,8 @@ class Ids(StrEnum):
     """`newuidmap` and a subordinate range: ids 0 to some 65,536, of which 0 is the user."""
     SINGLE = 'single'
     """The user namespace has one id: 0, which maps to the user."""
+    TRACED = 'traced'
+    """There is no user namespace. The tracing sandbox emulates the ids, and all files belong to the user."""
 
 
 _kept: list[Ids] = []
@@ -73,11 +75,11 @@ def has_all_ids() -> bool:
 
 
 def enter(ids: Ids) -> None:
-    """Become uid 0 of a new user namespace with that mapping; with ROOT change nothing. Raises OSError.
+    """Become uid 0 of a new user namespace with that mapping; with ROOT or TRACED change nothing. Raises OSError.
 
     Only for a process with a single thread.
     """
-    if ids is Ids.ROOT:
+    if ids in {Ids.ROOT, Ids.TRACED}:
         return
     uid = os.geteuid()
     gid = os.getegid()
@@ -199,7 +201,7 @@ def _works(ids: Ids) -> bool:
 
 def main() -> None:
     """Print the first of `Ids` that works. Each is tried in a process of its own."""
-    for ids in Ids:
+    for ids in (Ids.ROOT, Ids.RANGE, Ids.SINGLE):
         if ids is Ids.ROOT and os.geteuid() != 0:
             continue
         if ids is Ids.RANGE and not (subordinate('/etc/subuid') and subordinate('/etc/subgid')):
