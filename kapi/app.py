@@ -26,10 +26,10 @@ from kapi.storage.base import Storage, StorageError, StorageUnavailable
 from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, encrypted
 from kapi.storage.urls import open_storage
 from kcore import tasks
-from kcore.config import split_address
 from kcore.env import Env
 from kcore.features.choice import Choice, Wish, load
 from kcore.features.gates import Gates
+from kcore.ip import join_address, split_address
 from kcore.network.tls import Identity
 from kcore.process import Ready
 
@@ -168,9 +168,9 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice
         port = await door.open(server.env.net, host, port, shared=config.permit_port_sharing)
         if config.common_listen:
             await door.open(server.env.net, *split_address(config.common_listen), shared=True)
-        bound = f'{config.listen.rpartition(":")[0]}:{port}'
+        bound = join_address(host, port)
         server.config = config.model_copy(update={'listen': bound})  # the next server of this process keeps the port
-        address = config.advertise or f'{host}:{port}'
+        address = config.advertise or bound
         server.relay.address = address
         async with asyncio.TaskGroup() as group:
             accepting = tasks.start_essential(group, 'door', door.run())

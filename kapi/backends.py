@@ -24,6 +24,7 @@ from kcore.contracts.private import PrivateRanges
 from kcore.contracts.simulation import is_simulated_address
 from kcore.env import Env
 from kcore.env.net import Network
+from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of
 from kcore.network import http
 from kcore.network.trust import foreign_client
@@ -97,7 +98,7 @@ class Backend:
     @property
     def shown(self) -> str:
         """The URL for error messages."""
-        return (self.url or f'https://{self.host}:{self.port}') + self.path
+        return (self.url or f'https://{join_address(self.host, self.port)}') + self.path
 
     @staticmethod
     def of_webhook(config: Mapping[str, Any], timeout_s: int) -> Backend:
@@ -195,7 +196,7 @@ class Transport:
         host, port, pod = self._resolver.address(backend.namespace, backend.service, backend.port)
         if pod and (host in self._private or not is_served(port)):
             return self._pods, f'https://{pod}.{backend.namespace}:{port}'
-        return self._pool_for(host), f'https://[{host}]:{port}' if ':' in host else f'https://{host}:{port}'
+        return self._pool_for(host), f'https://{join_address(host, port)}'
 
     def _pool_for(self, host: str) -> http.Pool:
         return self._pods if host in self._private else self._pool

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 from pathlib import Path
 from typing import Self
 
@@ -12,6 +11,7 @@ from pydantic_settings import SettingsConfigDict
 from kapi import addons as manifests
 from kcore.config import Address, Config, Networks
 from kcore.contracts.programs import MachinePrograms
+from kcore.ip import ip_range
 
 OIDC_ALGORITHMS = ('RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512')
 
@@ -137,7 +137,7 @@ class ApiConfig(Config):
     @field_validator('service_cidr')
     @classmethod
     def _network(cls, value: str) -> str:
-        network = ipaddress.ip_network(value, strict=False)
+        network = ip_range(value, strict=False)
         if network.num_addresses < 16:
             raise ValueError('must hold at least 16 addresses')
         return str(network)

@@ -6,7 +6,6 @@ Source: certificates.k8s.io/v1, client-go util/certificate/csr.
 from __future__ import annotations
 
 import base64
-import ipaddress
 from collections.abc import Sequence
 
 from cryptography import x509
@@ -14,6 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from kcore.ip import ip_address
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, status_of
 
@@ -50,7 +50,7 @@ def alternative_names(names: Sequence[str]) -> x509.SubjectAlternativeName:
 
     def general(name: str) -> x509.GeneralName:
         try:
-            return x509.IPAddress(ipaddress.ip_address(name))
+            return x509.IPAddress(ip_address(name))
         except ValueError:
             return x509.DNSName(name)
 

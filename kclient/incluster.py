@@ -10,6 +10,7 @@ from pathlib import Path
 
 from kclient.kubeconfig import ClientConfig, Origin
 from kcore.env import Env
+from kcore.ip import join_address
 
 ACCOUNT = Path('/var/run/secrets/kubernetes.io/serviceaccount')
 
@@ -23,7 +24,7 @@ def in_cluster(env: Env, account: Path = ACCOUNT) -> ClientConfig | None:
         return None
     held = {file: env.disk.read(file) for file in files.values() if env.disk.exists(file)}
     return ClientConfig(
-        servers=(f'https://{f"[{host}]" if ":" in host else host}:{port}',),
+        servers=(f'https://{join_address(host, port)}',),
         ca_data=held.get(files['ca.crt']),
         token=held[files['token']].decode().strip(),
         namespace=held.get(files['namespace'], b'').decode().strip() or 'default',

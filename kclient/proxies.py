@@ -5,11 +5,11 @@ Source: client-go tools/clientcmd/api/v1/types.go (Cluster.ProxyURL), golang.org
 
 from __future__ import annotations
 
-import ipaddress
 import os
 from urllib.parse import urlsplit
 
 from kclient.errors import ConfigError
+from kcore.ip import IPAddress, ip_address, ip_range
 
 
 def proxy_for(server: str, chosen: str = '') -> str:
@@ -41,9 +41,7 @@ def _spared(host: str, port: int | None) -> bool:
     return any(_matches(rule, host, port, address) for rule in _variable('no_proxy').lower().split(',') if rule.strip())
 
 
-def _matches(
-    rule: str, host: str, port: int | None, address: ipaddress.IPv4Address | ipaddress.IPv6Address | None
-) -> bool:
+def _matches(rule: str, host: str, port: int | None, address: IPAddress | None) -> bool:
     """Whether a NO_PROXY rule matches.
 
     A rule is `*`, a network, an address, or a domain with its subdomains (`.domain`: only those), and may have a port.
@@ -53,7 +51,7 @@ def _matches(
         return True
     if address is not None and '/' in rule:
         try:
-            return address in ipaddress.ip_network(rule, strict=False)
+            return address in ip_range(rule, strict=False)
         except ValueError:
             return False
     name, colon, number = rule.rpartition(':')
@@ -67,8 +65,8 @@ def _matches(
     return host == below or host.endswith(below if below.startswith('.') else f'.{below}')
 
 
-def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def _address(text: str) -> IPAddress | None:
     try:
-        return ipaddress.ip_address(text)
+        return ip_address(text)
     except ValueError:
         return None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from pathlib import Path
 from typing import Annotated, Self
@@ -13,6 +12,7 @@ from pydantic_settings import SettingsConfigDict
 from kclient.election import Timing
 from kcontrol import aliases
 from kcore.config import Address, Config, IpAddress, Networks
+from kcore.ip import IPV4
 
 
 def _identity(value: str) -> str:
@@ -23,7 +23,7 @@ def _identity(value: str) -> str:
 
 def _cidr(value: str) -> str:
     try:
-        network = ipaddress.IPv4Network(value)
+        network = IPV4.range(value)
     except ValueError as e:
         raise ValueError(f'must be an IPv4 network such as 127.64.0.0/16: {e}') from None
     if network.prefixlen > 24:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import ipaddress
 import json
 import re
 import sys
@@ -18,6 +17,8 @@ from typing import Annotated, Any, ClassVar, Self, TypeVar, get_origin
 from pydantic import AfterValidator, Field, ValidationError, ValidationInfo, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
+from kcore.ip import IPV4
+from kcore.ip import split_address as split_address  # noqa: PLC0414 — a released name
 from kcore.log import Level
 
 C = TypeVar('C', bound='Config')
@@ -40,7 +41,7 @@ Address = Annotated[str, AfterValidator(_address)]
 
 
 def _network(value: str) -> str:
-    return str(ipaddress.IPv4Network(value))
+    return str(IPV4.range(value))
 
 
 Networks = tuple[Annotated[str, AfterValidator(_network)], ...]
@@ -49,23 +50,13 @@ Networks = tuple[Annotated[str, AfterValidator(_network)], ...]
 
 def _ip(value: str) -> str:
     try:
-        return str(ipaddress.IPv4Address(value)) if value else ''
+        return str(IPV4.address(value)) if value else ''
     except ValueError:
         raise ValueError(f'must be an IPv4 address, not {value!r}') from None
 
 
 IpAddress = Annotated[str, AfterValidator(_ip)]
 """An IPv4 address, or nothing."""
-
-
-def is_loopback(host: str) -> bool:
-    """Whether a host, as written in an address, is plainly this machine. No name is resolved."""
-    return host in ('localhost', '::1') or (host.startswith('127.') and host.replace('.', '').isdigit())
-
-
-def split_address(value: str) -> tuple[str, int]:
-    host, _, port = value.rpartition(':')
-    return host.strip('[]'), int(port)
 
 
 class Config(BaseSettings):

@@ -6,7 +6,6 @@ import asyncio
 import re
 import socket
 from collections.abc import Sequence
-from ipaddress import IPv4Address
 
 import structlog
 
@@ -14,6 +13,7 @@ from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.env.net import connected
+from kcore.ip import IPV4
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.gate import may_reach
 from knode.network.proxy.sockets import lowest_port, toward
@@ -29,9 +29,9 @@ async def from_host(host: str, port: int) -> socket.socket:
     """Connect from the host's network, but only to what pods may reach: not the machine's loopback. Raises OSError."""
     loop = asyncio.get_running_loop()
     try:
-        address = str(IPv4Address(host))
+        address = str(IPV4.address(host))
     except ValueError:
-        address = str((await loop.getaddrinfo(host.encode(), port, family=socket.AF_INET))[0][4][0])
+        address = str((await loop.getaddrinfo(host.encode(), port, family=IPV4.domain))[0][4][0])
     if not may_reach(address):
         raise PermissionError('its address is closed to pods')
     sock = toward(socket.SOCK_STREAM, INGRESS_CLIENT, address)

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple, NoReturn
 
 import structlog
 
-from kcore.config import split_address
 from kcore.env import Env
+from kcore.ip import split_address
 from kcore.network.tls import ClientTls, Identity
 from kcore.process import Ready
 from kcore.tasks import DataLost, causes, start, start_essential

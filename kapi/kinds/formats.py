@@ -5,21 +5,16 @@ Source: apimachinery pkg/util/validation/{validation,ip}.go; pkg/apis/core/valid
 
 from __future__ import annotations
 
-import ipaddress
 import re
-from functools import lru_cache
 
+from kcore.ip import ip_range, is_mapped, parse_cidr, parse_ip, unmapped
 from kcore.meta import names
 from kcore.meta.names import Complaints
 
-Address = ipaddress.IPv4Address | ipaddress.IPv6Address
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-_LINK_LOCAL_MULTICAST = (ipaddress.ip_network('224.0.0.0/24'), ipaddress.ip_network('ff02::/16'))
+_LINK_LOCAL_MULTICAST = (ip_range('224.0.0.0/24'), ip_range('ff02::/16'))
 _SEARCH_LABEL = re.compile('_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?')
 _IPV4 = re.compile(r'\.'.join(['(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])'] * 4))
 _LEADING_ZEROS = re.compile(r'(?<![^.:])0+(?=[0-9])')
-_ADDRESS_CHARS_MAX = 45
-_cached_address = lru_cache(maxsize=4096)(ipaddress.ip_address)
 
 
 def _pattern(pattern: str, message: str, *examples: str) -> names.NameCheck:
@@ -33,30 +28,6 @@ header_name = _pattern(
 )
 percent = _pattern('[0-9]+%', "a valid percent string must be a numeric string followed by an ending '%'", '1%', '93%')
 _http_path = _pattern(r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+", 'Invalid path')
-
-
-def parse_ip(text: str) -> Address | None:
-    if len(text) > _ADDRESS_CHARS_MAX or '%' in text:  # Python accepts a zone, Go does not
-        return None
-    try:
-        return _cached_address(text)
-    except ValueError:
-        return None
-
-
-def parse_cidr(text: str) -> Network | None:
-    address, _, length = text.partition('/')
-    if parse_ip(address) is None or not length.isdecimal():  # Python accepts a netmask or no length, Go does not
-        return None
-    try:
-        return ipaddress.ip_network(text, strict=False)
-    except ValueError:
-        return None
-
-
-def family(text: str) -> str:
-    """The IP family of an address or a range."""
-    return 'IPv6' if ':' in text else 'IPv4'
 
 
 def ip(text: str) -> Complaints:
@@ -86,7 +57,7 @@ def ambiguous_ip(text: str) -> Complaints:
     address = parse_ip(plain) if ':' in plain or plain != text else None
     if address and plain != text:
         return ('must not have leading 0s',)
-    return ('must not be an IPv4-mapped IPv6 address',) if getattr(address, 'ipv4_mapped', None) else ()
+    return ('must not be an IPv4-mapped IPv6 address',) if is_mapped(address) else ()
 
 
 def ambiguous_cidr(text: str) -> Complaints:
@@ -98,7 +69,7 @@ def ambiguous_cidr(text: str) -> Complaints:
         return ()
     if plain != text:
         return ('must not have leading 0s in IP or prefix length',)
-    if getattr(address, 'ipv4_mapped', None):
+    if is_mapped(address):
         return ('must not have an IPv4-mapped IPv6 address',)
     return () if address == network.network_address else ('must not have bits set beyond the prefix length',)
 
@@ -112,7 +83,7 @@ def endpoint_ip(text: str) -> Complaints:
     address = parse_ip(text)
     if address is None:
         return ip(text)
-    address = getattr(address, 'ipv4_mapped', None) or address
+    address = unmapped(address)
     if address.is_unspecified:
         return (f'may not be unspecified ({text})',)
     if address.is_link_local:
@@ -124,7 +95,7 @@ def endpoint_ip(text: str) -> Complaints:
 
 def external_ip(text: str) -> Complaints:
     address = parse_ip(text)
-    if address and (getattr(address, 'ipv4_mapped', None) or address).is_loopback:
+    if address and unmapped(address).is_loopback:
         return ('may not be in the loopback range (127.0.0.0/8, ::1/128)',)
     return endpoint_ip(text)
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from kapi.kinds import formats
 from kapi.kinds.field import IMMUTABLE, Field, Root, unique
 from kcore.features.gates import Gates
+from kcore.ip import family_of, is_mapped, parse_cidr, parse_ip
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -163,14 +164,14 @@ def balancer_warnings(obj: Obj, gates: Gates) -> list[str]:
 
 
 def check_one_per_family(field: Field, values: Sequence[str], what: str = 'IP') -> None:
-    if len(set(map(formats.family, values))) < len(values):
+    if len(set(map(family_of, values))) < len(values):
         field.invalid(f'may specify no more than one {what} for each IP family')
 
 
 def warn_ip(field: Field) -> None:
     plain = formats.without_leading_zeros(field.text)
-    address = formats.parse_ip(plain) if ':' in plain or plain != field.text else None
-    better = getattr(address, 'ipv4_mapped', None) or (plain != field.text and address)
+    address = parse_ip(plain) if ':' in plain or plain != field.text else None
+    better = is_mapped(address) or (plain != field.text and address)
     if better:
         future = 'will be considered invalid in a future Kubernetes release'
         verdict = 'is invalid' if field.gates.is_open(DECLARATIVE) else future
@@ -180,8 +181,8 @@ def warn_ip(field: Field) -> None:
 
 
 def warn_cidr(field: Field) -> None:
-    network = formats.parse_cidr(field.text)
-    address = formats.parse_ip(field.text.partition('/')[0])
+    network = parse_cidr(field.text)
+    address = parse_ip(field.text.partition('/')[0])
     if network and address != network.network_address:
         meanings = f'"{network}" or "{address}/{network.max_prefixlen}"'
         field.warn(f'CIDR value "{field.text}" is ambiguous in this context (should be {meanings}?)')

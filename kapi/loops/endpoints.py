@@ -19,7 +19,7 @@ from kapi.registry.catalog import key_prefix
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import KeyExists, KeyMissing, StorageError, Versioned
 from kapi.storage.cache import MASTER_LEASES
-from kcore.config import split_address
+from kcore.ip import split_address
 from kcore.meta.objects import Obj, labels_of, name_of
 
 log = structlog.get_logger('kapi.bootstrap')

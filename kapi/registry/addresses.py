@@ -8,7 +8,6 @@ Cluster IPs come from the server's own range, and when that is full or deleted f
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
@@ -21,8 +20,9 @@ from kapi.registry.catalog import key_prefix
 from kapi.storage.base import KeyExists, KeyMissing
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
-from kcore.contracts.serviceranges import OWN_RANGE, Network, networks_of, why_unusable
+from kcore.contracts.serviceranges import OWN_RANGE, networks_of, why_unusable
 from kcore.env import Env
+from kcore.ip import IPRange, family_of, ip_address, ip_range
 from kcore.meta.gvk import SERVICECIDRS, Resource
 from kcore.meta.objects import Obj, condition_is, deleting, key_of, labels_of, name_of, namespace_of, spec_of
 from kcore.meta.times import format_time
@@ -46,7 +46,7 @@ class ServiceAddresses:
     def __init__(self, cache: Cache, env: Env, cidr: str, ports: range) -> None:
         self._cache = cache
         self._env = env
-        self.network = ipaddress.ip_network(cidr)
+        self.network = ip_range(cidr)
         self._ports = ports
 
     @property
@@ -103,7 +103,7 @@ class ServiceAddresses:
         manual = _is_manual(spec)
         policy = spec.setdefault('ipFamilyPolicy', 'RequireDualStack' if manual else 'SingleStack')
         for i, address in enumerate(addresses):
-            if i >= named and address != 'None' and (family := 'IPv6' if ':' in address else 'IPv4') != own:
+            if i >= named and address != 'None' and (family := family_of(address).name) != own:
                 raise _refusal(new, f'spec.clusterIPs[{i}]', addresses, f'{family} is not configured on this cluster')
         if (families, policy, manual) == (before.get('ipFamilies'), before.get('ipFamilyPolicy'), _is_manual(before)):
             return
@@ -152,7 +152,7 @@ class ServiceAddresses:
             for i in range(first, end):
                 yield str(network[i])
 
-    def _networks(self, *, ready: bool) -> list[Network]:
+    def _networks(self, *, ready: bool) -> list[IPRange]:
         """The ranges of the cluster's IP family, the own one first. `ready`: only those that give out addresses.
 
         As upstream, a range without the condition Ready counts as ready, since the controller may not be running.
@@ -239,7 +239,7 @@ class ServiceAddresses:
         if f'{prefix}/' == PORTS:
             return int(address) in self._ports
         try:
-            ip = ipaddress.ip_address(address)
+            ip = ip_address(address)
         except ValueError:
             return False
         if ip == self.network[1] or (not ready and ip in self.network):

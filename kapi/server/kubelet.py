@@ -17,6 +17,7 @@ from kapi.usage.trends import PERIOD_S
 from kcore.contracts.private import machine_address
 from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
+from kcore.ip import join_address
 from kcore.logql.model import AGENT_PATH, SEARCH_S, Search
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.network import http
@@ -116,6 +117,5 @@ def url_of(node: Obj) -> str:
         addresses['InternalIP'] = address
     for kind in ('InternalIP', 'Hostname', 'ExternalIP'):
         if kind in addresses:
-            host = f'[{addresses[kind]}]' if ':' in addresses[kind] else addresses[kind]
-            return f'https://{host}:{port}'
+            return f'https://{join_address(addresses[kind], port)}'
     raise InternalError(f'no preferred addresses found; known addresses: {sorted(addresses)}')

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from ipaddress import IPv4Address, ip_network
 from typing import Any
 
 import aiohttp
@@ -22,6 +21,7 @@ from kapi.server.kubelet import Kubelets, url_of
 from kapi.storage.cache import Cache
 from kcore.contracts.private import MACHINE_ANNOTATION, PrivateRanges
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
+from kcore.ip import IPAddress, ip_address, ip_range
 from kcore.meta.objects import Obj, annotations_of, condition_is, spec_of
 from kcore.network import upgrade
 from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
@@ -82,7 +82,7 @@ class NamedPods(RealNetwork):
     def network_of(self, host: str, scheme: str) -> PodNetwork:
         """The way to a host, through the agent that is nearest to it. Raises OSError."""
         if host in self.private:
-            return self._through(self._node_for(IPv4Address(host)), host, scheme)
+            return self._through(self._node_for(ip_address(host)), host, scheme)
         name, _, namespace = host.rpartition('.')
         pod = self._cache.peek(f'/registry/pods/{namespace}/{name}')
         node = self._cache.peek(f'{_NODES}{spec_of(pod.obj).get("nodeName")}') if pod else None
@@ -90,11 +90,11 @@ class NamedPods(RealNetwork):
             raise OSError('the pod is on no node')
         return self._through(node.obj, f'{namespace}/{name}', scheme)
 
-    def _node_for(self, address: IPv4Address) -> Obj:
+    def _node_for(self, address: IPAddress) -> Obj:
         """The node whose podCIDR has the address, and for the address of a Service any that is ready."""
         nodes = (entry.obj for entry in self._cache.resource(_NODES).select(_NODES))
         private = [node for node in nodes if MACHINE_ANNOTATION in annotations_of(node) and 'podCIDR' in spec_of(node)]
-        own = [node for node in private if address in ip_network(node['spec']['podCIDR'], strict=False)]
+        own = [node for node in private if address in ip_range(node['spec']['podCIDR'], strict=False)]
         for node in own or (node for node in private if condition_is(node, 'Ready')):
             return node
         raise OSError('no node is ready')

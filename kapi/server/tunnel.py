@@ -15,6 +15,7 @@ from kapi.server import audit
 from kapi.server.context import Context
 from kapi.server.relay import HOP_BY_HOP
 from kcore.env.net import Network
+from kcore.ip import join_address
 from kcore.network import upgrade
 
 ANSWER_TIMEOUT_S = 30.0
@@ -60,8 +61,8 @@ async def through(
 async def _pass_on(
     ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]], net: Network
 ) -> web.StreamResponse:
-    host = f'[{address.host}]' if ':' in address.host else address.host
-    sent = [('Host', f'{host}:{address.port}'), *headers]
+    host = join_address(address.host, address.port)
+    sent = [('Host', host), *headers]
     if ctx.raw.method == 'POST':
         sent.append(('Content-Length', '0'))
     try:
@@ -69,7 +70,7 @@ async def _pass_on(
             answer = await upgrade.dial(net, address, (ctx.raw.method, target), sent)
     except (OSError, TimeoutError, upgrade.UpgradeError) as e:
         why = str(e) or 'no answer in time'
-        raise Unreached(f'dial tcp {host}:{address.port}: {why}') from e
+        raise Unreached(f'dial tcp {host}: {why}') from e
     try:
         if answer.status != 101:
             return await _refusal(answer)

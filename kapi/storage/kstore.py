@@ -30,8 +30,8 @@ from kapi.storage.base import (
 )
 from kapi.storage.leases import Leases
 from kapi.storage.retry import delete_loop, update_loop
-from kcore.config import split_address
 from kcore.env import Env
+from kcore.ip import split_address
 from kcore.network.tls import Identity
 from kstore import errors
 from kstore.client import StoreClient, WatchStream, prefix_end

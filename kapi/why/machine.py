@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from kapi.history.changes import Ref
 from kapi.why.findings import Finding, Findings, listed
 from kapi.why.inquiry import Inquiry
+from kcore.ip import IPV4_LOOPBACK_PREFIX, join_address
 from kcore.meta.objects import Obj, is_pod_ready, spec_of, status_of
 
 _PRIVATE = 'a cluster that was created with --pod-network private'
@@ -57,10 +58,10 @@ async def of_ready_pod(reader: Inquiry, ref: Ref, pod: Obj) -> Findings:
     address = status_of(pod)['podIP']
     sockets = await reader.sockets(pod) or ()
     if ports := sorted({port for ip, port in sockets if port >= USER_PORTS and ip in (address, '0.0.0.0', '::')}):  # noqa: S104
-        message = f'The machine reaches the pod at {listed(f"{address}:{port}" for port in ports)}.'
+        message = f'The machine reaches the pod at {listed(join_address(address, port) for port in ports)}.'
         detail = f'So its programs cannot listen at such a port on all addresses. They can beside {_PRIVATE}.'
         yield Finding(ref, 'MachinePorts', message, [detail], severity='info')
 
 
 def _has_loopback_address(pod: Obj) -> bool:
-    return str(status_of(pod).get('podIP')).startswith('127.')
+    return str(status_of(pod).get('podIP')).startswith(IPV4_LOOPBACK_PREFIX)

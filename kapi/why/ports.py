@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_address
 from typing import NamedTuple
 
 from kapi.why.findings import listed
 from kapi.why.inquiry import Sockets
 from kcore.contracts.peers import named_ports
+from kcore.ip import ip_address
 from kcore.meta.objects import Obj, status_of
 
 

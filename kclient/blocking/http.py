@@ -24,6 +24,7 @@ from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore import __version__
 from kcore.contracts import causes
+from kcore.ip import join_address
 from kcore.meta.objects import Obj
 
 Headers = tuple[tuple[str, str], ...]
@@ -202,11 +203,11 @@ class Http:
                 self.server = server
                 return connection
             except ConnectionRefusedError:
-                problem = problem or self._refusal(f'{host}:{port}')
+                problem = problem or self._refusal(join_address(host, port))
             except ssl.SSLError as e:
                 problem = problem or f'Unable to connect to the server: tls: {e.reason or e}'
             except OSError as e:
-                problem = problem or f'Unable to connect to the server: {host}:{port}: {e}'
+                problem = problem or f'Unable to connect to the server: {join_address(host, port)}: {e}'
         raise Unreachable(problem or 'the kubeconfig names no server')
 
     def _refusal(self, address: str) -> str:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Address
 
-from kcore.config import split_address
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.clusterset import CARRIER_ANNOTATION, Agent, Roster, moved, prefix_of
 from kcore.contracts.private import MACHINE_ANNOTATION
+from kcore.ip import IPV4, split_address
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of, status_of
 
 NODES_MAX = 100
@@ -105,7 +104,7 @@ def _is_routed(text: str) -> bool:
     A loopback or link-local one would lead to the importer's own machine.
     """
     try:
-        address = IPv4Address(text)
+        address = IPV4.address(text)
     except ValueError:
         return False
     return not (address.is_loopback or address.is_link_local or address.is_unspecified or address.is_multicast)

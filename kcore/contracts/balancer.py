@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kcore.ip import join_address
 from kcore.meta.objects import Obj, get_path
 
 CONDITION = 'kubeling.dev/LoadBalancerAssigned'
@@ -46,4 +47,6 @@ def printed(entry: Obj) -> list[str]:
     """The address of a status entry, with its ports if a privileged one has been shifted."""
     host = str(entry.get('ip') or entry.get('hostname') or '')
     ports = dict.fromkeys(p.get('port') or 0 for p in entry.get('ports') or ())
-    return [f'{host}:{port}' for port in ports] if any(0 < port - PORT_SHIFT < 1024 for port in ports) else [host]
+    return (
+        [join_address(host, port) for port in ports] if any(0 < port - PORT_SHIFT < 1024 for port in ports) else [host]
+    )

@@ -7,11 +7,11 @@ Source of the labels and the domain: KEP-1645, the Multi-Cluster Services API.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Network
 
 import orjson
 
 from kcore.contracts.federation import GROUP
+from kcore.ip import IPV4
 
 DOMAIN = 'clusterset.local'
 SERVICE_LABEL = 'multicluster.kubernetes.io/service-name'
@@ -44,10 +44,10 @@ class Agent:
     port: int
 
     def __post_init__(self) -> None:
-        pods = IPv4Network(self.pods)
+        pods = IPV4.range(self.pods)
         if not (pods.is_loopback or pods.is_private) or pods.prefixlen < 16 or not 0 < self.port < 65536:
             raise ValueError(f'node {self.node} has no carrier for {pods}')
-        IPv4Address(self.address)
+        IPV4.address(self.address)
 
 
 @dataclass(frozen=True, slots=True)

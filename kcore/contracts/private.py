@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
+from kcore.ip import IPV4, IPRange, ip_address, ip_range
 from kcore.meta.objects import Obj, annotations_of, status_of
 
 CLUSTER_CIDR, SERVICE_CIDR = '10.244.0.0/16', '10.96.0.0/16'
@@ -15,7 +15,7 @@ MACHINE_ANNOTATION = 'kubeling.dev/machine-address'
 """The annotation of a Node with a network of its own: the address of its agent on the machine's network."""
 _POD_CLIENTS = '127.255.'
 _COMPONENTS = '127.255.255.'
-_UNUSABLE = tuple(map(IPv4Network, ('0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
+_UNUSABLE = tuple(map(IPV4.range, ('0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
 _PUBLISHED = re.compile(r'(?:([\d.]+):)?(\d{1,5}):(\d{1,5})(?:/(tcp|udp))?', re.ASCII | re.IGNORECASE)
 
 
@@ -25,7 +25,7 @@ def machine_address(node: Obj) -> str:
     return annotations_of(node).get(MACHINE_ANNOTATION) or next(internal, None) or ''
 
 
-def api_address(pods: IPv4Network) -> str:
+def api_address(pods: IPRange) -> str:
     """The address at which pods reach the API servers of localhost. The agents relay it, and no pod or node has it.
 
     It lies outside the range of Services, where kube-proxy refuses every port that no Service has.
@@ -41,7 +41,7 @@ def on_machine(pod: str) -> str:
 
 def check_ranges(pods: str, services: str) -> None:
     """Raise ValueError unless a private cluster can have these ranges."""
-    found = IPv4Network(pods), IPv4Network(services)
+    found = IPV4.range(pods), IPV4.range(services)
     for network in found:
         reserved = [other for other in _UNUSABLE if other.overlaps(network)]
         if reserved:
@@ -66,7 +66,7 @@ class Published(NamedTuple):
         found = _PUBLISHED.fullmatch(text)
         if not found or not all(0 < int(port) < 65536 for port in found.group(2, 3)):
             raise ValueError(f'{text!r} is not [IP:]PORT:PORT[/udp], such as 8080:80')
-        ip = str(IPv4Address(found[1] or '127.0.0.1'))
+        ip = str(IPV4.address(found[1] or '127.0.0.1'))
         return Published(ip, int(found[2]), int(found[3]), (found[4] or 'tcp').upper())
 
 
@@ -74,7 +74,7 @@ class PrivateRanges:
     """The addresses that exist only in the cluster's namespaces. On the machine they would lead to other hosts."""
 
     def __init__(self, cidrs: Iterable[str] = ()) -> None:
-        self._networks = tuple(map(IPv4Network, cidrs))
+        self._networks = tuple(map(ip_range, cidrs))
 
     def true_client(self, address: str) -> str:
         """The pod that `on_machine` has given this address; else the address. The first range must be the pods'."""
@@ -84,6 +84,6 @@ class PrivateRanges:
 
     def __contains__(self, host: str) -> bool:
         try:
-            return any(IPv4Address(host) in network for network in self._networks)
-        except ValueError:  # a name, or IPv6
+            return any(ip_address(host) in network for network in self._networks)
+        except ValueError:  # a name
             return False

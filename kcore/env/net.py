@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from kcore.env import tlsserver
 from kcore.env.openfiles import Gauge, raise_open_files
+from kcore.ip import IPV6, is_loopback, join_address
 
 if TYPE_CHECKING:
     from aiohttp import BaseConnector
@@ -44,7 +45,7 @@ def keep_alive(sock: socket.socket, host: str = '', *, backpressure: bool = Fals
     backpressure:  the other side may stop reading for long. A user timeout would end such a connection, so only
                    probes are used. Source: tcp(7), TCP_USER_TIMEOUT.
     """
-    if host.startswith('127.') or host in {'::1', 'localhost'}:
+    if is_loopback(host):
         return
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in {**PROBES, 'TCP_USER_TIMEOUT': 0 if backpressure else SILENCE_S * 1000}.items():
@@ -165,7 +166,7 @@ class RealNetwork:
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> RealServer:
         raise_open_files()
-        gauge = Gauge(f'{host}:{port}')
+        gauge = Gauge(join_address(host, port))
 
         def accept() -> asyncio.Protocol:
             gauge.check()
@@ -201,7 +202,7 @@ class RealNetwork:
                 sock.setblocking(False)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, shared)
-                if family == socket.AF_INET6:
+                if family == IPV6.domain:
                     sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
                 keep_alive(sock, host, backpressure=True)
                 sock.bind(address)

@@ -7,6 +7,7 @@ from typing import Any
 
 from kcore.env import Env
 from kcore.etcd.methods import METHODS, Method
+from kcore.ip import join_address
 from kcore.network.grpc.client import Call, Channel
 from kcore.network.grpc.status import Ended
 
@@ -49,7 +50,7 @@ class Client:
         """Raises OSError."""
         if tls is not None:
             tls.set_alpn_protocols(['h2'])
-        channel = Channel(f'{host}:{port}', secure=tls is not None)
+        channel = Channel(join_address(host, port), secure=tls is not None)
         await env.net.connect(lambda: channel, host, port, tls=tls)
         try:
             await channel.ready()

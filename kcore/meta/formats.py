@@ -6,12 +6,12 @@ Source: apiextensions-apiserver pkg/apiserver/validation/formats.go, kube-openap
 from __future__ import annotations
 
 import contextlib
-import ipaddress
 import re
 from collections.abc import Callable, Mapping
 from datetime import date
 from functools import partial
 
+from kcore.ip import ip_address
 from kcore.meta import patterns
 from kcore.meta.times import duration_ns
 
@@ -72,7 +72,7 @@ def _uri(value: str) -> bool:
 def _ip_bits(value: str, *, zeros: bool) -> int:
     """The size of an IP address, 32 or 128 bits; 0 if the text is none. `zeros` allows leading zeros."""
     try:
-        address = ipaddress.ip_address(re.sub(r'(?<![^.:])0+(?=[0-9a-fA-F])', '', value) if zeros else value)
+        address = ip_address(re.sub(r'(?<![^.:])0+(?=[0-9a-fA-F])', '', value) if zeros else value)
     except ValueError:
         return 0
     return 0 if '%' in value else address.max_prefixlen

@@ -6,10 +6,11 @@ a 422 lists them all. Source of rules and texts: apimachinery/pkg/util/validatio
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Callable, Mapping
 from functools import wraps
+
+from kcore import ip
 
 Complaints = tuple[str, ...]
 NameCheck = Callable[[str], Complaints]
@@ -227,7 +228,7 @@ def port_number(value: int) -> Complaints:
 
 def ip_address(value: str) -> Complaints:
     try:
-        ipaddress.ip_address(value)
+        ip.ip_address(value)
     except ValueError:
         return ('must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)',)
     return ()

@@ -19,6 +19,7 @@ from aiohttp.client_proto import ResponseHandler
 
 from kcore.env import Clock, Env
 from kcore.env.net import Network
+from kcore.ip import join_address
 from kcore.network import trust
 from kcore.network.tls import trouble
 from kcore.turns import Turns
@@ -150,7 +151,7 @@ def failure_text(e: BaseException) -> str:
         return str(e) or type(e).__name__
     cause = e.os_error
     why = trouble(cause) or (os.strerror(cause.errno).lower() if cause.errno else str(cause))
-    return f'dial tcp {e.host}:{e.port}: connect: {why}'
+    return f'dial tcp {join_address(e.host, str(e.port))}: connect: {why}'
 
 
 _system_authorities = cache(trust.foreign_client)

@@ -9,8 +9,8 @@ from typing import Any
 
 from aiohttp import web
 
-from kcore.config import split_address
 from kcore.env.net import Network
+from kcore.ip import split_address
 
 
 @asynccontextmanager

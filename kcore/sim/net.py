@@ -17,6 +17,7 @@ from contextvars import Context, copy_context
 from typing import TYPE_CHECKING, Any
 
 from kcore.env.net import Incoming, ProtocolFactory
+from kcore.ip import join_address
 
 if TYPE_CHECKING:
     from aiohttp import BaseConnector
@@ -89,7 +90,7 @@ class Switch:
             port = self._next_port
             self._next_port = self._next_port + 1
         if (host, port) in self._listeners:
-            raise OSError(errno.EADDRINUSE, f'{os.strerror(errno.EADDRINUSE)}: {host}:{port}')
+            raise OSError(errno.EADDRINUSE, f'{os.strerror(errno.EADDRINUSE)}: {join_address(host, port)}')
         self._listeners[host, port] = factory, copy_context()
         return host, port
 

@@ -9,10 +9,10 @@ import errno
 import os
 from collections.abc import Callable, Iterable
 from functools import partial
-from ipaddress import ip_address, ip_network
 
 from kcore.contracts.balancer import ADDRESS_ANNOTATIONS, CONDITION, entries_of, served_port
 from kcore.contracts.ingress import LABELS, is_managed
+from kcore.ip import ip_address, ip_range, join_address
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, controller_of, get_condition, key_of, spec_of
 from kcore.meta.patch import merge_patch
@@ -59,7 +59,7 @@ class Frontend:
         if not self.entries:
             return ''
         ranges = spec.get('loadBalancerSourceRanges') or annotations_of(self._service).get(RANGES, '').split(',')
-        site.sources = [ip_network(text.strip(), strict=False) for text in ranges if text.strip()]
+        site.sources = [ip_range(text.strip(), strict=False) for text in ranges if text.strip()]
         addresses = [(entry['ip'], port) for entry in self.entries]
         cluster = [(spec['clusterIP'], port)] if ip_address(spec['clusterIP']).is_loopback else []  # else agents relay
         for address in (*addresses, *cluster):
@@ -67,7 +67,7 @@ class Frontend:
         for address in addresses:
             error = self._plan.unbound.get(address)
             if error is not None and error.errno != errno.EADDRNOTAVAIL:  # that one is another machine's
-                return f'cannot listen at {address[0]}:{port}: {os.strerror(error.errno or 0)}'
+                return f'cannot listen at {join_address(address[0], port)}: {os.strerror(error.errno or 0)}'
         return ''
 
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from functools import partial
-from ipaddress import ip_network
 from typing import TypeVar
 
+from kcore.ip import ip_range
 from kcore.meta.objects import Obj, annotations_of, namespace_of
 from kingress.plan import guards
 from kingress.plan.model import WIRES, Plan
@@ -183,6 +183,6 @@ def _list(text: str) -> list[str]:
 
 
 def _sources(text: str, *, allowed: bool) -> Filter:
-    networks = [ip_network(one, strict=False) for one in _list(text)]
+    networks = [ip_range(one, strict=False) for one in _list(text)]
     refusal = filters.refuse(403, 'this client address is not allowed')
     return filters.only(lambda request: filters.within(request.client, networks) != allowed, refusal)

@@ -11,6 +11,7 @@ import ssl
 from collections import defaultdict
 
 from kcore.contracts.ingress import GATEWAYS, GROUP, Verdict, conditions
+from kcore.ip import join_address
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, get_path, labels_of, name_of, namespace_of, owner_ref, spec_of, status_of
 from kcore.meta.selectors import NOTHING, SelectorError, from_label_selector
@@ -181,7 +182,7 @@ class Gateway:
                 for listener in listeners:
                     listener.accepted = Verdict(False, 'PortUnavailable', problem)
             else:
-                served += [f'{entry["ip"]}:{frontend.port(port)}' for entry in frontend.entries]
+                served += [join_address(entry['ip'], frontend.port(port)) for entry in frontend.entries]
         if not frontend.entries:
             reason = 'AddressNotUsable' if frontend.refusal and self._asked else 'AddressNotAssigned'
             return Verdict(False, reason, frontend.refusal or 'waiting for a load balancer address')

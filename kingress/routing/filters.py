@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from ipaddress import ip_address
 from typing import Any
 
+from kcore.ip import ip_address
 from kingress.routing import paths, variables
 from kingress.routing.messages import (
     HOP_BY_HOP,

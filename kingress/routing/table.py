@@ -10,14 +10,14 @@ import re
 import ssl
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from ipaddress import IPv4Network, IPv6Network
 from typing import Literal, NamedTuple
 
+from kcore.ip import IPRange
 from kingress.routing.messages import NO_ORIGIN, Filter, Malformed, Origin, Request, host_of
 from kingress.routing.patterns import Matcher, Pattern
 
 Address = tuple[str, int]
-Networks = Sequence[IPv4Network | IPv6Network]
+Networks = Sequence[IPRange]
 Condition = Callable[[Request], bool]
 PathKind = Literal['exact', 'prefix', 'start', 'pattern']
 """A prefix consists of whole segments; a start may end inside one."""

@@ -11,7 +11,6 @@ import os
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing, suppress
 from functools import partial
-from ipaddress import IPv4Network
 from typing import TYPE_CHECKING
 
 import structlog
@@ -27,6 +26,7 @@ from kcore.contracts import catchup
 from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
 from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.env import Env
+from kcore.ip import ip_range
 from kcore.meta.gvk import PODS
 from kcore.process import Ready, Run
 from kcore.tasks import BadSetting, first, start, start_detached, start_essential, start_restarting, stop
@@ -133,7 +133,7 @@ def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPoo
         return None
     private = None
     if pool.private is not None:
-        private = Private(config.name, lambda: pool.node, pool.private, IPv4Network(config.service_cidr))
+        private = Private(config.name, lambda: pool.node, pool.private, ip_range(config.service_cidr))
     return PodNetworks(env, short_hash(min(client.config.servers)), userns.in_use(), private)
 
 
@@ -191,7 +191,7 @@ class Agent:
             emit('Warning', reason, text)
 
         self._warn = warn
-        self._pool = pool = AddressPool(IPv4Network(config.cluster_cidr) if config.pod_network == 'private' else None)
+        self._pool = pool = AddressPool(ip_range(config.cluster_cidr) if config.pod_network == 'private' else None)
         networks = _pod_networks(config, env, client, pool)
         platform = platform or _this_machine(config, env, networks)
         self._drivers, self._images = drivers, images = platform.drivers, platform.images

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable
-from ipaddress import IPv4Network
 from pathlib import Path
 from typing import NoReturn
 
@@ -13,9 +12,9 @@ from prometheus_client import CollectorRegistry
 
 from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
-from kcore.config import split_address
 from kcore.contracts.clusterdns import DOMAIN, NAMESPACE, PORT, SERVICE
 from kcore.env.net import connected
+from kcore.ip import ip_range, split_address
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of
 from kcore.tasks import first
@@ -69,7 +68,7 @@ class NameService:
             slices=lambda key: slices.store.by_index(SERVICE_INDEX, key),
             slices_at=lambda ip: slices.store.by_index(NAMED_INDEX, ip),
             namespace=lambda name: namespaces.store.get(name) is not None,
-            ranges=tuple(map(IPv4Network, ranges)),
+            ranges=tuple(map(ip_range, ranges)),
         )
         self._listen = split_address(config.dns_listen or '')
         address = config.cluster_dns or self._listen[0]

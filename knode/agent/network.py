@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 from functools import partial
-from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, NoReturn
 from urllib.parse import urlsplit
 
@@ -16,13 +15,13 @@ from prometheus_client import CollectorRegistry
 from kclient.api import Client
 from kclient.events import EventRecorder
 from kclient.informer import Informer, strip_managed_fields
-from kcore.config import split_address
 from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
 from kcore.contracts.clusterset import CARRIER_ANNOTATION
 from kcore.contracts.private import Published, api_address
 from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
+from kcore.ip import IPV4, join_address, split_address
 from kcore.meta.gvk import ENDPOINTSLICES, NETWORKPOLICIES, NODES
 from kcore.meta.objects import labels_of
 from kcore.tasks import start_detached, start_restarting, stop
@@ -64,7 +63,7 @@ DRAIN_S = 60.0
 def _faces_other_machines(config: NodeConfig) -> bool:
     host, port = split_address(config.listen)
     try:
-        address = IPv4Address(host)
+        address = IPV4.address(host)
     except ValueError:
         return False
     return bool(port and config.tls_cert) and not (address.is_loopback or address.is_unspecified)
@@ -146,7 +145,9 @@ class ServiceNetwork:
         self._sources = [services, self._slices]
         self._serving: asyncio.Task[None] | None = None
         self._reserved = reserved_addresses(config, client.config.servers)
-        keeper.annotations[RESERVED_ANNOTATION] = ','.join(f'{ip}:{port}' for ip, port in sorted(self._reserved))
+        keeper.annotations[RESERVED_ANNOTATION] = ','.join(
+            join_address(ip, port) for ip, port in sorted(self._reserved)
+        )
         keeper.annotations[ADDRESS_ANNOTATION] = config.dns_listen
         keeper.annotations[LOWEST_PORT_ANNOTATION] = str(lowest_port(keeper.address) or '') or None
         if config.dns_listen:
@@ -227,13 +228,13 @@ class ServiceNetwork:
         if not address:
             return '', ''
         if self._pool.private:  # every pod has a network with a route to it
-            return address, f'{address}:{PORT}'
+            return address, join_address(address, PORT)
         try:
             may_listen((address, PORT))
         except OSError as e:
-            log.warning('pods ask the name servers of the machine', err=f'{address}:{PORT}: {reason(e)}')
+            log.warning('pods ask the name servers of the machine', err=f'{join_address(address, PORT)}: {reason(e)}')
             return '', self._config.dns_listen or ''
-        return address, f'{address}:{PORT}'
+        return address, join_address(address, PORT)
 
     def _facts(self) -> Facts:
         zone = labels_of(self._keeper.known_node() or {}).get(ZONE_LABEL, '')

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 from collections.abc import Iterable
 
+from kcore.ip import IPV4, IPRange, covers, ip_address
 from knode.node.errors import NoAddress
 
 
@@ -15,12 +15,12 @@ class AddressPool:
     Each pod keeps its address until it is released, and reuse is as late as possible.
     """
 
-    def __init__(self, private: ipaddress.IPv4Network | None = None) -> None:
+    def __init__(self, private: IPRange | None = None) -> None:
         """private: the range of all pods, if the node has a network of its own."""
         self.private = private
         self.node = ''
         """The address of the node's own network: the first of its podCIDR, if that lies in `private`."""
-        self._network: ipaddress.IPv4Network | None = None
+        self._network: IPRange | None = None
         self._by_uid: dict[str, str] = {}
         self._taken: set[str] = set()
         self._reserved: dict[str, str] = {}
@@ -51,11 +51,11 @@ class AddressPool:
 
     def set_cidr(self, cidr: str) -> None:
         """Set the podCIDR. Addresses that are already assigned stay. Raises ValueError."""
-        network = ipaddress.IPv4Network(cidr)
+        network = IPV4.range(cidr)
         if network != self._network:
             self._network = network
             self._next = 0
-            self.node = str(network[1]) if self.private and network.subnet_of(self.private) else ''
+            self.node = str(network[1]) if self.private and covers(self.private, network) else ''
             self._changed.set()
             self._changed = asyncio.Event()
 
@@ -94,11 +94,11 @@ class AddressPool:
         count = self._network.num_addresses - 3
         recorded = self._reserved.pop(uid, '')
         others = set(self._reserved.values())
-        if recorded and recorded not in self._taken and 0 <= int(ipaddress.ip_address(recorded)) - first < count:
+        if recorded and recorded not in self._taken and 0 <= int(ip_address(recorded)) - first < count:
             self.adopt(uid, recorded)
             return recorded
         for offset in self._search(count):
-            address = str(ipaddress.IPv4Address(first + offset))
+            address = str(IPV4.address(first + offset))
             if address not in self._taken and address not in others:
                 self._next = (offset + 1) % count
                 self.adopt(uid, address)

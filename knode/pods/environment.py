@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
 
+from kcore.ip import join_address
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from knode.node.errors import ContainerConfigError
@@ -245,7 +246,7 @@ def service_variables(services: Iterable[Obj], namespace: str, *, links: bool) -
         )
         for i, p in enumerate(ports):
             protocol = p.get('protocol') or 'TCP'
-            url = f'{protocol.lower()}://{ip}:{p["port"]}'
+            url = f'{protocol.lower()}://{join_address(ip, p["port"])}'
             if i == 0:
                 yield f'{prefix}_PORT', url
             link = f'{prefix}_PORT_{p["port"]}_{protocol}'

@@ -17,8 +17,8 @@ from typing import Any, NoReturn, cast
 import structlog
 
 from kcore.backoff import Backoff
-from kcore.config import is_loopback, split_address
 from kcore.env import Env
+from kcore.ip import is_loopback, join_address, split_address
 from kcore.network.tls import BadCertificate, ClientTls, trouble
 from kcore.tasks import set_within
 from kstore.client.link import ClientLink
@@ -97,7 +97,7 @@ class Connector:
         """The certificate or the foreign cluster behind the last failure to connect, if any."""
 
     def unreachable(self) -> Unreachable:
-        names = ', '.join(f'{host}:{port}' for host, port in self.endpoints)
+        names = ', '.join(join_address(host, port) for host, port in self.endpoints)
         why = f': {self._problem}' if self._problem else ''
         return Unreachable(f'no member of the store answers at {names}{why}')
 
@@ -127,7 +127,7 @@ class Connector:
                 link = await self._dial(target)
                 self._hint = await self._leader_elsewhere(link)
             except (OSError, TimeoutError, StoreError, BadCertificate) as e:
-                log.debug('endpoint unreachable', endpoint=f'{target[0]}:{target[1]}', err=str(e))
+                log.debug('endpoint unreachable', endpoint=join_address(*target), err=str(e))
                 self._problem = str(e) if isinstance(e, _Foreign) else trouble(e) or trouble(e.__cause__)
                 self._avoided = target  # its peers may still take it for the leader
                 if link is not None:
@@ -161,7 +161,7 @@ class Connector:
             try:
                 hello = await link.ready
                 if self._cluster and hello.cluster != cluster_id(self._cluster):
-                    raise _Foreign(f'{target[0]}:{target[1]} does not belong to the cluster {self._cluster}')
+                    raise _Foreign(f'{join_address(*target)} does not belong to the cluster {self._cluster}')
             except BaseException:
                 link.close()
                 raise
@@ -245,7 +245,7 @@ class Connector:
             except TimeoutError:
                 break
             except (OSError, StoreError, BadCertificate) as e:
-                log.debug('endpoint unreachable', endpoint=f'{other[0]}:{other[1]}', err=str(e))
+                log.debug('endpoint unreachable', endpoint=join_address(*other), err=str(e))
             else:
                 address = status['members'].get(status['leader'])
                 found = split_address(address) if address else None

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from kcore.config import split_address
 from kcore.env import Env
+from kcore.ip import split_address
 from kstore.member.member import Member
 
 if TYPE_CHECKING:

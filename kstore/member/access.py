@@ -18,8 +18,8 @@ from typing import Any
 
 import structlog
 
-from kcore.config import split_address
 from kcore.env import Env
+from kcore.ip import split_address
 from kcore.network.tls import BadCertificate, ClientTls
 from kcore.tasks import start_detached
 from kstore.command import STAMPED, Caller, stamp

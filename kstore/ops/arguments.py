@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import math
 
-from kcore.config import split_address
+from kcore.ip import split_address
 
 
 def whole(text: str) -> int:

@@ -17,6 +17,7 @@ from pydantic import ValidationError
 from kcore import gitignore
 from kcore.config import explain
 from kcore.env import Env
+from kcore.ip import join_address
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.datadir import IDENTITY
@@ -41,10 +42,10 @@ async def each(args: argparse.Namespace) -> tuple[list[dict[str, Any]], int]:
     for host, port in args.endpoints:
         try:
             async with StoreClient([(host, port)], Env.real(), tls=args.tls, deadline_s=args.timeout) as one:
-                found.append({'endpoint': f'{host}:{port}', **await one.status()})
+                found.append({'endpoint': join_address(host, port), **await one.status()})
         except StoreError as e:
             code = 1
-            where = f'{host}:{port}'
+            where = join_address(host, port)
             print(f'kstore: {e}' if where in str(e) else f'kstore: {where}: {e}', file=sys.stderr)
     return found, code
 
@@ -98,7 +99,7 @@ async def defrag(client: StoreClient, args: argparse.Namespace, out: Output) -> 
     for host, port in args.endpoints:
         async with _one(args, host, port) as one:
             before, after = await one.defragment()
-        rows.append((f'{host}:{port}', before, after))
+        rows.append((join_address(host, port), before, after))
     out.rows(('endpoint', 'before_bytes', 'after_bytes'), rows)
     return 0
 
@@ -110,7 +111,7 @@ async def content_hash(client: StoreClient, args: argparse.Namespace, out: Outpu
     for host, port in args.endpoints:
         async with _one(args, host, port) as one:
             await one.revision()  # it has caught up with us
-            rows.append((f'{host}:{port}', revision, f'{(await one.content_hash(revision))[1]:08x}'))
+            rows.append((join_address(host, port), revision, f'{(await one.content_hash(revision))[1]:08x}'))
     out.rows(('endpoint', 'revision', 'hash'), rows)
     return int(len({row[2] for row in rows}) > 1)
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import ipaddress
 import ssl
 from collections.abc import Iterable
 from datetime import timedelta
 from pathlib import Path
 
-from kcore.config import split_address
 from kcore.env import Env
+from kcore.ip import ip_address, split_address
 from kcore.network.tls import ClientTls, Identity
 from kstore.server import PROTOCOLS
 from kstore.standalone.flags import EtcdFlags
@@ -57,7 +56,7 @@ def _self_signed(directory: Path, urls: Iterable[str], env: Env) -> tuple[Path, 
 
     def alternative_name(host: str) -> x509.GeneralName:
         try:
-            return x509.IPAddress(ipaddress.ip_address(host))
+            return x509.IPAddress(ip_address(host))
         except ValueError:
             return x509.DNSName(host)
 

@@ -11,7 +11,8 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import AfterValidator, BeforeValidator, Field, field_validator, model_validator
 from pydantic_settings import PydanticBaseSettingsSource, SettingsConfigDict
 
-from kcore.config import Config, split_address
+from kcore.config import Config
+from kcore.ip import split_address
 from kcore.meta.times import duration_ns
 from kstore.config import StoreConfig
 from kstore.urls import address_of, check_url, is_secure

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from kcore.config import split_address
 from kcore.env import Disk, Env
+from kcore.ip import split_address
 from kcore.network.tls import ClientTls
 from kcore.statefile import Damaged, read_state, write_state
 from kstore.client import StoreClient

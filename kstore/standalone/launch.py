@@ -14,9 +14,10 @@ import structlog
 from pydantic import ValidationError
 
 from kcore import gitignore, process
-from kcore.config import explain, split_address
+from kcore.config import explain
 from kcore.env import Env
 from kcore.etcd import VERSION
+from kcore.ip import split_address
 from kcore.network.tls import ClientTls
 from kcore.tasks import BadSetting, start
 from kstore import __version__, datadir, server

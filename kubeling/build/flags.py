@@ -5,7 +5,6 @@ Source: Docker's manual of `docker buildx build`; buildx's commands/build.go and
 
 from __future__ import annotations
 
-import ipaddress
 import os
 import re
 from collections.abc import Sequence
@@ -13,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kcore.env import Env
+from kcore.ip import ip_address
 from knode.images.reference import DOCKER_HUB, parse
 from knode.images.registry import manifests
 from knode.node.errors import ImageError
@@ -174,6 +174,6 @@ def _host(text: str) -> tuple[str, str]:
     if not re.fullmatch(r'[^\s#]+', name):
         raise mistake
     try:
-        return name, str(ipaddress.ip_address(address.strip('[]')))
+        return name, str(ip_address(address.strip('[]')))
     except ValueError:
         raise mistake from None

@@ -11,8 +11,8 @@ import tarfile
 from dataclasses import dataclass, field
 
 from kapi.storage.cache import Cache
-from kcore.config import split_address
 from kcore.contracts.users import NODE_USER
+from kcore.ip import split_address
 from kcore.meta.objects import Obj, key_of, status_of, uid_of
 from knode.agent import simulated_machine
 from knode.agent.main import Agent

@@ -24,6 +24,7 @@ from kcore.contracts.simulation import USER as SIMULATOR
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env, RealClock
 from kcore.env.net import BACKLOG
+from kcore.ip import join_address
 from knode.agent import simulated_machine
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
@@ -135,7 +136,7 @@ class Site:
         unused = self.folder / 'kubeconfig'
         found: dict[str, dict[str, Any]] = {
             'api-1': {
-                'listen': f'{API[0]}:{API[1]}',
+                'listen': join_address(*API),
                 'tls_cert': pki / 'api-1.crt',
                 'tls_key': pki / 'api-1.key',
                 'client_ca': pki / 'ca.crt',

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import ipaddress
 import random
 import ssl
 import uuid
@@ -21,6 +20,7 @@ from kclient.kubeconfig import ClientConfig
 from kcore.env import Env, RealDisk, RealProcesses
 from kcore.env.net import ProtocolFactory, RealNetwork
 from kcore.features.gates import DEFAULT, Gates
+from kcore.ip import ip_address, ip_range, join_address
 from kcore.meta.gvk import Resource
 from kcore.network import http
 from kcore.sim.net import SimNetwork, Switch, pool_options
@@ -32,8 +32,8 @@ from kubeling.testing.site import API, Site
 
 T = TypeVar('T')
 WATCH_S = 400 * 86_400.0
-_CONTROL_PLANE = ipaddress.ip_network('127.255.0.0/24')
-_THIS_MACHINE = ipaddress.ip_network('127.0.0.0/10')
+_CONTROL_PLANE = ip_range('127.255.0.0/24')
+_THIS_MACHINE = ip_range('127.0.0.0/10')
 
 
 @dataclass(slots=True)
@@ -65,7 +65,7 @@ class World:
 
     def client(self, env: Env, token: str, user_agent: str, ledger: Ledger | None = None) -> Client:
         """A client of the cluster's API. `ledger` is given for the clients of the test itself."""
-        config = ClientConfig((f'http://{API[0]}:{API[1]}',), ca_data=self.site.authority, token=token)
+        config = ClientConfig((f'http://{join_address(*API)}',), ca_data=self.site.authority, token=token)
         if ledger is None:
             own = _Client(config, env, user_agent=user_agent)
             own.release.set(self.gates)
@@ -76,7 +76,7 @@ class World:
 
     def is_simulated(self, host: str) -> bool:
         try:
-            address = ipaddress.ip_address(host)
+            address = ip_address(host)
         except ValueError:
             return False
         if self.shape.pods == 'process':

@@ -6,10 +6,11 @@ sides' requests contain is compared too. `null` in an object is read as absent.
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Any
+
+from kcore.ip import ip_address, ip_range
 
 _UID = re.compile(r'[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}')
 _TIME = re.compile(r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z')
@@ -33,7 +34,7 @@ class Mask:
 
     def __init__(self, sent: str = '', service_cidr: str = '127.96.0.0/16') -> None:
         self._sent = sent
-        self._services = ipaddress.ip_network(service_cidr)
+        self._services = ip_range(service_cidr)
         prefixes = ['kube-api-access-', *(name[:58] for name in _GENERATE_NAME.findall(sent))]
         self._generated = re.compile(f'({"|".join(map(re.escape, prefixes))}){_SUFFIX}')
 
@@ -70,7 +71,7 @@ class Mask:
 
     def _service_address(self, text: str) -> bool:
         try:
-            return ipaddress.ip_address(text) in self._services and self._allocated(text)
+            return ip_address(text) in self._services and self._allocated(text)
         except ValueError:
             return False
 

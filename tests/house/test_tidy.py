@@ -70,6 +70,9 @@ PURE = (
     'kubeling.cluster.machines.decision',
 )  # fmt: skip
 IO_MODULES = {'asyncio', 'socket', 'subprocess', 'threading', 'aiohttp', 'selectors', 'ssl'}
+RAW_ADDRESSES = {'AF_INET', 'AF_INET6', 'inet_aton', 'inet_ntoa', 'inet_pton', 'inet_ntop'}
+MAY_USE_RAW_ADDRESSES = ('kcore.ip.', 'knode.standins.', 'kubeling.cluster.', 'kctl.')
+"""A stand-in is a program inside a container, and imports no part of the cluster."""
 LOG_METHODS = {'debug', 'info', 'warning', 'error', 'exception'}
 FUNCTION_LINES_MAX = 70
 CLASS_LINES_MAX = 300
@@ -186,6 +189,19 @@ def formatted_events(m: Module) -> Iterator[str]:
             yield f'{m.name}:{node.lineno} logs an event that is not a constant'
 
 
+def raw_addresses(m: Module) -> Iterator[str]:
+    """Find code that handles IP addresses without `kcore.ip`."""
+    if f'{m.name}.'.startswith(MAY_USE_RAW_ADDRESSES):
+        return
+    if 'ipaddress' in imports(m):
+        yield f'{m.name} imports ipaddress instead of kcore.ip'
+    for node in m.nodes:
+        if isinstance(node, ast.Attribute | ast.alias):
+            name = node.attr if isinstance(node, ast.Attribute) else node.name
+            if name in RAW_ADDRESSES:
+                yield f'{m.name}:{node.lineno} uses {name} instead of kcore.ip'
+
+
 def long_functions(m: Module) -> Iterator[tuple[str, int]]:
     for node in m.nodes:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
@@ -209,7 +225,18 @@ def undescribed(m: Module) -> Iterator[str]:
 
 
 @pytest.mark.parametrize(
-    'rule', [layer_breaks, stratum_breaks, old_paths, ambient_calls, impure, loose_tasks, formatted_events, undescribed]
+    'rule',
+    [
+        layer_breaks,
+        stratum_breaks,
+        old_paths,
+        ambient_calls,
+        impure,
+        loose_tasks,
+        formatted_events,
+        raw_addresses,
+        undescribed,
+    ],
 )
 def test_every_module_keeps_a_house_rule(rule: Callable[[Module], Iterator[str]]) -> None:
     assert [broken for name in ALL for broken in rule(module(name))] == []
@@ -279,6 +306,8 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
     ('knode.runtime.x', 'def f():\n    import knode.pods.worker', stratum_breaks),
     ('kapi.storage.x', 'from kapi import server', stratum_breaks),
     ('kapi.x', 'from kcore.meta import users', old_paths),
+    ('kapi.x', 'from ipaddress import IPv4Address', raw_addresses),
+    ('kapi.x', 'socket.socket(socket.AF_INET)', raw_addresses),
     ('kapi.unplaced', '', stratum_breaks),
     ('kapi.x', '', undescribed),
     ('kapi.x', 'class C:\n' + '    x = 1\n' * CLASS_LINES_MAX, long_classes),

@@ -10,6 +10,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE
 from kapi.kinds.rules import check_ip, check_named_ports, warn_ip
 from kapi.registry.kind import Col, Kind
+from kcore.ip import join_address
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj
 
@@ -52,14 +53,10 @@ def _endpoints(obj: Obj, _now: datetime) -> str:
             found += [str(a.get('ip')) for a in addresses]
             total += len(addresses)
         for port in ports:
-            found += [_join(str(a.get('ip')), port.get('port')) for a in addresses]
+            found += [join_address(str(a.get('ip')), port.get('port')) for a in addresses]
             total += len(addresses)
     more = f' + {total - SHOWN_MAX} more...' if total > SHOWN_MAX else ''
     return ','.join(found[:SHOWN_MAX]) + more if obj.get('subsets') else NONE
-
-
-def _join(ip: str, port: object) -> str:
-    return f'[{ip}]:{port}' if ':' in ip else f'{ip}:{port}'
 
 
 KIND = Kind(

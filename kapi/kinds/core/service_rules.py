@@ -16,6 +16,7 @@ from kapi.kinds.rules import (
     warn_cidr,
     warn_ip,
 )
+from kcore.ip import family_of
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -101,7 +102,7 @@ def check_cluster_ips(obj: Field) -> None:
         return
     check_one_per_family(addresses, addresses.value)
     for address, family in zip(addresses, families, strict=False):
-        if family.value in {'IPv4', 'IPv6'} and formats.family(address.text) != family.value:
+        if family.value in {'IPv4', 'IPv6'} and family_of(address.text).name != family.value:
             address.invalid(f'expected an {family.value} value as indicated by `ipFamilies[{family.key}]`')
 
 

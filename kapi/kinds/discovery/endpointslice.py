@@ -10,6 +10,7 @@ from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.rules import PROTOCOLS, check_ip, check_tagged_immutable, warn_ip
 from kapi.registry.kind import Col, Kind
+from kcore.ip import family_of, parse_ip
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -86,10 +87,10 @@ def _ip(address: Field, family: str) -> None:
         check_ip(address)
     elif family == 'IPv6' and formats.ambiguous_ip(address.text):
         address.matches(formats.ambiguous_ip)
-    elif family == 'IPv6' and (canonical := str(formats.parse_ip(address.text))) != address.text:
+    elif family == 'IPv6' and (canonical := str(parse_ip(address.text))) != address.text:
         address.invalid(f'must be in canonical form ("{canonical}")')
     else:
-        if formats.family(address.text) != family:
+        if family_of(address.text).name != family:
             address.parent.holding(address.value).invalid(f'must be an {family} address')
         address.matches(formats.endpoint_ip)
 

@@ -12,13 +12,14 @@ from kapi.kinds.printing import AGE
 from kapi.kinds.rules import check_tagged_immutable
 from kapi.registry.addresses import IP_ADDRESSES
 from kapi.registry.kind import Col, Kind
+from kcore.ip import parse_ip
 from kcore.meta import names
 from kcore.meta.names import Complaints
 from kcore.meta.objects import Obj, spec_of
 
 
 def _canonical(text: str) -> Complaints:
-    address = formats.parse_ip(text)
+    address = parse_ip(text)
     if address is None:
         return formats.ip(text)
     return () if str(address) == text else (f'must be in canonical form ("{address}")',)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at
 from kapi.kinds.rules import DECLARATIVE, check_cidr, check_selector, warn_cidr
 from kapi.registry.kind import Col, Kind
 from kcore.contracts.peers import NAMED_PAIRS_MAX, named_pairs
+from kcore.ip import parse_cidr
 from kcore.meta.gvk import NETWORKPOLICIES
 from kcore.meta.objects import Obj
 
@@ -90,10 +90,10 @@ def _peer(peer: Field, stored: set[str]) -> None:
             peer.forbidden('may not specify both ipBlock and another peer')
         if block['cidr'].require():
             check_cidr(block['cidr'], stored)
-        whole = formats.parse_cidr(block['cidr'].text)
+        whole = parse_cidr(block['cidr'].text)
         for excepted in block['except'] if whole else ():
             check_cidr(excepted, stored)
-            part = formats.parse_cidr(excepted.text)
+            part = parse_cidr(excepted.text)
             if whole and part and (part.network_address not in whole or part.prefixlen <= whole.prefixlen):
                 excepted.invalid('must be a strict subset of `cidr`')
 

@@ -11,16 +11,17 @@ from kapi.kinds.printing import AGE
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS
 from kcore.features.gates import Gates
+from kcore.ip import family_of, parse_cidr, parse_ip
 from kcore.meta.gvk import SERVICECIDRS
 from kcore.meta.names import Complaints
 from kcore.meta.objects import spec_of
 
 
 def _canonical(text: str) -> Complaints:
-    network = formats.parse_cidr(text)
+    network = parse_cidr(text)
     if network is None:
         return formats.cidr(text)
-    if formats.parse_ip(text.partition('/')[0]) != network.network_address:
+    if parse_ip(text.partition('/')[0]) != network.network_address:
         return ('must not have bits set beyond the prefix length',)
     return () if str(network) == text else (f'must be in canonical form ("{network}")',)
 
@@ -45,7 +46,7 @@ class ServiceCidrStrategy(PlainStrategy):
         for cidr in cidrs:
             cidr.matches(_canonical)
         valid = [cidr.text for cidr in cidrs if not _canonical(cidr.text)]
-        if len(valid) > len(set(map(formats.family, valid))):
+        if len(valid) > len(set(map(family_of, valid))):
             cidrs.invalid('may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64')
 
     def check_update(self, obj: Field) -> None:

@@ -26,6 +26,7 @@ from kapi.kinds.resource.rules import (
 from kapi.kinds.rules import MORE_DECLARATIVE, check_conditions, check_tagged_immutable
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
+from kcore.ip import is_mapped, parse_cidr, parse_ip
 from kcore.meta import names
 from kcore.meta.devices import RESOURCECLAIMS, RESULTS_MAX, results_of, share_of
 from kcore.meta.objects import Obj, deleting, status_of
@@ -139,11 +140,11 @@ def _report(report: Field, allocated: Collection[tuple[str, ...]]) -> None:
 
 def _interface_address(text: str) -> names.Complaints:
     plain = formats.without_leading_zeros(text)
-    network = formats.parse_cidr(plain)
-    address = formats.parse_ip(plain.partition('/')[0])
+    network = parse_cidr(plain)
+    address = parse_ip(plain.partition('/')[0])
     if network is None or address is None:
         return ('must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)',)
-    mapped = getattr(address, 'ipv4_mapped', None)
+    mapped = is_mapped(address)
     length = network.prefixlen - 96 if mapped and network.prefixlen > 32 else network.prefixlen
     canonical = f'{mapped or address}/{length}'
     return () if text == canonical else (f'must be in canonical form ("{canonical}")',)

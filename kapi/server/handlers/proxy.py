@@ -35,6 +35,7 @@ from kapi.server.relay import end_to_end, pass_back
 from kapi.server.websockets import offered
 from kcore.contracts.programs import enforced_level
 from kcore.contracts.simulation import is_simulated_address
+from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network.http import VERBATIM, failure_text, session
 from kcore.network.trust import foreign_client
@@ -69,10 +70,10 @@ def split(text: str) -> Named:
     raise BadRequest(f'invalid proxy target "{text}": want [scheme:]name[:port]')
 
 
-def _host(address: str) -> str:
+def _reachable(address: str) -> str:
     if is_simulated_address(address):
         raise BadRequest(f'{address} belongs to a pod on a simulated node, which accepts no connections')
-    return f'[{address}]' if ':' in address else address
+    return address
 
 
 async def _get(ctx: Context, plural: str, namespace: str, name: str) -> Obj:
@@ -96,7 +97,7 @@ async def _network_of(ctx: Context, pod: Obj, scheme: str) -> PodNetwork:
 
 def _at(ctx: Context, scheme: str, address: str, port: int | str) -> Target:
     """The target for an address that is not known to be a pod's. Raises BadRequest, Unavailable."""
-    url = f'{scheme}://{_host(address)}:{port}'
+    url = f'{scheme}://{join_address(_reachable(address), port)}'
     pods = ctx.server.pods
     try:
         return Target(url, pods.network_of(address, scheme) if address in pods.private else None)
@@ -120,7 +121,7 @@ async def _pod(ctx: Context, kind: Kind, named: Named) -> Target:
         port = next((str(p['containerPort']) for p in ports if p.get('name') == port), '')
         if not port:
             raise BadRequest(f'pod {named.name} has no port named "{named.port}"')
-    url = f'{named.scheme}://{_host(address)}:{port}'
+    url = f'{named.scheme}://{join_address(_reachable(address), port)}'
     if _is_direct(ctx, address, int(port)) and not await _is_confined(ctx):
         return Target(url)
     return Target(url, await _network_of(ctx, pod, named.scheme))
@@ -148,7 +149,7 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
     chosen, number = ctx.server.env.rng.choice(found)
     if not confined and (_is_direct(ctx, chosen['ip'], number) or not pod_name(chosen)):
         return _at(ctx, named.scheme, chosen['ip'], number)
-    url = f'{named.scheme}://{_host(chosen["ip"])}:{number}'
+    url = f'{named.scheme}://{join_address(_reachable(chosen["ip"]), number)}'
     pod = await _get(ctx, 'pods', ctx.info.namespace, pod_name(chosen))
     return Target(url, await _network_of(ctx, pod, named.scheme))
 

@@ -16,6 +16,7 @@ from kapi.storage.etcd.settings import Settings
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.etcd import messages as pb
+from kcore.ip import join_address
 from kcore.network.grpc.client import Channel, Metadata
 from kcore.network.grpc.status import Code, GrpcError
 from kcore.network.tls import Identity
@@ -200,7 +201,7 @@ class Client:
     async def _connect(self) -> Channel:
         self._turn = (self._turn + 1) % len(self._settings.endpoints)
         host, port = self._settings.endpoints[self._turn]
-        self._address = f'[{host}]:{port}' if ':' in host else f'{host}:{port}'
+        self._address = join_address(host, port)
         tls = self._identity.client() if self._identity else None
         if tls is not None:
             tls.set_alpn_protocols(['h2'])

@@ -12,6 +12,7 @@ from kapi.storage.etcd import messages
 from kapi.storage.etcd.client import ATTEMPT_S, Client, Denied
 from kapi.storage.etcd.settings import parse
 from kcore.env import Env
+from kcore.ip import join_address
 
 
 class EtcdMembers:
@@ -20,7 +21,7 @@ class EtcdMembers:
     def __init__(self, url: SplitResult, env: Env) -> None:
         settings = replace(parse(url), deadline_s=ATTEMPT_S)
         self._clients = {
-            f'{host}:{port}': Client(replace(settings, endpoints=((host, port),)), env)
+            join_address(host, port): Client(replace(settings, endpoints=((host, port),)), env)
             for host, port in settings.endpoints
         }
 

@@ -6,10 +6,10 @@ Source: pkg/controller/endpointslicemirroring/reconciler.go.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from ipaddress import ip_address
 
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME
 from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL, Plan, change_to
+from kcore.ip import ip_address
 from kcore.meta.gvk import ENDPOINTS
 from kcore.meta.objects import Obj, annotations_of, deleting, labels_of, name_of, namespace_of, owner_ref, spec_of
 

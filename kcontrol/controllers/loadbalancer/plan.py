@@ -16,6 +16,7 @@ from itertools import chain
 from kcontrol.controllers.loadbalancer import annotations as annotated
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import INGRESS_ANNOTATION, PORT_SHIFT, entries_of
+from kcore.ip import join_address
 from kcore.meta.objects import Obj, annotations_of, key_of
 
 Port = tuple[int, str]
@@ -147,11 +148,11 @@ class _Book:
             if not self._has(address):
                 return f'loadBalancerIP {address} is not in the pool ({self._settings.pool})'
             for port in chain(*self._ports(service)):
-                if f'{address}:{port[0]}' in self._settings.reserved:
-                    return f'a component of the cluster uses {address}:{port[0]}'
+                if join_address(address, port[0]) in self._settings.reserved:
+                    return f'a component of the cluster uses {join_address(address, port[0])}'
                 owner = self._owners.get(address, {}).get(port)
                 if owner and owner != key_of(service):
-                    return f'Service {owner} uses {address}:{port[0]}/{port[1]}'
+                    return f'Service {owner} uses {join_address(address, port[0])}/{port[1]}'
         return ''
 
     def _ports(self, service: Obj) -> Iterator[tuple[Port, Port]]:

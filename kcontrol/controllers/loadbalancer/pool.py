@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from ipaddress import IPv4Address, IPv4Network
 
-_LOWEST = IPv4Address('1.0.0.0')
-_HIGHEST = IPv4Address('223.255.255.255')
+from kcore.ip import IPV4
+
+_LOWEST = IPV4.address('1.0.0.0')
+_HIGHEST = IPV4.address('223.255.255.255')
 
 
 class Pool:
@@ -21,11 +22,11 @@ class Pool:
         return self._text
 
     def __iter__(self) -> Iterator[str]:
-        return (str(IPv4Address(n)) for numbers in self._ranges for n in numbers)
+        return (str(IPV4.address(n)) for numbers in self._ranges for n in numbers)
 
     def __contains__(self, address: str) -> bool:
         try:
-            number = int(IPv4Address(address))
+            number = int(IPV4.address(address))
         except ValueError:
             return False
         return any(number in numbers for numbers in self._ranges)
@@ -34,12 +35,12 @@ class Pool:
 def _range(text: str) -> range:
     try:
         if '-' in text:
-            first, last = map(IPv4Address, text.split('-'))
+            first, last = map(IPV4.address, text.split('-'))
         else:
-            network = IPv4Network(text)
+            network = IPV4.range(text)
             first, last = (network[1], network[-2]) if network.num_addresses > 2 else (network[0], network[-1])
     except ValueError:
         raise ValueError(f'"{text}" is not an IPv4 address, a range FIRST-LAST or a CIDR') from None
-    if not _LOWEST <= first <= last <= _HIGHEST:
+    if not int(_LOWEST) <= int(first) <= int(last) <= int(_HIGHEST):
         raise ValueError(f'"{text}" must be unicast addresses in ascending order')
     return range(int(first), int(last) + 1)

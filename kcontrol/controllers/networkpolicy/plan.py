@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from kcore.contracts.peers import LABEL, NAMESPACE, Group, named_ports
+from kcore.ip import IPV4, family_of
 from kcore.meta.objects import Obj, is_pod_finished, labels_of, spec_of, status_of
 
 MANAGED = {'endpointslice.kubernetes.io/managed-by': 'networkpolicy.kubeling.dev'}
@@ -16,7 +17,7 @@ PER_ENDPOINT = 100
 def address_of(pod: Obj) -> str:
     """The pod's IP address; empty unless it belongs to this pod alone."""
     address = str(status_of(pod).get('podIP') or '')
-    return '' if is_pod_finished(pod) or spec_of(pod).get('hostNetwork') or ':' in address else address
+    return '' if is_pod_finished(pod) or spec_of(pod).get('hostNetwork') or family_of(address) is not IPV4 else address
 
 
 def slices(group: Group, pods: Iterable[Obj]) -> list[Obj]:

@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from copy import deepcopy
-from ipaddress import ip_address
 
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcore.contracts.serviceranges import networks_of, why_unusable
+from kcore.ip import ip_address
 from kcore.meta.gvk import SERVICECIDRS, SERVICES
 from kcore.meta.objects import Obj, deleting, finalizers_of, key_of, set_condition, spec_of, status_of
 from kcore.meta.times import parse_time

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from urllib.parse import parse_qs, quote, unquote_to_bytes
 
 from kcore.cel.library.table import Table, succeeds
 from kcore.cel.values import EvalError
+from kcore.ip import IPAddress, ip_address, ip_range, is_mapped
 
 _URL = re.compile(
     r'(?:(?P<scheme>[A-Za-z][A-Za-z0-9+.-]*):)?(?://(?:[^/?#]*@)?(?P<host>[^/?#]*))?(?P<path>[^?#]*)(?:\?(?P<query>[^#]*))?'
@@ -20,7 +20,7 @@ _ESCAPED_PATH = re.compile(r"[\w\-.~!$&'()*+,;=:@/%\[\]]*", re.ASCII)
 @dataclass(frozen=True, slots=True)
 class Ip:
     cel_type = 'net.IP'
-    address: IPv4Address | IPv6Address
+    address: IPAddress
 
     def is_link_local_multicast(self) -> bool:
         packed = self.address.packed
@@ -41,10 +41,10 @@ class Cidr:
         return f'{self.ip.address}/{self.bits}'
 
     def masked(self) -> Cidr:
-        return Cidr(Ip(ip_network(str(self), strict=False).network_address), self.bits)
+        return Cidr(Ip(ip_range(str(self), strict=False).network_address), self.bits)
 
     def contains_ip(self, other: Ip) -> bool:
-        return other.address in ip_network(str(self), strict=False)
+        return other.address in ip_range(str(self), strict=False)
 
     def contains(self, other: Cidr) -> bool:
         return self.bits <= other.bits and self.contains_ip(other.ip)
@@ -69,7 +69,7 @@ def _ip(text: str) -> Ip:
         raise EvalError(f'IP Address "{text}" parse error during conversion from string') from None
     if '%' in text:
         raise EvalError(f'IP address "{text}" with zone value is not allowed')
-    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
+    if is_mapped(address):
         raise EvalError(f'IPv4-mapped IPv6 address "{text}" is not allowed')
     return Ip(address)
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import ipaddress
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
@@ -19,6 +18,7 @@ import structlog
 from yarl import URL
 
 from kcore.env import Env
+from kcore.ip import ip_address, unmapped
 from kcore.network.http import TooLarge, read_all, read_prefix
 from knode.images.registry import certificates
 from knode.images.registry.hosts import Endpoint, Hosts, host_of, is_local
@@ -325,10 +325,10 @@ def _was_cut(error: BaseException | None) -> bool:
 def _is_inner(url: URL) -> bool:
     """Whether only this machine reaches what is at that address."""
     try:
-        address = ipaddress.ip_address(url.host or '')
+        address = ip_address(url.host or '')
     except ValueError:
         return is_local(url.host or '')
-    address = getattr(address, 'ipv4_mapped', None) or address
+    address = unmapped(address)
     return address.is_loopback or address.is_unspecified or address.is_link_local
 
 

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import socket
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 from yarl import URL
 
+from kcore.ip import IPRange, ip_address, ip_range
 from knode.images.reference import DOCKER_HUB
 
 HUB_ADDRESS = 'registry-1.docker.io'
 LOOKUP_S = 5.0
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +39,7 @@ class Hosts:
     mirrors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     insecure: frozenset[str] = frozenset()
     """Hosts (with their port, if any) whose certificate is not verified, and that may use plain HTTP."""
-    networks: tuple[Network, ...] = ()
+    networks: tuple[IPRange, ...] = ()
     """The networks in which every host is insecure."""
     is_in_networks: Mapping[str, bool] = field(default_factory=dict)
     """What `resolved` has found out about each name or address."""
@@ -70,7 +69,7 @@ class Hosts:
                 rows = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError):  # the request reports it, unless a proxy knows the name
             rows = []
-        addresses = [ipaddress.ip_address(row[4][0]) for row in rows]
+        addresses = [ip_address(str(row[4][0])) for row in rows]
         inside = [any(address in network for network in self.networks) for address in addresses]
         return replace(self, is_in_networks={**self.is_in_networks, name: bool(inside) and all(inside)})
 
@@ -91,10 +90,10 @@ class Hosts:
         return self.is_insecure(url) or is_local(url.host or '')
 
 
-def network_of(text: str) -> Network | None:
+def network_of(text: str) -> IPRange | None:
     """The network that an entry of `--insecure-registry` names in CIDR notation; None for any other entry."""
     try:
-        return ipaddress.ip_network(text, strict=False) if '/' in text else None
+        return ip_range(text, strict=False) if '/' in text else None
     except ValueError:
         return None
 
@@ -106,6 +105,6 @@ def host_of(url: URL) -> str:
 
 def is_local(host: str) -> bool:
     try:
-        return ipaddress.ip_address(host).is_loopback
+        return ip_address(host).is_loopback
     except ValueError:
         return host == 'localhost'

@@ -5,11 +5,11 @@ Source: golang.org/x/net/http/httpproxy.
 
 from __future__ import annotations
 
-import ipaddress
 import os
 
 from yarl import URL
 
+from kcore.ip import ip_address, ip_range
 from knode.images.registry.hosts import is_local
 
 SOCKS = frozenset(('socks5', 'socks5h'))
@@ -44,6 +44,6 @@ def _exempts(entry: str, url: URL) -> bool:
         return False
     host = url.raw_host or ''
     try:
-        return ipaddress.ip_address(host) in ipaddress.ip_network(name.strip('[]'), strict=False)
+        return ip_address(host) in ip_range(name.strip('[]'), strict=False)
     except ValueError:
         return name in {'*', host} or host.endswith('.' + name.removeprefix('*.').removeprefix('.'))

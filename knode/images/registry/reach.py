@@ -6,6 +6,7 @@ import asyncio
 import socket
 
 from kcore.env import Env
+from kcore.ip import join_address
 from kcore.tasks import start
 from knode.images.registry.hosts import Endpoint, Hosts
 from knode.images.registry.proxies import proxy_of
@@ -53,7 +54,7 @@ class Reach:
                 why = await self._race([str(row[4][0]) for row in found], url.port or 0)
         except OSError as e:
             why = str(e) or 'no answer'
-        through = f' through proxy {proxy.host}:{proxy.port}' if proxy else ''
+        through = f' through proxy {join_address(str(proxy.host), str(proxy.port))}' if proxy else ''
         return why and f'registry {endpoint.host} cannot be reached{through}: {why}'
 
     async def _race(self, addresses: list[str], port: int) -> str:

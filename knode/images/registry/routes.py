@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 from yarl import URL
 
+from kcore.ip import join_address
 from knode.images.registry.proxies import SOCKS, proxy_of
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ def add_routes(connector: aiohttp.BaseConnector, node: NodeNetwork | None) -> No
         except ssl.CertificateError as e:
             raise aiohttp.ClientConnectorCertificateError(req.connection_key, e) from e
         except OSError as e:
-            raise aiohttp.ClientConnectionError(f'dial tcp {host}:{port}: {str(e) or "no answer"}') from e
+            raise aiohttp.ClientConnectionError(f'dial tcp {join_address(host, port)}: {str(e) or "no answer"}') from e
         return made[1]
 
     connector._create_connection = create  # type: ignore[method-assign]
@@ -54,4 +55,4 @@ async def _through(proxy: URL, host: str, port: int) -> socket:
     try:
         return await socks.connect(host, port)
     except ProxyError as e:
-        raise OSError(f'proxy {proxy.host}:{proxy.port}: {e}') from e
+        raise OSError(f'proxy {join_address(str(proxy.host), str(proxy.port))}: {e}') from e

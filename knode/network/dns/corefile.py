@@ -6,13 +6,13 @@ The syntax is the Corefile's. Keys that end in `.override` belong to the block o
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePath
 
 from kcore.contracts.clusterdns import DOMAIN, PORT
+from kcore.ip import IPAddress, ip_address
 
 COREFILE = 'Corefile'
 MACHINE = '/etc/resolv.conf'
@@ -128,9 +128,9 @@ def _name(line: Line, text: str) -> str:
     return name
 
 
-def _address(line: Line, text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+def _address(line: Line, text: str) -> IPAddress:
     try:
-        return ipaddress.ip_address(text.replace('%', '?'))  # a scope is no part of a record
+        return ip_address(text.replace('%', '?'))  # a scope is no part of a record
     except ValueError:
         raise line.error(f'{text[:80]!r} is no IP address') from None
 

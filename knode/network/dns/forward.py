@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from kcore.env.net import connected
+from kcore.ip import family_of
 from knode.network.dns.corefile import MACHINE
 
 PORT = 53
@@ -29,7 +30,7 @@ class Unanswered(Exception):
 
 async def dial(host: str, port: int, kind: socket.SocketKind) -> socket.socket:
     """A `Connect` in the machine's network."""
-    sock = socket.socket(socket.AF_INET6 if ':' in host else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    sock = socket.socket(family_of(host).domain, kind | socket.SOCK_NONBLOCK)
     return await connected(sock, host, port)
 
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from ipaddress import ip_address
 
+from kcore.ip import IPV4, IPV6, family_of, ip_address
 from knode.network.dns.corefile import Block, is_name, parse
-from knode.network.dns.zone import NO_DATA, Answer, Record, Zone, is_ipv4
+from knode.network.dns.zone import NO_DATA, Answer, Record, Zone
 
 MACHINE_NAMES = ('host.kubeling.internal', 'host.docker.internal')
 FAILED = Answer('SERVFAIL')
@@ -27,7 +27,7 @@ class Names:
 
     def set_nodes(self, addresses: Mapping[str, str]) -> None:
         """Serve the names of nodes. A name with dots is left out: a node could claim any domain with it."""
-        plain = {name: ip for name, ip in addresses.items() if '.' not in name and is_ipv4(ip)}
+        plain = {name: ip for name, ip in addresses.items() if '.' not in name and IPV4.is_address(ip)}
         hosts = plain | dict.fromkeys(MACHINE_NAMES if self._machine else (), self._machine)
         pointers = {ip_address(ip).reverse_pointer: {name: None} for name, ip in plain.items()}
         self._fixed = Block(hosts={name: {ip: None} for name, ip in hosts.items()}, pointers=pointers)
@@ -61,7 +61,7 @@ class Names:
         for table in (block, self._fixed):
             addresses = table.hosts.get(name)
             if addresses:
-                records = (Record(name, 'AAAA' if ':' in ip else 'A', ip) for ip in addresses)
+                records = (Record(name, 'AAAA' if family_of(ip) is IPV6 else 'A', ip) for ip in addresses)
                 return Answer(records=tuple(record for record in records if record.type == kind))
             hosts = table.pointers.get(name)
             if hosts:

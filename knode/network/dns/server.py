@@ -16,6 +16,7 @@ import structlog
 from prometheus_client import CollectorRegistry, Counter, Histogram
 
 from kcore.env import Env
+from kcore.ip import join_address
 from kcore.tasks import start
 from knode.network.dns.forward import FORWARDS_MAX, Forwarder, Unanswered
 from knode.network.dns.names import Names, renamed
@@ -92,7 +93,7 @@ class DnsServer:
         try:
             server = await loop.create_server(lambda: _Stream(self), sock=listeners.tcp((host, port)))
             try:
-                log.info('name server serves', address=f'{host}:{port}')
+                log.info('name server serves', address=join_address(host, port))
                 async with asyncio.TaskGroup() as group:
                     self._group = group
                     slicer = Slicer(self._env.clock)

@@ -6,11 +6,11 @@ kubernetes.go, reverse.go) with `pods insecure`. Names are compared without rega
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 
+from kcore.ip import IPV4, IPRange
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of
 
 VERSION = '1.1.0'
@@ -63,7 +63,7 @@ class Sources:
     slices_at: Callable[[str], Iterable[Obj]]
     """Finds EndpointSlices by the address of an endpoint with a hostname."""
     namespace: Callable[[str], bool]
-    ranges: tuple[ipaddress.IPv4Network, ...] = ()
+    ranges: tuple[IPRange, ...] = ()
     """The cluster's addresses besides loopback ones. Their reverse names are not forwarded."""
 
 
@@ -148,7 +148,7 @@ class Zone:
     def _pod(self, name: str, kind: str, pod: str, namespace: str) -> Answer:
         """Answer for `1-2-3-4.namespace.pod`. The address comes from the name, whether such a pod exists or not."""
         ip = pod.replace('-', '.')
-        if pod.count('-') != 3 or not is_ipv4(ip) or not self._of.namespace(namespace):
+        if pod.count('-') != 3 or not IPV4.is_address(ip) or not self._of.namespace(namespace):
             return UNKNOWN
         return self._addresses(name, kind, [ip])
 
@@ -183,7 +183,7 @@ class Zone:
         """Follow ExternalNames while they point into the cluster, up to a loop or ALIASES_MAX."""
         aliases: dict[str, Record] = {}
         while name not in aliases and len(aliases) < ALIASES_MAX:
-            if is_ipv4(target):
+            if IPV4.is_address(target):
                 found = self._addresses(name, kind, [target])
                 return Answer(records=(*aliases.values(), *found.records)) if aliases else found
             target = target.rstrip('.').lower()
@@ -257,7 +257,7 @@ class Zone:
     def _reverse(self, name: str, kind: str) -> Answer | None:
         parts = name.removesuffix(f'.{REVERSE}').split('.')
         ip = '.'.join(reversed(parts))
-        if len(parts) != 4 or not is_ipv4(ip):
+        if len(parts) != 4 or not IPV4.is_address(ip):
             return None
         targets = [self._name(s) for s in self._of.service_at(ip)]
         if not targets:
@@ -270,7 +270,7 @@ class Zone:
                 )
                 targets += [f'{e["hostname"]}.{base}' for e in named]
         if not targets:
-            address = ipaddress.IPv4Address(ip)
+            address = IPV4.address(ip)
             ours = (address.is_loopback and ip != '127.0.0.1') or any(address in one for one in self._of.ranges)
             return UNKNOWN if ours else None
         records = tuple(Record(name, 'PTR', f'{t}.') for t in dict.fromkeys(targets))
@@ -293,10 +293,3 @@ def _ready(piece: Obj) -> Iterator[Endpoint]:
         if _is_ready(endpoint):
             for ip in endpoint.get('addresses') or ():
                 yield Endpoint(ip, endpoint.get('hostname') or ip.replace('.', '-'))
-
-
-def is_ipv4(text: str) -> bool:
-    try:
-        return bool(ipaddress.IPv4Address(text))
-    except ValueError:
-        return False

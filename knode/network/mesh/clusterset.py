@@ -10,11 +10,11 @@ import ssl
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
-from ipaddress import IPv4Network
 
 from kclient.api import Client
 from kclient.informer import Informer
 from kcore.contracts.clusterset import ROSTER_ANNOTATION, Roster, moved
+from kcore.ip import ip_range
 from kcore.meta.objects import Obj, annotations_of, name_of, namespace_of
 from kcore.network.tls import Identity
 from knode.network.mesh.carrier import Carrier
@@ -114,7 +114,7 @@ class ClusterSet(Links):
     def _peers(self) -> Iterable[Peer]:
         for member, roster in self._exports.others.items():
             for agent in roster.agents:
-                pods = IPv4Network(moved(agent.pods, roster.mapped))
+                pods = ip_range(moved(agent.pods, roster.mapped))
                 yield Peer(f'{member}/{agent.node}', pods, agent.address, agent.port, authority=roster.authority)
 
     def _authorities(self) -> str:

@@ -6,11 +6,11 @@ that dialled opens streams. A receiver skips kinds that it does not know, so tha
 
 from __future__ import annotations
 
-import socket
 import struct
 from dataclasses import dataclass
 from enum import IntEnum
 
+from kcore.ip import IPV4
 from knode.network.proxy.model import Address
 
 HEAD = struct.Struct('>BII')
@@ -51,14 +51,14 @@ class Open:
     client: str
 
     def encode(self) -> bytes:
-        return _OPEN.pack(self.udp, socket.inet_aton(self.server[0]), self.server[1], socket.inet_aton(self.client))
+        return _OPEN.pack(self.udp, IPV4.pack(self.server[0]), self.server[1], IPV4.pack(self.client))
 
     @staticmethod
     def decode(payload: bytes) -> Open:
         if len(payload) < _OPEN.size:
             raise BadFrame(f'a request of {len(payload)} bytes is too short')
         udp, server, port, client = _OPEN.unpack_from(payload)
-        return Open(udp, (socket.inet_ntoa(server), port), socket.inet_ntoa(client))
+        return Open(udp, (IPV4.unpack(server), port), IPV4.unpack(client))
 
 
 class Reader:

@@ -8,15 +8,15 @@ In a private cluster the load balancer's loopback address takes the ClusterIP's 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Address
 
 import structlog
 
 from kclient.informer import Store
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_address
 from kcore.meta.objects import Obj
 from knode.network.netns.listening import has_listener
 from knode.network.proxy.ingress import addresses
-from knode.network.proxy.model import LOOPBACK, MACHINE, Address, Frontend, is_ipv4
+from knode.network.proxy.model import MACHINE, Address, Frontend
 from knode.network.proxy.ports import Ports
 
 log = structlog.get_logger('knode.mesh')
@@ -28,8 +28,8 @@ def proxy_addresses(service: Obj) -> Iterator[str]:
     """Index function of Services: the addresses at which the ingress proxy serves a Service."""
     for ip, _, served in addresses(service):
         cluster_ip = service['spec']['clusterIP']
-        of_cluster = ip.startswith(LOOPBACK) and is_ipv4(ip) and IPv4Address(ip) not in MACHINE
-        if ip == cluster_ip or (of_cluster and not cluster_ip.startswith(LOOPBACK)):
+        of_cluster = ip.startswith(IPV4_LOOPBACK_PREFIX) and IPV4.is_address(ip) and ip_address(ip) not in MACHINE
+        if ip == cluster_ip or (of_cluster and not cluster_ip.startswith(IPV4_LOOPBACK_PREFIX)):
             yield str(Frontend('TCP', ip, served))
 
 

@@ -7,13 +7,12 @@ import ssl
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
-from ipaddress import IPv4Address, IPv4Network
 
 from kclient.api import Client
 from kclient.informer import Informer
-from kcore.config import split_address
 from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
 from kcore.env import Env
+from kcore.ip import IPV4_LOOPBACK, covers, ip_address, ip_range, split_address
 from kcore.meta.objects import Obj, namespace_of, uid_of
 from kcore.network.tls import Identity
 from knode.network.mesh import ingress, offers
@@ -23,7 +22,7 @@ from knode.network.mesh.inbound import Listener
 from knode.network.mesh.links import Links
 from knode.network.mesh.offers import Offers
 from knode.network.mesh.outbound import Dialler
-from knode.network.mesh.peers import CARRIER_OFFSET, LOOPBACK, Peer, Table, cluster_mode, peer_of
+from knode.network.mesh.peers import CARRIER_OFFSET, Peer, Table, cluster_mode, peer_of
 from knode.network.mesh.routes import Routes, interfaces
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.model import Frontend
@@ -64,7 +63,7 @@ class Mesh(Links):
         self._identity = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,))
         self._address = keeper.address, split_address(config.listen)[1] + CARRIER_OFFSET
         networks.meshed = True
-        self._carried = networks.node.pods if networks.node else LOOPBACK
+        self._carried = networks.node.pods if networks.node else IPV4_LOOPBACK
         self._routes = Routes(keeper.address, networks, warn)
         self.offers = Offers()
         self.servers: tuple[str, ...] = ()
@@ -90,7 +89,7 @@ class Mesh(Links):
 
     async def run(self, ports: Ports, work: Work) -> None:
         """Serve until cancelled. Raises OSError when the carrier's port is taken."""
-        if not IPv4Network(await self._pool.assigned()).subnet_of(self._carried):  # the administrator routes others
+        if not covers(self._carried, ip_range(await self._pool.assigned())):  # the administrator routes others
             self.dialled.set()
             await asyncio.Event().wait()
         dialler = partial(Dialler, env=self._env, ports=ports, tls=self._client_tls, warn=self.warn)
@@ -127,7 +126,7 @@ class Mesh(Links):
         found = self._nodes.store.get(node)
         if found is None or (peer := peer_of(found, self._carried)) is None:
             return None
-        return request if IPv4Address(request.client) in peer.pods else replace(request, client=str(peer.pods[1]))
+        return request if ip_address(request.client) in peer.pods else replace(request, client=str(peer.pods[1]))
 
     async def _reroute(self) -> None:
         wanted = self._config.machine_network
@@ -138,7 +137,7 @@ class Mesh(Links):
         self._keeper.add_metadata({}, {NETWORK_ANNOTATION: mode})
 
     def _table(self) -> Table:
-        return Table(IPv4Network(self._pool.cidr), self._peers(), {self._address[0], *interfaces()})
+        return Table(ip_range(self._pool.cidr), self._peers(), {self._address[0], *interfaces()})
 
     def _peers(self) -> Iterable[Peer]:
         return filter(None, (peer_of(node, self._carried) for node in self._nodes.store.list()))

@@ -9,10 +9,10 @@ Services declare.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from ipaddress import IPv4Address, IPv4Network
 
 import orjson
 
+from kcore.ip import IPRange, ip_address
 from kcore.meta.objects import Obj, is_pod_finished, status_of
 from knode.network.mesh.frames import BadFrame
 from knode.network.proxy.model import Frontend
@@ -39,12 +39,12 @@ class Offers:
             self.on_change(offer)
 
 
-def decode(offer: bytes, pods: IPv4Network) -> tuple[str, list[Frontend]]:
+def decode(offer: bytes, pods: IPRange) -> tuple[str, list[Frontend]]:
     """Parse an offer into its source and ports, without addresses outside the sender's podCIDR. Raises BadFrame."""
     try:
         source, ports = orjson.loads(offer)
         frontends = [Frontend(str(protocol), str(ip), int(port)) for protocol, ip, port in ports[:PORTS_MAX]]
-        return str(source), [f for f in frontends if IPv4Address(f.ip) in pods and 0 < f.port < 65536]
+        return str(source), [f for f in frontends if ip_address(f.ip) in pods and 0 < f.port < 65536]
     except (ValueError, TypeError, KeyError) as e:
         raise BadFrame(f'an offer cannot be read: {e}') from e
 

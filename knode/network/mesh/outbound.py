@@ -11,6 +11,7 @@ import structlog
 
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.ip import join_address
 from kcore.network.tls import trouble
 from kcore.tasks import first
 from knode.network.mesh import offers
@@ -116,7 +117,10 @@ class Dialler:
     def _report(self, why: str) -> None:
         peer = self.peer
         log.warning('no link to another node', node=peer.name, err=why)
-        self._warn('NodeLinkDown', f'pods of node {peer.name} cannot be reached at {peer.address}:{peer.port}: {why}')
+        self._warn(
+            'NodeLinkDown',
+            f'pods of node {peer.name} cannot be reached at {join_address(peer.address, peer.port)}: {why}',
+        )
 
     def _listen(self, source: str, frontends: list[Frontend]) -> None:
         node = self.peer.name

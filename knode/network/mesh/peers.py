@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
-from ipaddress import IPv4Address, IPv4Network
 
-from kcore.config import split_address
 from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION, ROLE_LABEL
 from kcore.contracts.private import machine_address
+from kcore.ip import IPV4, IPV4_LOOPBACK, IPRange, covers, split_address
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
 
 CLUSTER_PREFIX = 16
@@ -17,13 +15,12 @@ CLUSTER_PREFIX = 16
 CARRIER_OFFSET = 1
 """The carrier's port is the kubelet's port plus this."""
 KERNEL_MODES = ('routes', 'vxlan')
-LOOPBACK = IPv4Network('127.0.0.0/8')
 
 
 @dataclass(frozen=True, slots=True)
 class Peer:
     name: str
-    pods: IPv4Network
+    pods: IPRange
     address: str
     port: int = 0
     """The port of the node's carrier; 0 if it has none."""
@@ -37,21 +34,21 @@ class Peer:
         return other is not None and replace(other, mode=self.mode, created=self.created, server=self.server) == self
 
 
-def peer_of(node: Obj, carried: IPv4Network = LOOPBACK) -> Peer | None:
+def peer_of(node: Obj, carried: IPRange = IPV4_LOOPBACK) -> Peer | None:
     """The `Peer` for a Node; None without a podCIDR in `carried`. The administrator routes other ranges."""
     notes = annotations_of(node)
     try:
-        pods = IPv4Network(spec_of(node).get('podCIDR') or '')
+        pods = IPV4.range(spec_of(node).get('podCIDR') or '')
         host, port = (
             split_address(notes[CARRIER_ANNOTATION]) if CARRIER_ANNOTATION in notes else (machine_address(node), 0)
         )
-        address = str(IPv4Address(host))
+        address = str(IPV4.address(host))
     except ValueError:
         return None
     mode = notes.get(NETWORK_ANNOTATION, '')
     created = node['metadata'].get('creationTimestamp', '')
     server = ROLE_LABEL in labels_of(node)
-    return Peer(name_of(node), pods, address, port, mode, created, server=server) if pods.subnet_of(carried) else None
+    return Peer(name_of(node), pods, address, port, mode, created, server=server) if covers(carried, pods) else None
 
 
 def cluster_mode(peers: Iterable[Peer]) -> str:
@@ -61,7 +58,7 @@ def cluster_mode(peers: Iterable[Peer]) -> str:
 
 
 class Owners:
-    def __init__(self, remote: dict[str, Peer], owners: dict[IPv4Network, str | None]) -> None:
+    def __init__(self, remote: dict[str, Peer], owners: dict[IPRange, str | None]) -> None:
         self.remote = remote
         """Nodes of other machines, by name."""
         self._owners = {(int(n.netmask), int(n.network_address)): name for n, name in owners.items()}
@@ -69,7 +66,7 @@ class Owners:
 
     def owner(self, address: str) -> str | None:
         """The remote node with this pod address; '' for a pod address of no known node; None for other addresses."""
-        number = int.from_bytes(socket.inet_aton(address))
+        number = int.from_bytes(IPV4.pack(address))
         for mask in self._masks:
             if (mask, number & mask) in self._owners:
                 return self._owners[mask, number & mask]
@@ -79,12 +76,12 @@ class Owners:
 class Table(Owners):
     """Where the pod addresses of the cluster are."""
 
-    def __init__(self, own: IPv4Network, peers: Iterable[Peer], here: Collection[str]) -> None:
+    def __init__(self, own: IPRange, peers: Iterable[Peer], here: Collection[str]) -> None:
         """here: the addresses of this machine."""
         self.own = own
         self.shares_machine = False
         remote: dict[str, Peer] = {}
-        owners: dict[IPv4Network, str | None] = {cluster_range(own): ''} if own.is_loopback else {}
+        owners: dict[IPRange, str | None] = {cluster_range(own): ''} if own.is_loopback else {}
         servers: set[str] = set()
         for peer in peers:
             if peer.server:
@@ -108,5 +105,5 @@ class MappedTable(Owners):
         super().__init__(remote, {peer.pods: name for name, peer in remote.items()})
 
 
-def cluster_range(own: IPv4Network) -> IPv4Network:
+def cluster_range(own: IPRange) -> IPRange:
     return own.supernet(new_prefix=min(CLUSTER_PREFIX, own.prefixlen))

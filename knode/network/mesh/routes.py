@@ -6,13 +6,12 @@ between machines of different subnets too.
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 import psutil
 import structlog
 
+from kcore.ip import IPV4, IPRange, ip_address, ip_range
 from knode.network.mesh.peers import Table
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.uplink import Uplink
@@ -21,13 +20,13 @@ from knode.node.errors import NetworkError
 log = structlog.get_logger('knode.mesh')
 
 
-def interfaces() -> dict[str, tuple[str, IPv4Network]]:
+def interfaces() -> dict[str, tuple[str, IPRange]]:
     """Address of this machine → name and network of its interface."""
     return {
-        each.address: (name.partition(':')[0], IPv4Interface(f'{each.address}/{each.netmask}').network)
+        each.address: (name.partition(':')[0], ip_range(f'{each.address}/{each.netmask}', strict=False))
         for name, addresses in psutil.net_if_addrs().items()
         for each in addresses
-        if each.family == socket.AF_INET
+        if each.family == IPV4.domain
     }
 
 
@@ -41,7 +40,7 @@ class Routes:
 
     async def follow(self, mode: str, table: Table) -> str:
         """Update the routes for this mode and these nodes, and return the mode in effect."""
-        routed: dict[IPv4Network, str] = {}
+        routed: dict[IPRange, str] = {}
         try:
             await self._networks.prepare()
             async with self._networks.uplink() as uplink:
@@ -59,7 +58,7 @@ class Routes:
         self._networks.set_routed(routed.keys())
         return mode
 
-    def _route(self, uplink: Uplink, mode: str, table: Table) -> dict[IPv4Network, str]:
+    def _route(self, uplink: Uplink, mode: str, table: Table) -> dict[IPRange, str]:
         if mode == 'carrier':
             uplink.remove()
             return {}
@@ -71,6 +70,6 @@ class Routes:
         interface, link = found
         uplink.open(interface, self._address, table.own, vxlan=mode == 'vxlan')
         peers = [peer for peer in table.remote.values() if peer.mode == mode]
-        routed = {peer.pods: peer.address for peer in peers if mode == 'vxlan' or IPv4Address(peer.address) in link}
+        routed = {peer.pods: peer.address for peer in peers if mode == 'vxlan' or ip_address(peer.address) in link}
         uplink.route(routed)
         return routed

@@ -12,24 +12,23 @@ its /24, or at GATEWAY where that would be a loopback address or the pod's own.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Network
 
-from knode.network.netns import links, nft
+from kcore.ip import IPV4, IPV4_LOOPBACK, IPRange
+from knode.network.netns import nft
 from knode.network.netns.netlink import Message
 from knode.network.netns.router import GATEWAY
 
-ALIASES = IPv4Network('241.0.0.0/8')
-PRIVATE = IPv4Network('242.0.0.0/8')
-MACHINE = IPv4Network('241.0.0.0/16')
-LOOPBACK = IPv4Network('127.0.0.0/8')
+ALIASES = IPV4.range('241.0.0.0/8')
+PRIVATE = IPV4.range('242.0.0.0/8')
+MACHINE = IPV4.range('241.0.0.0/16')
 API_CLIENT = '127.255.255.3'
 """The client of the connections that an agent makes for the API server. NetworkPolicies admit it as the node."""
 TABLE = 'aliases'
 CHAIN = 'translate'
 DISGUISE = 'disguise'
 PRIORITY = 100
-_COMPONENTS = IPv4Network('241.255.255.0/24')
-_MEMBERS = nft.SOURCE + nft.masked(links.ip('255.224.255.255')) + nft.equal(links.ip('241.224.0.1'))
+_COMPONENTS = IPV4.range('241.255.255.0/24')
+_MEMBERS = nft.SOURCE + nft.masked(IPV4.pack('255.224.255.255')) + nft.equal(IPV4.pack('241.224.0.1'))
 """Matches the clients of a federation's other members that are no pods."""
 
 
@@ -43,7 +42,7 @@ def alias_of(address: str) -> str:
     return f'{241 if first == "127" else 242}.{rest}'
 
 
-def true_source(pods: IPv4Network) -> bytes:
+def true_source(pods: IPRange) -> bytes:
     """Loads the client's address from a packet that has the alias of an address in the /8 of these pods."""
     return nft.SOURCE + nft.masked(b'\0\xff\xff\xff', pods[0].packed[:1] + bytes(3))
 
@@ -60,7 +59,7 @@ def source_for(client: str, pod: str, *, client_is_pod: bool, private: bool = Fa
     return str(MACHINE[1]) if client == pod or client_is_pod or first in {'241', '242'} else client
 
 
-def rules(private: IPv4Network | None = None) -> Iterator[Message]:
+def rules(private: IPRange | None = None) -> Iterator[Message]:
     """The rules that translate aliases. They are the same for all agents, and committing them again changes nothing.
 
     private: the range of private pods. Its rule has a table of its own, because the ingress does not know it.
@@ -70,13 +69,13 @@ def rules(private: IPv4Network | None = None) -> Iterator[Message]:
         yield nft.rule('private-aliases', CHAIN, nft.source_in(PRIVATE), true_source(private), nft.snat())
     yield from (*_table(TABLE), nft.chain(TABLE, DISGUISE), nft.no_rules(TABLE, DISGUISE))
     to_node = nft.DESTINATION + nft.masked(b'\0\0\0\xff') + nft.equal(b'\0\0\0\1')
-    for destination in (nft.destination_in(LOOPBACK), to_node):
-        yield nft.rule(TABLE, DISGUISE, destination, nft.constant(links.ip(GATEWAY)), nft.snat())
+    for destination in (nft.destination_in(IPV4_LOOPBACK), to_node):
+        yield nft.rule(TABLE, DISGUISE, destination, nft.constant(IPV4.pack(GATEWAY)), nft.snat())
     yield nft.rule(TABLE, DISGUISE, nft.DESTINATION, nft.masked(b'\xff\xff\xff\0', b'\0\0\0\1'), nft.snat())
-    to_private = nft.source_in(ALIASES) + nft.destination_in(LOOPBACK, no=True)
+    to_private = nft.source_in(ALIASES) + nft.destination_in(IPV4_LOOPBACK, no=True)
     for outsider in (nft.source_in(MACHINE), nft.source_in(_COMPONENTS), _MEMBERS, to_private):
         yield nft.rule(TABLE, CHAIN, outsider, nft.leaves(), nft.goto(DISGUISE))
-    yield nft.rule(TABLE, CHAIN, nft.source_in(ALIASES), true_source(LOOPBACK), nft.snat())
+    yield nft.rule(TABLE, CHAIN, nft.source_in(ALIASES), true_source(IPV4_LOOPBACK), nft.snat())
 
 
 def _table(name: str) -> Iterator[Message]:

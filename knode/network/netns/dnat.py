@@ -9,9 +9,9 @@ from __future__ import annotations
 import socket
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from ipaddress import IPv4Network
 from typing import NamedTuple
 
+from kcore.ip import IPRange, ip_range
 from knode.network.netns import nft
 from knode.network.netns.netlink import Message, Netlink
 
@@ -35,7 +35,7 @@ NOWHERE = Route('', ())
 
 
 class Dnat:
-    def __init__(self, sock: socket.socket, pods: IPv4Network) -> None:
+    def __init__(self, sock: socket.socket, pods: IPRange) -> None:
         """Replaces the rules of the node's previous agent; established connections stay. Raises OSError.
 
         sock: a NETLINK_NETFILTER socket in the router's namespace.
@@ -92,6 +92,6 @@ class Dnat:
 
     def _rules(self, chain: str, backends: Sequence[Address]) -> Iterator[Message]:
         for ip, _ in backends:  # a pod drops packets that come from its own address: the agent relays for backends
-            yield nft.rule(self._table, chain, nft.source_in(IPv4Network(ip)), nft.accept())
+            yield nft.rule(self._table, chain, nft.source_in(ip_range(ip)), nft.accept())
         for n, backend in enumerate(backends):
             yield nft.rule(self._table, chain, nft.one_in(len(backends) - n), nft.dnat(*backend))

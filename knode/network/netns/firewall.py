@@ -13,9 +13,9 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Iterator
-from ipaddress import IPv4Network
 from itertools import count
 
+from kcore.ip import IPV4, IPV4_LOOPBACK, IPRange, ip_range
 from knode.network.netns import aliases, nft
 from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
@@ -36,9 +36,7 @@ _PORT = nft.payload(nft.Header.TRANSPORT, 2, 2, nft.SECOND_WORD)
 
 
 class Firewall:
-    def __init__(
-        self, sock: socket.socket, pods: IPv4Network, cluster_dns: str, features: Features | None = None
-    ) -> None:
+    def __init__(self, sock: socket.socket, pods: IPRange, cluster_dns: str, features: Features | None = None) -> None:
         """sock: a NETLINK_NETFILTER socket in the router's namespace. Raises OSError."""
         self._netlink = Netlink(sock)
         self._pods = pods
@@ -89,12 +87,12 @@ class Firewall:
         to_socket = self._features.to_socket()
         if not self._pods.is_loopback:
             node.append(aliases.alias_of(node[0]))
-        to_pods = [nft.established() + accept, *(nft.source_in(IPv4Network(ip)) + accept for ip in node)]
+        to_pods = [nft.established() + accept, *(nft.source_in(ip_range(ip)) + accept for ip in node)]
         to_pods.append(nft.goto(INGRESS))
         from_pods = [
             nft.established() + accept,
             # Servers with a socket in the router get their packets without the outlet.
-            *([nft.DESTINATION + nft.equal(socket.inet_aton(self._dns)) + nft.goto(EGRESS)] if self._dns else []),
+            *([nft.DESTINATION + nft.equal(IPV4.pack(self._dns)) + nft.goto(EGRESS)] if self._dns else []),
             nft.protocol(socket.IPPROTO_TCP) + to_socket + nft.by_link(LOOPBACK, no=True) + nft.goto(EGRESS),
             self._features.to_local() + accept,
             nft.goto(EGRESS),
@@ -117,7 +115,7 @@ class Firewall:
     def _rules(self, direction: str, permits: Permits) -> Iterator[bytes]:
         if direction == INGRESS:  # the mark holds the client's true address
             yield nft.SOURCE + nft.set_mark()
-            yield nft.source_in(aliases.ALIASES) + aliases.true_source(aliases.LOOPBACK) + nft.set_mark()
+            yield nft.source_in(aliases.ALIASES) + aliases.true_source(IPV4_LOOPBACK) + nft.set_mark()
             if not self._pods.is_loopback:
                 yield nft.source_in(aliases.PRIVATE) + aliases.true_source(self._pods) + nft.set_mark()
         for peers, protocol, ports in permits:
@@ -131,7 +129,7 @@ class Firewall:
         for direction, pods in wanted.items():
             yield nft.no_rules(self._table, direction)
             for address, permits in pods.items():
-                is_pod = _POD[direction] + nft.equal(socket.inet_aton(address))
+                is_pod = _POD[direction] + nft.equal(IPV4.pack(address))
                 yield nft.rule(self._table, direction, is_pod, nft.goto(self._chains[direction, permits]))
 
     def _removals(self, used: set[tuple[str, Permits]]) -> Iterator[Message]:

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import errno
 import os
-import socket
 import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from kcore.ip import IPV4, IPV6
 from knode.network.netns.netlink import CREATE, DUMP, EXCL, REPLACE, Message, attribute, attributes, nest, text, u32
 
 NEWLINK, DELLINK, NEWADDR, DELADDR, NEWROUTE, DELROUTE, GETROUTE, NEWNEIGH = 16, 17, 20, 21, 24, 25, 26, 28
@@ -57,10 +57,6 @@ _ROUTE = struct.Struct('=BBBBBBBBI')
 _NEIGHBOUR = struct.Struct('=BxxxiHBB')
 
 
-def ip(address: str) -> bytes:
-    return socket.inet_aton(address)
-
-
 def pair(index: int, name: str, mac: bytes, peer: bytes) -> Message:
     """The message that creates a veth pair. `peer_end` builds `peer`."""
     head = _LINK.pack(0, 0, index, 0, 0) + text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, mac)
@@ -98,8 +94,8 @@ def configured(index: int, **wanted: int) -> Message:
 
     The settings have their names in /proc/sys/net/ipv4/conf.
     """
-    ipv4 = nest(socket.AF_INET, nest(IFLA_INET_CONF, *(u32(SETTINGS[k], v) for k, v in wanted.items())))
-    ipv6 = nest(socket.AF_INET6, attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([NO_ADDRESS])))
+    ipv4 = nest(IPV4.domain, nest(IFLA_INET_CONF, *(u32(SETTINGS[k], v) for k, v in wanted.items())))
+    ipv6 = nest(IPV6.domain, attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([NO_ADDRESS])))
     return Message(NEWLINK, _LINK.pack(0, 0, index, 0, 0) + nest(IFLA_AF_SPEC, ipv4, ipv6 if HAS_IPV6 else b''))
 
 
@@ -116,30 +112,30 @@ def no_address(index: int, own: str, prefix: int) -> Message:
 
 
 def _address(index: int, own: str, prefix: int, scope: int) -> bytes:
-    head = _ADDRESS.pack(socket.AF_INET, prefix, 0, scope, index)
-    return head + attribute(IFA_LOCAL, ip(own)) + attribute(IFA_ADDRESS, ip(own))
+    head = _ADDRESS.pack(IPV4.domain, prefix, 0, scope, index)
+    return head + attribute(IFA_LOCAL, IPV4.pack(own)) + attribute(IFA_ADDRESS, IPV4.pack(own))
 
 
 def neighbour(index: int, other: str, mac: bytes) -> Message:
     """A permanent neighbour entry: it needs no ARP and does not count against the kernel's table limit."""
-    head = _NEIGHBOUR.pack(socket.AF_INET, index, NUD_PERMANENT, 0, 0)
-    return Message(NEWNEIGH, head + attribute(NDA_DST, ip(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
+    head = _NEIGHBOUR.pack(IPV4.domain, index, NUD_PERMANENT, 0, 0)
+    return Message(NEWNEIGH, head + attribute(NDA_DST, IPV4.pack(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
 
 
 def tunnel_end(index: int, other: str, mac: bytes) -> Message:
     """Where a VXLAN device sends the frames for a MAC address."""
     head = _NEIGHBOUR.pack(AF_BRIDGE, index, NUD_PERMANENT, NTF_SELF, 0)
-    return Message(NEWNEIGH, head + attribute(NDA_DST, ip(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
+    return Message(NEWNEIGH, head + attribute(NDA_DST, IPV4.pack(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
 
 
 def no_route(target: str, prefix: int = 32) -> Message:
     """The message that deletes the route to a pod, or to the pods of another machine."""
-    head = _ROUTE.pack(socket.AF_INET, prefix, 0, 0, TABLE_LOCAL, 0, SCOPE_ANY, UNICAST, 0)
-    return Message(DELROUTE, head + attribute(RTA_DST, ip(target)))
+    head = _ROUTE.pack(IPV4.domain, prefix, 0, 0, TABLE_LOCAL, 0, SCOPE_ANY, UNICAST, 0)
+    return Message(DELROUTE, head + attribute(RTA_DST, IPV4.pack(target)))
 
 
 def all_routes() -> Message:
-    return Message(GETROUTE, _ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0, 0, 0), DUMP)
+    return Message(GETROUTE, _ROUTE.pack(IPV4.domain, 0, 0, 0, 0, 0, 0, 0, 0), DUMP)
 
 
 def all_links() -> Message:
@@ -153,7 +149,7 @@ def name_of_link(body: bytes) -> str:
 def target_by_gateway(body: bytes) -> tuple[str, int] | None:
     """The address and prefix length of a route in the router; None if the route has no gateway."""
     found = attributes(body[_ROUTE.size :])
-    return (socket.inet_ntoa(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
+    return (IPV4.unpack(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
 
 
 def index_of_link(body: bytes) -> int:
@@ -170,7 +166,7 @@ def pod_of_route(body: bytes) -> str:
     _, prefix, _, _, table, _, _, kind, _ = _ROUTE.unpack_from(body)
     if (prefix, table, kind) != (32, TABLE_LOCAL, UNICAST):
         return ''
-    return socket.inet_ntoa(attributes(body[_ROUTE.size :])[RTA_DST])
+    return IPV4.unpack(attributes(body[_ROUTE.size :])[RTA_DST])
 
 
 def route(
@@ -184,10 +180,10 @@ def route(
     table: int = TABLE_MAIN,
 ) -> Message:
     scope = SCOPE_HOST if kind == LOCAL else SCOPE_EVERYWHERE if gateway else SCOPE_LINK
-    head = _ROUTE.pack(socket.AF_INET, prefix, 0, 0, table, PROTOCOL_STATIC, scope, kind, 0)
-    body = head + attribute(RTA_DST, ip(target)) + u32(RTA_OIF, index)
+    head = _ROUTE.pack(IPV4.domain, prefix, 0, 0, table, PROTOCOL_STATIC, scope, kind, 0)
+    body = head + attribute(RTA_DST, IPV4.pack(target)) + u32(RTA_OIF, index)
     if gateway:
-        body += attribute(RTA_GATEWAY, ip(gateway))
+        body += attribute(RTA_GATEWAY, IPV4.pack(gateway))
     if source:
-        body += attribute(RTA_PREFSRC, ip(source))
+        body += attribute(RTA_PREFSRC, IPV4.pack(source))
     return Message(NEWROUTE, body, CREATE | REPLACE)

@@ -15,6 +15,7 @@ from functools import cache
 
 import structlog
 
+from kcore.ip import IPV4, IPV6
 from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink, attributes
 
 log = structlog.get_logger('knode.netns')
@@ -47,8 +48,8 @@ def has_listener(ip: str, port: int, kind: socket.SocketKind = socket.SOCK_STREA
     """Whether a socket of this process's network listens at exactly this address. Raises OSError."""
     _, protocol, state = KINDS[kind == socket.SOCK_DGRAM]
     with contextlib.closing(Netlink.open(NETLINK_SOCK_DIAG)) as netlink:
-        found = netlink.dump(_request(socket.AF_INET, protocol, state, port))
-    return (port, socket.inet_aton(ip) + bytes(12)) in map(_SOCKET.unpack_from, found)
+        found = netlink.dump(_request(IPV4.domain, protocol, state, port))
+    return (port, IPV4.pack(ip) + bytes(12)) in map(_SOCKET.unpack_from, found)
 
 
 @cache
@@ -65,7 +66,7 @@ class Listening:
         self._counts = counts
         self._netlink = Netlink(sock)
         self._before: list[list[bytes]] = []
-        own = socket.inet_aton(address)
+        own = IPV4.pack(address)
         self._reached = {bytes(16), own + bytes(12), bytes(10) + b'\xff\xff' + own}
         """Local addresses, as the kernel writes them, of sockets that answer at the pod's address."""
 
@@ -78,7 +79,7 @@ class Listening:
         return frozenset(
             (name, port)
             for name, protocol, state in KINDS
-            for family in (socket.AF_INET, socket.AF_INET6)
+            for family in (IPV4.domain, IPV6.domain)
             for body in self._sockets(name, _request(family, protocol, state))
             if (port := self._port(body)) and (name == 'TCP' or port < CLIENT_PORTS)
         )

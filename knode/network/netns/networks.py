@@ -12,11 +12,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
-from ipaddress import IPv4Address, IPv4Network
 
 import structlog
 
 from kcore.env import Env
+from kcore.ip import IPV4, IPRange, ip_address, ip_range
 from kcore.tasks import start_detached
 from knode.network.netns import aliases, nft
 from knode.network.netns.client import HolderClient
@@ -75,7 +75,7 @@ class PodNetworks:
         """Whether the cluster may have other machines."""
         self.rerouted: Callable[[], None] = lambda: None
         """Called when the answers of `routes` have changed."""
-        self._routed: frozenset[IPv4Network] = frozenset()
+        self._routed: frozenset[IPRange] = frozenset()
         self.admit: Callable[[str], Awaitable[None]] | None = None
         """Awaited with a pod's uid before it gets a network. May raise NetworkError."""
         self._pools: dict[int, Pool] = {
@@ -99,11 +99,11 @@ class PodNetworks:
         """Make a link and packet rules once, and choose the rules that the kernel has. Raises NetworkError."""
         await self._holder.ask('probe')
         try:
-            (await self.outlet(IPv4Network(PROBE_ADDRESS))).close()
+            (await self.outlet(ip_range(PROBE_ADDRESS))).close()
         except OSError as first:
             log.info('packet rules were refused; trying others', err=await self.explain(first))
             try:
-                (await self.outlet(IPv4Network(PROBE_ADDRESS))).close()
+                (await self.outlet(ip_range(PROBE_ADDRESS))).close()
             except OSError as e:
                 raise NetworkError(self.features.explain(e)) from e
 
@@ -255,7 +255,7 @@ class PodNetworks:
         """Return a socket that is connected to a pod. `client` is as in `toward`. Raises OSError, NetworkError."""
         sock = await awaited(partial(self.toward, kind, client, address))
         try:
-            if not self.has(address) and not IPv4Address(address).is_loopback:
+            if not self.has(address) and not ip_address(address).is_loopback:
                 # An agent carries it: the answers of another machine's pod would not find an alias by the uplink.
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b'lo')
             await asyncio.get_running_loop().sock_connect(sock, (address, port))
@@ -271,7 +271,7 @@ class PodNetworks:
         """Create a TCP socket inside the pod's network namespace. Raises NetworkError."""
         if uid not in self.pods:
             raise NetworkError('the network of the pod is gone')
-        [fd] = await self._holder.sockets(socket.AF_INET, socket.SOCK_STREAM, inside=self.pods[uid].namespace)
+        [fd] = await self._holder.sockets(IPV4.domain, socket.SOCK_STREAM, inside=self.pods[uid].namespace)
         return socket.socket(fileno=fd)
 
     async def listen(self, address: str, port: int, *, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
@@ -289,7 +289,7 @@ class PodNetworks:
             raise
         return sock
 
-    async def outlet(self, pods: IPv4Network) -> Outlet:
+    async def outlet(self, pods: IPRange) -> Outlet:
         """Open the outlet for these pods' TCP connections to non-pod addresses. Raises OSError, NetworkError."""
         with ExitStack() as on_error, await self.netfilter() as rules:
             listener, datagrams = [on_error.enter_context(await awaited(pool.take)) for pool in self._pools.values()]
@@ -304,7 +304,7 @@ class PodNetworks:
         with await self._control(NETLINK_ROUTE) as sock:
             yield Uplink(sock, self._spaces().router)
 
-    def set_routed(self, pods: Iterable[IPv4Network]) -> None:
+    def set_routed(self, pods: Iterable[IPRange]) -> None:
         """Record the pod ranges of other machines to which the uplink has routes."""
         before = self._routed
         self._routed = frozenset(pods)
@@ -313,14 +313,14 @@ class PodNetworks:
 
     def routes(self, address: str) -> bool:
         """Whether packets of pods reach this address without this agent."""
-        return self.has(address) or any(IPv4Address(address) in pods for pods in self._routed)
+        return self.has(address) or any(ip_address(address) in pods for pods in self._routed)
 
     async def netfilter(self) -> socket.socket:
         """A socket for the packet rules of the router. Raises NetworkError."""
         return await self._control(NETLINK_NETFILTER)
 
     async def _fetch(self, kind: int, count: int) -> list[int]:
-        return await self._holder.sockets(socket.AF_INET, kind, count=count)
+        return await self._holder.sockets(IPV4.domain, kind, count=count)
 
     async def _control(self, protocol: int) -> socket.socket:
         """A netlink socket in the router's namespace."""

@@ -12,8 +12,8 @@ import struct
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from enum import IntEnum
-from ipaddress import IPv4Network
 
+from kcore.ip import IPV4, IPRange
 from knode.network.netns.links import LOCAL, LOOPBACK
 from knode.network.netns.netlink import APPEND, CREATE, Message, Netlink, attribute, attributes, nest, text
 
@@ -25,7 +25,6 @@ GETTABLE = 1
 NEWSET = 9
 NEWSETELEM = 12
 DELSETELEM = 14
-IPV4 = 2
 REGISTER = 1
 """The register that rules load values into. Each condition is compared at once, so one is enough."""
 SECOND_WORD = 9
@@ -76,7 +75,7 @@ def _number(kind: int, value: int) -> bytes:
 
 
 def _message(kind: int, flags: int, *attributes: bytes) -> Message:
-    return Message(SUBSYSTEM << 8 | kind, struct.pack('>BBH', IPV4, 0, 0) + b''.join(attributes), flags)
+    return Message(SUBSYSTEM << 8 | kind, struct.pack('>BBH', IPV4.domain, 0, 0) + b''.join(attributes), flags)
 
 
 def commit(netlink: Netlink, *messages: Message) -> None:
@@ -182,7 +181,7 @@ def _value(kind: int, size: int, number: int) -> bytes:
 
 
 def _address(kind: int, ip: str, port: int) -> bytes:
-    return nest(kind, attribute(1, socket.inet_aton(ip) + struct.pack('>Hxx', port)))
+    return nest(kind, attribute(1, IPV4.pack(ip) + struct.pack('>Hxx', port)))
 
 
 def _expression(name: str, *attributes: bytes) -> bytes:
@@ -233,11 +232,11 @@ def masked(mask: bytes, flip: bytes = b'') -> bytes:
     )
 
 
-def source_in(network: IPv4Network) -> bytes:
+def source_in(network: IPRange) -> bytes:
     return SOURCE + masked(network.netmask.packed) + equal(network.network_address.packed)
 
 
-def destination_in(network: IPv4Network, *, no: bool = False) -> bytes:
+def destination_in(network: IPRange, *, no: bool = False) -> bytes:
     return DESTINATION + masked(network.netmask.packed) + equal(network.network_address.packed, no=no)
 
 
@@ -268,7 +267,7 @@ def established() -> bytes:
 
 def snat() -> bytes:
     """Translate the source to the address in the register."""
-    return _expression('nat', _number(1, NAT_SNAT), _number(2, IPV4), _number(3, REGISTER))
+    return _expression('nat', _number(1, NAT_SNAT), _number(2, IPV4.domain), _number(3, REGISTER))
 
 
 def one_in(count: int) -> bytes:
@@ -279,7 +278,7 @@ def one_in(count: int) -> bytes:
 def dnat(ip: str, port: int) -> bytes:
     to = _expression('immediate', _number(1, REGISTER), _address(2, ip, port))
     return to + _expression(
-        'nat', _number(1, NAT_DNAT), _number(2, IPV4), _number(3, REGISTER), _number(5, SECOND_WORD)
+        'nat', _number(1, NAT_DNAT), _number(2, IPV4.domain), _number(3, REGISTER), _number(5, SECOND_WORD)
     )
 
 
@@ -325,7 +324,7 @@ def queue(number: int) -> bytes:
 
 def tproxy(port: int) -> bytes:
     """Give the packet to the transparent socket at this port, whatever its destination. Without one, it passes."""
-    return constant(port.to_bytes(2)) + _expression('tproxy', _number(1, IPV4), _number(3, REGISTER))
+    return constant(port.to_bytes(2)) + _expression('tproxy', _number(1, IPV4.domain), _number(3, REGISTER))
 
 
 def accept() -> bytes:

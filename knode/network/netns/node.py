@@ -12,12 +12,12 @@ import errno
 import os
 from collections.abc import Callable
 from functools import partial
-from ipaddress import IPv4Address, IPv4Network
-from socket import AF_INET, SOCK_DGRAM, SOCK_STREAM, SocketKind
+from socket import SOCK_DGRAM, SOCK_STREAM, SocketKind
 from socket import socket as Socket  # the class has a method of that name
 from typing import NamedTuple
 
 from kcore.env.net import connected
+from kcore.ip import IPV4, IPRange, ip_address
 from knode.network.netns.client import HolderClient
 from knode.network.netns.pool import Pool, Then, awaited
 from knode.node.errors import NetworkError
@@ -29,8 +29,8 @@ class Private(NamedTuple):
     name: str
     address: Callable[[], str]
     """Returns the node's address, which is empty while it has no podCIDR."""
-    pods: IPv4Network
-    services: IPv4Network
+    pods: IPRange
+    services: IPRange
 
 
 class NodeNetwork:
@@ -51,7 +51,7 @@ class NodeNetwork:
     def covers(self, address: str) -> bool:
         """Whether the address is in the range of pods or Services. The machine's network may use it for others."""
         try:
-            ip = IPv4Address(address)
+            ip = ip_address(address)
         except ValueError:
             return False
         return ip in self.pods or ip in self._settings.services
@@ -103,7 +103,7 @@ class NodeNetwork:
         return await connected(sock, host, port)
 
     async def _fetch(self, kind: int, count: int) -> list[int]:
-        return await self._holder.sockets(AF_INET, kind, count=count, inside=await self.open())
+        return await self._holder.sockets(IPV4.domain, kind, count=count, inside=await self.open())
 
     def close(self) -> None:
         for pool in self._pools.values():

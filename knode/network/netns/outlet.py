@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
-from ipaddress import IPv4Network
 
 from kcore.contracts.balancer import INGRESS_CLIENT
+from kcore.ip import IPRange, ip_range
 from knode.network.netns import nft
 from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
@@ -36,7 +36,7 @@ class Outlet:
         datagrams: socket.socket,
         queue: socket.socket,
         rules: socket.socket,
-        pods: IPv4Network,
+        pods: IPRange,
         *,
         features: Features,
         meshed: bool = False,
@@ -67,7 +67,7 @@ class Outlet:
         self.queue.accept(packet, REFUSED)
 
 
-def _table(pods: IPv4Network, number: int, udp_port: int, features: Features, *, meshed: bool) -> Iterator[Message]:
+def _table(pods: IPRange, number: int, udp_port: int, features: Features, *, meshed: bool) -> Iterator[Message]:
     """The messages that create the outlet's rules. `number` is both the queue's number and the TCP listener's port."""
     name = f'outlet-{pods.network_address}'
     yield from (nft.table(name), nft.no_table(name), nft.table(name))
@@ -83,10 +83,10 @@ def _table(pods: IPv4Network, number: int, udp_port: int, features: Features, *,
         yield nft.rule(name, 'take', udp, local, nft.tproxy(udp_port))
 
 
-def _taken(pods: IPv4Network, local: bytes, *, meshed: bool) -> Iterator[tuple[bytes, bytes]]:
+def _taken(pods: IPRange, local: bytes, *, meshed: bool) -> Iterator[tuple[bytes, bytes]]:
     """Yield the matches for each kind of traffic, and for the part of it that ends in the router."""
     yield nft.source_in(pods) + nft.by_link(LOOPBACK, no=True), local  # the agent's sockets have such addresses, too
     if meshed:
         yield nft.by_link(UPLINK) + nft.destination_in(pods), local  # to pods in the machine's network
-        ingress = nft.by_link(LOOPBACK) + nft.source_in(IPv4Network(INGRESS_CLIENT))
+        ingress = nft.by_link(LOOPBACK) + nft.source_in(ip_range(INGRESS_CLIENT))
         yield ingress + nft.destination_in(pods, no=True), b''

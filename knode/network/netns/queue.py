@@ -11,6 +11,7 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from kcore.ip import IPV4
 from knode.network.netns.netlink import Message, Netlink, attribute, attributes
 
 SUBSYSTEM = 3
@@ -48,7 +49,7 @@ class PacketQueue:
         self._netlink = Netlink(sock)
         self._number = number
         self._netlink.ask(
-            self._message(CONFIG, attribute(COMMAND, struct.pack('>BxH', BIND, socket.AF_INET))),
+            self._message(CONFIG, attribute(COMMAND, struct.pack('>BxH', BIND, IPV4.domain))),
             self._message(CONFIG, attribute(PARAMETERS, struct.pack('>IB', COPIED_BYTES, COPY_PACKET))),
             self._message(CONFIG, attribute(MASK, FAIL_OPEN) + attribute(FLAGS, FAIL_OPEN)),
         )
@@ -88,7 +89,7 @@ def _parse(body: bytes) -> Packet:
     found = attributes(body[4:])
     number = struct.unpack_from('>I', found[PACKET_HEAD])[0]
     data = found[PAYLOAD]
-    client = socket.inet_ntoa(data[12:16])
-    server = socket.inet_ntoa(data[16:20])
+    client = IPV4.unpack(data[12:16])
+    server = IPV4.unpack(data[16:20])
     ports = struct.unpack_from('>HH', data, 4 * (data[0] & 15))
     return Packet(number, (client, ports[0]), (server, ports[1]))

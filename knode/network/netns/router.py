@@ -12,6 +12,7 @@ import errno
 import os
 from collections.abc import Iterable
 
+from kcore.ip import IPV4
 from knode.network.netns import links
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import NETLINK_ROUTE, Netlink
@@ -111,7 +112,7 @@ class Router:
 
     def _link(self, address: str, pod: int, inside: Netlink) -> None:
         index = index_of(address)
-        mac = bytes([2, 0]) + links.ip(address)
+        mac = bytes([2, 0]) + IPV4.pack(address)
         if self._has(address):  # of a pod that ended just now; the kernel takes its time
             self._netlink.ask(links.gone(index))
         with links.creating('veth'):
@@ -134,7 +135,7 @@ class Router:
 
 def index_of(address: str) -> int:
     """The index of a pod's link in the router: the last three octets of its address, so it needs no storage."""
-    index = int.from_bytes(links.ip(address)[1:])
+    index = int.from_bytes(IPV4.pack(address)[1:])
     return 1 << 24 if index == LOOPBACK else index
 
 

@@ -11,8 +11,8 @@ import errno
 import socket
 from collections.abc import Mapping
 from contextlib import closing
-from ipaddress import IPv4Network
 
+from kcore.ip import IPV4, IPRange, ip_range
 from knode.network.netns import links
 from knode.network.netns.links import IFLA_LINK, TABLE_LOCAL
 from knode.network.netns.netlink import NETLINK_ROUTE, Netlink, attribute, u32
@@ -25,7 +25,7 @@ IFLA_VXLAN_LINK = 3
 IFLA_VXLAN_LOCAL = 4
 IFLA_VXLAN_LEARNING = 7
 IFLA_VXLAN_PORT = 15
-NEXT_HOPS = IPv4Network('250.0.0.0/8')
+NEXT_HOPS = IPV4.range('250.0.0.0/8')
 """Reserved addresses that stand for the other routers. They appear in no packet."""
 
 
@@ -36,10 +36,10 @@ class Uplink:
         self._router = router
         self._vxlan = False
 
-    def open(self, interface: str, address: str, pods: IPv4Network, *, vxlan: bool) -> None:
+    def open(self, interface: str, address: str, pods: IPRange, *, vxlan: bool) -> None:
         """Make the link, or keep that of the node's previous agent. Raises OSError."""
         self._vxlan = vxlan
-        name = f'{"vxlan" if vxlan else "routes"}{links.ip(address).hex()}'
+        name = f'{"vxlan" if vxlan else "routes"}{IPV4.pack(address).hex()}'
         if name not in map(links.name_of_link, self._netlink.dump(links.all_links())):
             self.remove()
             lower = socket.if_nametoindex(interface)
@@ -66,10 +66,10 @@ class Uplink:
             if e.errno != errno.ENODEV:
                 raise
 
-    def route(self, nodes: Mapping[IPv4Network, str]) -> None:
+    def route(self, nodes: Mapping[IPRange, str]) -> None:
         """Route exactly these podCIDRs, each to the address of its node. Raises OSError."""
         for target in filter(None, map(links.target_by_gateway, self._netlink.dump(links.all_routes()))):
-            if IPv4Network(target) not in nodes:
+            if ip_range(f'{target[0]}/{target[1]}') not in nodes:
                 self._netlink.ask(links.no_route(*target))
         for pods, address in nodes.items():
             hop = str(NEXT_HOPS[int(pods[0]) % NEXT_HOPS.num_addresses])
@@ -81,16 +81,16 @@ class Uplink:
 
 
 def _mac(address: str) -> bytes:
-    return b'\x02k' + links.ip(address)
+    return b'\x02k' + IPV4.pack(address)
 
 
-def _tunnel(lower: int, address: str, pods: IPv4Network) -> bytes:
+def _tunnel(lower: int, address: str, pods: IPRange) -> bytes:
     """The attributes of the VXLAN device. Its network identifier is the cluster's /16."""
     return b''.join(
         (
             u32(IFLA_VXLAN_ID, int(pods[0]) >> 16),
             u32(IFLA_VXLAN_LINK, lower),
-            attribute(IFLA_VXLAN_LOCAL, links.ip(address)),
+            attribute(IFLA_VXLAN_LOCAL, IPV4.pack(address)),
             attribute(IFLA_VXLAN_LEARNING, b'\0'),
             attribute(IFLA_VXLAN_PORT, VXLAN_PORT.to_bytes(2)),
         )

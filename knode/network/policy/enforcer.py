@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from ipaddress import IPv4Address, IPv4Network
 from typing import NoReturn
 
 from kclient.informer import Informer, by_namespace
 from kclient.progress import Wakeup
 from kcore.contracts import peers
 from kcore.env import Clock
+from kcore.ip import IPV4, ip_range
 from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, uid_of
 from kcore.tasks import first, start_detached, stop
 from knode.network.netns.firewall import Firewall
@@ -85,13 +85,13 @@ class Enforcer:
         if permits is None:  # a pod whose agent is dead must not use this agent's outlet
             return self._pool.has(client) or not self._networks.has(client)
         ip, port = (server.ip, server.port) if server.ip == self._dns else backend.address
-        peer = int(IPv4Address(ip))
+        peer = int(IPV4.address(ip))
         return ip == client or any(permit.allows(peer, server.protocol, port) for permit in permits)
 
     async def run(self) -> NoReturn:
         while True:
             router = await self._networks.router()
-            pods = IPv4Network(await self._pool.assigned())
+            pods = ip_range(await self._pool.assigned())
             moved = start_detached(
                 'router of policies', first(self._networks.router(router), self._pool.assigned(str(pods)))
             )

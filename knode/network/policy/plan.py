@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from ipaddress import IPv4Address, IPv4Network
 
 from kcore.contracts.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
+from kcore.ip import IPV4
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from knode.network.netns.permits import Permit, Permits, Ranges, contains, merged
 
@@ -94,7 +94,7 @@ def _ports(ports: Iterable[Obj]) -> Ranges:
 
 
 def _members(piece: Obj) -> Iterator[tuple[int, int]]:
-    numbers = (int(IPv4Address(a)) for e in piece.get('endpoints') or () for a in e['addresses'])
+    numbers = (int(IPV4.address(a)) for e in piece.get('endpoints') or () for a in e['addresses'])
     return ((n, n) for n in numbers)
 
 
@@ -110,5 +110,5 @@ def _block(block: Obj) -> Iterator[tuple[int, int]]:
 
 
 def _cidr(text: str) -> tuple[int, int]:
-    network = IPv4Network(text, strict=False)
+    network = IPV4.range(text, strict=False)
     return int(network[0]), int(network[-1])

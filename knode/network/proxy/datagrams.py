@@ -11,6 +11,7 @@ import struct
 from collections import defaultdict
 from collections.abc import Callable
 
+from kcore.ip import IPV4
 from knode.network.proxy.model import Address, Frontend
 from knode.network.proxy.route import Lead
 from knode.network.proxy.sockets import Then
@@ -74,7 +75,7 @@ class Datagrams:
             except BlockingIOError:
                 return
             port, ip = _ADDRESS.unpack(beside[0][2])
-            self._dispatch(view[:read], client, (socket.inet_ntoa(ip), port))
+            self._dispatch(view[:read], client, (IPV4.unpack(ip), port))
 
     def _dispatch(self, data: memoryview, client: Address, server: Address) -> None:
         """Pass a datagram to its flow. While the flow's socket is being created, all but the first are dropped."""

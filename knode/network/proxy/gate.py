@@ -12,8 +12,8 @@ import socket
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from ipaddress import IPv4Address, IPv4Network
 
+from kcore.ip import IPV4
 from knode.network.netns.outlet import Outlet
 from knode.network.netns.queue import Packet
 from knode.network.proxy import dial
@@ -34,7 +34,7 @@ ACCEPTED_S = 10.0
 """A pod that has not finished its handshake within this time counts as gone."""
 HELD_MAX = 16
 """Unanswered attempts of one pod while half of the agent's connections are in use. TCP repeats a dropped one."""
-CLOSED = (MACHINE, *map(IPv4Network, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
+CLOSED = (MACHINE, *map(IPV4.range, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
 """Ranges that pods cannot reach through the host: its loopback, 0.0.0.0/8, link-local, multicast and reserved."""
 
 Known = Callable[[Frontend], Lead | None]
@@ -44,7 +44,7 @@ Between = Callable[[Address, Address, Then], None]
 
 
 def may_reach(address: str) -> bool:
-    ip = IPv4Address(address)
+    ip = IPV4.address(address)
     return not any(ip in network for network in CLOSED)
 
 

@@ -11,8 +11,9 @@ from dataclasses import replace
 
 from kcore.contracts.balancer import entries_of, shifted_ports
 from kcore.contracts.ingress import is_managed
+from kcore.ip import IPV4_LOOPBACK_PREFIX
 from kcore.meta.objects import Obj, key_of
-from knode.network.proxy.model import LOOPBACK, Backend, Frontend, Target
+from knode.network.proxy.model import Backend, Frontend, Target
 
 
 def addresses(service: Obj) -> Iterator[tuple[str, int, int]]:
@@ -53,10 +54,10 @@ def _proxy_for(service: Obj, ip: str, *, private: bool) -> str:
     cluster_ip = str(service['spec']['clusterIP'])
     if private:
         return next(str(entry['ip']) for entry in entries_of(service) if entry.get('ip')) if ip == cluster_ip else ip
-    return cluster_ip if ip.startswith(LOOPBACK) else ip
+    return cluster_ip if ip.startswith(IPV4_LOOPBACK_PREFIX) else ip
 
 
 def _backends(proxy: Backend, servers: Sequence[str]) -> tuple[Backend, ...]:
     """The proxy of this machine, or those of the servers if they listen on their loopback."""
-    remote = servers if proxy.via and proxy.via[0].startswith(LOOPBACK) else ()
+    remote = servers if proxy.via and proxy.via[0].startswith(IPV4_LOOPBACK_PREFIX) else ()
     return tuple(replace(proxy, through=server) for server in remote) or (proxy,)

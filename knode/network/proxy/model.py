@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import ipaddress
 from dataclasses import dataclass
 
+from kcore.ip import IPV4, IPRange, ip_address, join_address
+
 Address = tuple[str, int]
-LOOPBACK = '127.'
 LOCALHOST = '127.0.0.1'
 POD = 'pod '
 """The prefix that marks a pod's key in places that otherwise hold a Service's key."""
-MACHINE = ipaddress.IPv4Network('127.0.0.0/10')
+MACHINE = IPV4.range('127.0.0.0/10')
 """The machine's own loopback addresses. The rest of 127.0.0.0/8 belongs to clusters."""
 
 
@@ -25,7 +25,7 @@ class Frontend:
     """Whether the address is in the network namespace of a private node."""
 
     def __str__(self) -> str:
-        return f'{self.ip}:{self.port}/{self.protocol}'
+        return f'{join_address(self.ip, self.port)}/{self.protocol}'
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -56,7 +56,7 @@ class Target:
     """How long a client keeps its backend after its last connection; 0: none is kept."""
     near: bool = False
     """Whether only backends on the client's own node are used (internalTrafficPolicy Local)."""
-    sources: tuple[ipaddress.IPv4Network, ...] = ()
+    sources: tuple[IPRange, ...] = ()
     """Allowed source ranges; empty: all."""
     pods_only: bool = False
     """Only pods with their own network reach it: the agent does not listen on the machine."""
@@ -69,7 +69,7 @@ class Target:
     def allows(self, client: str) -> bool:
         if not self.sources:
             return True
-        address = ipaddress.IPv4Address(client)
+        address = ip_address(client)
         return any(address in network for network in self.sources)
 
 
@@ -104,11 +104,3 @@ NOTHING = Plan({}, {})
 def namespace_in(key: str) -> str:
     """The namespace in the key of a Service, a pod or an offer; empty if the key names none."""
     return key.removeprefix(POD).rpartition('/')[0]
-
-
-def is_ipv4(text: str) -> bool:
-    """Whether the text is an IPv4 address in dotted-quad form. A socket would also take `0`, `127.1` or a name."""
-    try:
-        return bool(ipaddress.IPv4Address(text))
-    except ValueError:
-        return False

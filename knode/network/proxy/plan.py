@@ -7,7 +7,6 @@ together; a client without an address of a pod may use every node of the machine
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import cache
@@ -15,6 +14,7 @@ from itertools import islice
 
 from kcore.contracts.balancer import entries_of, shifted_ports
 from kcore.contracts.private import Published
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPRange, join_address
 from kcore.meta.objects import (
     Obj,
     annotations_of,
@@ -27,20 +27,7 @@ from kcore.meta.objects import (
 )
 from knode.network.proxy import ingress
 from knode.network.proxy.endpoints import Offered, Slices, anywhere, for_own_node, on_each_node
-from knode.network.proxy.model import (
-    LOCALHOST,
-    LOOPBACK,
-    MACHINE,
-    NOTHING,
-    POD,
-    Address,
-    Backend,
-    Frontend,
-    Health,
-    Plan,
-    Target,
-    is_ipv4,
-)
+from knode.network.proxy.model import LOCALHOST, MACHINE, NOTHING, POD, Address, Backend, Frontend, Health, Plan, Target
 
 SERVICE_LABEL = 'kubernetes.io/service-name'
 AVOIDED_LABELS = frozenset({'service.kubernetes.io/service-proxy-name', 'service.kubernetes.io/headless'})
@@ -88,7 +75,7 @@ class Facts:
         """Whether a component listens there. The nodes of a machine use the same ports, within one loopback /16."""
         if ip == self.private:
             return port in self.agent_ports
-        sibling = ip.startswith(LOOPBACK) and ip.split('.')[:2] == self.address.split('.')[:2]
+        sibling = ip.startswith(IPV4_LOOPBACK_PREFIX) and ip.split('.')[:2] == self.address.split('.')[:2]
         return (ip, port) in self.reserved or (sibling and (self.address, port) in self.reserved)
 
 
@@ -131,9 +118,9 @@ class _Planner:
         self._facts = facts
         self._key = key_of(service)
         spec = service['spec']
-        self._external = [ip for ip in spec.get('externalIPs') or () if is_ipv4(ip)]
+        self._external = [ip for ip in spec.get('externalIPs') or () if IPV4.is_address(ip)]
         entries = entries_of(service) if spec.get('type') in EXTERNAL else []
-        served = (e for e in entries if is_ipv4(e.get('ip') or '') and e.get('ipMode', 'VIP') == 'VIP')
+        served = (e for e in entries if IPV4.is_address(e.get('ip') or '') and e.get('ipMode', 'VIP') == 'VIP')
         self._balancers = {entry['ip']: shifted_ports(entry) for entry in served}
         ranges = spec.get('loadBalancerSourceRanges') or annotations_of(service).get(RANGES_ANNOTATION, '').split(',')
         self._sources = tuple(_networks(ranges))
@@ -147,7 +134,7 @@ class _Planner:
         spec = self._spec
         facts = self._facts
         pairs = 0
-        if not facts.private and not spec['clusterIP'].startswith(LOOPBACK):
+        if not facts.private and not spec['clusterIP'].startswith(IPV4_LOOPBACK_PREFIX):
             text = 'it is outside 127.0.0.0/8; pods with their own network and port-forward can'
             self._warnings.append(f'this machine cannot reach {spec["clusterIP"]}: {text}')
         for count, (frontend, target, endpoints, allocated) in enumerate(self._frontends()):
@@ -166,7 +153,7 @@ class _Planner:
                     self._targets.setdefault(frontend, target)
         if not self._slices.exist:
             relayed = islice(self._of_ingress(), FRONTENDS_MAX)
-            self._targets = {f: t for f, t in relayed if is_ipv4(f.ip) and not facts.is_reserved(f.ip, f.port)}
+            self._targets = {f: t for f, t in relayed if IPV4.is_address(f.ip) and not facts.is_reserved(f.ip, f.port)}
         health = {}
         port = Frontend('TCP', facts.address, spec.get('healthCheckNodePort') or 0)
         asked = port.port and spec.get('type') == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
@@ -198,18 +185,18 @@ class _Planner:
             port = entry['port']
             protocol = entry.get('protocol') or 'TCP'
             inside, outside, shared = self._routes(entry, offered)
-            found = [(spec['clusterIP'], port, inside, True)] if is_ipv4(spec['clusterIP']) else []
+            found = [(spec['clusterIP'], port, inside, True)] if IPV4.is_address(spec['clusterIP']) else []
             if self._key == API_SERVICE:
                 advertised = (b for b in inside.backends if b.ip == facts.api_address)
                 found += [(b.ip, b.port, replace(inside, backends=(b,)), True) for b in advertised]
-            if spec.get('type') in EXTERNAL and entry.get('nodePort') and is_ipv4(facts.address):
+            if spec.get('type') in EXTERNAL and entry.get('nodePort') and IPV4.is_address(facts.address):
                 found += [(ip, entry['nodePort'], outside, True) for ip in (facts.address, facts.private) if ip]
                 found += [
                     (f.ip, f.port, shared, False) for f in published(facts.published, protocol, entry['nodePort'])
                 ]
             for ip, shifted in self._balancers.items():
                 # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
-                target = shared if ip.startswith(LOOPBACK) else outside
+                target = shared if ip.startswith(IPV4_LOOPBACK_PREFIX) else outside
                 target = replace(target, sources=target.sources or self._sources)
                 found += [(ip, number, target, True) for number in sorted({port, shifted.get(port, port)})]
             if self._balancers:
@@ -243,7 +230,7 @@ class _Planner:
         local = (LOCALHOST, backend.port) if backend.ip == self._facts.api_address else None
         return replace(backend, via=self._facts.api_balancer or local)
 
-    def _clients(self, name: str, offered: Offered) -> tuple[ipaddress.IPv4Network, ...]:
+    def _clients(self, name: str, offered: Offered) -> tuple[IPRange, ...]:
         """A port's allowed source ranges: only the machine's, if it leads to localhost or a component; else empty."""
         if self._key == API_SERVICE or namespace_of(self._service) == SYSTEM:
             return ()
@@ -251,8 +238,8 @@ class _Planner:
         for endpoint, port in offered:
             if self._is_machines(endpoint.ip) or (port in ports and self._facts.is_reserved(endpoint.ip, port)):
                 self._warnings.append(
-                    f'only programs of the machine reach {name}: its endpoint {endpoint.ip}:{port} is on the '
-                    "machine's localhost, or is a component of the cluster"
+                    f'only programs of the machine reach {name}: its endpoint {join_address(endpoint.ip, port)} '
+                    "is on the machine's localhost, or is a component of the cluster"
                 )
                 return (MACHINE,)
         return ()
@@ -260,7 +247,7 @@ class _Planner:
 
 def _is_machines(ip: str) -> bool:
     """Whether a connection to this address may end at the machine's localhost, as one to 0.0.0.0 does."""
-    return not is_ipv4(ip) or ip == EVERYWHERE or ipaddress.IPv4Address(ip) in MACHINE
+    return not IPV4.is_address(ip) or ip == EVERYWHERE or IPV4.address(ip) in MACHINE
 
 
 def _reserved(frontend: Frontend) -> str:
@@ -296,7 +283,9 @@ def host_ports(
         if facts.private:
             is_local = ip == LOCALHOST
         else:
-            is_local = is_ipv4(ip) and (_is_machines(ip) if ip.startswith(LOOPBACK) else has_address(ip))
+            is_local = IPV4.is_address(ip) and (
+                _is_machines(ip) if ip.startswith(IPV4_LOOPBACK_PREFIX) else has_address(ip)
+            )
         if ip != node and not is_local:
             warnings.append(f'{frontend} is not served: its hostIP is no IPv4 address of this node')
         elif facts.is_reserved(ip, frontend.port) and (ip == node or not facts.private):
@@ -315,10 +304,10 @@ def _affinity_s(spec: Obj) -> int:
     return int(client.get('timeoutSeconds') or AFFINITY_S)
 
 
-def _networks(ranges: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
+def _networks(ranges: Iterable[str]) -> Iterator[IPRange]:
     for text in ranges:
         try:
-            yield ipaddress.IPv4Network(text.strip(), strict=False)
+            yield IPV4.range(text.strip(), strict=False)
         except ValueError:  # the other IP family, or invalid: it admits no client
             continue
 
@@ -330,7 +319,7 @@ def near(backends: Iterable[Backend], client: str, prefix: int) -> tuple[Backend
              did not bind its own) belongs to the machine: all backends of the machine are near.
     """
     found = on_node_of(backends, client, prefix)
-    return found if found or _is_pod(client) else tuple(b for b in backends if b.ip.startswith(LOOPBACK))
+    return found if found or _is_pod(client) else tuple(b for b in backends if b.ip.startswith(IPV4_LOOPBACK_PREFIX))
 
 
 def on_node_of(backends: Iterable[Backend], client: str, prefix: int) -> tuple[Backend, ...]:
@@ -341,8 +330,8 @@ def on_node_of(backends: Iterable[Backend], client: str, prefix: int) -> tuple[B
 
 
 def _network(address: str, prefix: int) -> int:
-    return int(ipaddress.IPv4Address(address)) >> (32 - prefix)
+    return int(IPV4.address(address)) >> (32 - prefix)
 
 
 def _is_pod(address: str) -> bool:
-    return address.startswith(LOOPBACK) and not address.startswith('127.0.')
+    return address.startswith(IPV4_LOOPBACK_PREFIX) and not address.startswith('127.0.')

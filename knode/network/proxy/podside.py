@@ -6,13 +6,13 @@ import asyncio
 import socket
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
-from ipaddress import IPv4Network
 from typing import NoReturn
 
 import structlog
 
 from kcore.contracts.private import Published
 from kcore.env import Env
+from kcore.ip import IPRange, ip_range
 from kcore.tasks import first, start_detached, start_restarting, stop
 from knode.network.netns.dnat import NOWHERE, Dnat, Route
 from knode.network.netns.networks import PodNetworks
@@ -88,7 +88,7 @@ class PodSide:
     async def _let_out(self, ports: Ports, work: Work) -> NoReturn:
         while True:
             router = await self.networks.router()
-            pods = IPv4Network(await self._addresses(''))
+            pods = ip_range(await self._addresses(''))
             if self.networks.node is not None:
                 await self.networks.node.open()
             with await self.networks.netfilter() as rules:
@@ -106,7 +106,7 @@ class PodSide:
                     gate.close()
                     await stop(kernel)
 
-    async def _dnat(self, rules: socket.socket, pods: IPv4Network) -> Dnat | None:
+    async def _dnat(self, rules: socket.socket, pods: IPRange) -> Dnat | None:
         try:
             return Dnat(rules, pods)
         except OSError as e:

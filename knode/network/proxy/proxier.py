@@ -21,6 +21,7 @@ from kclient.informer import Informer
 from kclient.progress import Wakeup
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
 from kcore.env import Env
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
 from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of
 from kcore.tasks import start, start_restarting
 from knode.network.proxy.backlog import Backlog, Slicer
@@ -28,7 +29,7 @@ from knode.network.proxy.health import HealthPort
 from knode.network.proxy.imported import EXPORT_INDEX, current, export_of
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.metrics import ProxyMetrics, TrafficMetrics
-from knode.network.proxy.model import LOOPBACK, NOTHING, POD, Frontend, Health, Plan, is_ipv4, namespace_in
+from knode.network.proxy.model import NOTHING, POD, Frontend, Health, Plan, namespace_in
 from knode.network.proxy.plan import AGENT, SERVICE_LABEL, Facts, agent_ports, host_ports, plan
 from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import ALLOCATED, KINDS, Ports, reason
@@ -56,7 +57,7 @@ def service_of(piece: Obj) -> Iterable[str]:
 def _private_ip(service: Obj) -> Iterable[str]:
     """Index function of Services: a cluster IP outside 127.0.0.0/8. Any ServiceCIDR may be its source."""
     ip = service['spec'].get('clusterIP') or ''
-    return (ip,) if not ip.startswith(LOOPBACK) and is_ipv4(ip) else ()
+    return (ip,) if not ip.startswith(IPV4_LOOPBACK_PREFIX) and IPV4.is_address(ip) else ()
 
 
 def _has_host_ports(pod: Obj) -> bool:
@@ -223,7 +224,11 @@ class Proxier:
         facts = self._facts()
         if facts != self._planned_for:
             self._planned_for = facts
-            work.address = facts.address if is_ipv4(facts.address) and not facts.address.startswith(LOOPBACK) else ''
+            work.address = (
+                facts.address
+                if IPV4.is_address(facts.address) and not facts.address.startswith(IPV4_LOOPBACK_PREFIX)
+                else ''
+            )
             self._mark([*self._services.store.keys(), *([AGENT] if facts.private else [])])
             self._mark(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
         waiting = set(self._dirty)
@@ -315,7 +320,9 @@ class Proxier:
         entry = next((e for e in entries_of(service) if e.get('ip') == frontend.ip), {})
         if frontend.port < PRIVILEGED_PORTS and served_port(entry, frontend.port) != frontend.port:
             return True
-        only_here = entry and get_condition(service, CONDITION) and self._facts().address.startswith(LOOPBACK)
+        only_here = (
+            entry and get_condition(service, CONDITION) and self._facts().address.startswith(IPV4_LOOPBACK_PREFIX)
+        )
         needed = only_here or frontend.ip == service['spec'].get('clusterIP')
         return not needed and why == reason(OSError(errno.EADDRNOTAVAIL, ''))
 

@@ -15,7 +15,8 @@ import socket
 import struct
 from collections.abc import Callable
 
-from knode.network.proxy.model import LOOPBACK, Address
+from kcore.ip import IPV4_LOOPBACK_PREFIX, family_of
+from knode.network.proxy.model import Address
 
 Then = Callable[[socket.socket | None], None]
 BACKLOG = 1024
@@ -60,7 +61,7 @@ def listen_udp(address: Address, sock: socket.socket | None = None) -> socket.so
 
 
 def _bound(kind: socket.SocketKind, address: Address, sock: socket.socket | None = None) -> socket.socket:
-    sock = sock or socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    sock = sock or socket.socket(family_of(address[0]).domain, kind | socket.SOCK_NONBLOCK)
     try:
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -85,14 +86,14 @@ def gather(sock: socket.socket, *, on: bool) -> None:
 
 def toward(kind: socket.SocketKind, client: str, backend: str) -> socket.socket:
     """Create a socket for dialling a backend. A loopback backend sees a loopback client's address, or else OUTSIDE."""
-    if not backend.startswith(LOOPBACK):
+    if not backend.startswith(IPV4_LOOPBACK_PREFIX):
         return from_source(kind, '')
-    return from_source(kind, client if client.startswith(LOOPBACK) else OUTSIDE)
+    return from_source(kind, client if client.startswith(IPV4_LOOPBACK_PREFIX) else OUTSIDE)
 
 
 def from_source(kind: socket.SocketKind, source: str) -> socket.socket:
     """Create a socket bound to `source`, an address of this machine; if empty, the kernel chooses. Raises OSError."""
-    sock = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    sock = socket.socket(family_of(source).domain, kind | socket.SOCK_NONBLOCK)
     try:
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

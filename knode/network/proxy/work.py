@@ -5,17 +5,17 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
-from ipaddress import IPv4Address
 from typing import Protocol
 
 from kcore.contracts.clusterset import MAPPED
 from kcore.contracts.private import on_machine
 from kcore.env import Clock
 from kcore.env.openfiles import raise_open_files
+from kcore.ip import IPV4_LOOPBACK_PREFIX, ip_address
 from knode.network.netns.listening import has_listener
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
-from knode.network.proxy.model import LOOPBACK, Address
+from knode.network.proxy.model import Address
 from knode.network.proxy.remote import Nowhere, Remote
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.sockets import Then, from_source, toward
@@ -107,10 +107,10 @@ class Work:
         if self._networks is not None and self._networks.has(ip):
             self._networks.toward(kind, client, ip, then)
             return
-        if self.node is not None and IPv4Address(client) in self.node.pods:
+        if self.node is not None and ip_address(client) in self.node.pods:
             client = on_machine(client)
         try:
-            wildcard = self.address and ip.startswith(LOOPBACK) and not _is_bound(server, kind)
+            wildcard = self.address and ip.startswith(IPV4_LOOPBACK_PREFIX) and not _is_bound(server, kind)
             sock = from_source(kind, self.address) if wildcard else toward(kind, client, ip)
         except OSError:  # no descriptors
             sock = None

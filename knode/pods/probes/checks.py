@@ -15,6 +15,7 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
+from kcore.ip import join_address
 from kcore.meta.objects import Obj
 from kcore.network import http
 from knode.node.errors import os_text
@@ -50,9 +51,9 @@ async def tcp_connect(env: Env, host: str, port: int, timeout_s: float) -> Outco
         async with asyncio.timeout(timeout_s):
             transport, _ = await env.net.connect(asyncio.Protocol, host, port)
     except TimeoutError:
-        return False, f'dial tcp {host}:{port}: i/o timeout'
+        return False, f'dial tcp {join_address(host, port)}: i/o timeout'
     except OSError as e:
-        return False, f'dial tcp {host}:{port}: {_os_text(e)}'
+        return False, f'dial tcp {join_address(host, port)}: {_os_text(e)}'
     transport.abort()
     return True, ''
 
@@ -61,7 +62,7 @@ async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float, *
     """Run an HTTP check, which passes on 200 to 399 and on a redirect to another host. TLS is not verified."""
     scheme = (get.get('scheme') or 'HTTP').lower()
     path = get.get('path') or '/'
-    url = f'{scheme}://{host}:{port}{path if path.startswith("/") else "/" + path}'
+    url = f'{scheme}://{join_address(host, port)}{path if path.startswith("/") else "/" + path}'
     try:
         async with http.session(env, idle_s=0, **http.VERBATIM) as session, asyncio.timeout(timeout_s):
             status, body = await _follow(session, URL(url, encoded=True), _headers(get, gates))
@@ -71,7 +72,7 @@ async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float, *
     except TimeoutError:
         return False, f'Get "{url}": context deadline exceeded (Client.Timeout exceeded while awaiting headers)'
     except aiohttp.ClientConnectorError as e:
-        return False, f'Get "{url}": dial tcp {host}:{port}: {_os_text(e.os_error)}'
+        return False, f'Get "{url}": dial tcp {join_address(host, port)}: {_os_text(e.os_error)}'
     except (aiohttp.ClientError, OSError, ValueError) as e:
         return False, f'Get "{url}": {e or "EOF"}'
 

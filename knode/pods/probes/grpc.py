@@ -10,6 +10,7 @@ import asyncio
 from kcore import protobuf
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
+from kcore.ip import join_address
 from kcore.network.grpc.client import Channel
 from kcore.network.grpc.health import CHECK, SERVING
 from kcore.network.grpc.status import Code, GrpcError
@@ -26,7 +27,7 @@ async def grpc_health(
     env: Env, host: str, port: int, service: str, timeout_s: float, *, gates: Gates = DEFAULT
 ) -> tuple[bool, str]:
     """Run a gRPC check, which passes on SERVING. As upstream does, it reports a missing server as a timeout."""
-    where = f'{host}:{port}'
+    where = join_address(host, port)
     connected = False
     channel = Channel(where, secure=False)
     try:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import sys
 from dataclasses import dataclass
-from ipaddress import ip_address
 from itertools import islice
 from textwrap import wrap
 
+from kcore.ip import ip_address, unmapped
 from knode.node.linux import host
 
 LISTEN = '0A'
@@ -57,7 +57,7 @@ def listening(pid: int) -> list[tuple[str, int]]:
             for row in islice((row for row in map(str.split, lines) if row[3] == LISTEN), SOCKETS_MAX):
                 words, _, port = row[1].partition(':')
                 address = ip_address(b''.join(int(word, 16).to_bytes(4, sys.byteorder) for word in wrap(words, 8)))
-                found.append((str(getattr(address, 'ipv4_mapped', None) or address), int(port, 16)))
+                found.append((str(unmapped(address)), int(port, 16)))
     return found
 
 

@@ -14,6 +14,7 @@ from functools import partial
 
 from aiohttp import web
 
+from kcore.ip import join_address
 from kcore.network import upgrade
 from kcore.network.trust import foreign_client
 from knode.network.netns.aliases import API_CLIENT
@@ -43,7 +44,7 @@ class PodPorts:
             reason = 'i/o timeout'
         except OSError as e:
             reason = f'connect: {os_text(e)}'
-        target = f'{self._state.address}:{port}'
+        target = join_address(self._state.address, port)
         raise OSError(self.error(port, f'failed to connect to {target} inside the pod: dial tcp {target}: {reason}'))
 
     async def _connect(self, port: int) -> Connection:

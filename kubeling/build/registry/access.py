@@ -17,6 +17,7 @@ from typing import Any, cast
 
 import structlog
 
+from kcore.ip import family_of
 from knode.network.netns.listening import LISTEN, SOCK_DIAG_BY_FAMILY
 from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink
 from kubeling.build.registry.errors import Refusal
@@ -40,10 +41,10 @@ def socket_of(local: Endpoint, remote: Endpoint) -> tuple[int, int] | None:
 
     None if no process has it open: the kernel then may report root as its user.
     """
-    family = socket.AF_INET6 if ':' in local[0] else socket.AF_INET
+    family = family_of(local[0])
     ports = (port.to_bytes(2) for _, port, *_ in (local, remote))
-    hosts = (socket.inet_pton(family, host) for host, *_ in (local, remote))
-    query = _QUERY.pack(family, socket.IPPROTO_TCP, _ALL_STATES, *ports, *hosts, _NO_COOKIE)
+    hosts = (family.pack(host) for host, *_ in (local, remote))
+    query = _QUERY.pack(family.domain, socket.IPPROTO_TCP, _ALL_STATES, *ports, *hosts, _NO_COOKIE)
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_SOCK_DIAG)
     with closing(sock):
         netlink = Netlink(sock)

@@ -17,6 +17,7 @@ from pydantic_settings import SettingsConfigDict
 from kcore.config import Config
 from kcore.contracts.registry import FOLDER
 from kcore.env import Env
+from kcore.ip import IPV6
 from kcore.process import Ready
 from kcore.tasks import BadSetting
 from kubeling.build.registry.access import LOCALHOST, Guard, socket_of
@@ -81,7 +82,7 @@ async def serving(env: Env, api: Api, port: int) -> AsyncIterator[None]:
 
 
 def _has_ipv6() -> bool:
-    with suppress(OSError), socket.socket(socket.AF_INET6) as probe:
+    with suppress(OSError), socket.socket(IPV6.domain) as probe:
         probe.bind((LOCALHOST[1], 0))
         return True
     return False

@@ -14,6 +14,7 @@ from kapi.registry.normal import normalise
 from kapi.schemas import schema_for
 from kapi.storage.codec import clone
 from kcore.features.gates import DEFAULT, gates_of
+from kcore.ip import parse_ip
 from tests.support.kapi.objects import value_of
 
 
@@ -43,7 +44,7 @@ def test_the_projection_of_a_pods_token_has_no_error_and_no_warning():
 
 def test_the_pattern_for_ipv4_agrees_with_the_parser():
     for part in (*map(str, range(300)), '00', '01', '', '1.1', '1\n', '\u0661'):
-        assert bool(formats.ip(f'1.2.3.{part}')) == (formats.parse_ip(f'1.2.3.{part}') is None)
+        assert bool(formats.ip(f'1.2.3.{part}')) == (parse_ip(f'1.2.3.{part}') is None)
 
 
 def test_no_annotation_with_a_rule_or_a_warning_is_skipped():
