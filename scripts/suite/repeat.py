@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from scripts.lab import guard
 from scripts.suite.run import PYTEST, ROOT, guarded, run_tests
 
 TEST_FILES = ':(glob)tests/**/test_*.py'
@@ -33,7 +34,8 @@ def repeat(tests: list[str], times: int) -> int:
         print(f'· run {number} of {times}, beside {len(loops)} busy loops', flush=True)
         code = run_tests([*PYTEST, *workers, '-x', *tests], environment)
         if code != 0:
-            print(f'✗ run {number} of {times} failed')
+            outcome = 'was interrupted' if guard.stopped() else 'failed'
+            print(f'✗ run {number} of {times} {outcome}')
             return code
     print(f'✓ {times} of {times} runs passed')
     return 0
