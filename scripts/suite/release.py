@@ -80,7 +80,10 @@ def write_checksums(folder: Path) -> None:
 def release(into: Path, *, with_tests: bool) -> None:
     """Run all steps. The folder `into` gets its files only if every step has passed. Raises StepFailed."""
     if with_tests:
-        for command in (['scripts/check'], ['scripts/test', '--full']):
+        npm = ['npm', '--prefix', 'scripts/ui']
+        if not shutil.which('npm'):
+            raise StepFailed("the dashboard's checks need npm")
+        for command in (['scripts/check'], [*npm, 'ci'], [*npm, 'run', 'check'], ['scripts/test', '--full']):
             if subprocess.run(command, cwd=ROOT, env={**os.environ, 'CI': 'true'}, check=False).returncode != 0:
                 raise StepFailed(f'{" ".join(command)} failed')
     with tempfile.TemporaryDirectory(prefix='kubeling-release-') as name:
@@ -94,7 +97,9 @@ def release(into: Path, *, with_tests: bool) -> None:
         try_out(wheel, scratch / 'environment')
         shutil.make_archive(str(files / f'kubeling-{__version__}-site'), 'gztar', ROOT / 'build', 'site')
         write_checksums(files)
-        shutil.copytree(files, into, dirs_exist_ok=True)
+        if into.exists():
+            shutil.rmtree(into)
+        shutil.copytree(files, into)
 
 
 def main() -> int:
