@@ -1,1 +1,1 @@
-../kctl/examples/hello.yaml
+../kubeling/cluster/examples/hello.yaml
