@@ -34,6 +34,7 @@ def pack(
     attributes_of: Callable[[trees.Entry], trees.Attributes] = trees.attributes_of,
     *,
     whiteouts: bool = False,
+    walk: Callable[[str], Iterator[trees.Entry]] = trees.walk,
 ) -> int:
     """Write a tree to the stream, and return the `room` that `unpack` needs. Raises OSError.
 
@@ -41,7 +42,7 @@ def pack(
     """
     linked: dict[tuple[int, int], str] = {}
     room = 0
-    for entry in trees.walk(root):
+    for entry in walk(root):
         s = entry.stat
         path = entry.path
         head: dict[str, Any] = {'path': path}
@@ -94,13 +95,17 @@ def unpack(
     root: str,
     set_attributes: Callable[[str, trees.Attributes], bool] = trees.set_attributes,
     *,
-    whiteouts: bool = False,
+    make_whiteout: Callable[[str], None] | None = None,
+    announce: Callable[[str, trees.Attributes], None] | None = None,
     room: float = math.inf,
 ) -> int:
     """Create the tree `root`. Returns how many files could not get their owner. Raises OSError.
 
     Nothing outside is touched, whatever the stream says: no link is followed, and no name is used twice.
-    room: the most bytes that it may take, with a block for each entry and directory.
+
+    make_whiteout:  creates the mark of a removed file, which only a layer may have.
+    announce:       gets the path and the attributes of each entry before it is created.
+    room:           the most bytes that the tree may take, with a block for each entry and directory.
     """
     os.mkdir(root, 0o700)
     disowned = 0
@@ -113,15 +118,17 @@ def unpack(
             head = json.loads(_read(source, length, ENTRY_BYTES_MAX))
             *numbers, extended = head['attributes']
             attributes = trees.Attributes._make([*numbers, {k: base64.b64decode(v) for k, v in extended.items()}])
-            with _place(root, path := head['path'], left, directory=stat.S_ISDIR(attributes.mode)) as new:
+            path = head['path']
+            if announce:
+                announce(path, attributes)
+            with _place(root, path, left, directory=stat.S_ISDIR(attributes.mode)) as new:
                 if 'same' in head:
                     with _place(root, head['same'], left, directory=False) as first:
                         os.link(first, new, follow_symlinks=False)
+                elif make_whiteout and stat.S_ISCHR(attributes.mode):
+                    make_whiteout(new)
                 else:
-                    if whiteouts and stat.S_ISCHR(attributes.mode):
-                        os.mknod(new, stat.S_IFCHR)
-                    else:
-                        _create(new, attributes.mode, head, source, left)
+                    _create(new, attributes.mode, head, source, left)
                     disowned += not set_attributes(new, attributes)
         if source.read(1):
             raise ValueError('something follows its end')

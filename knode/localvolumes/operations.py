@@ -280,11 +280,11 @@ def give_to_root(path: str) -> Status:
     return {}
 
 
-def mark_unowned(path: str) -> Status:
+def mark_unowned(path: str, mark: str = UNOWNED) -> Status:
     """Mark a tree that was written with one id for `knode.runtime.shim.adoption`."""
     for entry in _all_of(path):
         if entry.is_directory:
-            os.setxattr(entry.pinned, UNOWNED, b'')
+            os.setxattr(entry.pinned, mark, b'')
     return {}
 
 

@@ -1,7 +1,8 @@
-"""Keeps an ordinary user's node at the kind of user ids that its data were written with, and changes it on request.
+"""Keeps a node at the kind of user ids that its data were written with, and changes it on request.
 
 The owners of files mean something else with one id than with a range. The volume store records the kind for all nodes
-that share it, and each node records it for its own pods and its root directory.
+that share it, and each node records it for its own pods and its root directory. The tracing sandbox has one id, also
+for root.
 """
 
 from __future__ import annotations
@@ -13,30 +14,62 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
-from knode.localvolumes.store import perform
+from knode.localvolumes.store import Call, perform
 from knode.node.config import NodeConfig
 from knode.node.linux import host, userns
 from knode.node.linux.userns import Ids
+from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
 from knode.runtime.shim.state import STATE_FILE, latest
 
 log = structlog.get_logger('knode.ownership')
 
 RECORD = '.user-ids'
 """A symbolic link whose text is the kind. It needs no free block, and cannot be torn."""
-KINDS = (Ids.RANGE, Ids.SINGLE)
+KINDS = (Ids.RANGE, Ids.SINGLE, Ids.TRACED)
 
 
-async def settle(config: NodeConfig, env: Env) -> None:
+async def settle(config: NodeConfig, env: Env, *, traced: bool = False) -> None:
     """Decide `userns.in_use`, and convert the data if that changes. Call it before anything else uses the ids."""
-    best = await env.disk.offload(userns.available)
-    if best is None or best is Ids.ROOT:
+    if traced:
+        await _settle_traced(config, env)
         return
+    best = await env.disk.offload(userns.available)
+    if best is Ids.ROOT:
+        await _settle_root(config)
+    elif best is not None:
+        await _settle_user(config, env, best)
+
+
+async def _settle_traced(config: NodeConfig, env: Env) -> None:
+    """Record the tracing sandbox. Data of a range keep their record, unless the settings ask for one id."""
+    if recorded(config.volume_store) is Ids.RANGE and config.user_ids == Ids.SINGLE:
+        best = await env.disk.offload(userns.available)
+        await _settle_user(config, env, best or Ids.SINGLE)
+    userns.use_tracing()
+    if recorded(config.volume_store) is Ids.RANGE:
+        userns.keep(Ids.RANGE)
+    for directory in (config.volume_store, config.data_dir.absolute()):
+        if recorded(directory) in {None, Ids.SINGLE}:
+            _record(directory, Ids.TRACED)
+
+
+async def _settle_root(config: NodeConfig) -> None:
+    """Let containers adopt the data that root has written with the tracing sandbox."""
+    node = config.data_dir.absolute()
+    mark = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
+    for directory, trees in ((config.volume_store, [config.volume_store]), (node, [node / 'pods', node / 'root'])):
+        if recorded(directory) is Ids.TRACED and await _change(*(('mark_unowned', str(tree), mark) for tree in trees)):
+            (directory / RECORD).unlink(missing_ok=True)
+
+
+async def _settle_user(config: NodeConfig, env: Env, best: Ids) -> None:
+    """Keep an ordinary user's node at one id or at a range, or change between them on request."""
     store = config.volume_store
     node = config.data_dir.absolute()
     layers = config.layer_store
     # Earlier releases left no record, but the layers of each kind in a directory of its own.
     unrecorded = next((kind for kind in KINDS if (layers / f'layers-{kind}').is_dir()), best)
-    wanted = stored = recorded(store) or unrecorded
+    wanted = stored = _with_namespaces(recorded(store) or unrecorded)
     if config.user_ids not in {'keep', stored}:
         if Ids(config.user_ids) is Ids.RANGE and best is Ids.SINGLE:
             log.warning('user ids not changed: this user has no range')
@@ -46,16 +79,22 @@ async def settle(config: NodeConfig, env: Env) -> None:
             wanted = Ids(config.user_ids)
     if not await _convert(store, [store], stored, wanted):
         wanted = stored
-    await _convert(node, [node / 'pods', node / 'root'], recorded(node) or unrecorded, wanted)
+    await _convert(node, [node / 'pods', node / 'root'], _with_namespaces(recorded(node) or unrecorded), wanted)
     if (stored, wanted, best) == (Ids.RANGE, Ids.SINGLE, Ids.RANGE):  # later, nothing might be able to remove them
         await perform(('discard', str(layers / f'layers-{Ids.RANGE}')))
     userns.keep(wanted)
 
 
+def _with_namespaces(ids: Ids) -> Ids:
+    """The kind of user namespace in which data of this kind have the right owners."""
+    return Ids.SINGLE if ids is Ids.TRACED else ids
+
+
 def recorded(directory: Path) -> Ids | None:
-    """The kind of ids with which a volume store or a node's directory was written, if an ordinary user wrote it."""
+    """The kind of ids with which a volume store or a node's directory was written; None for root's real ids."""
     record = directory / RECORD
-    return Ids(text) if record.is_symlink() and (text := os.readlink(record)) in KINDS else None
+    text = os.readlink(record) if record.is_symlink() else ''
+    return Ids(text) if text in KINDS else None
 
 
 def _runs_pods(node: Path, env: Env) -> bool:
@@ -73,14 +112,19 @@ async def _convert(directory: Path, trees: Sequence[Path], old: Ids, new: Ids) -
     """Convert the trees and record their new kind in `directory`. Returns whether that has succeeded."""
     if old is not new and userns.available() is Ids.RANGE:
         operation = 'mark_unowned' if new is Ids.RANGE else 'give_to_root'
-        results = await perform(*((operation, str(tree)) for tree in trees))
-        errors = [result['error'] for result in results if 'error' in result]
-        if errors:
-            log.warning('user ids not changed', err=errors[0])
+        if not await _change(*((operation, str(tree)) for tree in trees)):
             return False
     if recorded(directory) is not new:
         _record(directory, new)
     return True
+
+
+async def _change(*calls: Call) -> bool:
+    """Run operations that change owners, and return whether all have succeeded."""
+    errors = [result['error'] for result in await perform(*calls) if 'error' in result]
+    if errors:
+        log.warning('user ids not changed', err=errors[0])
+    return not errors
 
 
 def _record(directory: Path, ids: Ids) -> None:

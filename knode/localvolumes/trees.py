@@ -136,12 +136,18 @@ def attributes_of(entry: Entry) -> Attributes:
         for name in () if stat.S_ISLNK(s.st_mode) else os.listxattr(entry.pinned):
             with _ignoring(errno.EPERM, errno.EACCES, errno.ENODATA):
                 extended[name] = os.getxattr(entry.pinned, name)
-    return Attributes(s.st_mode, s.st_uid, s.st_gid, s.st_atime_ns, s.st_mtime_ns, extended)
+    uid, gid = (0, 0) if _is_ordinary_user(s.st_uid, s.st_gid) else (s.st_uid, s.st_gid)
+    return Attributes(s.st_mode, uid, gid, s.st_atime_ns, s.st_mtime_ns, extended)
+
+
+def _is_ordinary_user(uid: int, gid: int) -> bool:
+    """Whether these are the ids of this process outside a user namespace. In containers they stand for root."""
+    return uid != 0 and uid == os.geteuid() and gid == os.getegid()
 
 
 def set_attributes(new: str, wanted: Attributes) -> bool:
     """Set a file's owner and other attributes. Returns False if this user cannot give it that owner."""
-    owned = False
+    owned = wanted.uid == wanted.gid == 0  # an ordinary user stands for root
     with _ignoring(errno.EINVAL, errno.EPERM):
         os.chown(new, wanted.uid, wanted.gid, follow_symlinks=False)
         owned = True

@@ -22,6 +22,7 @@ from typing import IO
 from knode.images.layers import limits
 from knode.images.layers.apply import Applier
 from knode.images.layers.errors import LayerError
+from knode.images.layers.roots import Root
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd
 from knode.images.layers.tar import Entry, TarReader
 from knode.node.linux.userns import Ids
@@ -227,12 +228,12 @@ class Copier:
             chosen = self._owner
             root = os.open('/', os.O_PATH)
 
-            def chown(path: bytes, uid: int, gid: int) -> bool:
-                return self._own(os.fsdecode(path), chosen or (uid, gid), target)
+            def chown(path: str, owner: Owner) -> bool:
+                return self._own(path, chosen or owner, target)
 
             os.chroot(target)
             try:
-                Applier(True, limits.entries_max(item.stat.st_size), chown).apply(self._reader(file, item))
+                Applier(Root(), limits.entries_max(item.stat.st_size), chown).apply(self._reader(file, item))
             except self._damage as e:
                 raise BuildError(f'{item.path} cannot be decompressed: {e}') from e
             os.fchdir(root)

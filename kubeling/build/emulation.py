@@ -18,7 +18,7 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
-from knode.images.layers.apply import OWNER
+from knode.images.layers.roots import OWNER
 from knode.runtime.shim import credentials, kernel
 from knode.runtime.shim.credentials import UNCHANGED, Credentials
 from knode.runtime.shim.single_user import SO_PEERCRED

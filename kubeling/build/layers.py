@@ -20,6 +20,7 @@ from knode.images.layers import limits, overlay
 from knode.images.layers.apply import Applier
 from knode.images.layers.errors import LayerError
 from knode.images.layers.overlay import FILES
+from knode.images.layers.roots import Root
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream
 from knode.images.layers.tar import BLOCK, TarReader
 from knode.images.layers.tree import remove
@@ -136,14 +137,14 @@ class Trees:
         return [self.directory / name.removeprefix('sha256:')[:NAME_CHARS] for name in chain]
 
     def _unpack(self, layer: Layer, below: Stack, draft: Path) -> dict[str, object]:
-        def chown(path: bytes, uid: int, gid: int) -> bool:
-            below.owners.set(os.fsdecode(path), (uid, gid))
+        def chown(path: str, owner: Owner) -> bool:
+            below.owners.set(path, owner)
             return True
 
         blob = self._cache.blob(layer.digest)
         entries_max = limits.entries_max(layer.size)
         blobs = os.open(blob.parent, os.O_PATH)
-        applier = Applier(True, entries_max, *(() if self._real else (chown,)))
+        applier = Applier(Root(), entries_max, None if self._real else chown)
         with blob.open('rb') as packed:
             stream = LayerStream(packed, limits.bytes_max(layer.size))
             below.enter(draft)

@@ -11,7 +11,7 @@ import os
 import stat
 from dataclasses import dataclass
 
-from knode.images.layers.apply import OWNER
+from knode.images.layers.roots import OWNER
 
 ROOT = (0, 0)
 Owner = tuple[int, int]

@@ -1,30 +1,24 @@
-"""Applies a layer's entries to the root directory of this process, which shows the layers below.
+"""Applies the entries of a layer's archive to a root directory that shows the layers below.
 
-No path or link can lead outside, because the process is in a chroot without /proc.
 Source: containerd's archive/tar.go, the OCI layer format.
 """
 
 from __future__ import annotations
 
-import errno
 import os
-import shutil
+import stat
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 
 from knode.images.layers import tar
 from knode.images.layers.errors import LayerError
+from knode.images.layers.roots import OWNER, Owner, Root, is_image_attribute
+from knode.node.linux import host
+from knode.runtime.shim.tracer.layers import OPAQUE, WHITEOUT
 
-WHITEOUT = b'.wh.'
-OPAQUE = b'.wh..wh..opq'
-AUFS = b'.wh..wh.'
+AUFS = '.wh..wh.'
 BLOCK_BYTES = 4096
-KEPT_XATTRS = (b'user.', b'security.capability')
-OVERLAY_XATTRS = b'user.overlay.'
-"""Extended attributes with this prefix are dropped, because they control overlayfs itself."""
-OWNER = 'user.kubeling.owner'
-"""The extended attribute `UID:GID` of a file that could not get this owner. A saved cluster takes it to other nodes."""
 
 
 @dataclass(slots=True)
@@ -35,37 +29,27 @@ class Applied:
     bytes: int = 0
     """Approximate disk usage."""
     devices: int = 0
-    """Device nodes, which are skipped. The runtime provides /dev."""
+    """The number of device nodes, which are skipped. The runtime provides /dev."""
     unmapped: int = 0
-    """Entries whose user or group this node has no id for; root takes its place."""
-
-
-def _chown(path: bytes, uid: int, gid: int) -> bool:
-    """Give a file its owner. Returns False if this node lacks one of the ids."""
-    try:
-        os.chown(path, uid, gid, follow_symlinks=False)
-    except OSError as e:
-        if e.errno not in {errno.EINVAL, errno.EOVERFLOW}:
-            raise
-        return False
-    return True
+    """The number of entries whose user or group this node has no id for; root takes its place."""
 
 
 @dataclass(slots=True)
 class Applier:
-    """Writes a layer's entries. With `own` it gives files their owners, which needs more than one user id."""
+    """Writes the entries of one archive into a root directory."""
 
-    own: bool
+    root: Root
     entries_max: int
-    chown: Callable[[bytes, int, int], bool] = _chown
+    set_owner: Callable[[str, Owner], bool] | None = None
+    """Replaces `Root.set_owner`, for a caller that chooses other owners."""
     done: Applied = field(default_factory=Applied)
-    _made: set[bytes] = field(default_factory=set)
+    _made: set[str] = field(default_factory=set)
     """Paths of this layer, with their parents."""
-    _emptied: set[bytes] = field(default_factory=set)
-    _devices: set[bytes] = field(default_factory=set)
-    _directories: dict[bytes, float] = field(default_factory=dict)
+    _emptied: set[str] = field(default_factory=set)
+    _devices: set[str] = field(default_factory=set)
+    _directories: dict[str, float] = field(default_factory=dict)
     """The directories' modification times. They are set last, because every new entry changes them."""
-    _parent: bytes = b''
+    _parent: str = ''
     """The most recent parent directory, which is known to exist."""
 
     def apply(self, reader: tar.TarReader) -> Applied:
@@ -84,8 +68,8 @@ class Applier:
                 self._made.add(path)
                 self._make(path, entry, reader)
         for path, mtime in self._directories.items():
-            if os.path.isdir(path) and not os.path.islink(path):
-                _set_time(path, mtime)
+            if self.root.kind(path) == stat.S_IFDIR:
+                self.root.set_time(path, _nanoseconds(mtime))
         return self.done
 
     def _count(self, size: int) -> None:
@@ -94,135 +78,111 @@ class Applier:
         if self.done.entries > self.entries_max:
             raise LayerError(f'the layer has more than {self.entries_max} entries, the limit for its packed size')
 
-    def _make_parents(self, directory: bytes) -> None:
+    def _make_parents(self, directory: str) -> None:
         """Create missing parent directories. They count as entries even if the archive does not list them."""
         self._parent = path = directory
         while path not in self._made:
             self._made.add(path)
             path = os.path.dirname(path)
         missing = self._missing(directory)
-        if missing and os.path.islink(missing[0]):  # it leads to a directory that is yet to be made
-            missing = self._missing(os.path.realpath(directory))
+        if missing and self.root.kind(missing[0]) == stat.S_IFLNK:  # it leads to a directory that is yet to be made
+            missing = self._missing(self.root.resolve(directory))
         for path in missing:
-            os.mkdir(path, 0o755)
+            self.root.create(path, partial(os.mkdir, mode=0o755))
 
-    def _missing(self, directory: bytes) -> list[bytes]:
-        """The directory and its parents, as far as they are no directories yet, from the top."""
+    def _missing(self, directory: str) -> list[str]:
+        """List the parts of a path that are no directories yet, from the top."""
         missing = []
-        while not os.path.isdir(directory):
+        while not self.root.leads_to_directory(directory):
             self._count(0)
             missing.append(directory)
             directory = os.path.dirname(directory)
         return missing[::-1]
 
-    def _remove(self, parent: bytes, base: bytes) -> None:
+    def _remove(self, parent: str, base: str) -> None:
         if base == OPAQUE:
             self._empty(parent)
-        elif base.removeprefix(WHITEOUT) in {b'', b'.', b'..'}:
+        elif base.removeprefix(WHITEOUT) in {'', '.', '..'}:
             raise LayerError('a whiteout names no file')
         elif not base.startswith(AUFS):
-            _delete(os.path.join(parent, base.removeprefix(WHITEOUT)))
-        self._parent = b''
+            self.root.delete(os.path.join(parent, base.removeprefix(WHITEOUT)))
+        self._parent = ''
 
-    def _empty(self, directory: bytes) -> None:
-        """Remove what lower layers put there. The opaque marker may follow this layer's own entries."""
+    def _empty(self, directory: str) -> None:
+        """Remove the files of lower layers from a directory. The opaque marker may follow this layer's own entries."""
         if directory in self._emptied:
             return
         self._emptied.add(directory)
-        for entry in list(os.scandir(directory)):
-            if entry.path not in self._made:
-                _delete(entry.path)
-            elif entry.is_dir(follow_symlinks=False):
-                self._empty(entry.path)
+        for name in self.root.names(directory):
+            path = os.path.join(directory, name)
+            if path not in self._made:
+                self.root.delete(path)
+            elif self.root.kind(path) == stat.S_IFDIR:
+                self._empty(path)
 
-    def _make(self, path: bytes, entry: tar.Entry, reader: tar.TarReader) -> None:
-        if entry.kind in {tar.CHARACTER, tar.DEVICE} or (
-            entry.kind == tar.HARD_LINK and _absolute(entry.link) in self._devices
-        ):
+    def _make(self, path: str, entry: tar.Entry, reader: tar.TarReader) -> None:
+        links_to_device = entry.kind == tar.HARD_LINK and _absolute(entry.link) in self._devices
+        if entry.kind in {tar.CHARACTER, tar.DEVICE} or links_to_device:
             self._devices.add(path)
             self.done.devices += 1
             return
         try:
             self._create(path, entry, reader)
         except FileExistsError:
-            _delete(path)
-            self._parent = b''
+            self.root.delete(path)
+            self._parent = ''
             self._create(path, entry, reader)
         if entry.kind != tar.HARD_LINK:
             self._set_metadata(path, entry)
 
-    def _create(self, path: bytes, entry: tar.Entry, reader: tar.TarReader) -> None:
+    def _create(self, path: str, entry: tar.Entry, reader: tar.TarReader) -> None:
         """Create the file for an entry. Raises FileExistsError before any of its content is read."""
         match entry.kind:
             case tar.FILE:
-                file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+                file = self.root.create(path, open_new)
                 try:
                     for piece in reader.content():
-                        _write(file, piece)
+                        host.write_all(file, piece)
                 finally:
                     os.close(file)
             case tar.DIRECTORY:
-                if os.path.islink(path) or not os.path.isdir(path):
-                    os.mkdir(path)
+                if self.root.kind(path) != stat.S_IFDIR:
+                    self.root.create(path, os.mkdir)
                 self._directories[path] = entry.mtime
             case tar.LINK:
-                os.symlink(entry.link, path)
+                self.root.create(path, partial(os.symlink, os.fsdecode(entry.link)))
             case tar.HARD_LINK:
-                os.link(_absolute(entry.link), path, follow_symlinks=False)
+                self.root.link(_absolute(entry.link), path)
             case tar.FIFO:
-                os.mkfifo(path)
+                self.root.create(path, os.mkfifo)
             case _:
                 raise LayerError(f'the layer has an entry of unknown kind {entry.kind!r}')
 
-    def _set_metadata(self, path: bytes, entry: tar.Entry) -> None:
-        """Set the owner first, then the rest, because chown clears set-uid bits and file capabilities."""
-        if entry.kind == tar.DIRECTORY:
-            with suppress(OSError):  # only a lower layer can have given it one
-                os.removexattr(path, OWNER)
-        is_owned = self.chown(path, entry.uid, entry.gid) if self.own else not (entry.uid or entry.gid)
-        if self.own and not is_owned:
+    def _set_metadata(self, path: str, entry: tar.Entry) -> None:
+        """Give a file its owner, attributes, mode and time. The owner comes first, since chown clears set-uid bits."""
+        set_owner = self.set_owner or self.root.set_owner
+        if not set_owner(path, (entry.uid, entry.gid)):
             self.done.unmapped += 1
-            if not self.chown(path, entry.uid, -1):
-                self.chown(path, -1, entry.gid)
+        for key, value in entry.xattrs.items():
+            name = os.fsdecode(key)
+            if is_image_attribute(name) and name != OWNER:
+                self.root.set_attribute(path, name, value)
         if entry.kind != tar.LINK:
-            os.chmod(path, entry.mode)
-        for name, value in entry.xattrs.items():
-            if name.startswith(KEPT_XATTRS) and not name.startswith(OVERLAY_XATTRS):
-                _set_xattr(path, name, value)
-        if not is_owned:
-            _set_xattr(path, OWNER.encode(), b'%d:%d' % (entry.uid, entry.gid))
+            self.root.set_mode(path, entry.mode)
         if entry.kind != tar.DIRECTORY:
-            _set_time(path, entry.mtime)
+            self.root.set_time(path, _nanoseconds(entry.mtime))
 
 
-def _absolute(name: bytes) -> bytes:
-    return os.path.normpath(b'/' + name).replace(b'//', b'/')
+def open_new(path: str) -> int:
+    """Create a private regular file, and return a descriptor for writing. Raises FileExistsError, also for a link."""
+    return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
 
 
-def _write(file: int, data: bytes) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(file, view) :]
+def _absolute(name: bytes) -> str:
+    return os.path.normpath('/' + os.fsdecode(name)).replace('//', '/')
 
 
-def _set_xattr(path: bytes, name: bytes, value: bytes) -> None:
-    """Set an extended attribute. Unsupported ones are skipped, as in other runtimes."""
-    try:
-        os.setxattr(path, name, value, follow_symlinks=False)
-    except OSError as e:
-        if e.errno not in {errno.EPERM, errno.ENOTSUP, errno.EINVAL}:
-            raise
-
-
-def _set_time(path: bytes, mtime: float) -> None:
-    """The time is clamped to the file system's range."""
-    seconds = min(max(mtime, 0.0), 2.0**33)
-    os.utime(path, (seconds, seconds), follow_symlinks=False)
-
-
-def _delete(path: bytes) -> None:
-    """Remove a file or a tree, if it exists."""
-    if os.path.isdir(path) and not os.path.islink(path):
-        shutil.rmtree(path)
-    elif os.path.lexists(path):
-        os.unlink(path)
+def _nanoseconds(mtime: float) -> int:
+    """Convert an entry's time, and clamp it to the range of file systems."""
+    seconds, fraction = divmod(min(max(mtime, 0.0), 2.0**33), 1)
+    return int(seconds) * 10**9 + int(fraction * 10**9)

@@ -6,6 +6,8 @@ import os
 import stat
 import zlib
 
+from knode.images.layers.roots import attribute_names
+
 CHUNK_BYTES = 1 << 20
 OWN_ATTRIBUTES = ('user.', 'security.capability')
 """The extended attributes that the checksum covers. Others, such as SELinux labels, belong to the machine."""
@@ -20,7 +22,7 @@ def checksum(root: str) -> int:
         total = zlib.crc32(os.fsencode(path) + b'\0', total)
         try:
             found = os.lstat(path)
-            names = sorted(n for n in os.listxattr(path, follow_symlinks=False) if n.startswith(OWN_ATTRIBUTES))
+            names = [name for name in attribute_names(path) if name.startswith(OWN_ATTRIBUTES)]
             facts = [found.st_mode, found.st_uid, found.st_gid]
             attributes = [os.fsencode(n) + b'=' + os.getxattr(path, n, follow_symlinks=False) for n in names]
             total = zlib.crc32(b'\0'.join((repr(facts).encode(), *attributes)), total)

@@ -14,6 +14,8 @@ from knode.images.layers import overlay
 from knode.images.layers.apply import Applier
 from knode.images.layers.checksum import checksum
 from knode.images.layers.errors import LayerError
+from knode.images.layers.plain import PlainRoot
+from knode.images.layers.roots import Root
 from knode.images.layers.stream import LayerStream
 from knode.images.layers.tar import TarReader
 from knode.images.layers.tree import remove
@@ -38,16 +40,30 @@ class Unpacking(NamedTuple):
     entries_max: int
 
 
+def open_root(ids: Ids, draft: str, layers: str, below: Sequence[str]) -> Root:
+    """Put a new layer in `draft` on top of others. With namespaces this changes the root directory of the process.
+
+    below:  the names of the lower layers in the directory `layers`, topmost first.
+    """
+    if ids is Ids.TRACED:
+        os.umask(0)
+        os.mkdir(f'{draft}/{overlay.FILES}', 0o755)
+        return PlainRoot([f'{layers}/{name}/{overlay.FILES}' for name in below], f'{draft}/{overlay.FILES}')
+    os.chdir(layers)
+    overlay.enter(draft, below)
+    return Root()
+
+
 def unpack(request: Unpacking) -> dict[str, int]:
     """Unpack a layer, and return its statistics and its checksum."""
     draft = os.open(request.draft, os.O_RDONLY | os.O_DIRECTORY)
     with _limited(), open(request.blob, 'rb') as packed:
         stream = LayerStream(packed, request.bytes_max)
-        os.chdir(request.layers)
-        overlay.enter(request.draft, request.below)
+        root = open_root(request.ids, request.draft, request.layers, request.below)
         reader = TarReader(stream)
-        applied = Applier(request.ids != Ids.SINGLE, request.entries_max).apply(reader)
+        applied = Applier(root, request.entries_max).apply(reader)
         reader.drain()
+        root.finish()
     if stream.diff_id != request.diff_id:
         raise LayerError(f'the unpacked layer is {stream.diff_id} instead of {request.diff_id}')
     os.fchdir(draft)

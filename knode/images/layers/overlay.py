@@ -13,6 +13,8 @@ MS_REC = 16384
 MS_PRIVATE = 1 << 18
 FILES, WORK, ROOT = 'fs', 'work', 'root'
 """Directories of a draft: the new layer, overlayfs's work directory, the mount point."""
+OPAQUE_XATTR = 'user.overlay.opaque'
+"""The extended attribute of a directory that hides the directories of the layers below."""
 OPTIONS_BYTES_MAX = 4095
 """Limit of mount options: one page. With relative names it fits 127 layers, the most that any builder makes."""
 OVERLAY = 'userxattr,volatile,index=off'

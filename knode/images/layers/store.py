@@ -1,10 +1,12 @@
-"""Unpacked layers on disk. Each is the upper directory of an overlay over the layers below it.
+"""Unpacked layers on disk. Each has the changes to the layers below it.
 
     <root>/lock                              locks between the agents that share the store
     <root>/layers-<ids>/<name>/fs            a layer; file owners depend on the kind of user ids
     <root>/layers-<ids>/<name>/layer.json    its digests, its size and the checksum of its files
     <root>/drafts/<owner>/…                  work in progress, removed when that agent starts
     <root>/blobs/<name>-<digest>             packed layers, complete or partial
+
+With namespaces a layer is the upper directory of an overlay. `layers-traced` has plain layers (see `plain`).
 
 A draft becomes a layer by a rename, after its digest is verified and its files are synced. A kill or a power loss
 therefore leaves a whole layer or none. Only the agent's user may enter these directories: images have set-uid files.
@@ -65,11 +67,13 @@ class LayerStore:
         self._verified: set[str] = set()
 
     async def prepare(self) -> None:
-        """Remove the drafts of an earlier agent, and check that the kernel mounts overlays here."""
+        """Remove the drafts of an earlier agent, and check that the kernel mounts overlays here if they are needed."""
         await self.remove(self._list(self._drafts))
         for directory in (self._layers, self._blobs, self._drafts):
             self._env.disk.mkdir(directory)
             directory.chmod(0o700)
+        if self._ids is Ids.TRACED:
+            return
         async with self.draft() as draft:
             await unpacker.call(self._ids, partial(operations.probe, str(draft)))
 
@@ -169,8 +173,8 @@ class LayerStore:
                 if blob.name[:NAME_CHARS] not in kept:
                     freed += blob.stat().st_size
                     blob.unlink()
-            # Layers with a single id remain from the time before `newuidmap` was installed.
-            for directory in {self._layers, self.root / f'layers-{Ids.SINGLE}'}:
+            # Layers with a single id remain from the time before the node had `newuidmap`, or had namespaces.
+            for directory in {self._layers, self.root / f'layers-{Ids.SINGLE}', self.root / f'layers-{Ids.TRACED}'}:
                 for layer in self._list(directory):
                     if layer.name not in kept:
                         unused.append(self._draft_name())

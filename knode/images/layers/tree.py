@@ -14,6 +14,7 @@ def remove(root: str) -> int:
     """
     if not os.path.isdir(root) or os.path.islink(root):
         return 0
+    _open_up(root, os.lstat(root))
     freed = 0
     moved = 0
     waiting = [root]
@@ -28,13 +29,21 @@ def remove(root: str) -> int:
                 os.unlink(entry.path)
                 continue
             freed += stat.st_blocks * 512
+            _open_up(entry.path, stat)
             target = entry.path
             if directory != root:
-                while os.path.lexists(target := f'{root}/{MOVED}{moved}'):
+                while os.path.lexists(f'{root}/{MOVED}{moved}'):
                     moved += 1
+                target = f'{root}/{MOVED}{moved}'
                 os.rename(entry.path, target)
             waiting.append(target)
         if directory != root:
             os.rmdir(directory)
     os.rmdir(root)
     return freed
+
+
+def _open_up(directory: str, found: os.stat_result) -> None:
+    """Let an ordinary user empty a directory of theirs that a container has closed."""
+    if found.st_mode & 0o700 != 0o700 and os.geteuid() != 0:
+        os.chmod(directory, 0o700)

@@ -38,6 +38,7 @@ class Ids(StrEnum):
 
 
 _kept: list[Ids] = []
+_chosen: list[Ids] = []
 
 
 @functools.cache
@@ -63,8 +64,15 @@ def kept() -> Ids | None:
     return _kept[0] if _kept else None
 
 
+def use_tracing() -> None:
+    """Tell this process that the node has the tracing sandbox, whatever is `available`."""
+    _chosen[:] = [Ids.TRACED]
+
+
 def in_use() -> Ids | None:
     """The ids that containers get: those `available`, but no range for data that were written with one id."""
+    if _chosen:
+        return _chosen[0]
     return Ids.SINGLE if kept() is Ids.SINGLE else available()
 
 

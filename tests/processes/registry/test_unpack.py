@@ -12,11 +12,15 @@ from pathlib import Path
 
 import pytest
 
+from knode.images.layers.plain import PlainRoot
+from knode.images.layers.roots import DirectoryRoot
 from knode.images.layers.store import Layer
 from knode.images.layers.tree import remove
 from knode.node.errors import ImageError
 from knode.node.linux.userns import Ids
+from knode.runtime.shim.tracer.layers import NOTES
 from tests.support.registry.content import Entry, digest_of, directory, header, link, tar, zstd
+from tests.support.registry.node import KINDS
 
 pytestmark = pytest.mark.needs('userns')
 
@@ -32,8 +36,14 @@ async def unpacked(node, served, *layers, **more):
 
 
 def kinds(root):
-    """Whether each file of an overlay's layer is a character device, which marks a removed file."""
-    return {str(p.relative_to(root)): stat.S_ISCHR(p.lstat().st_mode) for p in root.rglob('*')}
+    """Whether each name of a layer is a whiteout: a character device, or in a plain layer a file with `.wh.`."""
+    paths = [path for path in root.rglob('*') if path.name != NOTES]
+    return {str(p.relative_to(root)).replace('.wh.', ''): p.is_char_device() or '.wh.' in p.name for p in paths}
+
+
+def view(node, layer):
+    """One layer with the owners, modes and attributes that containers see."""
+    return PlainRoot([str(layer)]) if node.ids is Ids.TRACED else DirectoryRoot(str(layer))
 
 
 async def test_a_layer_is_unpacked_on_top_of_the_layers_below_it(any_node, served):
@@ -95,11 +105,11 @@ async def test_owners_modes_times_and_long_names_are_kept(any_node, served):
     _, [root] = await unpacked(any_node, served, entries)
     assert (root / long).read_bytes() == b'long'
     assert (root / 'ü\udcff').read_bytes() == b'bytes'
-    s = (root / 's').stat()
+    s = view(any_node, root).status('/s')
     assert stat.S_IMODE(s.st_mode) == 0o4755
-    if any_node.ids is Ids.ROOT:
+    if any_node.ids is not Ids.SINGLE:
         assert (s.st_uid, s.st_gid) == (7, 8)
-        assert stat.S_IMODE((root / 'closed').stat().st_mode) == 0o500
+        assert stat.S_IMODE(view(any_node, root).status('/closed').st_mode) == 0o500
     assert stat.S_ISFIFO((root / 'pipe').lstat().st_mode)
     assert (os.getxattr(root / 'x', 'user.word'), (root / 'x').stat().st_mtime) == (b'yes', 12.5)
 
@@ -108,7 +118,7 @@ async def test_file_capabilities_are_kept_where_the_kernel_lets_them(any_node, s
     capability = b'\x01\x00\x00\x02\x00\x04\x00\x00' + bytes(12)
     text = capability.decode('latin-1')
     _, [root] = await unpacked(any_node, served, [Entry('ping', pax={'SCHILY.xattr.security.capability': text})])
-    assert os.getxattr(root / 'ping', 'security.capability')[4:8] == capability[4:8]
+    assert view(any_node, root).attributes('/ping')['security.capability'][4:8] == capability[4:8]
 
 
 @pytest.mark.parametrize('packing', ['gzip', ''])
@@ -191,6 +201,7 @@ async def test_a_hostile_layer_is_refused_and_leaves_nothing(any_node, served, n
     assert any_node.records.all() == ()
 
 
+@pytest.mark.parametrize('any_node', [kind for kind in KINDS if kind is not Ids.TRACED], indirect=True)
 async def test_trees_deeper_than_the_longest_path_are_removed(any_node, served):
     deep = '/'.join(['d' * 100] * 35)
     entries = [directory(deep), link('a', deep), directory(f'a/{deep}'), link('b', f'a/{deep}'), directory(f'b/{deep}')]

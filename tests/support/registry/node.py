@@ -21,7 +21,7 @@ from knode.node.linux.userns import Ids
 from tests.support.registry.content import Content
 from tests.support.registry.server import RegistryServer
 
-KINDS = (Ids.SINGLE, pytest.param(Ids.ROOT, marks=pytest.mark.needs('root')))
+KINDS = (Ids.SINGLE, Ids.TRACED, pytest.param(Ids.ROOT, marks=pytest.mark.needs('root')))
 
 
 @pytest.fixture

@@ -17,6 +17,8 @@ from knode.node.linux import host
 WHITEOUT = '.wh.'
 OPAQUE = '.wh..wh..opq'
 NOTES = '.wh..wh.notes'
+CAPABILITY = 'user.kubeling.capability'
+"""The extended attribute that stands for `security.capability`, which only root can set."""
 
 
 class Note(NamedTuple):

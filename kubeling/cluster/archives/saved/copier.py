@@ -15,19 +15,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from knode.images.layers.apply import OVERLAY_XATTRS, OWNER
 from knode.images.layers.checksum import checksum
-from knode.images.layers.overlay import sync
+from knode.images.layers.overlay import OPAQUE_XATTR, sync
+from knode.images.layers.roots import OVERLAY_XATTRS, OWNER
 from knode.localvolumes import archive, quota, trees
 from knode.node.linux import userns
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from knode.runtime.shim.tracer.layers import write_notes
 from kubeling.cluster.archives.saved import parts
+from kubeling.cluster.archives.saved.plain_layers import PlainReader, PlainWriter
 
 SYNC_FILE_RANGE_WRITE = 2
 LARGE_BYTES = 1 << 18
 KEPT = ('user.', 'security.capability', 'system.posix_acl_')
 """The extended attributes that travel. Others, such as `trusted.*` and SELinux labels, belong to the machine."""
-OPAQUE = ('user.overlay.opaque', b'y')
+OPAQUE = (OPAQUE_XATTR, b'y')
 """The only attribute of overlayfs that a layer needs: its directory hides those of the layers below."""
 
 _libc = ctypes.CDLL(None)
@@ -39,8 +41,8 @@ class Job:
 
     what: str
     """The tree's name in messages."""
-    kind: Literal['volume', 'layer', 'plain']
-    """A plain tree has only directories and regular files, whose attributes do not matter."""
+    kind: Literal['volume', 'layer', 'files']
+    """A tree of the kind `files` has only directories and regular files, whose attributes do not matter."""
     tree: Path
     checksum: int | None = None
     """What a layer must have to be packed."""
@@ -55,7 +57,8 @@ class Copier:
     def __init__(self, fd: int, ids: userns.Ids, *, durable: bool) -> None:
         self._fd = fd
         self._durable = durable
-        self._one_id = ids is userns.Ids.SINGLE or os.geteuid() != 0
+        self._is_traced = ids is userns.Ids.TRACED
+        self._one_id = ids is userns.Ids.SINGLE or self._is_traced or os.geteuid() != 0
         self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
 
     def pack(self, jobs: Sequence[Job]) -> dict[str, Any]:
@@ -70,6 +73,8 @@ class Copier:
             os.chdir(os.path.dirname(tree))
             if checksum(os.path.basename(tree)) != expected:
                 raise OSError(errno.EBADMSG, 'the files are damaged; pull or load the image again', tree)
+        if kind == 'layer' and self._is_traced:
+            return self._pack_plain_layer(tree)
 
         def attributes_of(entry: trees.Entry) -> trees.Attributes:
             found = trees.attributes_of(entry)
@@ -80,6 +85,17 @@ class Copier:
             return found._replace(extended=_kept(found, kind) | ({UNOWNED: b''} if unowned else {}))
 
         return parts.write(self._fd, lambda out: archive.pack(tree, out, attributes_of, whiteouts=kind == 'layer'))
+
+    def _pack_plain_layer(self, tree: str) -> parts.Part:
+        reader = PlainReader(tree)
+
+        def attributes_of(entry: trees.Entry) -> trees.Attributes:
+            found = reader.attributes_of(entry)
+            return found._replace(extended=_kept(found, 'layer'))
+
+        return parts.write(
+            self._fd, lambda out: archive.pack(tree, out, attributes_of, whiteouts=True, walk=reader.walk)
+        )
 
     def unpack(self, jobs: Sequence[Job]) -> None:
         """Create the trees. The directory above each must exist."""
@@ -99,12 +115,16 @@ class Copier:
                     quota.limit(home, job.size)
 
     def _unpack(self, tree: str, kind: str, part: parts.Part) -> None:
+        if kind == 'layer' and self._is_traced:
+            self._unpack_plain_layer(tree, part)
+            return
+
         def set_attributes(new: str, wanted: trees.Attributes) -> bool:
-            if kind == 'plain' and not (stat.S_ISREG(wanted.mode) or stat.S_ISDIR(wanted.mode)):
+            if kind == 'files' and not (stat.S_ISREG(wanted.mode) or stat.S_ISDIR(wanted.mode)):
                 raise ValueError('it has a link or a pipe')
             if self._durable and stat.S_ISREG(wanted.mode):
                 _begin_to_sync(new)
-            if kind == 'plain':
+            if kind == 'files':
                 return True
             extended = _kept(wanted, kind)
             owner = b'%d:%d' % (wanted.uid, wanted.gid)
@@ -119,7 +139,25 @@ class Copier:
             return True
 
         with parts.reading(self._fd, part) as content:
-            archive.unpack(content, tree, set_attributes, whiteouts=kind == 'layer', room=part.room)
+            make_whiteout = _make_whiteout if kind == 'layer' else None
+            archive.unpack(content, tree, set_attributes, make_whiteout=make_whiteout, room=part.room)
+
+    def _unpack_plain_layer(self, tree: str, part: parts.Part) -> None:
+        writer = PlainWriter()
+
+        def set_attributes(new: str, wanted: trees.Attributes) -> bool:
+            writer.set_attributes(new, wanted._replace(extended=_kept(wanted, 'layer')))
+            return True
+
+        with parts.reading(self._fd, part) as content:
+            archive.unpack(
+                content, tree, set_attributes, make_whiteout=writer.make_whiteout, announce=writer.note, room=part.room
+            )
+        write_notes(tree, writer.notes)
+
+
+def _make_whiteout(path: str) -> None:
+    os.mknod(path, stat.S_IFCHR)
 
 
 def _begin_to_sync(path: str) -> None:
@@ -140,7 +178,7 @@ def _kept(attributes: trees.Attributes, kind: str) -> dict[str, bytes]:
     kept = {k: v for k, v in attributes.extended.items() if k.startswith(KEPT) and k not in {OWNER, UNOWNED}}
     if kind != 'layer':
         return kept
-    return {k: v for k, v in kept.items() if not k.startswith(OVERLAY_XATTRS.decode()) or (k, v) == OPAQUE}
+    return {k: v for k, v in kept.items() if not k.startswith(OVERLAY_XATTRS) or (k, v) == OPAQUE}
 
 
 def pack(fd: int, jobs: Sequence[Job], ids: userns.Ids) -> dict[str, Any]:

@@ -63,7 +63,7 @@ class Files:
             if ids  # without namespaces no image runs
         ]
         if index.registry:
-            images.append(Job('the registry', 'plain', self.images / REGISTRY, part=index.registry))
+            images.append(Job('the registry', 'files', self.images / REGISTRY, part=index.registry))
         consent.require_room(self.file, (self.volumes, _room(volumes)), (self.images, _room(images)))
         for job in (*volumes, *images):
             self.env.disk.mkdir(job.tree.parent.parent)

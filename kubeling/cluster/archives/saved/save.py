@@ -154,8 +154,10 @@ class _Saving:
 
     def _ids(self) -> Ids | None:
         """The user ids with which the nodes have written their files."""
-        best = userns.available()
         recorded = ownership.recorded(self._store.root)
+        if recorded is Ids.TRACED:
+            return recorded
+        best = userns.available()
         if recorded is Ids.RANGE and best is not Ids.RANGE:
             raise ClusterError('the files of this cluster belong to a range of user ids, which this user has lost.')
         return Ids.SINGLE if best is Ids.RANGE and recorded is Ids.SINGLE else best
@@ -268,7 +270,7 @@ class _Saving:
                 hosted.gather(root, folder / FOLDER, self.env)
             except FileNotFoundError as e:
                 raise Changed('the registry changed while it was read') from e
-            return trees.pack(self.fd, [Job('the registry', 'plain', folder / FOLDER)], ids)[0]
+            return trees.pack(self.fd, [Job('the registry', 'files', folder / FOLDER)], ids)[0]
 
     @contextlib.contextmanager
     def _scratch(self) -> Iterator[Path]:

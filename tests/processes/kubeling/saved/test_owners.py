@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 import stat
+import tarfile
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import pytest
 
 from knode.images.layers import operations
-from knode.images.layers.apply import OWNER
+from knode.images.layers.checksum import checksum
+from knode.images.layers.roots import OWNER
 from knode.node.linux import asroot
 from knode.node.linux.userns import Ids
 from knode.runtime.shim import adoption
@@ -18,7 +21,7 @@ from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
 from kubeling.cluster.archives.saved import copier, parts
 from tests.support import subordinate
 from tests.support.containers.fixtures import ORDINARY
-from tests.support.registry.content import Entry, digest_of, directory, tar
+from tests.support.registry.content import Entry, digest_of, directory, link, tar
 
 pytestmark = pytest.mark.needs('root', 'userns')
 
@@ -29,7 +32,7 @@ def run(tmp_path, monkeypatch):
     command = asroot.COMMAND
 
     def run(ids: str, function, *arguments, fds=()):
-        prefix = {'single': ORDINARY, 'range': subordinate.prefix(tmp_path / 'tools')}.get(ids, ())
+        prefix = {'single': ORDINARY, 'traced': ORDINARY, 'range': subordinate.prefix(tmp_path / 'tools')}.get(ids, ())
         monkeypatch.setattr(asroot, 'COMMAND', (*prefix, *command))
         return asroot.RootCall(Ids(ids), partial(function, *arguments), fds=fds).run_blocking()
 
@@ -96,3 +99,37 @@ def test_the_owners_of_an_image_that_was_unpacked_with_one_id_reach_root(run, tm
         run('single', operations.unpack, request)
     expected = {'data': (999, 998, 0o755), 'data/seed': (999, 0, 0o440), 'given': (0, 0, 0o755)}
     assert owners(moved(run, tmp_path / 'upper/fs', 'layer', 'single', 'root')) == expected
+
+
+def test_a_layer_that_was_saved_with_one_sandbox_equals_the_layer_that_the_other_unpacks(run, tmp_path, monkeypatch):
+    capability = {'SCHILY.xattr.security.capability': '\1\0\0\2\0\4' + '\0' * 14}
+    layers = {
+        'lower': [Entry('gone'), Entry('anew/old')],
+        'upper': [
+            Entry('.wh.gone'),
+            Entry('.wh.anew'),
+            directory('anew', mode=0o500, uid=7),
+            Entry('anew/su', b'program', mode=0o4111, gid=8, pax=capability),
+            Entry('same', kind=tarfile.LNKTYPE, link='anew/su'),
+            replace(link('link', 'same'), uid=9),
+        ],
+    }
+    for ids in (Ids.ROOT, Ids.TRACED):
+        for name, entries in layers.items():
+            draft = tmp_path / ids / name
+            draft.mkdir(parents=True)
+            (draft / 'blob').write_bytes(tar(entries))
+            below = ['lower'] if name == 'upper' else []
+            request = operations.Unpacking(
+                ids, f'{draft}/blob', digest_of(tar(entries)), str(draft), str(draft.parent), below, 1 << 20, 10
+            )
+            run(ids, operations.unpack, request)
+
+    def summed(layer):
+        monkeypatch.chdir(layer)
+        return sorted(map(str, Path().rglob('*'))), checksum('.')
+
+    traced = tmp_path / 'traced/upper/fs'
+    overlay = tmp_path / 'root/upper/fs'
+    assert summed(moved(run, overlay, 'layer', 'root', 'traced')) == summed(traced)
+    assert summed(moved(run, traced, 'layer', 'traced', 'root')) == summed(moved(run, overlay, 'layer', 'root', 'root'))

@@ -127,7 +127,7 @@ def test_a_file_that_does_not_fit_on_the_disk_is_refused_before_anything_is_writ
         ('volume', [entry('.', LINK, target='../outside')], 'is not a path inside'),
         ('volume', [entry('./null', stat.S_IFCHR | 0o666)], 'a file has the mode 20666'),
         ('layer', [entry('./disk', stat.S_IFBLK | 0o666)], 'a file has the mode 60666'),
-        ('plain', [entry('./blobs', LINK, target='/etc')], 'it has a link'),
+        ('files', [entry('./blobs', LINK, target='/etc')], 'it has a link'),
         ('volume', [entry('./a', FILE, *[(n << 12, b'x') for n in range(300)], size=1)], 'larger than was announced'),
         ('volume', [entry(f'./{n}', FILE, size=0) for n in range(300)], 'larger than was announced'),
         ('volume', [entry(f'./{n}' + '/d' * 100) for n in range(3)], 'larger than was announced'),

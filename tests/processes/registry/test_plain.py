@@ -1,0 +1,49 @@
+"""Plain layers, with the kernel's overlayfs as the reference."""
+
+from __future__ import annotations
+
+import os
+import random
+import tarfile
+from functools import partial
+
+import pytest
+
+from knode.node.linux.asroot import RootCall
+from knode.node.linux.userns import Ids
+from tests.support.registry.content import Entry, tar
+from tests.support.registry.views import views
+
+STACKS = 16
+
+
+def random_entry(chance):
+    def path():
+        return '/'.join(chance.choices('abc', k=chance.choice((1, 1, 2, 2, 3))))
+
+    name = path()
+    parent, base = os.path.split(name)
+    entry = partial(Entry, uid=chance.choice((0, 7)), gid=chance.choice((0, 8)), mode=chance.choice((0, 0o755, 0o6550)))
+    choices = [
+        entry(name, kind=tarfile.DIRTYPE),
+        entry(name, chance.randbytes(4)),
+        entry(f'{name}/file', chance.randbytes(4)),
+        entry(name, kind=tarfile.SYMTYPE, link=chance.choice(('', '/', '../', '../../../../')) + path()),
+        entry(f'{name}/same', kind=tarfile.LNKTYPE, link=f'{path()}/file'),
+        Entry(f'{parent}/.wh.{base}'),
+        Entry(f'{parent}/.wh..wh..opq'),
+    ]
+    return chance.choices(choices, weights=(6, 1, 8, 4, 0.5, 4, 1))[0]
+
+
+@pytest.mark.needs('root', 'userns')
+def test_random_layers_give_the_same_files_and_errors_as_with_overlayfs(tmp_path):
+    chance = random.Random(1)
+    stacks = [[[random_entry(chance) for _ in range(4)] for _ in range(4)] for _ in range(STACKS)]
+    archives = [[tar(layer) for layer in stack] for stack in stacks]
+    expected, found = (
+        RootCall(ids, partial(views, ids, tmp_path / ids, archives)).run_blocking() for ids in (Ids.ROOT, Ids.TRACED)
+    )
+    for stack, of_kernel, of_plain in zip(stacks, expected, found, strict=True):
+        assert of_plain == of_kernel, stack
+    assert sum(isinstance(results[-1], dict) for results in expected) > STACKS // 4
