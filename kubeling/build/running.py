@@ -23,7 +23,7 @@ from typing import Any, NoReturn
 from knode.images.layers.overlay import FILES, WORK
 from knode.node.linux import callee, host
 from knode.runtime.shim import child, kernel, mounts, rootfs
-from knode.runtime.shim.users import Users
+from knode.runtime.shim.namespaced import NamespaceSandbox
 from kubeling.build import tracer
 from kubeling.build.actions import SCRIPTS
 from kubeling.build.emulation import Emulation
@@ -194,7 +194,9 @@ def _start(spec: Spec, attached: int, problem: int, *, traced: bool) -> NoReturn
         os.read(attached, 1)
         if traced:
             tracer.install_filter()
-        code = os.waitstatus_to_exitcode(os.waitpid(child.spawn(spec, (0, 1, 2), Users(), tty=False).pid, 0)[1])
+        code = os.waitstatus_to_exitcode(
+            os.waitpid(child.spawn(spec, (0, 1, 2), NamespaceSandbox(), tty=False).pid, 0)[1]
+        )
         if code:
             why = f'the command failed with exit code {code if code > 0 else 128 - code}'
     except BaseException as e:

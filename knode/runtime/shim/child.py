@@ -15,24 +15,16 @@ import signal
 import socket
 import stat
 import termios
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from knode.node.linux import host
-from knode.runtime.shim import adoption, devices, identity, interpreter, kernel, mounts, own_ids, rootfs
+from knode.runtime.shim import identity, mounts
 from knode.runtime.shim.client import RECEIVE_BYTES, receive, send
-from knode.runtime.shim.users import Users
+from knode.runtime.shim.sandbox import ShimSandbox, Spec, StartError
 
 NOT_STARTED = 128
 """Exit code of a container whose process never came to be, as containerd reports it."""
-SYS_PTRACE = 19
-"""With this capability, a path of the container could lead through /proc/PID/root to the files of the shim."""
-MAP_FILES = (21, 40)
-"""SYS_ADMIN and CHECKPOINT_RESTORE, with which a command could be one of our libraries in /proc/self/map_files."""
-
-
-class StartError(Exception):
-    """The process could not be made; the text is for `kubectl describe`."""
 
 
 class Started(NamedTuple):
@@ -48,11 +40,11 @@ class Started(NamedTuple):
     """The descriptor of seccomp notifications that `single_user.emulate` returned, or -1."""
 
 
-def spawn(spec: Mapping[str, Any], stdio: Sequence[int], users: Users, *, tty: bool, beside: int = -1) -> Started:
+def spawn(spec: Spec, stdio: Sequence[int], sandbox: ShimSandbox, *, tty: bool, beside: int = -1) -> Started:
     """Start `spec` (a driver's ContainerSpec as JSON; only argv, env and cwd must be there).
 
     stdio:   three descriptors for the child; all its other descriptors are close-on-exec.
-    beside:  descriptor of a process whose mount namespace it joins; -1: it gets its own.
+    beside:  the process descriptor of a running container to join; -1 for a container's first process.
     Raises:  StartError with the text for people.
     """
     report, child_report = socket.socketpair()
@@ -61,7 +53,7 @@ def spawn(spec: Mapping[str, Any], stdio: Sequence[int], users: Users, *, tty: b
         try:
             pid = os.fork()
             if pid == 0:
-                _become(spec, stdio, users, report=child_report, parent=parent, tty=tty, beside=beside)
+                _become(spec, stdio, sandbox, report=child_report, parent=parent, tty=tty, beside=beside)
         except OSError as e:
             raise StartError(f'unable to start container process: fork: {e.strerror}') from e
         finally:
@@ -80,15 +72,14 @@ def spawn(spec: Mapping[str, Any], stdio: Sequence[int], users: Users, *, tty: b
         raise StartError(f'unable to start container process: {why}')
     host_pid, resolved, names = json.loads(ready)
     descriptors = dict(zip(names, fds, strict=False))
-    if 'namespace' in descriptors:
-        users.keep(identity.key({**spec, **resolved}), descriptors.pop('namespace'))
+    sandbox.keep({**spec, **resolved}, descriptors)
     return Started(pid, host_pid, resolved, descriptors.get('listener', -1))
 
 
 def _become(
-    spec: Mapping[str, Any],
+    spec: Spec,
     stdio: Sequence[int],
-    users: Users,
+    sandbox: ShimSandbox,
     *,
     report: socket.socket,
     parent: int,
@@ -107,18 +98,14 @@ def _become(
         os.umask(0o022)
         _enter_cgroups(spec)
         _limit(spec)
-        _arrange_mounts(spec, beside, tty=tty)
-        devices.reopen_null_input()
-        if spec.get('root'):  # no link of /proc may lead out of the container
-            kernel.suspend_capabilities(SYS_PTRACE)
-            kernel.close_descriptors(but=(report.fileno(), *users.namespaces.values(), *spec.get('own_ids', ())[:1]))
+        _enter(spec, sandbox, beside=beside, tty=tty, report=report.fileno())
         _change_directory(str(spec['cwd']))  # as the agent's user: the pod's directory is closed to others
-        resolved, descriptors = _take_identity(spec, users, first=beside < 0)
+        resolved, descriptors = _take_identity(spec, sandbox, first=beside < 0)
         if parent != 1:
             _end_with(parent)
         send(report, json.dumps([host_pid, resolved, [*descriptors]]).encode(), *descriptors.values())
         defaults = (resolved or spec).get('default_env', {}) | ({'TERM': 'xterm'} if tty else {})
-        _exec(list(spec['argv']), defaults | spec['env'], in_image=bool(spec.get('root')))
+        _exec(spec, sandbox, defaults | spec['env'])
     except StartError as e:
         _fail(report, str(e))
     except ValueError as e:  # a NUL in an argument or variable
@@ -147,7 +134,7 @@ def _text(e: OSError) -> str:
     return (e.strerror or str(e)).lower()
 
 
-def _enter_cgroups(spec: Mapping[str, Any]) -> None:
+def _enter_cgroups(spec: Spec) -> None:
     for path in spec.get('cgroups') or ():
         try:
             host.write_file(path, '0')
@@ -155,7 +142,7 @@ def _enter_cgroups(spec: Mapping[str, Any]) -> None:
             raise StartError(f'entering control group {os.path.dirname(path)}: {_text(e)}') from e
 
 
-def _limit(spec: Mapping[str, Any]) -> None:
+def _limit(spec: Spec) -> None:
     for name, pair in (spec.get('rlimits') or {}).items():
         kind = getattr(resource, name)
         hard = resource.getrlimit(kind)[1]
@@ -176,38 +163,20 @@ def _limit(spec: Mapping[str, Any]) -> None:
         host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
 
 
-def _arrange_mounts(spec: Mapping[str, Any], beside: int, *, tty: bool) -> None:
-    if not spec.get('own_mounts'):
-        return
+def _enter(spec: Spec, sandbox: ShimSandbox, *, beside: int, tty: bool, report: int) -> None:
     try:
-        if beside >= 0:
-            own_groups = spec['root'] or spec.get('cgroup_view')
-            kernel.join(beside, kernel.CLONE_NEWNS | (kernel.CLONE_NEWCGROUP if own_groups else 0))
-        elif spec['root']:
-            rootfs.enter(spec, tty=tty)
-        else:
-            mounts.mount_all(
-                spec['mounts'],
-                str(spec['staging']),
-                read_only_root=bool(spec.get('read_only_root')),
-                own_proc=bool(spec['own_proc']),
-                groups=spec.get('cgroup_view'),
-            )
+        sandbox.enter(spec, beside=beside, tty=tty, report=report)
     except mounts.MountError as e:
         raise StartError(f'error mounting volumes: {e}') from e
     except OSError as e:
         raise StartError(f'error mounting volumes: {e.filename or ""}: {_text(e)}') from e
 
 
-def _take_identity(spec: Mapping[str, Any], users: Users, *, first: bool) -> tuple[dict[str, Any], dict[str, int]]:
-    """Switch to the container's user, and return the results of `identity.of_image` and `identity.take`."""
+def _take_identity(spec: Spec, sandbox: ShimSandbox, *, first: bool) -> tuple[dict[str, Any], dict[str, int]]:
+    """Switch to the container's user, and return the results of `identity.of_image` and `become_user`."""
     try:
         resolved = identity.of_image(spec) if spec.get('root') and first else {}
-        if spec.get('adopts') and resolved.get('uid'):
-            adoption.adopt(spec['mounts'], resolved['uid'], spec['adopts'])
-        if spec.get('own_ids'):
-            own_ids.enter(spec['own_ids'], first=first)
-        return resolved, identity.take({**spec, **resolved}, users)
+        return resolved, sandbox.become_user({**spec, **resolved}, first=first)
     except LookupError as e:
         raise StartError(str(e)) from e
     except OSError as e:
@@ -221,17 +190,15 @@ def _change_directory(cwd: str) -> None:
         raise StartError(f'chdir to cwd ("{cwd}") failed: {_text(e)}') from e
 
 
-def _exec(argv: list[str], env: dict[str, str], *, in_image: bool) -> None:
+def _exec(spec: Spec, sandbox: ShimSandbox, env: dict[str, str]) -> None:
+    argv = list(spec['argv'])
     name = argv[0]
     if '/' in name:
         path = name
         _check(path)
     else:
         path = _look_up(name, env.get('PATH', ''))
-    if in_image:
-        kernel.suspend_capabilities(*MAP_FILES)
-        if not interpreter.IS_READ_ONLY and interpreter.leads_out(path):
-            raise StartError(f'exec: "{name}": a link of /proc leads out of the container')
+    sandbox.before_exec(spec, path)
     try:
         os.execve(path, argv, env)  # noqa: S606 — running what the pod says is the purpose
     except OSError as e:

@@ -8,13 +8,14 @@ from typing import Any, NamedTuple
 
 from knode.node.linux import host
 from knode.runtime.shim import own_ids
-from knode.runtime.shim.child import Started, StartError, spawn
+from knode.runtime.shim.child import Started, spawn
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container
 from knode.runtime.shim.loop import Loop
+from knode.runtime.shim.namespaced import NamespaceSandbox
 from knode.runtime.shim.pids import EVERYBODY, KILL, Pids, keep_namespace, kill, kill_group
+from knode.runtime.shim.sandbox import StartError
 from knode.runtime.shim.switches import Switches
-from knode.runtime.shim.users import Users
 
 UNSEEN = "A process that switches user will keep seeing root: the agent's own sandbox has taken seccomp notifications"
 
@@ -37,7 +38,8 @@ class Children:
         """The running exec sessions, by pid."""
         self._containers = containers
         self._changed = changed
-        self._users = Users()
+        self._sandbox = NamespaceSandbox()
+        self._users = self._sandbox.users
         self._own_ids: own_ids.OwnIds | None = None
         self._switches = Switches(loop, self._users)
 
@@ -82,15 +84,15 @@ class Children:
         target = self._containers.get(spec['pids_of'])
         if target and target.running:
             with self.pids.beside(target.pid):
-                return spawn(spec, stdio, self._users, tty=tty)
+                return spawn(spec, stdio, self._sandbox, tty=tty)
         if not self.pids.own or spec['share_pids']:
-            return spawn(spec, stdio, self._users, tty=tty)
+            return spawn(spec, stdio, self._sandbox, tty=tty)
         with self.pids.new():
             if spec['root']:
-                return spawn(spec, stdio, self._users, tty=tty)
+                return spawn(spec, stdio, self._sandbox, tty=tty)
             c.keeper = keep_namespace()
             try:
-                return spawn(spec, stdio, self._users, tty=tty)
+                return spawn(spec, stdio, self._sandbox, tty=tty)
             except StartError:
                 kill(c.keeper, KILL)
                 raise
@@ -100,7 +102,7 @@ class Children:
         c = session.container
         try:
             with self.pids.beside(c.pid) as process:
-                started = spawn({**c.surroundings, **spec}, stdio, self._users, tty=tty, beside=process)
+                started = spawn({**c.surroundings, **spec}, stdio, self._sandbox, tty=tty, beside=process)
         except OSError as e:
             raise StartError(f'unable to start container process: {e.strerror}') from e
         self.sessions[started.pid] = session._replace(host_pid=started.host_pid)

@@ -16,7 +16,7 @@ import socket
 from typing import Any
 
 from knode.node.linux import host
-from knode.runtime.shim.child import NOT_STARTED, StartError
+from knode.runtime.shim.child import NOT_STARTED
 from knode.runtime.shim.children import Children, Session
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container, Record
@@ -24,6 +24,7 @@ from knode.runtime.shim.contract import SOCKET_FILE, TERM_GRACE_S
 from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.outputs import Outputs
 from knode.runtime.shim.pids import KILL, kill, kill_group
+from knode.runtime.shim.sandbox import StartError
 from knode.runtime.shim.server import BadRequest, Server
 from knode.runtime.shim.state import STATE_FILE, State, StateLog, latest
 

@@ -11,10 +11,10 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from knode.runtime.shim.child import StartError
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Record
 from knode.runtime.shim.loop import Loop
+from knode.runtime.shim.sandbox import StartError
 
 CLIENTS_MAX = 64
 """Most simultaneous connections; further ones are closed. Each exec session holds one."""
