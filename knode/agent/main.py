@@ -67,6 +67,7 @@ from knode.pods.workers import Workers
 from knode.runtime import delegation
 from knode.runtime.capabilities import encoded, table
 from knode.runtime.cgroups import Cgroups
+from knode.runtime.choice import Choice, choose
 from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import DEFAULT, features, make_drivers
 from knode.server.access import Access
@@ -88,6 +89,8 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     gitignore.make_directory(env.disk, config.data_dir)
     if 'registry' in config.image_sources and not config.cgroup_root:
         await delegation.take(env, config.data_dir.absolute())
+    choice = await env.disk.offload(_choose_sandbox, config)
+    config = config.model_copy(update={'sandbox': choice.kind.value})
     metrics = KubeletMetrics()
     access = kubeconfig.load(config.kubeconfig, env)
     observe = RequestMetrics(metrics.registry).observe
@@ -96,7 +99,12 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
             handover.take()
         await ownership.settle(config, env)
         async with Client(access, env, user_agent=f'knode/{config.name}', observe=observe) as client:
-            await serve(config, env, client, ready, metrics=metrics, handover=handover)
+            await serve(config, env, client, ready, metrics=metrics, handover=handover, why_traced=choice.refusal)
+
+
+def _choose_sandbox(config: NodeConfig) -> Choice:
+    setting = 'namespaces' if config.needs_isolation else config.sandbox
+    return choose(setting, config.layer_store if 'registry' in config.image_sources else None)
 
 
 def joined(credentials: Credentials) -> Run[NodeConfig]:
@@ -112,24 +120,31 @@ def joined(credentials: Credentials) -> Run[NodeConfig]:
 
 
 async def serve(
-    config: NodeConfig, env: Env, client: Client, ready: Callable[[], None], *, metrics: KubeletMetrics | None = None,
+    config: NodeConfig,
+    env: Env,
+    client: Client,
+    ready: Callable[[], None],
+    *,
+    metrics: KubeletMetrics | None = None,
     handover: Handover | None = None,
-) -> None:  # fmt: skip
+    why_traced: str = '',
+) -> None:
     """Like `run`, with a client that the caller provides.
 
     ready: called once the API has the node's status and lease, and the true status of the pods that were running.
+    why_traced: the reason why this node has not chosen namespaces.
     """
     data_dir = config.data_dir.absolute()
     env.disk.mkdir(data_dir, 0o700)
     env.disk.mkdir(data_dir / 'pods', 0o700)
     remember(client.release, env.disk, data_dir)
     config = config.model_copy(update={'data_dir': data_dir})
-    await Agent(config, env, client, metrics or KubeletMetrics(), handover).serve(ready)
+    await Agent(config, env, client, metrics or KubeletMetrics(), handover, why_traced=why_traced).serve(ready)
 
 
 def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPool) -> PodNetworks | None:
     """The pod networks, shared by a machine's agents with the same API servers; None without a proxy to lead out."""
-    if config.proxy_mode == 'none':
+    if config.proxy_mode == 'none' or config.is_traced:
         return None
     private = None
     if pool.private is not None:
@@ -146,7 +161,7 @@ def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
 
 
 def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) -> Platform:
-    drivers = make_drivers(env, _control_groups(config, env), networks)
+    drivers = make_drivers(env, _control_groups(config, env), networks, traced=config.is_traced)
     machine = describe(config, env)
     logs = LogDirectory(config.data_dir / 'log')
     root = None
@@ -172,8 +187,9 @@ class Agent:
 
     def __init__(
         self, config: NodeConfig, env: Env, client: Client, metrics: KubeletMetrics, handover: Handover | None = None,
-        *, platform: Platform | None = None,
+        *, platform: Platform | None = None, why_traced: str = '',
     ) -> None:  # fmt: skip
+        self._why_traced = why_traced
         self._client = client = client.of_component(catchup.component(catchup.NODE, config.name))
         self._config = config
         self._env = env
@@ -287,7 +303,7 @@ class Agent:
             await self._images.prepare(self._drivers[DEFAULT].capabilities.refusals.get('images', ''))
             can = self._drivers[DEFAULT].capabilities
             private = config.pod_network == 'private'
-            rows = table(can, self._images.refusal, self._env.disk, private=private)
+            rows = table(can, self._images.refusal, self._env.disk, private=private, why_traced=self._why_traced)
             keeper.annotations[CAPABILITIES] = encoded(rows)
             images = ImageHandlers(self._images, self._images_in_use).routes() if self._images.registry else ()
             await server.start(*images, *self._logs.routes, *self._volumes.routes)

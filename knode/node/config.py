@@ -52,6 +52,11 @@ class NodeConfig(Config):
     volume_dir: Path | None = Field(
         None, description='Directory for the data of claims; default: in --data-dir. Local nodes can share it.'
     )
+    sandbox: Literal['auto', 'namespaces', 'tracing'] = Field(
+        'namespaces',
+        description='How containers run. tracing needs no privilege, and isolates nothing; '
+        'auto: tracing where namespaces cannot run images.',
+    )
     user_ids: Literal['keep', 'single', 'range'] = Field(
         'keep', description="Without root: convert the data for one user id or for a range; keep: the data's own kind."
     )
@@ -210,6 +215,16 @@ class NodeConfig(Config):
     )
 
     @property
+    def is_traced(self) -> bool:
+        """Whether containers are traced. An agent replaces `auto` by its choice when it starts."""
+        return self.sandbox == 'tracing'
+
+    @property
+    def needs_isolation(self) -> bool:
+        """Whether a setting promises something that only namespaces can give."""
+        return self.pod_network == 'private' or self.machine_programs == 'refuse'
+
+    @property
     def log_targets(self) -> dict[str, str]:
         """The URLs to which logs are forwarded, by the kind of target."""
         urls = {'elasticsearch': self.log_forward_elasticsearch, 'loki': self.log_forward_loki}
@@ -223,6 +238,12 @@ class NodeConfig(Config):
             check_ranges(self.cluster_cidr, self.service_cidr)
         if self.proxy_mode == 'none' and (self.publish or self.pod_network == 'private'):
             raise ValueError('publish and pod_network private need proxy_mode userspace')
+        return self
+
+    @model_validator(mode='after')
+    def _sandbox(self) -> Self:
+        if self.is_traced and self.needs_isolation:
+            raise ValueError('pod_network private and machine_programs refuse need namespaces, not sandbox tracing')
         return self
 
     @model_validator(mode='after')

@@ -85,6 +85,8 @@ class Confinement:
         if can.simulated:
             return
         status = 'Run it on a node that has namespaces (`kctl cluster status` shows how to get them)'
+        if can.is_traced:
+            raise self._refusal('the container would be traced and not isolated', status)
         if not can.isolates_pids and not spec.get('hostPID'):
             raise self._refusal("the container would see the machine's processes", status)
         if state.has_forbidden_network:
@@ -101,12 +103,14 @@ class Confinement:
         if reference.startswith(SCHEME):
             wishes = security.merged(self._state.pod, container)
             can = self._host.default_driver.capabilities
+            if can.is_traced:  # pip is not traced
+                can = replace(can, change_user=os.geteuid() == 0)
             if can.change_user and (user := wishes.get('runAsUser')) not in {None, os.geteuid()}:
                 raise ImageError(
                     f'pip would run as root, but the container runs as user {user}; '
                     f'remove runAsUser, or have an administrator run `kctl image pull {reference}`'
                 )
-            return security.bounding(wishes, can)
+            return security.bounding(wishes, can) if can.change_user or not can.is_traced else None
         if self._state.confined and registry is not None and not self._host.images.is_hosted(reference):
             host = parse(reference).host
             if is_local(URL(f'//{host}').host or '') and host not in registry.place.hosts.insecure:

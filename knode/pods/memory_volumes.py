@@ -21,6 +21,8 @@ from knode.node.machine import short_hash
 log = structlog.get_logger('knode.volumes')
 
 SYSTEMS = frozenset(('tmpfs', 'ramfs'))
+DATA_BYTES_MIN = 256 << 20
+"""The least size of a tmpfs that also holds what containers write. Docker's /dev/shm has 64 MiB."""
 LINK = 'memory'
 """The symlink in the node's data directory that leads to its directory in memory."""
 
@@ -60,6 +62,14 @@ class Memory:
             log.warning('volumes of Secrets and tokens lie on disk', directory=str(self._root), err=str(e))
             return None
         return self._root / uid
+
+    def data_directory(self, uid: str) -> Path | None:
+        """Like `directory`, for the data that containers write; None if they could crowd out the node's tokens."""
+        directory = self.directory(uid)
+        if directory is None:
+            return None
+        found = os.statvfs(directory)
+        return directory if found.f_blocks * found.f_frsize >= DATA_BYTES_MIN else None
 
     def remove(self, uid: str) -> None:
         if self._root is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, cast
 
 from kcore.meta.objects import Obj, status_of
@@ -14,6 +14,7 @@ from knode.pods.model import WHERE, Kind, View, containers_of
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
 from knode.pods.status import TERMINAL, Place, status
+from knode.runtime.facts import Facts
 
 
 class Reporter:
@@ -33,8 +34,8 @@ class Reporter:
         """Termination messages by container id."""
         self._backoffs: set[tuple[str, int]] = set()
         """Names and restart counts of containers whose back-off has been announced."""
-        self._switches: set[str] = set()
-        """Ids of the attempts whose failed switch of user has been announced."""
+        self._announced: set[tuple[str, str, str]] = set()
+        """The warnings of `_shortfalls` that were emitted, each with its container id."""
 
     def report(self, view: View, *, done: bool) -> None:
         """Compute the pod's status and report it. done: the pod had to end, and nothing of it runs any more."""
@@ -46,7 +47,7 @@ class Reporter:
         if state.checkpoint.claims and (gates := self._host.gates).is_open('ResourceHealthStatus'):
             self._host.claims.add_health(state, now, messages=gates.is_open('ResourceHealthStatusMessage'))
         self._announce_backoff(now)
-        self._announce_switches(view)
+        self._announce_shortfalls(view)
         finished = done and not state.removed
         if now != state.reported or finished:
             freed = now['phase'] in TERMINAL and not state.ended
@@ -87,16 +88,15 @@ class Reporter:
                 container = containers.get(r.name) or {}
                 self._messages[r.id] = termination_message(self._state.paths, container, r, len(containers))
 
-    def _announce_switches(self, view: View) -> None:
-        failed = {r.id: r for attempts in view.records.values() for r in attempts if r.facts.switch_error}
-        for r in (r for r in failed.values() if r.id not in self._switches):
-            text = (
-                f'{r.facts.switch_error}. This node has one user id for each container; with the package uidmap it '
-                'has a range (see `kctl cluster status`)'
-            )
-            where = WHERE[cast('Kind', r.facts.kind)]
-            self._host.emit(self._state.pod, 'Warning', 'UserNotSwitched', text, container=r.name, where=where)
-        self._switches = set(failed)
+    def _announce_shortfalls(self, view: View) -> None:
+        """Emit each warning about what the sandbox could not give a container, once for each attempt."""
+        records = (r for attempts in view.records.values() for r in attempts)
+        found = {(r.id, reason, text): r for r in records for reason, text in _shortfalls(r.facts)}
+        for (container_id, reason, text), r in found.items():
+            if (container_id, reason, text) not in self._announced:
+                where = WHERE[cast('Kind', r.facts.kind)]
+                self._host.emit(self._state.pod, 'Warning', reason, text, container=r.name, where=where)
+        self._announced = set(found)
 
     def _announce_backoff(self, now: Mapping[str, Any]) -> None:
         meta = self._state.pod['metadata']
@@ -110,3 +110,13 @@ class Reporter:
                 pod_name = f'{meta["name"]}_{meta["namespace"]}({meta["uid"]})'
                 text = f'Back-off restarting failed container {s["name"]} in pod {pod_name}'
                 self._host.emit(self._state.pod, 'Warning', 'BackOff', text, container=s['name'], where=where)
+
+
+def _shortfalls(facts: Facts) -> Iterator[tuple[str, str]]:
+    """The reason and the text of a warning for each thing that the sandbox could not give a container."""
+    if facts.switch_error:
+        remedy = 'with the package uidmap it has a range (see `kctl cluster status`)'
+        yield 'UserNotSwitched', f'{facts.switch_error}. This node has one user id for each container; {remedy}'
+    for call in facts.refused_calls:
+        remedy = '`kctl cluster status` shows how to get namespaces'
+        yield 'SystemCallRefused', f'A traced container cannot use the system call {call}. {remedy}'

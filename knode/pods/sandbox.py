@@ -17,6 +17,11 @@ from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.runtime.driver import Sandbox
 
+NOT_ISOLATED = (
+    'This node traces its containers, which is no isolation: they have the rights of its agent on the machine, and '
+    'their users, capabilities and privileges are imitated. See `kctl cluster status`'
+)
+
 
 class Sandboxes:
     def __init__(
@@ -95,6 +100,12 @@ class Sandboxes:
         own_network = isolation.wants_own_network(pod, self._host.pod_network)
         if own_network and (why := can.refusals.get('network')):
             self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
+        sysctls = isolation.sysctls(pod)
+        if can.is_traced:
+            self._emit('Normal', 'NotIsolated', NOT_ISOLATED)
+        if can.is_traced and sysctls:
+            self._emit('Warning', 'SysctlNotSet', f"A traced pod keeps the machine's {', '.join(sysctls)}")
+            sysctls = {}
         return Sandbox(
             state.uid,
             meta['namespace'],
@@ -107,7 +118,7 @@ class Sandboxes:
             host_ipc=not isolation.wants_own_ipc(pod),
             address=state.address,
             own_network=own_network and can.isolates_network,
-            sysctls=isolation.sysctls(pod),
+            sysctls=sysctls,
             shared=sharing.shared(self._host, state),
             node_root=sharing.node_namespace(self._host, state),
         )

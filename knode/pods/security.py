@@ -47,7 +47,7 @@ def _listed(security: Obj, side: str) -> set[str]:
 def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
     """Numbers of the capabilities that the container keeps; None: all that the agent has. Raises RunError."""
     add, drop = (_listed(security, side) & _KNOWN for side in ('add', 'drop'))
-    if not can.change_user:
+    if not (can.change_user or can.is_traced):
         if security.get('privileged'):
             raise RunError('privileged: this node agent has no privilege to give')
         lacking = ', '.join(sorted(add - _DISPENSABLE))
@@ -131,7 +131,7 @@ def check(security: Obj, can: Capabilities) -> None:
         raise RunError('appArmorProfile Localhost: this node applies no AppArmor profiles')
     if security.get('procMount') == 'Unmasked' and not can.isolates_users:
         raise RunError('procMount Unmasked: it needs hostUsers false, which this node does not support')
-    if security.get('readOnlyRootFilesystem') and not can.isolates_fs:
+    if security.get('readOnlyRootFilesystem') and not can.has_mounts:
         raise RunError('readOnlyRootFilesystem: this node cannot give containers a mount namespace')
 
 

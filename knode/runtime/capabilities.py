@@ -13,17 +13,18 @@ from dataclasses import astuple, dataclass
 
 import orjson
 
-from kcore.contracts.capabilities import NO_IMAGES
+from kcore.contracts.capabilities import NO_IMAGES, TRACED
 from kcore.env import Disk
 from knode.node.linux.userns import Ids, available, subordinate
 from knode.runtime import delegation, remedies
+from knode.runtime.choice import NO_NAMESPACE, NO_OVERLAY
 from knode.runtime.driver import Capabilities
 
 FIRST_PORT = 'net.ipv4.ip_unprivileged_port_start'
-NO_NAMESPACE, NO_OVERLAY = 'no user namespace', 'overlayfs does not work'
-"""The end of one reason why a node runs no images, and the beginning of another."""
 OTHER_DISK = '(as yourself) choose a --data-dir, or a TMPDIR for `kctl cluster run`, on ext4, XFS or Btrfs'
 TO_RANGE = '(as yourself) kctl cluster restart --user-ids range'
+TO_AUTO = '(as yourself) kctl cluster restart --sandbox auto'
+REAL_IMAGES = 'of registries, each container with its own files'
 SUBORDINATE = '100000-165535'
 
 
@@ -35,15 +36,39 @@ class Row:
     """A command with which the administrator can give containers more features."""
 
 
-def table(can: Capabilities, images: str, disk: Disk, *, private: bool = False) -> tuple[Row, ...]:
-    """The rows that describe this machine. images: why the node runs no registry images; empty if it does."""
+def table(
+    can: Capabilities, images: str, disk: Disk, *, private: bool = False, why_traced: str = ''
+) -> tuple[Row, ...]:
+    """The rows that describe this machine.
+
+    images:      why the node runs no images of registries; empty if it does.
+    why_traced:  why a traced node has no namespaces; empty if tracing was requested.
+    """
     if can.simulated:
         return (Row('pods', 'simulated'),)
+    if can.is_traced:
+        return tuple(_traced_rows(can, images, disk, why_traced))
     return tuple(_rows(can, images, disk, private=private))
 
 
 def encoded(rows: tuple[Row, ...]) -> str:
     return orjson.dumps([astuple(row) for row in rows]).decode()
+
+
+def _for_namespaces(refusal: str, disk: Disk) -> str:
+    """The remedy for this reason why namespaces run no images."""
+    if refusal.startswith(NO_OVERLAY):
+        return OTHER_DISK
+    return remedies.namespaces(disk) if refusal.endswith(NO_NAMESPACE) else ''
+
+
+def _traced_rows(can: Capabilities, images: str, disk: Disk, why: str) -> Iterator[Row]:
+    remedy = _for_namespaces(why, disk) if why else TO_AUTO
+    yield Row('sandbox', f'{TRACED} ({why or "on request"})', remedy)
+    yield Row('images', f'{NO_IMAGES} ({images})' if images else REAL_IMAGES)
+    yield _users(Ids.TRACED, can.kept_ids)
+    yield Row('network', "the machine's" if 'network' in can.refusals else 'each pod has its own address and ports')
+    yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
 
 
 def _rows(can: Capabilities, images: str, disk: Disk, *, private: bool) -> Iterator[Row]:
@@ -54,8 +79,7 @@ def _rows(can: Capabilities, images: str, disk: Disk, *, private: bool) -> Itera
     def own(what: str, have: str, without: str, why: str, remedy: str) -> Row:
         return Row(what, f'{without} ({why})', remedy) if why else Row(what, have)
 
-    for_images = OTHER_DISK if images.startswith(NO_OVERLAY) else unlock if images.endswith(NO_NAMESPACE) else ''
-    yield own('images', 'of registries, each container with its own files', NO_IMAGES, images, for_images)
+    yield own('images', REAL_IMAGES, NO_IMAGES, images, _for_namespaces(images, disk))
     yield _users(can.ids, can.kept_ids) if can.ids is not None else Row('users', "only the agent's", unlock)
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
     network = 'each pod and each node has its own, with a private address' if private else 'each pod has its own'
@@ -82,10 +106,12 @@ def _users(ids: Ids, kept: Ids | None) -> Row:
         return Row('users', "the machine's")
     if ids is Ids.RANGE:
         return Row('users', '65536 for each container')
-    if kept is Ids.SINGLE and available() is Ids.RANGE:
+    if ids is kept is Ids.SINGLE and available() is Ids.RANGE:
         return Row('users', 'one for each container, as when the data were written', TO_RANGE)
     missing = [kind for kind in ('uid', 'gid') if not subordinate(f'/etc/sub{kind}')]
-    if shutil.which('newuidmap') is None:
+    if ids is Ids.TRACED:
+        remedy = ''
+    elif shutil.which('newuidmap') is None:
         remedy = 'apt install uidmap'
     elif missing:
         user = _name_of_user()

@@ -39,6 +39,6 @@ def of_pod(root: Path, containers: Iterable[str], volumes: Iterable[str]) -> tup
             inodes = inodes + count
     kept: dict[str, int] = {}
     for name in volumes:
-        kept[name], count = usage(root / 'volumes' / name)
+        kept[name], count = usage((root / 'volumes' / name).resolve())  # a link, if it is in the machine's tmpfs
         inodes += count
     return disk, kept, inodes

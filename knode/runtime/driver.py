@@ -29,6 +29,7 @@ class Capabilities:
     signals: bool = True
     change_user: bool = False
     isolates_fs: bool = False
+    """Whether pods and containers get mount namespaces."""
     isolates_pids: bool = False
     """Containers see their own processes only, and nothing of them outlives the sandbox."""
     isolates_network: bool = False
@@ -44,6 +45,16 @@ class Capabilities:
     """`mounts`, `pids`, `images` or `network` → why the kernel does not isolate it."""
     simulated: bool = False
     """Containers have no processes, so mounts, privileges and hooks succeed without an effect."""
+
+    @property
+    def is_traced(self) -> bool:
+        """Whether a tracer gives containers their files and users, in place of namespaces."""
+        return self.ids is Ids.TRACED
+
+    @property
+    def has_mounts(self) -> bool:
+        """Whether containers find volumes at their mount paths."""
+        return self.isolates_fs or self.is_traced
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,6 +191,8 @@ class ContainerSpec:
     log: str
     root: Root | None = None
     """The image's root file system; None if the container sees the machine's files."""
+    hostname: str = ''
+    """The pod's host name, as in its `Sandbox`."""
     tty: bool = False
     stdin: bool = False
     uid: int | None = None

@@ -62,6 +62,8 @@ class Facts:
     post_start_error: str = ''
     switch_error: str = ''
     """Why a process does not see the user that it has switched to, on a node with one user id."""
+    refused_calls: Sequence[str] = ()
+    """The system calls that a traced container has tried, and that its sandbox cannot provide."""
     reason: str = ''
     """Why the agent killed the container."""
 

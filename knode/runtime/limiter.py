@@ -13,7 +13,9 @@ from knode.runtime.facts import Facts
 
 
 class Limiter:
-    def __init__(self, groups: Cgroups) -> None:
+    def __init__(self, groups: Cgroups, *, shows_groups: bool = True) -> None:
+        """shows_groups: whether a container can see its own control groups. Otherwise files state all its limits."""
+        self._shows_groups = shows_groups
         self.groups = groups
 
     def prepare(self, handle: Handle, spec: ContainerSpec, *, own_mounts: bool) -> tuple[Facts, dict[str, Any]]:
@@ -24,7 +26,8 @@ class Limiter:
             entries = groups.make(handle.uid, spec.id, spec.limits)
         view = {}
         if own_mounts and (spec.root or spec.limits.memory_bytes or spec.limits.cpu_milli):
-            view = limit_files.view(_directory(handle, spec.name), spec.limits, groups.enforced(entries))
+            shown = groups.enforced(entries) if self._shows_groups else ()
+            view = limit_files.view(_directory(handle, spec.name), spec.limits, shown)
         facts = replace(
             spec.facts,
             cgroups=tuple(entries),

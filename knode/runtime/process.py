@@ -95,11 +95,15 @@ class _Pod:
 class ProcessDriver:
     name = 'process'
 
-    def __init__(self, env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None) -> None:
+    def __init__(
+        self, env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None, *, traced: bool = False
+    ) -> None:
+        self._traced = traced
+        self._prepared = False
         self._env = env
         self._cgroups = cgroups or Cgroups(env, Hierarchies(False))
         self.capabilities = Capabilities(change_user=os.geteuid() == 0, controllers=self._cgroups.controllers)
-        self._limiter = Limiter(self._cgroups)
+        self._limiter = Limiter(self._cgroups, shows_groups=not traced)
         self._zygote = Zygote(env)
         self._networked = Networked(env, networks)
         self.errand = self._networked.errand
@@ -107,10 +111,20 @@ class ProcessDriver:
 
     async def prepare(self) -> None:
         self._cgroups.sweep()
+        self.capabilities = await (self._prepare_tracing() if self._traced else self._prepare_namespaces())
+        self._prepared = True
+        log.info('process driver ready', **asdict(self.capabilities))
+
+    async def _prepare_tracing(self) -> Capabilities:
+        self._zygote.ids = Ids.TRACED
+        refusals = dict.fromkeys(('users', 'network'), 'it traces its containers, and has no namespaces')
+        return replace(self.capabilities, change_user=False, ids=Ids.TRACED, kept_ids=userns.kept(), refusals=refusals)
+
+    async def _prepare_namespaces(self) -> Capabilities:
         self._zygote.ids = await self._env.disk.offload(userns.in_use)
         # One after the other: preparing the network ends the zygote.
         failures = await self._zygote.probe() | {'network': await self._networked.refusal()}
-        self.capabilities = replace(
+        return replace(
             self.capabilities,
             isolates_fs=not failures['mounts'],
             isolates_pids=not failures['pids'],
@@ -120,7 +134,6 @@ class ProcessDriver:
             isolates_users=not failures['users'],
             refusals={part: why for part, why in failures.items() if why},
         )
-        log.info('process driver ready', **asdict(self.capabilities))
 
     async def close(self) -> None:
         for pod in self._pods.values():
@@ -164,12 +177,13 @@ class ProcessDriver:
                 await self._networked.adopt(handle)
                 connection = await ShimConnection.open(handle.directory, SOCKET_FILE)
                 state = await connection.call('status')
-                if state['pid'] == handle.pid:
+                same_sandbox = not self._prepared or state.get('traced', False) == self._traced
+                if state['pid'] == handle.pid and same_sandbox:
                     self._hold(handle, changed, connection, state)
                     self._limiter.restore(handle, self.observe(handle))
                     return True
                 connection.close()
-                raise ShimGone('another shim has the socket')
+                raise ShimGone('another shim has the socket' if same_sandbox else 'the node has changed its sandbox')
             except ShimError as e:
                 log.warning('shim did not answer', uid=handle.uid, err=str(e))
         await self._bury(handle.directory)
@@ -224,24 +238,26 @@ class ProcessDriver:
 
     async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
         pod = self._pod(handle)
-        own_mounts = bool(spec.root) or self.capabilities.isolates_fs
+        own_mounts = bool(spec.root) or self.capabilities.has_mounts
         facts, limited = self._limiter.prepare(handle, spec, own_mounts=own_mounts)
         spec = replace(spec, facts=facts)
         if pod.protocol == 1:
             wanted = shim_v1.start_spec(spec, facts.cgroups)
         else:
-            wanted = spec.to_json() | self._identity(spec) | limited
+            wanted = spec.to_json() | self._identity(spec) | limited | {'host_network': not handle.own_network}
         return pod.take(await pod.shim().call('start', spec=wanted))
 
     def _identity(self, spec: ContainerSpec) -> dict[str, Any]:
         """Make a program of the machine run as the agent's user, even if that is uid 0 in the node's user namespace."""
         if self._zygote.ids in {None, Ids.ROOT}:
             return {'adopts': UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED} if spec.root else {}
+        if spec.root and self._traced:
+            return {}
         if spec.root:
             return {'one_id': True} if self._zygote.ids is Ids.SINGLE else {'one_id': False, 'adopts': UNOWNED}
         uid = os.geteuid() if spec.uid is None else spec.uid
         gid = os.getegid() if spec.gid is None else spec.gid
-        return {'one_id': True, 'uid': uid, 'gid': gid}
+        return {'one_id': not self._traced, 'uid': uid, 'gid': gid}
 
     async def stop(self, handle: Handle, container_id: str, *, grace_s: float) -> None:
         await self._pod(handle).shim().call('stop', container=container_id, grace_s=grace_s)
@@ -283,7 +299,9 @@ class ProcessDriver:
     def terminal(self, handle: Handle, container_id: str) -> tuple[int, int]:
         record = self._pod(handle).records.get(container_id)
         try:
-            return host.terminal_of(record.pid) if record and record.facts.own_root else os.openpty()
+            return (
+                host.terminal_of(record.pid) if record and record.facts.own_root and not self._traced else os.openpty()
+            )
         except OSError as e:
             raise ShimError(f'no terminal: {e.strerror}') from e
 

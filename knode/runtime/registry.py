@@ -17,9 +17,9 @@ DEFAULT = 'process'
 
 
 def make_drivers(
-    env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None
+    env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None, *, traced: bool = False
 ) -> dict[str, RuntimeDriver]:
-    drivers: list[RuntimeDriver] = [ProcessDriver(env, cgroups, networks), SimulatedDriver(env)]
+    drivers: list[RuntimeDriver] = [ProcessDriver(env, cgroups, networks, traced=traced), SimulatedDriver(env)]
     return {d.name: d for d in drivers}
 
 
@@ -28,7 +28,7 @@ def features(drivers: Mapping[str, RuntimeDriver]) -> dict[str, Any]:
     handlers = {name: d.capabilities for name, d in {'': drivers[DEFAULT], **drivers}.items()}
     return {
         'runtimeHandlers': [
-            {'name': n, 'features': {'recursiveReadOnlyMounts': can.isolates_fs, 'userNamespaces': can.isolates_users}}
+            {'name': n, 'features': {'recursiveReadOnlyMounts': can.has_mounts, 'userNamespaces': can.isolates_users}}
             for n, can in handlers.items()
         ],
         # An agent that cannot change groups cannot shed its own either.

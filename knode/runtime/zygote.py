@@ -21,11 +21,11 @@ from kcore.env import Env, Process
 from kcore.log import DESCRIPTOR
 from kcore.tasks import start_detached
 from knode.node.errors import ShimError, ShimGone
+from knode.node.linux.userns import Ids
 from knode.runtime.shim.state import State
 from knode.runtime.shim_client import ShimConnection
 
 if TYPE_CHECKING:
-    from knode.node.linux.userns import Ids
     from knode.runtime.driver import Sandbox
 
 log = structlog.get_logger('knode.zygote')
@@ -60,12 +60,13 @@ class Zygote:
 
         network:  descriptor of the network namespace that it shall be in; -1: the machine's.
         """
-        own_ipc = self.ids is not None and not sandbox.host_ipc
+        has_namespaces = self.ids not in {None, Ids.TRACED}
+        own_ipc = has_namespaces and not sandbox.host_ipc
         for name in sandbox.sysctls:
             if not (network >= 0 if name.startswith('net.') else own_ipc):
                 raise ShimError(f'sysctl "{name}" would change the machine: this pod shares its namespace')
         request: dict[str, Any] = {'directory': sandbox.directory, 'memory': sandbox.memory, 'sysctls': sandbox.sysctls}
-        if self.ids is not None:
+        if has_namespaces:
             request |= {'hostname': sandbox.hostname, 'own_ipc': own_ipc}
         if own_pids:
             request |= {'own_pids': True}

@@ -41,7 +41,7 @@ class Devices:
             if device['ignored']
         ]
         can = state.driver.capabilities
-        if mounts and not (can.isolates_fs or can.simulated):
+        if mounts and not (can.has_mounts or can.simulated):
             mounts = {}
             notes.append(Note('MountPathUnavailable', "this node mounts nothing: devices have the machine's paths"))
         return replace(spec, env={**spec.env, **environment(devices)}, mounts=(*spec.mounts, *mounts.values())), notes

@@ -26,7 +26,7 @@ class Names:
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         host = self._host
-        isolates = state.driver.capabilities.isolates_fs
+        isolates = state.driver.capabilities.has_mounts
         cluster_dns = host.pod_dns if state.own_network else host.cluster_dns
         notes = []
         if not (isolates and cluster_dns) and host.name_server and etc.asks_cluster(state.pod):

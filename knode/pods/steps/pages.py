@@ -18,7 +18,7 @@ class Pages:
         self._disk = host.env.disk
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
-        if container.image.pages is None or not state.driver.capabilities.isolates_fs:
+        if container.image.pages is None or not state.driver.capabilities.has_mounts:
             return spec, ()
         target, index = container.image.pages
         if any(PurePosixPath(target).is_relative_to(m.target) for m in spec.mounts):

@@ -94,6 +94,11 @@ def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: R
 def _check_owners(pod: Obj, can: Capabilities) -> None:
     """Keep a container with one id away from data that were written with a range. Raises RunError."""
     lasting = any(LASTING_VOLUMES & volume.keys() for volume in pod['spec'].get('volumes') or ())
+    if lasting and can.is_traced and can.kept_ids is Ids.RANGE:
+        raise RunError(
+            'the volumes of this node were written with a range of user ids, which traced containers lack: get '
+            'namespaces back (see `kctl cluster status`), or run `kctl cluster restart --user-ids single`'
+        )
     if lasting and can.ids is Ids.SINGLE and can.kept_ids is Ids.RANGE:
         raise RunError(
             'the volumes of this node were written with a range of user ids, which it has lost: install uidmap again, '

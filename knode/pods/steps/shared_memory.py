@@ -25,6 +25,8 @@ class SharedMemory:
 
     def _of_pod(self, state: PodState) -> str:
         home, source = held.own_directory(self._host, state)
+        if state.driver.capabilities.is_traced:
+            home = source = self._host.memory.data_directory(state.uid) or state.paths.root
         directory = home / '.shm'
         if not directory.exists():
             directory.mkdir()

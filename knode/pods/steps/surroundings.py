@@ -18,7 +18,7 @@ async def surroundings(state: PodState, container: Container, spec: ContainerSpe
         env |= _directories(state, spec)
     cwd = container.spec.get('workingDir') or env.get('HOME') or spec.cwd
     # The image's own variables win, as in containerd: servers take the address to bind from `ENV HOSTNAME`.
-    return replace(spec, env={**env, **spec.env}, cwd=cwd), ()
+    return replace(spec, env={**env, **spec.env}, cwd=cwd, hostname=hostname), ()
 
 
 def _directories(state: PodState, spec: ContainerSpec) -> dict[str, str]:

@@ -42,7 +42,7 @@ class Sysctls:
         inits = [
             c['name'] for c in state.pod['spec'].get('initContainers') or () if merged(state.pod, c).get('privileged')
         ]
-        if not inits or state.driver.capabilities.ids not in {Ids.SINGLE, Ids.RANGE}:
+        if not inits or state.driver.capabilities.ids not in {Ids.SINGLE, Ids.RANGE, Ids.TRACED}:
             return spec, ()
         wanted = {name: value for init in inits for name, value in _written(_directory(state, init))}
         lacking = {name: value for name, value in wanted.items() if not holds(name, value, self._now(name))}

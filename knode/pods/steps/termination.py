@@ -14,7 +14,7 @@ async def termination(state: PodState, container: Container, spec: ContainerSpec
     target = container.spec.get('terminationMessagePath') or '/dev/termination-log'
     taken = {m.target.rstrip('/') for m in spec.mounts}
     in_machines_dev = '/dev' in taken and target.startswith('/dev/')  # CSI plugins mount it; we create nothing there
-    if not state.driver.capabilities.isolates_fs or target in taken or in_machines_dev:
+    if not state.driver.capabilities.has_mounts or target in taken or in_machines_dev:
         return spec, ()
     file = state.paths.termination(spec.name, spec.attempt)
     if spec.attempt >= 2:

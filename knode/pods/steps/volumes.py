@@ -12,11 +12,12 @@ import structlog
 
 from kcore.meta.objects import Obj
 from knode.logs.directory import OWN, VAR_LOG
-from knode.node.errors import ContainerConfigError
+from knode.node.errors import ContainerConfigError, os_text
 from knode.pods.expand import expand, names
 from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
+from knode.pods.volumes.pinned import pin
 from knode.pods.volumes.types.content import CONTENT_KINDS
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.pods.volumes.types.host_path import below_logs
@@ -38,7 +39,6 @@ class Mounts:
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         known = {v['name']: v for v in state.pod['spec'].get('volumes') or ()}
         can = state.driver.capabilities
-        isolates = can.isolates_fs or can.simulated
         env: dict[str, str] = {}
         mounts: list[Mount] = []
         for m in container.spec.get('volumeMounts') or ():
@@ -63,7 +63,13 @@ class Mounts:
                 mounts.append(mount)
         if spec.root is None:
             spec = replace(spec, env={**env, **spec.env})
-        if isolates:
+        if can.is_traced:
+            updated = [str(state.paths.volumes / name) for name, v in known.items() if v.keys() & CONTENT_KINDS]
+            try:
+                mounts = pin(mounts, updated, spec.name)
+            except OSError as e:
+                raise ContainerConfigError(f'failed to prepare subPath of container "{spec.name}": {os_text(e)}') from e
+        if can.has_mounts or can.simulated:
             return replace(spec, mounts=(*spec.mounts, *mounts)), ()
         return spec, [NO_MOUNTS] if mounts else ()
 
@@ -79,7 +85,7 @@ class Mounts:
                     f'mountPropagation Bidirectional of "{name}" would change the mounts of the machine; '
                     'with --pod-network private each node has a root directory of its own, in which mounts propagate'
                 )
-        if m.get('recursiveReadOnly') == 'Enabled' and not (can.isolates_fs or can.simulated):
+        if m.get('recursiveReadOnly') == 'Enabled' and not (can.has_mounts or can.simulated):
             raise ContainerConfigError(f'recursive read-only mount of "{name}": this node mounts nothing')
 
     def _logs(self, mount: Mount, path: str) -> list[Mount]:

@@ -2,7 +2,7 @@
 
 Run by path with `python -I -S` (no site packages). The argument names the user ids that containers get
 (`userns.Ids`): the zygote enters that user namespace once, and each of its forks has the privileges in it.
-Without one containers get no namespaces.
+With `traced` its shims trace their containers instead, and without an argument containers get no sandbox.
 With further arguments it enters the user namespace of the pods' networks instead, and its shims keep them alive.
 Requests arrive on descriptor 0, a packet each, one JSON object: `{"directory": "…", "memory": {}, "own_pids": true,
 "own_ipc": true, "hostname": "web-0"}`. With each comes one end of a connection, on which its fork answers as `status`
@@ -27,6 +27,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirna
 
 from knode.node.linux import host, userns
 from knode.runtime.shim import interpreter, kernel, mounts, node_root
+from knode.runtime.shim.children import Children
 from knode.runtime.shim.client import Client, receive
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.core import Shim
@@ -41,7 +42,12 @@ SHIM_LOG_FILE = 'shim.log'
 def main() -> None:
     sys.dont_write_bytecode = True  # later imports happen in other namespaces
     kept = dict(argument.split('=', 1) for argument in sys.argv[2:])
-    if len(sys.argv) > 1 and ENTERED not in os.environ:
+    children = Children
+    if sys.argv[1:2] == [userns.Ids.TRACED]:
+        from knode.runtime.shim.traced_children import TracedChildren  # noqa: PLC0415 — other shims stay small
+
+        children = TracedChildren
+    elif len(sys.argv) > 1 and ENTERED not in os.environ:
         _enter(kept)
     host.close_all_but(int(kept.get('router', -1)))
     if kept:  # the shims keep the pods' router alive (`knode.network.netns.spaces`)
@@ -70,7 +76,7 @@ def main() -> None:
                 for network in fds[1:]:
                     kernel.join(network, kernel.CLONE_NEWNET)
                     os.close(network)
-                _answer(request, Client(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM, 0, fds[0])))
+                _answer(request, Client(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM, 0, fds[0])), children)
         except OSError as e:
             Client(socket.socket(fileno=os.dup(fds[0]))).send({'id': 0, 'error': f'pod sandbox: fork: {e.strerror}'})
         for fd in fds:
@@ -97,7 +103,7 @@ def _namespaces(request: dict[str, Any]) -> int:
     )
 
 
-def _answer(request: dict[str, Any], agent: Client) -> None:
+def _answer(request: dict[str, Any], agent: Client, children: type[Children]) -> None:
     """Serve a request in the forked child. Never returns."""
     try:
         if 'probe' in request:
@@ -108,7 +114,7 @@ def _answer(request: dict[str, Any], agent: Client) -> None:
             agent.send({'id': 0, 'ok': node_root.run(request['errand'], request['node_root'])})
             agent.wait_for_close()  # the agent opens our descriptors through /proc
         else:
-            _be_shim(request, agent)
+            _be_shim(request, agent, children)
         os._exit(0)
     except BaseException:
         with contextlib.suppress(OSError):
@@ -118,7 +124,7 @@ def _answer(request: dict[str, Any], agent: Client) -> None:
         os._exit(1)
 
 
-def _be_shim(request: dict[str, Any], agent: Client) -> None:
+def _be_shim(request: dict[str, Any], agent: Client, children: type[Children]) -> None:
     try:
         os.setsid()
         in_node = request['node_root'] >= 0
@@ -135,7 +141,7 @@ def _be_shim(request: dict[str, Any], agent: Client) -> None:
     except OSError as e:
         agent.send({'id': 0, 'error': f'pod sandbox: {e.strerror}: {e.filename or request["directory"]}'})
     else:
-        Shim(listener).run(agent)
+        Shim(listener, children).run(agent)
 
 
 def _listen() -> socket.socket:

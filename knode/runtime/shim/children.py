@@ -14,7 +14,7 @@ from knode.runtime.shim.container import Container
 from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.namespaced import NamespaceSandbox
 from knode.runtime.shim.pids import EVERYBODY, KILL, Pids, keep_namespace, kill, kill_group
-from knode.runtime.shim.sandbox import StartError
+from knode.runtime.shim.sandbox import ShimSandbox, StartError
 from knode.runtime.shim.switches import Switches
 
 UNSEEN = "A process that switches user will keep seeing root: the agent's own sandbox has taken seccomp notifications"
@@ -31,6 +31,10 @@ class Session(NamedTuple):
 
 
 class Children:
+    """Starts, reaps and kills the processes of a pod."""
+
+    is_traced = False
+
     def __init__(self, containers: Mapping[str, Container], loop: Loop, changed: Callable[[Container], None]) -> None:
         """changed: called when a running container's record has changed."""
         self.pids = Pids()
@@ -38,8 +42,11 @@ class Children:
         """The running exec sessions, by pid."""
         self._containers = containers
         self._changed = changed
-        self._sandbox = NamespaceSandbox()
-        self._users = self._sandbox.users
+        namespaces = NamespaceSandbox()
+        self._sandbox: ShimSandbox = namespaces
+        self._users = namespaces.users
+        self._helpers: set[int] = set()
+        """The pids of the children that belong to the sandbox, and to no container."""
         self._own_ids: own_ids.OwnIds | None = None
         self._switches = Switches(loop, self._users)
 
@@ -150,7 +157,7 @@ class Children:
     def _sweep_orphans(self, alive: Sequence[Container]) -> None:
         """Kill orphans of ended containers. Those that share the shim's PID namespace have become its children."""
         known = {c.record['pid'] for c in alive} | {s.host_pid for s in self.sessions.values()}
-        for pid in self.pids.orphans(known):
+        for pid in self.pids.orphans(known | self._helpers):
             # Without a mark its container is unknown: it lives as long as any container does.
             mark = host.environ(pid)
             if not alive or any(c.marks(mark) for c in self._containers.values() if not c.running):

@@ -41,13 +41,13 @@ PROTOCOL = 2
 class Shim:
     """One pod's parent process; its working directory is the pod's directory."""
 
-    def __init__(self, listener: socket.socket) -> None:
+    def __init__(self, listener: socket.socket, children: type[Children]) -> None:
         self._state_log = StateLog()
         self._loop = Loop()
         self._server = Server(self._loop, listener, self, self._end_sessions)
         self._outputs = Outputs(self._loop, self._server.publish)
         self._containers: dict[str, Container] = {}
-        self._children = Children(self._containers, self._loop, self._changed)
+        self._children = children(self._containers, self._loop, self._changed)
         self._ticks = host.start_ticks(self._children.pids.shim)
         self._closing = self._unsaved = self._homeless = False
         self._adopt_state()
@@ -98,6 +98,7 @@ class Shim:
             'version': PROTOCOL,
             'pid': self._children.pids.shim,
             'own_pids': self._children.pids.own,
+            'traced': self._children.is_traced,
             'start_ticks': self._ticks,
             'containers': [c.record for c in self._containers.values()],
         }

@@ -44,6 +44,11 @@ def separate(mounts: Sequence[Mapping[str, Any]], namespaces: int = 0, shift: in
     )
 
 
+def normal_target(path: str) -> str:
+    """A mount path as an absolute path without `.`, `..` and repeated slashes."""
+    return os.path.normpath('/' + path.lstrip('/'))
+
+
 def relative_layers(layers: Sequence[str]) -> tuple[str, str]:
     """The layers' store, and the overlay's `lowerdir` relative to it. Mount options take one page and no comma."""
     store = os.path.commonpath([os.path.dirname(layer) for layer in layers])

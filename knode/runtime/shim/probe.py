@@ -7,6 +7,7 @@ import os
 import signal
 from collections.abc import Callable
 
+from knode.node.linux.userns import Ids
 from knode.runtime.shim import kernel, own_ids
 from knode.runtime.shim.users import Users
 
@@ -16,6 +17,21 @@ def look() -> dict[str, str]:
     mounts = _failure(_mounts)
     attempts = {'users': _own_users, 'pids': _own_proc, 'images': _own_root}
     return {'mounts': mounts} | {name: mounts or _failure(attempt) for name, attempt in attempts.items()}
+
+
+def first_failure(store: str) -> tuple[str, ...]:
+    """The first part of the namespace sandbox that fails, and why; empty if all work.
+
+    store:  the directory for images; empty to try only what a stand-in needs.
+    """
+    attempts: dict[str, Callable[[], None]] = {'mounts': _mounts}
+    if store:
+        attempts |= {'overlay': lambda: _overlay(store), 'root': _own_root}
+    for part, attempt in attempts.items():
+        why = _failure(attempt)
+        if why:
+            return part, why
+    return ()
 
 
 def _failure(attempt: Callable[[], None]) -> str:
@@ -32,6 +48,32 @@ def _mounts() -> None:
     kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
     tree = kernel.restrict(kernel.copy_tree('/dev'), kernel.MS_RDONLY, recursive=True)
     kernel.open_path(tree, 'null', 0)
+
+
+def _overlay(store: str) -> None:
+    """Try an overlay in the store, and replace a directory of its lower layer, which takes an extended attribute."""
+    draft = f'{store}/.trial-{os.getpid()}'
+    try:
+        os.makedirs(store, 0o700, exist_ok=True)
+        for name in ('lower/replaced', 'upper', 'work', 'root'):
+            os.makedirs(f'{draft}/{name}', exist_ok=True)
+        os.chdir(draft)
+        os.setxattr('.', 'user.kubeling', b'')
+        kernel.mount('overlay', 'root', 'overlay', 0, 'userxattr,volatile,lowerdir=lower,upperdir=upper,workdir=work')
+        try:
+            os.rmdir('root/replaced')
+            os.mkdir('root/replaced')
+        finally:
+            kernel.detach('root')
+    except OSError as e:
+        is_full = e.errno in {errno.ENOSPC, errno.EDQUOT}
+        if not is_full or os.path.isdir(f'{store}/layers-{Ids.TRACED}'):  # a full disk changes no node's sandbox
+            raise
+    finally:
+        for directory, _, files in os.walk(draft, topdown=False):
+            for name in files:
+                os.unlink(f'{directory}/{name}')
+            os.rmdir(directory)
 
 
 def _own_users() -> None:

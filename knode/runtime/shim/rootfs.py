@@ -147,7 +147,7 @@ def _volume(mount: Mapping[str, Any], tree: int, nodes: devices.OwnNodes, *, pri
         tree = nodes.instead_of(tree)
     elif not (privileged or mount.get('is_device')):
         kernel.restrict(tree, MS_NODEV, recursive=True)
-    return Tree(tree, os.path.normpath('/' + mount['target'].lstrip('/')))
+    return Tree(tree, mounts.normal_target(mount['target']))
 
 
 def _may_cover_proc(tree: Tree) -> bool:

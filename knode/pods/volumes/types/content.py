@@ -125,7 +125,8 @@ def _credential_file(pod: Obj, content: bytes, mode: int, ids: Ids | None) -> Fi
     users = {security.merged(pod, c).get('runAsUser') for c, _ in containers_of(pod['spec'])}
     user = users.pop() if len(users) == 1 and ids is not Ids.RANGE else None  # there the file stays root's
     grouped = 'fsGroup' in (pod['spec'].get('securityContext') or {})
-    return File(content, 0o600 if grouped or user is not None else mode, user if os.geteuid() == 0 else None)
+    owner = user if os.geteuid() == 0 and ids is not Ids.TRACED else None
+    return File(content, 0o600 if grouped or user is not None else mode, owner)
 
 
 def _items(ref: Obj, data: Mapping[str, bytes], found: Any, what: str, mode: int) -> dict[str, File]:

@@ -10,6 +10,8 @@ from knode.pods.volumes.types.volume import Volume
 
 async def csi(volume: Volume, persistent: Obj | None = None) -> None:
     host = volume.host
+    if volume.state.driver.capabilities.is_traced:
+        raise VolumeError('volume type csi is not supported by this node: its traced containers cannot mount')
     if host.csi is None or host.node_root is None:
         raise VolumeError('volume type csi is not supported by this node: CSI drivers need --pod-network private')
     target, gets_group = await host.csi.publish(volume.pod, volume.spec, persistent)

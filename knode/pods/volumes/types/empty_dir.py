@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+from pathlib import Path
 
 from kcore.meta import quantity
 from knode.node.errors import VolumeError
@@ -21,12 +22,27 @@ async def empty_dir(volume: Volume) -> None:
         raise VolumeError(f'emptyDir medium {medium} is not supported by this node')
     if medium not in {'', 'Memory'}:
         raise VolumeError(f'unknown storage medium "{medium}"')
+    if path.is_symlink() and not (volume.state.driver.capabilities.is_traced and path.exists()):
+        path.unlink()  # the machine's memory was cleared, or the sandbox holds the volume now
+    if medium and volume.state.driver.capabilities.is_traced and not path.exists():
+        path = _in_shared_memory(volume)
     volume.host.env.disk.mkdir(path, 0o777)
     if gid is not None:
         os.chown(path, -1, gid)
     inherited = 0 if gid is None else stat.S_ISGID
     sticky = stat.S_ISVTX if medium else 0  # as the root of a new tmpfs is
     path.chmod(0o777 | inherited | sticky)  # the umask must not narrow it: other users share it
+
+
+def _in_shared_memory(volume: Volume) -> Path:
+    """Link a traced pod's volume to the machine's tmpfs, if that is fit for it. Returns the directory to create."""
+    memory = volume.host.memory.data_directory(volume.state.uid)
+    if memory is None or os.statvfs(memory).f_flag & os.ST_NOEXEC:
+        text = f'Volume "{volume.path.name}" lies on disk: the node\'s tmpfs is missing, too small, or mounted noexec'
+        volume.host.emit(volume.pod, 'Warning', 'VolumeOnDisk', text)
+        return volume.path
+    volume.lead_to(memory / volume.path.name)
+    return memory / volume.path.name
 
 
 def in_memory(state: PodState) -> dict[str, int]:

@@ -60,6 +60,8 @@ class Volume:
     @property
     def gid(self) -> int | None:
         """The group of its files. An ordinary user can give only its own, which containers then get, too."""
+        if self.state.driver.capabilities.is_traced:
+            return None
         wanted: int | None = (self.pod['spec'].get('securityContext') or {}).get('fsGroup')
         if wanted is None or os.geteuid() == 0:
             return wanted

@@ -1,0 +1,97 @@
+"""The sandbox that needs no privilege: a tracer shows each container its files and its user. It isolates nothing."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+
+from knode.node.linux import host
+from knode.runtime.shim import cgroup_view, identity, mounts
+from knode.runtime.shim.contract import CONTROLLER_LIST
+from knode.runtime.shim.sandbox import Spec
+from knode.runtime.shim.tracer.handle import Tracer
+from knode.runtime.shim.tracer.settings import Mount, Settings
+from knode.runtime.shim.users import Users
+
+
+class TracingSandbox:
+    """A `ShimSandbox` with one tracer process, which is a child of the caller."""
+
+    def __init__(self, directory: str, network: object = None, *, owners: bool = False, diff: bool = False) -> None:
+        """Start the tracer. See `Tracer` and `Settings` for the arguments. Raises OSError."""
+        self.tracer = Tracer(directory, network)
+        self._owners = owners
+        self._diff = diff
+
+    def enter(self, spec: Spec, *, beside: int, tty: bool, report: int) -> None:
+        if beside >= 0:
+            self.tracer.enter(spec['id'])
+            return
+        self.tracer.enter(spec['id'], self._settings(spec))
+        if spec['root']:
+            for path in (*spec['root']['volumes'], spec['cwd']):
+                if not os.access(path, os.F_OK):
+                    os.makedirs(os.path.realpath(path))
+
+    def become_user(self, spec: Spec, *, first: bool) -> dict[str, int]:
+        return identity.take(spec, Users())
+
+    def before_exec(self, spec: Spec, program: str) -> None:
+        """Nothing is checked, because a traced container can reach the machine's files anyway."""
+
+    def keep(self, spec: Spec, descriptors: Mapping[str, int]) -> None:
+        """Nothing is stored, because the tracer knows each container."""
+
+    def close(self) -> None:
+        """Kill all traced processes, and wait for the tracer. Raises OSError if the tracer has failed."""
+        self.tracer.close()
+
+    def _settings(self, spec: Spec) -> Settings:
+        root = spec['root']
+        volumes = [*_limit_files(spec.get('cgroup_view')), *map(_volume, spec['mounts'])]
+        if root:
+            sysctls = [Mount(file, path) for path, file in root.get('sysctls', {}).items()]
+            files = Settings(root['layers'], root['upper'], [*sysctls, *volumes], writable=root['volumes'])
+        else:
+            files = Settings((), spec['staging'], volumes)
+        return files._replace(
+            hostname=spec['hostname'],
+            read_only_root=spec['read_only_root'],
+            share_pids=bool(not root or spec.get('share_pids') or spec.get('pids_of')),
+            host_network=bool(spec.get('host_network')),
+            owners=self._owners,
+            diff=self._diff,
+        )
+
+
+def _volume(mount: Spec) -> Mount:
+    """The tracer's form of a driver's mount. Raises OSError, MountError."""
+    target = mounts.normal_target(mount['target'])
+    if target == '/':
+        raise mounts.MountError(f'mount path "{target}" is the root of the container')
+    if mount.get('layers'):
+        return Mount('/' + mount['sub_path'], target, read_only=True, layers=mount['layers'])
+    source = mounts.open_beneath(mount['source'], mount['sub_path'], within=mount.get('within', ''))
+    try:
+        return Mount(os.readlink(f'/proc/self/fd/{source}'), target, mount['read_only'])
+    finally:
+        os.close(source)
+
+
+def _limit_files(view: cgroup_view.View) -> Iterator[Mount]:
+    """The mounts that show a container its limits. Files are mounted singly, so their directory keeps its type."""
+    if not view or not view['files']:
+        return
+    names = os.listdir(view['files'])
+    if CONTROLLER_LIST in names:
+        names.remove(CONTROLLER_LIST)
+        yield Mount(f'{view["files"]}/{CONTROLLER_LIST}', '/proc/cgroups', read_only=True)
+    for line in host.read_file('/proc/self/cgroup').decode().splitlines():
+        _, hierarchy, group = line.split(':', 2)
+        if hierarchy not in (view['hierarchies'] or ['']):
+            continue
+        shown = [name for name in names if not hierarchy or name.partition('.')[0] in hierarchy.split(',')]
+        # Programs look at the hierarchy's top, or in the group that /proc/self/cgroup names.
+        directories = {os.path.realpath(f'{cgroup_view.ROOT}/{hierarchy}{below}') for below in ('', group)}
+        for directory in filter(os.path.isdir, directories):
+            yield from (Mount(f'{view["files"]}/{name}', f'{directory}/{name}', read_only=True) for name in shown)

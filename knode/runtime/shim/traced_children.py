@@ -1,0 +1,73 @@
+"""The processes of a traced pod. Its tracer is one more child of the shim, and starts with the first container."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
+
+from knode.runtime.shim.children import Children
+from knode.runtime.shim.container import Container
+from knode.runtime.shim.loop import Loop
+from knode.runtime.shim.sandbox import StartError
+from knode.runtime.shim.traced import TracingSandbox
+
+DIRECTORY = 'tracer'
+"""The tracer's own directory inside the pod's."""
+
+
+class TracedChildren(Children):
+    is_traced = True
+
+    def __init__(self, containers: Mapping[str, Container], loop: Loop, changed: Callable[[Container], None]) -> None:
+        super().__init__(containers, loop, changed)
+        self._loop = loop
+        self._tracing: TracingSandbox | None = None
+
+    def start(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> None:
+        if self._tracing is None:
+            try:
+                tracing = TracingSandbox(os.path.abspath(DIRECTORY), spec.get('network'))
+            except OSError as e:
+                raise StartError(f'unable to start container process: tracer: {e.strerror}') from e
+            self._sandbox = self._tracing = tracing
+            self._helpers = {tracing.tracer.pid}
+            self._loop.watch(tracing.tracer.reports, lambda _: self._read_reports(tracing))
+        super().start(c, spec, stdio, tty=tty)
+
+    def ended(self) -> Iterator[tuple[int, int]]:
+        for pid, code in super().ended():
+            if pid in self._helpers:
+                self._end_tracer()
+            yield pid, code
+
+    def sweep(self, *, closing: bool) -> None:
+        super().sweep(closing=closing)
+        if closing and not any(c.running for c in self._containers.values()):
+            self._end_tracer()
+
+    def _read_reports(self, tracing: TracingSandbox) -> None:
+        """Note the system calls that the tracer has refused in the containers' records."""
+        reports = tracing.tracer.read_reports()
+        if not reports:
+            self._end_tracer()
+        for container_id, call in reports:
+            c = self._containers.get(container_id)
+            if c is not None:
+                c.record['meta'].setdefault('refused_calls', []).append(call)
+                self._changed(c)
+
+    def _end_tracer(self) -> None:
+        """End the tracer, or clean up after it. Its containers end with it, and the next one starts another."""
+        tracing = self._tracing
+        if tracing is None:
+            return
+        self._tracing = None
+        self._helpers = set()
+        self._loop.unwatch(tracing.tracer.reports)
+        try:
+            tracing.close()
+        except OSError as e:
+            for c in self._containers.values():
+                if c.running:
+                    c.record['message'] = str(e.strerror)
