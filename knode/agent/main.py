@@ -97,13 +97,13 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     with closing(Handover(config.data_dir)) as handover:
         if config.take_over:
             handover.take()
-        await ownership.settle(config, env)
+        await ownership.settle(config, env, traced=config.is_traced)
         async with Client(access, env, user_agent=f'knode/{config.name}', observe=observe) as client:
             await serve(config, env, client, ready, metrics=metrics, handover=handover, why_traced=choice.refusal)
 
 
 def _choose_sandbox(config: NodeConfig) -> Choice:
-    setting = 'namespaces' if config.needs_isolation else config.sandbox
+    setting = 'namespaces' if config.machine_programs == 'refuse' else config.sandbox
     return choose(setting, config.layer_store if 'registry' in config.image_sources else None)
 
 
@@ -182,13 +182,20 @@ def _csi_volumes(config: NodeConfig, client: Client, platform: Platform) -> CsiV
     return CsiVolumes(config, client, platform.node_root)
 
 
-class Agent:
-    """Builds and runs the parts of one node agent."""
+class AgentParts:
+    """Builds the parts of one node agent, and connects them."""
 
     def __init__(
-        self, config: NodeConfig, env: Env, client: Client, metrics: KubeletMetrics, handover: Handover | None = None,
-        *, platform: Platform | None = None, why_traced: str = '',
-    ) -> None:  # fmt: skip
+        self,
+        config: NodeConfig,
+        env: Env,
+        client: Client,
+        metrics: KubeletMetrics,
+        handover: Handover | None = None,
+        *,
+        platform: Platform | None = None,
+        why_traced: str = '',
+    ) -> None:
         self._why_traced = why_traced
         self._client = client = client.of_component(catchup.component(catchup.NODE, config.name))
         self._config = config
@@ -199,22 +206,21 @@ class Agent:
         self._events = events = EventRecorder(
             client, env, 'kubelet', config.name, pace=Pace(config.event_qps, config.event_burst)
         )
-
-        def emit(level: EventType, reason: str, text: str) -> None:
-            events.event(reference(config.name), level, reason, text)
-
-        def warn(reason: str, text: str) -> None:
-            emit('Warning', reason, text)
-
-        self._warn = warn
         self._pool = pool = AddressPool(ip_range(config.cluster_cidr) if config.pod_network == 'private' else None)
         networks = _pod_networks(config, env, client, pool)
         platform = platform or _this_machine(config, env, networks)
-        self._drivers, self._images = drivers, images = platform.drivers, platform.images
+        self._drivers = platform.drivers
+        self._images = platform.images
         self._keeper = keeper = NodeKeeper(
-            config, client, env, pool, emit=emit, details=lambda: {'images': images.listed(), **features(drivers)},
-            machine=platform.machine, release=client.release,
-        )  # fmt: skip
+            config,
+            client,
+            env,
+            pool,
+            emit=self._emit,
+            details=lambda: {'images': self._images.listed(), **features(self._drivers)},
+            machine=platform.machine,
+            release=client.release,
+        )
         self._volumes = VolumeKeeper(config, client, keeper.add_metadata, platform.node_root)
         self._objects = ApiObjects(client)
         self._statuses = Statuses(client, env, metrics, events)
@@ -225,41 +231,102 @@ class Agent:
         self._network = None
         if config.proxy_mode != 'none':
             self._network = ServiceNetwork(
-                config, env, client, keeper=keeper, pool=pool, services=self._objects.service_informer,
-                pods=self._pods, registry=metrics.registry, networks=networks, workers=workers,
+                config,
+                env,
+                client,
+                keeper=keeper,
+                pool=pool,
+                services=self._objects.service_informer,
+                pods=self._pods,
+                registry=metrics.registry,
+                networks=networks,
+                workers=workers,
                 listeners=handover.listeners if handover else Listeners(),
-            )  # fmt: skip
+            )
+        self._open_housekeeping(platform)
+        self._open_pods(platform, networks)
 
-        self._collector = collector = Collector(config, env, workers.states, platform.read_host)
+    def _open_housekeeping(self, platform: Platform) -> None:
+        """Build the parts that measure the node, free its resources and keep its logs."""
+        config = self._config
+        env = self._env
+        self._collector = Collector(config, env, self._workers.states, platform.read_host)
         self._garbage = ImageCollector(
-            env, images, GcPolicy.of(config), in_use=self._images_in_use, metrics=metrics, warn=warn
+            env, self._images, GcPolicy.of(config), in_use=self._images_in_use, metrics=self._metrics, warn=self._warn
         )
         self._eviction = EvictionManager(
-            config, env, workers.values, collector, metrics=metrics, set_conditions=keeper.set_pressure,
-            emit=warn, free_images=self._garbage.free, disk_level=platform.disk_level,
-        )  # fmt: skip
+            config,
+            env,
+            self._workers.values,
+            self._collector,
+            metrics=self._metrics,
+            set_conditions=self._keeper.set_pressure,
+            emit=self._warn,
+            free_images=self._garbage.free,
+            disk_level=platform.disk_level,
+        )
+        self._logs = LogService(config, env, self._metrics.registry, self._warn)
+
+    def _open_pods(self, platform: Platform, networks: PodNetworks | None) -> None:
+        """Build the parts that run pods, and the kubelet API."""
+        config = self._config
+        env = self._env
+        client = self._client
         cluster_dns, name_server = self._network.name_server() if self._network else ('', '')
-        self._logs = LogService(config, env, metrics.registry, warn)
         self._csi = _csi_volumes(config, client, platform)
         claims, self._device_tasks = self._open_devices(client, platform)
         host = Host(
-            env, config.name, keeper.address, drivers, pool, platform.checkpoints, self._objects,
-            self._mirrors, events, images, keeper.allocatable(), keeper.known_node,
-            metrics=metrics, sync_frequency_s=config.sync_frequency_s, pod_pids=config.pod_pids_limit,
-            memory=Memory.open(config.memory_dir, config.data_dir), cluster_dns=cluster_dns, name_server=name_server,
-            pod_dns=config.cluster_dns, pod_network=config.pod_network, store=self._volumes.store,
+            env,
+            config.name,
+            self._keeper.address,
+            self._drivers,
+            self._pool,
+            platform.checkpoints,
+            self._objects,
+            self._mirrors,
+            self._events,
+            self._images,
+            self._keeper.allocatable(),
+            self._keeper.known_node,
+            metrics=self._metrics,
+            sync_frequency_s=config.sync_frequency_s,
+            pod_pids=config.pod_pids_limit,
+            memory=Memory.open(config.memory_dir, config.data_dir),
+            cluster_dns=cluster_dns,
+            name_server=name_server,
+            pod_dns=config.cluster_dns,
+            pod_network=config.pod_network,
+            store=self._volumes.store,
             node_network=networks.node if networks else None,
-            logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
-            log_directory=platform.log_directory, node_root=platform.node_root, csi=self._csi, claims=claims,
-            release=client.release, max_restart_period_s=config.max_container_restart_period_s,
-        )  # fmt: skip
+            logs=self._logs.collector,
+            root=platform.root,
+            machine_programs=config.machine_programs,
+            log_directory=platform.log_directory,
+            node_root=platform.node_root,
+            csi=self._csi,
+            claims=claims,
+            release=client.release,
+            max_restart_period_s=config.max_container_restart_period_s,
+        )
         self._manager = PodManager(
-            host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict
+            host, self._pods, self._statuses, self._mirrors, workers=self._workers, refusal=self._eviction.verdict
         )
-        stats = StatsHandlers(config, env, workers, collector, host)
+        stats = StatsHandlers(config, env, self._workers, self._collector, host)
         self._server = NodeServer(
-            config, env, workers, stats, Access(config, env, client), node=host.node_network, release=client.release
+            config,
+            env,
+            self._workers,
+            stats,
+            Access(config, env, client),
+            node=host.node_network,
+            release=client.release,
         )
+
+    def _emit(self, level: EventType, reason: str, text: str) -> None:
+        self._events.event(reference(self._config.name), level, reason, text)
+
+    def _warn(self, reason: str, text: str) -> None:
+        self._emit('Warning', reason, text)
 
     def _open_devices(
         self, client: Client, platform: Platform
@@ -273,11 +340,23 @@ class Agent:
         from knode.agent.devices import DeclaredDevices  # noqa: PLC0415 — few agents have them
 
         devices = DeclaredDevices(
-            config, client, node=self._keeper.informer, claims=claims, workers=self._workers, warn=self._warn,
+            config,
+            client,
+            node=self._keeper.informer,
+            claims=claims,
+            workers=self._workers,
+            warn=self._warn,
             has_files=platform.root is None,
-        )  # fmt: skip
+        )
         disk.replace(config.data_dir / HAD_DEVICES, b'')
         return claims, devices.tasks()
+
+    def _images_in_use(self) -> set[str] | None:
+        return self._manager.images_in_use()
+
+
+class Agent(AgentParts):
+    """Runs the parts of one node agent."""
 
     async def serve(self, ready: Callable[[], None]) -> None:
         try:
@@ -327,9 +406,6 @@ class Agent:
             await self._logs.collector.close()
             for driver in self._drivers.values():
                 await driver.close()
-
-    def _images_in_use(self) -> set[str] | None:
-        return self._manager.images_in_use()
 
     async def _shut_down(self, phases: Mapping[int, float]) -> None:
         self._metrics.shutdown_began(self._env.clock.wall().timestamp())

@@ -220,11 +220,6 @@ class NodeConfig(Config):
         return self.sandbox == 'tracing'
 
     @property
-    def needs_isolation(self) -> bool:
-        """Whether a setting promises something that only namespaces can give."""
-        return self.pod_network == 'private' or self.machine_programs == 'refuse'
-
-    @property
     def log_targets(self) -> dict[str, str]:
         """The URLs to which logs are forwarded, by the kind of target."""
         urls = {'elasticsearch': self.log_forward_elasticsearch, 'loki': self.log_forward_loki}
@@ -242,8 +237,8 @@ class NodeConfig(Config):
 
     @model_validator(mode='after')
     def _sandbox(self) -> Self:
-        if self.is_traced and self.needs_isolation:
-            raise ValueError('pod_network private and machine_programs refuse need namespaces, not sandbox tracing')
+        if self.is_traced and self.machine_programs == 'refuse':
+            raise ValueError('machine_programs refuse needs namespaces: sandbox tracing cannot hide the machine')
         return self
 
     @model_validator(mode='after')

@@ -31,7 +31,8 @@ def describe(config: NodeConfig, env: Env) -> Machine:
         os_image=_os_image(env),
         operating_system=platform.system().lower(),
         architecture=architecture(),
-        in_user_namespace=not userns.has_all_ids() and (os.geteuid() == 0 or userns.in_use() is not None),
+        in_user_namespace=not userns.has_all_ids()
+        and (os.geteuid() == 0 or userns.in_use() not in {None, userns.Ids.TRACED}),
     )
 
 
