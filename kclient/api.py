@@ -90,7 +90,7 @@ class Client:
         await self._transport.close()
 
     def within(self, deadline_s: float) -> Client:
-        """The same connections with another deadline. After a missed deadline, requests go to the next server."""
+        """A view of this client with another deadline. After a missed deadline, requests go to the next server."""
         view = copy.copy(self)
         view._deadline_s = deadline_s
         return view
@@ -231,7 +231,7 @@ class Client:
         limit: int = 0,
         continue_: str = '',
     ) -> Obj:
-        """Delete all that a list of the same selectors and page shows. Returns that list, with its `continue`.
+        """Delete the objects that `list` finds with these arguments. Returns their list, with its `continue`.
 
         Raises BadRequest for an empty namespace, which would mean all of them.
         """
@@ -377,7 +377,7 @@ def _params(**named: str) -> dict[str, str]:
 
 
 def _typed(r: Resource, obj: Obj) -> Obj:
-    """`obj` with apiVersion and kind; foreign bodies (Binding, Eviction, Scale) bring their own."""
+    """Add apiVersion and kind to a request's body. Bodies of other kinds (Binding, Eviction, Scale) keep theirs."""
     if 'apiVersion' in obj and 'kind' in obj:
         return obj
     return {'apiVersion': r.api_version, 'kind': r.kind, **obj}
@@ -419,7 +419,7 @@ async def _body(response: aiohttp.ClientResponse) -> bytes:
 
 
 async def _error(response: aiohttp.ClientResponse) -> ApiError:
-    """The Status that a failure carries, or one made from what there is."""
+    """The error for a failed response, from the Status in its body if there is one."""
     raw = await _body(response)
     retry_after = response.headers.get('Retry-After', '')
     try:

@@ -17,7 +17,7 @@ log = structlog.get_logger('kclient.catchup')
 POLL_S = 0.005
 """How often a component checks its progress while a question is open."""
 PATIENCE_S = 0.8 * catchup.REPEAT_S
-"""After this long a component answers with what it still lacks."""
+"""How long a component tries to catch up before it reports which of its parts still lag."""
 
 
 async def caught_up(client: Client, *, timeout_s: float = catchup.TIMEOUT_S) -> None:
@@ -34,7 +34,7 @@ async def caught_up(client: Client, *, timeout_s: float = catchup.TIMEOUT_S) -> 
 
 
 async def answer_questions(client: Client) -> NoReturn:
-    """Answer the questions that reach the informers of a client from `Client.of_component`."""
+    """Answer the API servers' catch-up questions for a component. `client` comes from `Client.of_component`."""
     progress = client.progress
     headers = {catchup.HEADER: progress.component}
     while True:

@@ -42,7 +42,7 @@ class Discovery:
 
 
 async def discover(client: Client) -> Discovery:
-    """Ask for all groups. Raises ApiError only when the list of groups itself cannot be had."""
+    """Discover the resources of all API groups. Raises ApiError only if the list of groups cannot be read."""
     served: dict[str, Served] = {}
     failed: dict[str, str] = {}
     for version in (Version('', 'v1', True), *versions(await _get(client, '/apis', AGGREGATED))):

@@ -36,7 +36,7 @@ CACHE_MAX = 4_096
 MESSAGE_MAX = 1_024
 """Characters of a message; longer ones are cut."""
 SIMILAR_MAX = 10
-"""From this many different messages of one reason on, they are combined."""
+"""The number of different messages with one reason from which they are combined into one Event."""
 COMBINED = '(combined from similar events)'
 SIMILAR_WINDOW_S = 600.0
 BURST = 25
@@ -46,7 +46,7 @@ ATTEMPTS_MAX = 5
 SETTLE_S = 0.5
 """How long events wait for more under load. The API server meanwhile finishes the work that they report."""
 LOAD_EVENTS = SIMILAR_MAX
-"""So many events of one reason within LOAD_WINDOW_S are load. From this number on, waiting saves combined writes."""
+"""The number of events of one reason within LOAD_WINDOW_S that counts as load. From there on, waiting saves writes."""
 LOAD_WINDOW_S = 1.0
 FLUSH_S = 1.0
 """How long an orderly stop may take to send what is still waiting."""
@@ -143,7 +143,7 @@ class Correlator:
         return (known.name, self._event(fact, message, known), known.count) if self._allowed(fact, now) else None
 
     def forget(self, fact: Fact, message: str) -> None:
-        """The server lost the Event (its TTL passed): start it anew."""
+        """Forget an Event that has expired on the server, so that its next occurrence creates it again."""
         self._known.forget(self._key(fact, message))
 
     def forget_object(self, uid: str) -> None:
@@ -151,7 +151,7 @@ class Correlator:
             cache.forget_object(uid)
 
     def _key(self, fact: Fact, message: str) -> _Key:
-        """What makes two facts one Event: all combined messages of a reason share theirs."""
+        """The cache key that all facts of one Event share. All combined messages of a reason have the same key."""
         same = COMBINED if message.startswith(COMBINED) else message
         field_path = str(fact.involved.get('fieldPath') or '')
         return (*self._object_key(fact), field_path, fact.type, fact.reason, same)
@@ -226,7 +226,7 @@ def reference(obj: Obj) -> Obj:
 
 
 def _named(ref: Obj) -> str:
-    """Stands for the uid of an object whose Events give only its name."""
+    """The text `kind/namespace/name`, which identifies an object whose reference has no uid."""
     return f'{ref.get("kind")}/{ref.get("namespace")}/{ref.get("name")}'
 
 
@@ -294,9 +294,9 @@ class EventRecorder:
         self._load = _Load()
         self._queue: deque[Fact] = deque()
         self._objects: deque[deque[Fact]] = deque()
-        """What is being sent: the facts of one object in each."""
+        """The facts that are being sent, in one queue for each object."""
         self._interrupted: deque[deque[_Write]] = deque()
-        """What cancelled senders have left for the flush."""
+        """The writes that cancelled senders have left for the final flush."""
         self._deleted: deque[str] = deque(maxlen=2 * queue_max)
         """Objects to forget again, because facts that were waiting at their deletion may bring them back."""
         self._wake = asyncio.Event()

@@ -33,7 +33,7 @@ async def following(client: Client, work: Callable[[], Coroutine[Any, Any, objec
 
 
 async def _ask(client: Client) -> None:
-    """Ask until a server answers. The client may have had no watch for a long time."""
+    """Ask the API server for its Kubernetes release, until it answers. The client's last answer may be old."""
     backoff = Backoff(0.1, 5.0, client.env.rng)
     while True:
         try:

@@ -31,9 +31,9 @@ RELIST_BASE_S = 0.1
 RELIST_CAP_S = 5.0
 """Longest pause between attempts to reach the API."""
 INITIAL_EVENTS_S = 60.0
-"""A streamed list that is not complete after this is asked for in pages: some servers never say where it ends."""
+"""The time limit of a streamed list, after which pages are requested. Some servers never mark the list's end."""
 HEALTHY_S = 1.0
-"""A watch that lasted this long was fine, even without an event."""
+"""How long a watch without events must last to count as successful."""
 
 Handler = Callable[[Obj | None, Obj | None], None]
 """A callback for a change, as (old, new). `old` is None for a new object, and `new` is None for a deleted one."""
@@ -52,7 +52,10 @@ def by_namespace(obj: Obj) -> Iterable[str]:
 
 
 def strip_managed_fields(obj: Obj) -> None:
-    """A Transform: who set which field is half of most objects, and only the server needs it."""
+    """Remove `managedFields` from an object, as a `Transform`.
+
+    They are half of most objects, and only the server needs them.
+    """
     obj['metadata'].pop('managedFields', None)
 
 
@@ -87,7 +90,7 @@ class Informer:
         self.resource_version = ''
         """Revision of the latest complete list."""
         self.seen_revision = 0
-        """The store holds everything that happened to this resource up to here."""
+        """The revision up to which the cache has every change of this resource."""
 
     def on_change(self, handler: Handler) -> None:
         """Call `handler(old, new)` on every change; known objects are delivered at once as new."""

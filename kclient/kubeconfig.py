@@ -60,7 +60,7 @@ class ClientConfig:
     server_name: str = ''
     """Name to expect in the server's certificate instead of the URL's host."""
     origin: Origin | None = field(default=None, compare=False, repr=False)
-    """Where this was read; None when nothing can change."""
+    """The source of this configuration, for reloading it; None if it cannot change."""
     proxy: str = ''
     """URL of the proxy that the kubeconfig chooses; empty: the environment decides."""
     acting_as: tuple[tuple[str, str], ...] = ()

@@ -37,7 +37,7 @@ class KubeFiles:
         self._env = env
         self.paths = tuple(paths)
         self.contents: dict[Path, bytes] = {}
-        """What was read, for a later comparison."""
+        """The content of each file that was read, to detect later changes."""
         self.current_context = ''
         self._entries: dict[str, dict[str, Entry]] = {section: {} for section in SECTIONS}
         for path in self.paths:

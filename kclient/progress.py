@@ -17,7 +17,7 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of
 
 QUESTIONS_REMEMBERED = 64
-"""Each question arrives on every watch. So many are remembered, to answer each only once."""
+"""How many catch-up questions are remembered, so that each is answered once although it arrives on every watch."""
 
 
 class Wakeup(asyncio.Event):
@@ -51,13 +51,13 @@ class Progress:
     def __init__(self, component: str = '') -> None:
         self.component = component
         self.wanted = 0
-        """The revision of the latest question."""
+        """The revision that the latest catch-up question asks about."""
         self.asked = asyncio.Event()
-        """Set while a question awaits its answer."""
+        """Set while a catch-up question of an API server is unanswered."""
         self.dependencies: Callable[[], Sequence[str]] = tuple
         """Returns the components that this one relies on. They must answer too, even if they are not connected."""
         self.aggregated: set[Resource] = set()
-        """The resources of aggregated API servers, which pass no questions on."""
+        """The resources of aggregated API servers, whose watches carry no catch-up questions."""
         self._positions: set[Position] = set()
         self._work: dict[str, Callable[[], bool]] = {}
         self._questions: deque[str] = deque(maxlen=QUESTIONS_REMEMBERED)
@@ -100,7 +100,7 @@ class Progress:
             self._next_question = asyncio.Event()
 
     async def wants_more_than(self, revision: int) -> None:
-        """Wait for a question about a later revision."""
+        """Wait until an API server asks the component to catch up beyond `revision`."""
         while self.wanted <= revision:
             await self._next_question.wait()
 

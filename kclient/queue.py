@@ -25,7 +25,7 @@ OVERALL_PER_S = 10.0
 OVERALL_BURST = 100
 """Rate-limited adds of all keys together: this many at once, then OVERALL_PER_S."""
 RETRIES_AWAITED = 8
-"""A failing key counts as work for so many retries. They outlast conflicts, and a lasting failure blocks no wait."""
+"""The retries during which a failing key counts as pending work: enough for conflicts, but no wait blocks for ever."""
 
 
 class ThreeSets(Generic[K]):
@@ -146,7 +146,7 @@ class WorkQueue(Generic[K]):
         self.on_take: Callable[[float], None] = lambda waited_s: None
         """Called with the seconds that a key waited to be taken."""
         self.adds = 0
-        """Keys that became takeable, ever."""
+        """How often a key has been queued for the workers."""
         self.retries = 0
 
     def __len__(self) -> int:
@@ -159,7 +159,7 @@ class WorkQueue(Generic[K]):
 
     @property
     def busy(self) -> bool:
-        """Something is queued or in work (what is delayed does not count)."""
+        """Whether a key is queued or being processed. Delayed keys do not count."""
         return not self._sets.idle
 
     def has_work(self) -> bool:
@@ -178,12 +178,12 @@ class WorkQueue(Generic[K]):
         self._arm()
 
     def postpone(self, key: K, seconds: float) -> None:
-        """`add_after` for work that is due already, and that `has_work` therefore counts."""
+        """Add a key after a delay. Unlike with `add_after`, it counts for `has_work` meanwhile."""
         self._postponed.add(key)
         self.add_after(key, seconds)
 
     def add_routine(self, key: K, period_s: float, settle_s: float) -> None:
-        """`add_after` with a `kcore.routine` timer."""
+        """Add a key after the period of a routine pass, which `kcore.routine` may prolong in an idle cluster."""
 
         def due() -> None:
             del self._routine[key]
@@ -245,7 +245,7 @@ class WorkQueue(Generic[K]):
         self._wake()
 
     def in_work_s(self) -> list[float]:
-        """The seconds for which each key in work has been so."""
+        """The seconds that workers have spent so far on each key that they are processing."""
         now = self._env.clock.monotonic()
         return [now - at for at in self._taken_at.values()]
 

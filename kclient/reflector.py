@@ -53,7 +53,7 @@ class Lost:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """The server does not stream lists."""
+    """The reply that tells the reflector that the server does not stream lists."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,11 +63,15 @@ class Begin:
 
 @dataclass(frozen=True, slots=True)
 class Put:
+    """The operation that adds an object to the cache, or replaces it."""
+
     object: Obj
 
 
 @dataclass(frozen=True, slots=True)
 class Delete:
+    """The operation that removes an object from the cache."""
+
     object: Obj
 
 
@@ -118,7 +122,7 @@ class Reflector:
         self.state: State = Empty()
         self._streams = streams
         self._broken = False
-        """The last streamed list did not arrive whole: the next one comes in pages."""
+        """Whether the last streamed list broke off, so that the next list is requested in pages."""
 
     @property
     def in_step(self) -> bool:

@@ -1,4 +1,4 @@
-"""The release and the gates of the cluster that a client talks to.
+"""The Kubernetes release and the feature gates of the cluster that a client talks to.
 
 An API server names them in a header of `/version` and of each watch. It ends all watches when they change, so a client
 that watches anything stays current without a request of its own.
@@ -13,13 +13,16 @@ from kcore.features.gates import DEFAULT, Gates, announced
 
 
 class Release:
-    """A client and all its views share one."""
+    """The Kubernetes release and feature gates that the API server has reported.
+
+    A client shares this with its views.
+    """
 
     def __init__(self) -> None:
         self.gates: Gates = DEFAULT
         """The cluster's gates. They change when the cluster moves to another release."""
         self.known = asyncio.Event()
-        """Set once `gates` are no guess."""
+        """Set once an API server has reported its gates."""
         self._listeners: list[Callable[[], object]] = []
 
     def set(self, gates: Gates) -> None:
@@ -30,7 +33,7 @@ class Release:
             listener()
 
     def hear(self, header: str | None) -> None:
-        """Take the header of an answer. A server that sends none is older than the header, and serves 1.33."""
+        """Update the gates from a response's `Kubeling-Release` header. A server that sends none serves 1.33."""
         if header is not None or not self.known.is_set():
             self.set(announced(header or ''))
 

@@ -29,15 +29,15 @@ from kcore.network.route import Route
 log = structlog.get_logger('kclient.transport')
 
 CONNECTIONS_MAX = 100
-"""Open connections of one lane; further requests wait for one."""
+"""The most open connections in one pool; further requests wait."""
 OPENING_MAX = 4
-"""TLS handshakes of one lane at once. A server does them in order, so a burst would delay every new client."""
+"""The most concurrent TLS handshakes of a pool. A server does them in order, so a burst would delay new clients."""
 WATCHES = 'watches'
-"""The lane without limits: a watch keeps its connection for minutes."""
+"""The name of the connection pool for watches. It has no limit, because a watch keeps its connection for minutes."""
 IDLE_S = 60.0
 """How long an idle connection is kept: a new one costs as much as several requests. API servers close after 90 s."""
 CONNECT_TIMEOUT_S = http.CONNECT_TIMEOUT_S
-"""The next server is tried when a connection takes longer to open."""
+"""The timeout for connecting, after which the next server is tried."""
 RETRIES_MAX = 8
 """Attempts after the first one of a request, over all servers."""
 RETRY_AFTER_CAP_S = 10.0
@@ -103,7 +103,7 @@ class HttpTransport:
         self._looked = env.clock.monotonic()
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._routes: dict[tuple[str, str], Route] = {}
-        """By lane and server."""
+        """The prepared route for requests, by connection pool and server."""
         self._current = 0
         self._closed = False
 
@@ -169,7 +169,7 @@ class HttpTransport:
         await asyncio.gather(*(session.close() for session in sessions.values()))
 
     async def send(self, call: Call) -> aiohttp.ClientResponse:
-        """Headers of the first answer that is final; the caller reads or releases the body.
+        """Send a request, with retries, and return the final response. The caller reads or releases its body.
 
         Raises Unavailable (no server reachable, or a write's connection broke) and Timeout (the deadline passed).
         """

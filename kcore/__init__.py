@@ -19,7 +19,10 @@ __version__ = '0.3.0.dev0'
 
 
 def __getattr__(name: str) -> str:
-    """`KUBERNETES` is the version of a new cluster. A pod's shim imports this file, and has no use for the table."""
+    """Load `KUBERNETES`, the version of a new cluster, on first use.
+
+    A pod's shim imports this file but never needs it.
+    """
     if name != 'KUBERNETES':
         raise AttributeError(f'module {__name__!r} has no attribute {name!r}')
     from kcore.features.table import NEWEST, RELEASES  # noqa: PLC0415

@@ -27,7 +27,7 @@ class Deadlines:
         """The monotonic time since which each implausible stamp has been known, by key."""
 
     def left_s(self, key: str, stamped: datetime, by_wall_s: float) -> float:
-        """Seconds until the deletion; 0 or less for now.
+        """The seconds until an object is due for deletion. Zero or less means that it is due now.
 
         stamped:    when the time to live began.
         by_wall_s:  what is left of it by the wall clock.
@@ -57,10 +57,10 @@ class RunningTime:
         return self._clock.monotonic() - self._zero
 
     def resume(self, saved_s: float) -> None:
-        """Count on from a saved value, unless the count is further already."""
+        """Continue from a saved running time, unless the current one is already higher."""
         self._zero = min(self._zero, self._clock.monotonic() - saved_s)
 
     def of_stamp(self, wall_s: float) -> float:
-        """The running time of something that has just arrived with this time stamp."""
+        """Convert the wall-clock time stamp of newly arrived data into the component's running time."""
         age_s = self._clock.wall().timestamp() - wall_s
         return self.now_s() - (age_s if 0 <= age_s <= UNWATCHED_S_MAX else 0.0)

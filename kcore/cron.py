@@ -159,7 +159,7 @@ class Every:
 
 @dataclass(frozen=True, slots=True)
 class Calendar:
-    """Five fields, each the set of its values."""
+    """A cron schedule of five fields, each held as the set of its values."""
 
     minutes: frozenset[int]
     hours: frozenset[int]

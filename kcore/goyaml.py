@@ -149,7 +149,7 @@ _Dumper.add_representer(float, _float_node)
 
 
 def _documents(reader: yamltree.Reader, text: bytes | str) -> Iterator[yamltree.Document]:
-    """The reader's documents. An error of syntax also names what an editor or a web page may have left there."""
+    """Read the YAML documents of a text. A syntax error also names stray characters from an editor or a web page."""
     try:
         yield from reader.documents(text)
     except yaml.scanner.ScannerError as e:
@@ -205,7 +205,7 @@ def load_settings(text: bytes | str, *, as_text: bool = False) -> Any:
 
 
 ERRORS = (yaml.YAMLError, ValueError)
-"""What reading a text can raise."""
+"""The exceptions that parsing YAML or JSON can raise."""
 
 
 def complaint(error: Exception, source: object) -> str:
@@ -240,7 +240,7 @@ _JSON_WITHOUT_REPETITIONS = _decoder(object_pairs_hook=_without_repetitions)
 
 
 def _json(text: bytes | str, decoder: json.JSONDecoder) -> list[Any] | None:
-    """The documents of a stream of JSON. None leaves the text to YAML's reader, which takes it or names the place."""
+    """Parse a stream of JSON documents. Returns None if it is not JSON, so that the YAML parser can try."""
     if isinstance(text, bytes):
         if text.removeprefix(codecs.BOM_UTF8).lstrip()[:1] != b'{':
             return None

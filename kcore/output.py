@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Lost(Exception):
-    """Standard output is lost, and the program has asked to know. It is no OSError, which handlers would misread."""
+    """A write to standard output failed after `require_reader`. It is no OSError, which handlers would misread."""
 
 
 class LossyFile(io.FileIO):
@@ -24,7 +24,7 @@ class LossyFile(io.FileIO):
     error: OSError | None = None
     """The error of the first write that failed."""
     raises = False
-    """Whether that first error also raises `Lost`."""
+    """Whether the first failed write raises `Lost`."""
 
     def write(self, data: ReadableBuffer, /) -> int:
         try:
@@ -66,7 +66,7 @@ def _file_of(stream: TextIO) -> LossyFile | None:
 
 
 def _lossy(stream: TextIO) -> TextIO:
-    """A lossy stream with the descriptor and the settings of one of the interpreter's own. Any other is kept."""
+    """Reopen one of the interpreter's standard streams so that it drops failed writes. Other streams are kept."""
     if not isinstance(stream, io.TextIOWrapper) or stream not in (sys.__stdout__, sys.__stderr__):
         return stream
     return io.TextIOWrapper(

@@ -1,4 +1,4 @@
-"""Module paths of earlier releases that have moved. Importing an old path gives the module at the new one.
+"""Module paths of earlier Kubeling versions that have moved. Importing an old path gives the new module.
 
 The finder is the last on `sys.meta_path`, so it sees only imports that would fail. Type checkers do not follow it.
 The holder of pod networks imports `kcore`, so this file must stay quick to import.

@@ -10,7 +10,7 @@ from pathlib import Path
 from kcore.statefile import Damaged
 
 FAILURES = (sqlite3.Error, UnicodeDecodeError, Damaged)
-"""What a call to a damaged file can raise. SQLite's messages may quote damaged names."""
+"""The exceptions that a damaged SQLite file can cause. SQLite's messages may quote damaged names."""
 _OF_THE_MACHINE = frozenset(
     (
         sqlite3.SQLITE_BUSY,

@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # the shim uses this module, and starts without asyncio
 _MARK = b'{"checksum-crc32":"'
 _HEAD_BYTES = len(_MARK) + len(b'01234567"')
 _MARK_DAMAGE_MAX = 4
-"""A file that starts with the mark but for this many bytes is a damaged file with a checksum, not an older one."""
+"""How many bytes of the leading mark may differ for a file to count as damaged, rather than as of the old format."""
 
 
 class Damaged(ValueError):

@@ -7,6 +7,8 @@ from contextlib import AbstractAsyncContextManager
 
 
 class Turns:
+    """A semaphore whose slots expire after a time."""
+
     def __init__(self, at_once: int, patience_s: float) -> None:
         """A task loses its slot after `patience_s`: it may be blocked on a task that waits for one.
 
@@ -69,7 +71,10 @@ class Turns:
 
 
 class _Turn:
-    """Each request of a client takes one, and a generator as a context manager costs three times as much."""
+    """The context manager that holds one slot.
+
+    Each request needs one, and a generator would cost three times as much.
+    """
 
     def __init__(self, turns: Turns) -> None:
         self._turns = turns

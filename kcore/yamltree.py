@@ -47,7 +47,7 @@ class Document(NamedTuple):
 
 
 class _Item(NamedTuple):
-    """A finished value. Its count of values, its weight and its depth are those with all aliases written out."""
+    """A completely parsed YAML value. Its count of values, weight and depth are measured with all aliases expanded."""
 
     value: Any
     values: int = 1
@@ -75,7 +75,7 @@ def line_of(event: yaml.Event) -> int:
 
 
 class Reader:
-    """Reads one stream.
+    """Builds JSON-like values from one YAML stream.
 
     scalar:           gives the value of a scalar, or MERGE. It raises Refused.
     values_max:       the most values that one document may have.

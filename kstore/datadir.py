@@ -21,7 +21,7 @@ from kstore.errors import Refused
 log = structlog.get_logger('kstore.datadir')
 
 OWNER = 'member'
-"""File with the number of the member whose votes and promises the directory holds."""
+"""The name of the file that records which member owns the data directory."""
 ANYONE = 0
 """The owner recorded in a restored directory until its first start."""
 DAMAGE = 'damaged'

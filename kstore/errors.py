@@ -159,7 +159,7 @@ class Denied(StoreError):
 
 
 class ResultTooLarge(StoreError):
-    """The request was served, and a write applied, but its result does not fit into a frame for whoever asked."""
+    """The request was served, and a write applied, but its result does not fit into a frame."""
 
     code = 22
 

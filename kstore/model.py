@@ -1,4 +1,4 @@
-"""The nouns of the store's clients: keys with revisions, events, replies. Plain tuples, as they come off the wire."""
+"""The data types of the store's clients: key-values, events and replies. They are plain tuples, as on the wire."""
 
 from __future__ import annotations
 
@@ -133,7 +133,7 @@ class RangeReply:
     count: int
     """Keys in the range, whatever limit and filters say."""
     more: bool
-    """The limit cut the answer short."""
+    """Whether the limit cut the answer short."""
     kvs: list[KeyValue]
 
 

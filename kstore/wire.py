@@ -27,8 +27,11 @@ from kstore.errors import OK, ProtocolError, StoreError, to_wire
 MAGIC = 'kstore'
 VERSION = 1
 LEVEL = 2
-"""What this program's state machine understands. Level 2 adds nested transactions, keys over 480 bytes, negative lease
-ids, auth, and alarms raised by hand. A store begins at level 1: see `kstore.member.levels`."""
+"""The feature level of this program's state machine.
+
+Level 2 adds nested transactions, keys over 480 bytes, negative lease ids, auth, and alarms raised by hand. A store
+begins at level 1: see `kstore.member.levels`.
+"""
 FRAME_BYTES_MAX = 32 * 1024 * 1024
 """Largest frame read; a longer length prefix closes the connection."""
 REQUEST_BYTES_MAX = 5 * 1024 * 1024
@@ -110,7 +113,7 @@ class Hello:
     address: str = ''
     """The address of a peer that has joined, for members that missed the join. Releases up to 0.2.0 ignore it."""
     level: int = 1
-    """The LEVEL of a member that talks to another."""
+    """The sender's feature level (LEVEL), in a hello between members."""
     proof: bytes = b''
     """From a dialling peer its secret, and in the answer to a member the hash of one: see `kstore.member.access`."""
 

@@ -58,5 +58,5 @@ def discover(http: Http) -> Catalog:
 
 
 def aggregated(body: Obj) -> list[Known]:
-    """The resources in an aggregated answer."""
+    """The resources that an aggregated discovery document lists."""
     return [known for version in versions(body) for known in version.known or ()]

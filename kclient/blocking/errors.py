@@ -61,7 +61,7 @@ class Unreachable(Exception):
 
 
 class Failures(Exception):
-    """What went wrong with single objects, while the command went on with the others."""
+    """The errors of single objects, collected while a command went on with the other objects."""
 
     def __init__(self, errors: Sequence[Exception]) -> None:
         super().__init__('\n'.join(e.among_others() if isinstance(e, Refused) else str(e) for e in errors))

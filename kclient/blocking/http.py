@@ -30,7 +30,7 @@ from kcore.meta.objects import Obj
 Headers = tuple[tuple[str, str], ...]
 
 CONNECT_S = 5.0
-"""A server that takes longer to accept a connection is given up."""
+"""The timeout for connecting to a server."""
 ANSWER_S = 60.0
 """Longest silence of the server before a command gives up; streams have no such limit."""
 TRIES_MAX = 5

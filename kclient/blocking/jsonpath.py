@@ -22,6 +22,8 @@ _PART = re.compile(rf"""(?P<text>[^{{]++)|\{{(?P<action>(?:{QUOTED}|[^}}'"])*+)\
 
 @dataclass(slots=True)
 class Loop:
+    """A `{range PATH}…{end}` block of a template."""
+
     path: Path
     body: list[Loop | Path | str] = field(default_factory=list)
 

@@ -21,14 +21,14 @@ UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _BOM_AFTER_SEPARATOR = re.compile(rb'(\n---.*\n)\xef\xbb\xbf')
 SUFFIXES = ('.yaml', '.yml', '.json')
 MANIFEST_BYTES_MAX = 64 * 1024 * 1024
-"""A larger file or stream is refused rather than read into memory."""
+"""The size limit of a file or stream of manifests."""
 FETCH_S = 30.0
-"""Longest silence of the server of a URL."""
+"""How long the download of a manifest may stall."""
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """One object and where it was read; the command line itself has no name."""
+    """A Kubernetes object and the name of its source, which is empty for the command line."""
 
     obj: Obj
     source: str

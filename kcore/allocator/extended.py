@@ -12,7 +12,7 @@ from kcore.meta.devices import CLASS_PREFIX, EXTENDED_CLAIM
 from kcore.meta.objects import Obj, get_path, meta, name_of, namespace_of, spec_of, uid_of
 
 UNNAMED = '<extended-resources>'
-"""What messages call such a claim before it is created."""
+"""The name that messages use for a claim for extended resources before the claim is created."""
 
 
 def classes_by_resource(classes: Iterable[Obj]) -> dict[str, str]:

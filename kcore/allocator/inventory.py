@@ -48,7 +48,7 @@ class Device:
     """The taints that keep requests off, including those of DeviceTaintRules."""
     counters: Counters
     verdicts: dict[str, bool | str] = field(default_factory=dict)
-    """What selectors have said about the device, by expression. A text is an error."""
+    """The cached result of each selector expression for this device. A string is an error message."""
 
     @property
     def shareable(self) -> bool:
@@ -158,7 +158,7 @@ class Inventory:
 
     @property
     def nodes(self) -> Iterable[str]:
-        """The nodes that slices name."""
+        """The names of the nodes that ResourceSlices refer to."""
         return self._by_node.keys()
 
     @property
@@ -167,7 +167,7 @@ class Inventory:
         return len(self._by_node.get(ANY_NODE, ()))
 
     def slice_changed(self, old: Obj | None, new: Obj | None) -> set[str]:
-        """Take in a change, and return the nodes that it may concern."""
+        """Record the change of a ResourceSlice, and return the nodes that it may affect."""
         touched: set[str] = set()
         for obj, sign in ((old, -1), (new, 1)):
             if obj is not None:
@@ -201,7 +201,7 @@ class Inventory:
         return [self._pool(identity) for identity in sorted(self._slices)]
 
     def on(self, node: str, labels: Mapping[str, str]) -> list[Offer]:
-        """What a node can use, in the order in which it is tried. Pools with binding conditions come last."""
+        """The pools and devices that a node can use, in search order. Pools with binding conditions come last."""
         pools = map(self._pool, {*self._by_node.get(node, ()), *self._by_node.get(ANY_NODE, ())})
         ordered = sorted(pools, key=lambda pool: (pool.binds_late, pool.id))
         return [(pool, devices) for pool in ordered if (devices := pool.on(node, labels)) is not None]

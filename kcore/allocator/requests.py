@@ -76,7 +76,7 @@ class Constraint(NamedTuple):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Request:
-    """A request for exactly these devices, or one alternative of a `firstAvailable`."""
+    """A device request of a claim: either an `exactly` request, or one alternative of a `firstAvailable`."""
 
     claim: Obj
     name: str

@@ -89,7 +89,7 @@ def _of_claim(claim: Obj, requests: Sequence[Request], gates: Gates) -> Iterator
 
 
 def _without_names_of_all(config: Obj, requests: Sequence[Request]) -> Obj:
-    """A configuration that names every request is written like one that names none."""
+    """Drop a configuration's `requests` if it names every request, which means the same as naming none."""
     if any(one.names.isdisjoint(config.get('requests') or ()) for one in requests):
         return config
     return {key: value for key, value in config.items() if key != 'requests'}

@@ -32,6 +32,8 @@ class AllocationError(Exception):
 
 
 class Pick(NamedTuple):
+    """A device that the search has chosen for a request."""
+
     request: Request
     device: Device
     consumed: Mapping[str, str]
@@ -39,7 +41,7 @@ class Pick(NamedTuple):
 
 
 class Search:
-    """One search. It charges `selecting` with the cost of selectors, and `looks` with each look at a device."""
+    """A search for devices on one node. Selectors are charged to `selecting`, and each device tried to `looks`."""
 
     def __init__(self, offers: Sequence[Offer], usage: Usage, gates: Gates, selecting: Effort, looks: Effort) -> None:
         self._offers = offers
@@ -58,7 +60,10 @@ class Search:
         self._left: dict[PoolId, Counters] = {}
         self._all: dict[Request, list[Device]] = {}
         self._has_errors = False
-        """Whether counting ahead has met an error. Then nothing is skipped, so that the search can report it."""
+        """Whether the advance count of devices met an error.
+
+        Then the search skips nothing, so that it reports the error.
+        """
 
     @cached_property
     def _devices(self) -> list[Device]:
@@ -101,7 +106,7 @@ class Search:
         return all(amount >= device.counters.get(name, 0) for name, amount in left.items())
 
     def _measure(self, requests: Sequence[Alternatives]) -> None:
-        """Find out what `All` means here, and refuse a claim that needs more devices than an allocation can list."""
+        """Find the devices of requests in mode `All`, and refuse a claim that needs more than an allocation holds."""
         totals = Counter[str]()
         for alternatives in requests:
             self._all |= {one: self._every_match(one) for one in alternatives if not one.count}
@@ -181,7 +186,7 @@ class Search:
             return True
 
     def _try(self, request: Request, device: Device) -> Pick | None:
-        """The pick of a device for a request, if only a constraint can still prevent it."""
+        """A pick of the device for the request; None if the device does not fit. Constraints are not checked."""
         self._looks.spend(1 + (len(request.selectors) + len(request.constraints)) // 4)
         if not self._strict and (flaw := self._pools[device.id.driver, device.id.pool].flaw):
             raise AllocationError(f'pool {device.id.pool} is invalid: {flaw}')

@@ -22,6 +22,8 @@ Mistake = tuple[int, str]
 
 @dataclass(slots=True)
 class Typed:
+    """A node of an expression, with its inferred type."""
+
     e: Expr
     type: Type
     parts: Sequence[Typed] = ()

@@ -20,9 +20,9 @@ _ACCEPTED = {
     'list extensions': 'new CEL expressions may use list extensions',
     'includes': 'new CEL expressions may use includes()',
 }
-"""The rule from which on a library is evaluated, and the one from which on it is accepted."""
+"""For each CEL library, the gate or rule that lets new expressions use it. `_EVALUATED` has those for evaluation."""
 STORED = _ALWAYS | _ACCEPTED.keys() | {'patches', 'extras'}
-"""Also the library of mutating policies, and the functions that Kubeling 0.1 and 0.2 accepted beyond Kubernetes."""
+"""The libraries for stored expressions, including that of mutating policies and the extras of Kubeling 0.1 and 0.2."""
 NOT_EVERYWHERE = frozenset({'extras', *_EVALUATED})
 """The libraries that some release of Kubernetes does not evaluate. We evaluate all."""
 

@@ -55,7 +55,7 @@ class Maybe:
 
 NONE = Maybe(None, present=False)
 PROTOBUF_NAMES = {'timestamp': 'google.protobuf.Timestamp', 'duration': 'google.protobuf.Duration'}
-"""The full names of two types."""
+"""The protobuf names of the types timestamp and duration."""
 TYPE_NAMES: Mapping[str, TypeValue] = {
     **{name: TypeValue(name) for name in (*_BUILT_IN.values(), 'uint', 'type', 'optional_type', 'net.IP', 'net.CIDR')},
     **{full: TypeValue(name) for name, full in PROTOBUF_NAMES.items()},

@@ -3,4 +3,4 @@
 from __future__ import annotations
 
 MANAGER = 'kubeling-addons'
-"""The field manager of these objects. An object with no other manager yields to a user's object of the same name."""
+"""The field manager of Kubeling's add-on objects. One with no other manager yields to a user's of the same name."""

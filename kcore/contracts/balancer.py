@@ -8,7 +8,7 @@ from kcore.meta.objects import Obj, get_path
 CONDITION = 'kubeling.dev/LoadBalancerAssigned'
 """The condition in the status of each Service that the built-in controller manages."""
 INGRESS_ANNOTATION = 'kubeling.dev/ingress-address'
-"""A Service with the value `true` gets the first address of the pool."""
+"""The annotation that, set to `true`, gives a Service the first address of the load balancer pool."""
 ADDRESS_ANNOTATIONS = (
     'metallb.io/loadBalancerIPs',
     'metallb.universe.tf/loadBalancerIPs',

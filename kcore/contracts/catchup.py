@@ -14,7 +14,7 @@ ANSWER_PATH = f'{PATH}/answer'
 HEADER = 'Kubeling-Component'
 """The name of the component that opens a watch or answers: one of the roles below, then its instance if it has one."""
 QUESTION = 'kubeling.dev/catch-up'
-"""The annotation of a bookmark that is a question. Its value is `SERIAL/REVISION`."""
+"""The annotation by which a watch bookmark asks a component to catch up. Its value is `SERIAL/REVISION`."""
 
 CONTROLLERS = 'controllers'
 SCHEDULER = 'scheduler'
@@ -24,9 +24,9 @@ NODE = 'node'
 SIMULATOR = 'simulator'
 
 TIMEOUT_S = 60.0
-"""How long a client waits by default."""
+"""How long a client waits by default for the components to catch up."""
 REPEAT_S = 0.5
-"""The interval at which a question is repeated."""
+"""The interval at which an API server repeats a catch-up question."""
 LAGS_MAX = 8
 """The most lagging parts that one answer names."""
 

@@ -19,7 +19,7 @@ Place = tuple[str, int]
 
 
 def bundle_prefix(signer: str) -> str:
-    """How the name of each of a signer's bundles begins."""
+    """The prefix of the names of a signer's ClusterTrustBundles."""
     return f'{signer.replace("/", ":")}:'
 
 

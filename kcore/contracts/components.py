@@ -18,7 +18,7 @@ class Run:
     started: str
     log_inode: int
     log_offset: int
-    """Where its lines begin in the component's log."""
+    """The offset at which this process's lines begin in the component's log."""
     ready: str = ''
     finished: str = ''
     exit_code: int = 0
@@ -26,8 +26,10 @@ class Run:
 
 @dataclass(slots=True)
 class Runs:
+    """The record of one component's processes, from which its mirror pod is built."""
+
     name: str
-    """The pod's name without that of the node."""
+    """The name of the mirror pod, without the node's name at its end."""
     component: str
     package: str
     log: str
@@ -40,7 +42,7 @@ class Runs:
         return self.latest if self.latest.finished else self.previous
 
     def save(self, disk: Disk, path: Path) -> None:
-        """Raises OSError."""
+        """Write the component's runs to a state file. Raises OSError."""
         write_state(disk, path, asdict(self), sync=False)
 
     @staticmethod

@@ -7,7 +7,7 @@ from kcore.meta.gvk import Resource
 GROUP = 'federation.kubeling.dev'
 VERSION = 'v1alpha1'
 NAMESPACE = 'kubeling-federation'
-"""A cluster with this namespace is a hub. It holds a Secret for each member."""
+"""The namespace that makes a cluster a federation hub. It holds a Secret for each member."""
 ACCOUNT = 'kubeling-federation'
 """The hub's ServiceAccount in a member's kube-system, and its ClusterRoleBinding."""
 TOKEN_REQUEST = {

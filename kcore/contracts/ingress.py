@@ -44,6 +44,8 @@ def is_managed(service: Obj) -> bool:
 
 
 class Verdict(NamedTuple):
+    """The outcome of a check, which becomes a status condition."""
+
     holds: bool = True
     reason: str = ''
     """The condition's reason; if empty, its type is used."""

@@ -15,13 +15,13 @@ SNAPSHOTCONTENTS = Resource(
 )
 DRIVER = 'local.kubeling.dev'
 STORE = 'storage.kubeling.dev/store'
-"""The id of a store. A label of its nodes; an annotation of its PersistentVolumes and of claims that must go there."""
+"""The key for the id of a volume store: a label on its nodes, and an annotation on its volumes and claims."""
 CAPACITY = 'storage.kubeling.dev/capacity'
 """Annotation of a node: the bytes that the volumes of its store may add up to."""
 OWN_ROOT = 'storage.kubeling.dev/own-root'
 """Annotation of a node whose host paths lie in a root directory of its own, rather than on its machine."""
 SIMULATED = 'simulated'
-"""The store of nodes without a disk. Its volumes exist only as objects."""
+"""The id of the volume store of simulated nodes. Its volumes exist only as objects."""
 
 
 def store_of_node(node: Obj) -> str:

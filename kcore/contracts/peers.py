@@ -31,6 +31,8 @@ NAMED_PAIRS_MAX = 1000
 
 @dataclass(frozen=True, slots=True)
 class Group:
+    """The set of pods that a peer of a NetworkPolicy selects."""
+
     namespaces: LabelSelector = EVERYTHING
     pods: LabelSelector = EVERYTHING
     port: str = ''

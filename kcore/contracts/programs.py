@@ -1,4 +1,4 @@
-"""What a pod may have of its node's machine, as far as the API server and the node must agree on it."""
+"""The rules for a pod's access to its node's machine, on which the API server and the node agent must agree."""
 
 from __future__ import annotations
 

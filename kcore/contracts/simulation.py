@@ -40,7 +40,7 @@ def is_simulated(node: Obj) -> bool:
 
 
 def simulator_of(number: int) -> int:
-    """The process that runs a node, from 1. It is also the number of processes for so many nodes."""
+    """The number, from 1, of the simulator process that runs a node. That many processes serve `number` nodes."""
     return -(-number // NODES_PER_SIMULATOR)
 
 

@@ -62,7 +62,7 @@ __all__ = [
 
 
 class Clock(Protocol):
-    """Two clocks: one for durations, one for people."""
+    """A source of time: a monotonic clock for durations, and a wall clock for dates."""
 
     def monotonic(self) -> float:
         """Seconds since an arbitrary start; never goes back, never jumps."""
@@ -73,7 +73,7 @@ class Clock(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Env:
-    """What a component may know of the world outside it."""
+    """A component's access to the outside: clock, randomness, disk, network and child processes."""
 
     clock: Clock
     rng: random.Random

@@ -84,7 +84,7 @@ class Disk(Protocol):
         """Whether the disk is quick enough for `sync_soon` to run its call at once. Then `sync_now` may be used."""
 
     def sync_now(self, call: Callable[..., T], *args: Any) -> T:
-        """`sync_soon` of a quick disk, for callers that are no coroutine."""
+        """Run a short write with its sync at once, without a thread. Use it only while the disk is `quick`."""
 
 
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -193,7 +193,7 @@ class RealDisk:
     def __init__(self) -> None:
         self._threads: ThreadPoolExecutor | None = None
         self._doubt = QUICK_CALLS + SLOW_CALLS
-        """Falls with each quick call and rises with each slow one. Up to SLOW_CALLS, the disk counts as quick."""
+        """A score that slow syncs raise and quick ones lower. Up to SLOW_CALLS, the disk counts as quick."""
 
     def read(self, path: Path) -> bytes:
         return path.read_bytes()

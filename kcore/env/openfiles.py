@@ -11,11 +11,14 @@ import time
 OPEN_FILES_MAX = 65_536
 """The soft limit is raised to this, as far as the hard limit allows."""
 MACOS_MAX = 10_240
-"""What macOS always allows. It refuses more than a setting of its kernel, although the hard limit is infinite."""
+"""The limit of open files that macOS always accepts.
+
+Its kernel may refuse more, although the hard limit is infinite.
+"""
 SPARE_FILES = 16
-"""With fewer descriptors left, a server warns."""
+"""The number of free file descriptors below which a server warns."""
 WARN_S = 60.0
-"""The shortest time between two such warnings."""
+"""The shortest time between two warnings about a lack of file descriptors."""
 
 
 def raise_open_files() -> int:
@@ -40,7 +43,7 @@ class Gauge:
         self._warned_at = -WARN_S
 
     def check(self) -> None:
-        """Call this for each accepted connection."""
+        """Warn if few file descriptors are left. Call this for each accepted connection."""
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         if limit == resource.RLIM_INFINITY or _lowest_free(limit) < limit - SPARE_FILES:
             return

@@ -49,7 +49,10 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         self._tcp: asyncio.Transport
         self._app = asyncio.Protocol()
         self._early: asyncio.Queue[bytes] | None = asyncio.Queue()
-        """What arrives during the handshake, when a thread may be using the buffers. Empty bytes are the end."""
+        """The data received during the handshake, while a thread may use the buffers.
+
+        Empty bytes mark the end of input.
+        """
         self._paused = self._closing = self._write_paused = False
         self._close_timer: asyncio.TimerHandle | None = None
 

@@ -39,7 +39,7 @@ class Stream:
 
 
 class Client:
-    """Methods have the names of `METHODS`. A request is a message, or its fields as keywords."""
+    """A gRPC client of one etcd member. Calls take a name from `METHODS`, and a request message or its fields."""
 
     def __init__(self, channel: Channel) -> None:
         self.channel = channel
@@ -47,7 +47,7 @@ class Client:
 
     @staticmethod
     async def connect(env: Env, host: str, port: int, *, tls: ssl.SSLContext | None = None) -> Client:
-        """Raises OSError."""
+        """Open a connection to a member, and return its client. Raises OSError."""
         if tls is not None:
             tls.set_alpn_protocols(['h2'])
         channel = Channel(join_address(host, port), secure=tls is not None)

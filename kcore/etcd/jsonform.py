@@ -18,7 +18,7 @@ from google.protobuf.descriptor import FieldDescriptor
 DEPTH_MAX = 100
 """The deepest nesting of messages, as in the library's decoder."""
 PIECE_BYTES = 32 * 1024
-"""A larger message is written in pieces."""
+"""The size above which a message is converted to JSON in pieces."""
 _BYTES = FieldDescriptor.TYPE_BYTES
 _MESSAGE = FieldDescriptor.TYPE_MESSAGE
 _ENUM = FieldDescriptor.TYPE_ENUM
@@ -43,7 +43,7 @@ class Malformed(ValueError):
 
 
 def to_json(message: Any) -> dict[str, Any]:
-    """The fields that are set. Bytes are base64, and integers of 64 bits are strings."""
+    """Convert the set fields of a message to JSON values. Bytes become base64, and 64-bit integers strings."""
     return {field.name: _value(field, value) for field, value in message.ListFields()}
 
 
@@ -99,7 +99,7 @@ def _fields(descriptor: Any) -> dict[str, Any]:
 
 @cache
 def _is_repeated(field: Any) -> bool:
-    """Release 7 of the library has replaced `label`."""
+    """Whether a protobuf field is repeated. Version 7 of the library no longer has `label`."""
     return bool(field.is_repeated if hasattr(field, 'is_repeated') else field.label == field.LABEL_REPEATED)
 
 

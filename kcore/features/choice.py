@@ -14,14 +14,14 @@ from kcore.statefile import read_state
 from kcore.tasks import BadSetting
 
 PATH = '/kubeling/release'
-"""GET gives the `Choice` that an API server serves, and PUT takes a `Wish`."""
+"""The URL path at which GET returns an API server's `Choice`, and PUT takes a `Wish`."""
 CHECK_PATH = f'{PATH}/check'
-"""POST takes a `Wish`, and answers with what it would deprecate or refuse."""
+"""The URL path at which POST takes a `Wish`, and reports what it would deprecate or refuse."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """The three options of a command. One that is None keeps the cluster's value; a given list replaces the old one."""
+    """A requested change of release, gates and APIs. None keeps the cluster's value; a list replaces the old one."""
 
     release: str | None = None
     feature_gates: tuple[str, ...] | None = None
@@ -33,6 +33,8 @@ class Wish:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
+    """The Kubernetes release, feature gates and APIs that a cluster serves."""
+
     release: str = DEFAULT.release
     feature_gates: tuple[str, ...] = ()
     runtime_config: tuple[str, ...] = ()
@@ -41,16 +43,16 @@ class Choice:
 
     @property
     def gates(self) -> Gates:
-        """Raises BadSetting."""
+        """The feature gates that result from the release and the settings. Raises BadSetting."""
         return gates_of(self.release, self.feature_gates)
 
     @staticmethod
     def of(wish: Wish) -> Choice:
-        """The choice of a new cluster. Raises BadSetting."""
+        """The release, gates and APIs of a new cluster with the requested settings. Raises BadSetting."""
         return Choice(f'1.{OLDEST}').after(replace(wish, release=wish.release or DEFAULT.release))
 
     def after(self, wish: Wish) -> Choice:
-        """This choice with a wish fulfilled. Raises BadSetting."""
+        """A copy with the requested release, gates and APIs applied. Raises BadSetting."""
         minor = minor_of(wish.release or self.release)
         if minor < minor_of(self.release):
             raise BadSetting(
@@ -73,12 +75,12 @@ class Choice:
 
 
 INHERITED = Choice(f'1.{OLDEST}', is_inherited=True)
-"""The choice of a cluster whose store has objects and no record."""
+"""The release that is assumed for a cluster whose store has objects but no recorded `Choice`."""
 Record = TypeVar('Record', Choice, Wish)
 
 
 def parse(form: type[Record], given: Mapping[str, Any]) -> Record:
-    """Read the JSON form of a choice or a wish. Keys that a later Kubeling adds are ignored. Raises ValueError."""
+    """Parse a current or requested choice from JSON. Keys that a later Kubeling adds are ignored. Raises ValueError."""
     values = {field.name: given[field.name] for field in fields(form) if given.get(field.name) is not None}
     for name, value in values.items():
         if isinstance(value, list | tuple) and all(isinstance(item, str) for item in value):
@@ -89,7 +91,7 @@ def parse(form: type[Record], given: Mapping[str, Any]) -> Record:
 
 
 def load(disk: Disk, path: Path, form: type[Record]) -> Record | None:
-    """Read a choice or a wish from a file; None if that is missing or damaged. The store has the true choice."""
+    """Read a current or requested choice from a file; None if it is missing or damaged. The store is authoritative."""
     try:
         return parse(form, read_state(disk, path))
     except (FileNotFoundError, ValueError):
@@ -97,5 +99,5 @@ def load(disk: Disk, path: Path, form: type[Record]) -> Record | None:
 
 
 def wish_file(choice_file: Path) -> Path:
-    """Where `kctl` leaves a wish for an API server with this `--release-file`."""
+    """The file in which `kctl` leaves requested settings for an API server with this `--release-file`."""
     return choice_file.with_suffix('.wish')

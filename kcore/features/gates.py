@@ -20,7 +20,10 @@ _TRUTH = {'true': True, 't': True, '1': True, 'false': False, 'f': False, '0': F
 
 @dataclass(frozen=True, slots=True)
 class Gates:
-    """Several clusters of different releases can share a process, so every component gets its own."""
+    """The feature gates of one cluster.
+
+    They are not global, because clusters of different releases can share a process.
+    """
 
     minor: int
     """The minor release. It selects data files and is shown to people; behaviour depends on `is_open` alone."""

@@ -18,7 +18,7 @@ CAVEAT = 'Warning: This page is for people, and its format may change.'
 class Page(NamedTuple):
     name: str
     fields: Obj
-    """The fields of its form as an object."""
+    """The page's fields, for a structured response."""
     lines: list[str]
 
     def text(self, component: str) -> str:
@@ -41,7 +41,7 @@ def _shown(value: object) -> str:
 
 
 def statusz(gates: Gates, started: datetime, now: datetime, others: Iterable[str]) -> Page:
-    """others: the component's other paths."""
+    """Build the page `/statusz`. `others` are the component's other paths, which the page lists."""
     up_s = max(0, int((now - started).total_seconds()))
     listed = sorted([*others, *paths(gates)])
     fields = {

@@ -16,9 +16,9 @@ OWN_LABELS = ('namespace', 'pod', 'container', 'node', 'stream')
 LEVEL = 'detected_level'
 LEVELS = ('trace', 'debug', 'info', 'warn', 'error', 'critical', 'fatal')
 LINES_MAX = 5000
-"""A query with a larger `limit` gets 400. `kctl` asks for further pages instead."""
+"""The largest `limit` of a log query; a larger one gets 400. `kctl` asks for further pages instead."""
 SERIES_MAX = 500
-"""A query that yields more series gets 400."""
+"""The most series that a query may yield; with more it gets 400."""
 TOO_MANY_SERIES = f'the query has more than {SERIES_MAX} series: combine them, as in sum by (pod) (...)'
 NO_ANSWER = 'did not answer'
 """Part of the warning about a node whose lines are missing from a result."""

@@ -13,7 +13,7 @@ from kcore.logql.model import Labels, QueryError
 from kcore.logql.values import regex
 
 FORMATTED_CHARS_MAX = 256 << 10
-"""A query whose template yields a longer text gets 400."""
+"""The longest text that a query's template may yield; with a longer one the query gets 400."""
 COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {
     '==': operator.eq,
     '!=': operator.ne,

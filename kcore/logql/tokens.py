@@ -12,7 +12,7 @@ from kcore.regexes import Budget
 T = TypeVar('T')
 
 QUERY_CHARS_MAX = 16_384
-"""A longer query gets 400, and so does one with more tokens, nested parentheses or expressions than below."""
+"""The length limit of a query. A query beyond it, or beyond one of the limits below, gets 400."""
 TOKENS_MAX = 400
 NESTING_MAX = 20
 REGEXES_MAX = 32

@@ -16,15 +16,15 @@ RESOURCECLAIMTEMPLATES = Resource(GROUP, 'v1', 'resourceclaimtemplates', 'Resour
 RESOURCESLICES = Resource(GROUP, 'v1', 'resourceslices', 'ResourceSlice', namespaced=False)
 
 FINALIZER = 'resource.kubernetes.io/delete-protection'
-"""The scheduler puts it on a claim that it allocates. Only such a claim is deallocated when its last pod ends."""
+"""The finalizer of a claim that the scheduler has allocated. Only such a claim is deallocated after its last pod."""
 POD_CLAIM_NAME = 'resource.kubernetes.io/pod-claim-name'
 """The annotation that names the entry of `spec.resourceClaims` for which a claim was generated."""
 EXTENDED_CLAIM = 'resource.kubernetes.io/extended-resource-claim'
 """The annotation of a claim that the scheduler has made for a pod's extended resources."""
 CLASS_PREFIX = 'deviceclass.resource.kubernetes.io/'
-"""With the name of any DeviceClass, this gives an extended resource."""
+"""The prefix that turns the name of any DeviceClass into the name of an extended resource."""
 OWN_DRIVERS = '.kubeling.dev'
-"""The end of the driver's name of devices that a node declares without one."""
+"""The suffix of the driver name for devices that a node declares itself, without a real driver."""
 RESULTS_MAX = 32
 """The most devices of one claim."""
 

@@ -44,7 +44,7 @@ class Version:
     name: str
     preferred: bool
     known: tuple[Known, ...] | None = None
-    """None if the document does not list the resources. The answer at `path` does, and `resources` reads it."""
+    """The version's resources. If None, fetch the document at `path` and parse it with `resources`."""
     stale: bool = False
     """Whether the server behind this version has not answered."""
 

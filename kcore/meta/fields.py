@@ -78,14 +78,14 @@ class Version:
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """What ownership must know of the URL that is written to, beyond the schema."""
+    """The properties of an API endpoint, besides its schema, that affect field ownership."""
 
     zero: Obj = field(default_factory=dict)
     """The object that a create starts from. It has the fields that Go always writes, so no manager adds those."""
     ignored: Tree = None
     """Fields whose changes the endpoint discards, besides `spec` or `status`."""
     only: Obj = field(default_factory=dict)
-    """If this is not empty, the endpoint discards changes of all other fields."""
+    """The only fields that the endpoint lets a write change; empty for no such restriction."""
     versions: dict[str, Version] = field(default_factory=dict)
     """The objects' other versions, by apiVersion. A version that is not listed has the same fields."""
     resets: bool = True
@@ -184,7 +184,7 @@ def _reset_field(subresource: str, *, has_status: bool) -> str:
 
 
 def _ownable(obj: Obj, reset: str) -> Obj:
-    """The part that a manager may own: neither the field `reset` nor what the server sets."""
+    """The part of an object that a manager may own: all but the field `reset` and the fields that the server sets."""
     kept = dict(obj)
     for key in ('apiVersion', 'kind', reset):
         kept.pop(key, None)
@@ -201,7 +201,7 @@ def _changes(old: Obj, new: Obj, schema: Node, reset: str, endpoint: Endpoint) -
 def _changes_elsewhere(
     owned: list[Owned], old: Obj, new: Obj, reset: str, endpoint: Endpoint
 ) -> dict[str, tuple[Tree, Tree]]:
-    """The changes in each other version that has a manager."""
+    """The fields that a write changes, as seen in each other API version that has a manager."""
     return {
         name: _changes(version.to_own(old), version.to_own(new), version.schema, reset, endpoint)
         for name, version in endpoint.versions.items()

@@ -60,7 +60,7 @@ def diff(old: Any, new: Any, schema: Node) -> tuple[set[Path], set[Path]]:
 
 
 def changes(old: Obj, new: Obj, schema: Node) -> tuple[Tree, Tree]:
-    """`diff` of two objects, as trees. Equal parts are not entered."""
+    """The changed and the removed fields between two objects, as trees. Equal parts are not visited."""
     changed: Obj = {}
     removed: dict[str, Tree] = {}
     for key in sorted(new):
@@ -79,7 +79,7 @@ def changes(old: Obj, new: Obj, schema: Node) -> tuple[Tree, Tree]:
 
 
 def _changes(old: Any, new: Any, node: Node) -> tuple[Tree, Tree]:
-    """`changes` for two values that differ. Beside an object or a list, null counts as an empty one."""
+    """The changed and the removed fields of two unequal values. Beside an object or list, null counts as empty."""
     if (type(old) in _SCALARS and type(new) in _SCALARS) or not (old or new):
         return {}, None
     if not node.atomic and (isinstance(old, dict) or isinstance(new, dict)):
@@ -206,7 +206,7 @@ def within(tree: Tree, branches: Obj) -> Tree:
 
 
 def reconciled(tree: Obj, node: Node) -> Obj:
-    """A set as the present schema has it: the owner of a part of what has become atomic owns all of it."""
+    """Adapt a field set to the current schema: the owner of a part of a value that is now atomic owns all of it."""
     if node.atomic or (node.type == 'array' and node.list_type == 'atomic'):
         return {}
     changed = {}
@@ -218,7 +218,7 @@ def reconciled(tree: Obj, node: Node) -> Obj:
 
 
 def item_element(item: Any, node: Node) -> str:
-    """`k:{…}` of one item of a keyed list."""
+    """The FieldsV1 path element `k:{…}` that identifies an item of a keyed list."""
     fields = item if isinstance(item, dict) else {}
     keys = {}
     for key in sorted(node.keys) if len(node.keys) > 1 else node.keys:
@@ -244,7 +244,7 @@ def element_of(item: Any, node: Node) -> str:
 
 
 def encode(paths: Iterable[Path]) -> dict[str, Any]:
-    """FieldsV1 of a set."""
+    """Encode a set of field paths as FieldsV1."""
     root: dict[str, Any] = {}
     ends: list[dict[str, Any]] = []
     for path in sorted(paths):

@@ -141,7 +141,7 @@ def _children(value: Any) -> list[Any]:
 
 
 def _containers(value: Any, search: _Search) -> list[Any]:
-    """The value and all that lie in it, as far as they have children, in the order of the document."""
+    """The value and all its descendants that have children, in document order."""
     found = []
     stack = [value]
     while stack:

@@ -38,7 +38,7 @@ def merge(live: Any, config: Any, schema: Node) -> Any:
 
 
 def _merge_list(live: list[Any], config: list[Any], node: Node) -> Iterator[Any]:
-    """The configuration's items come in its order. Other live items keep their place among the shared ones."""
+    """Merge an applied list into the live one. Applied items keep their order, and others their place among them."""
     wanted = keyed(config, node)
     known = keyed(live, node)
     if len(wanted) < len(config):
@@ -58,7 +58,7 @@ def _merge_list(live: list[Any], config: list[Any], node: Node) -> Iterator[Any]
 
 
 def prune(obj: Obj, schema: Node, dropped: set[Path], owned: set[Path]) -> Obj:
-    """`abandon` for sets of paths."""
+    """Remove from an object the `dropped` field paths that are not `owned`. See `abandon`."""
     return abandon(obj, schema, encode(dropped), [encode(owned)]) or {}
 
 

@@ -142,7 +142,7 @@ def canonical(q: Quantity) -> str:
 
 @lru_cache(maxsize=CACHED_QUANTITIES)
 def served(text: str) -> str:
-    """As Go writes a quantity that it has read: canonical, unless its quick test accepts the text, like `+1`.
+    """Format a quantity as Go does after parsing it: canonical, unless Go's fast path keeps the text, as for `+1`.
 
     Raises QuantityError.
     """

@@ -55,7 +55,7 @@ class ExtendedDevices:
                 self._oldest.setdefault(owner['uid'], name_of(claim))
 
     def usage(self, claim: Obj, by_class: Amounts) -> Amounts:
-        """What the claim adds. The devices that its pod asks for in `resources` are counted with the pod."""
+        """The extended resources that a claim uses. Devices that its pod requests in `resources` count with the pod."""
         counted = self._counted_with_pod(claim)
         used = dict[str, Decimal]()
         for name, count in by_class.items():
@@ -64,7 +64,10 @@ class ExtendedDevices:
         return {name: max(count - counted.get(name, 0), Decimal(0)) for name, count in used.items()}
 
     def _counted_with_pod(self, claim: Obj) -> Amounts:
-        """Anybody can annotate a claim, so only one claim of each pod is believed."""
+        """The usage already counted for the pod that a claim serves.
+
+        Any user can annotate claims, so only one per pod counts.
+        """
         owner = _served_pod(claim)
         if owner is None or (pod := self._pod(owner['name'])) is None or uid_of(pod) != owner['uid']:
             return {}

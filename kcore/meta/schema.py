@@ -50,7 +50,7 @@ class Node:
     atomic: bool = False
     """Server-side apply owns this object or map as a whole."""
     preserve_unknown: bool = False
-    """Fields not listed are kept and fine."""
+    """Whether fields that the schema does not list are accepted and kept."""
     embedded: bool = False
     """Holds a whole object: apiVersion, kind and metadata are kept and checked."""
     nullable: bool = False

@@ -9,7 +9,7 @@ from kcore.network.http2.streams import Block, Receiver
 
 
 class Exchange(Protocol):
-    """`kcore.network.http2.streams.Stream` describes the members."""
+    """One HTTP request and its response, in either protocol version. `http2.streams.Stream` documents the members."""
 
     receiver: Receiver
     is_received: bool

@@ -34,7 +34,7 @@ HEADERS_MAX = 10_000
 """A request fails if its answer has more headers."""
 CONNECT_TIMEOUT_S = 5.0
 OPENING_PATIENCE_S = 0.5
-"""A connection that takes longer to open no longer holds up the next one."""
+"""How long a connection that is being opened may delay the opening of the next one."""
 VERBATIM: Mapping[str, Any] = {
     'auto_decompress': False,
     'skip_auto_headers': ('Accept', 'Accept-Encoding', 'Content-Type', 'User-Agent'),
@@ -111,7 +111,7 @@ class Pool:
     """A session that opens with its first request, for owners that are built outside a running loop."""
 
     def __init__(self, env: Env, connections: int, **options: Any) -> None:
-        """options: of `session`."""
+        """Prepare the session. `connections` and `options` are passed to `session`."""
         self._open = partial(session, env, connections=connections, **options)
         self._session: aiohttp.ClientSession | None = None
 

@@ -45,7 +45,7 @@ class _Parser:
         self._size = self._fruitless = 0
 
     def feed(self, data: bytes) -> HTTPStatus | None:
-        """Returns the status of a refusal."""
+        """Parse received bytes into events. Returns the HTTP status with which to refuse bad input, or None."""
         known = len(self.events)
         try:
             self._parse(memoryview(data))
@@ -58,7 +58,7 @@ class _Parser:
         return HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE if self._fruitless > HEAD_BYTES_MAX else None
 
     def _parse(self, data: memoryview) -> None:
-        """Java's client and curl offer an upgrade, at which `httptools` stops. It then gets the head again without."""
+        """Parse bytes, ignoring offers to upgrade. Java and curl send them, and `httptools` would stop there."""
         while True:
             try:
                 self._parser.feed_data(data)
@@ -118,7 +118,7 @@ class Http1Connection(asyncio.Protocol, ABC):
 
     @abstractmethod
     def on_request(self, exchange: Http1Exchange, head: Head) -> None:
-        """Set the exchange's receiver, and answer."""
+        """Handle a new request. A subclass sets the exchange's receiver and sends the response."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -182,7 +182,7 @@ class Http1Connection(asyncio.Protocol, ABC):
         self.on_request(self._current, head)
 
     def _wait(self) -> None:
-        """Refuse bad input once it is next, or choose what to wait for."""
+        """Refuse bad input once earlier requests are done. Otherwise pause or resume reading, and set the timeout."""
         current = self._current
         events = self._parser.events
         if self._refusal and not events and (current is None or not current.is_received):
@@ -209,7 +209,7 @@ class Http1Connection(asyncio.Protocol, ABC):
 
 
 class Http1Exchange:
-    """See `kcore.network.exchange`. Headers are not encoded in advance, and trailers are dropped."""
+    """One HTTP/1.1 request and its response. Headers are not encoded in advance, and trailers are dropped."""
 
     def __init__(self, connection: Http1Connection, *, may_chunk: bool, keeps_alive: bool) -> None:
         self._connection = connection

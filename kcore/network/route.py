@@ -22,13 +22,18 @@ from kcore.env import Clock
 from kcore.network.http import HEAD_BYTES_MAX, HEADERS_MAX, verified_as_go
 
 IDEMPOTENT = frozenset({'GET', 'HEAD', 'OPTIONS', 'TRACE', 'PUT', 'DELETE'})
-"""These are sent once more if the connection breaks, since the server may just have closed it. RFC 9112, 9.3.1."""
+"""The HTTP methods that are retried once on a broken connection, which the server may just have closed.
+
+Source: RFC 9112, 9.3.1.
+"""
 _WITHOUT_BODY = frozenset({'GET', 'HEAD', 'OPTIONS', 'TRACE'})
 _WITH_TYPE = frozenset({'POST', 'PUT', 'PATCH'})
 _BROKEN = aiohttp.ClientOSError, aiohttp.ServerDisconnectedError, aiohttp.ClientConnectionResetError
 
 
 class Route:
+    """Sends requests to one server, with the parts that they have in common prepared once."""
+
     def __init__(
         self,
         session: aiohttp.ClientSession,
@@ -39,7 +44,7 @@ class Route:
         server_name: str = '',
         proxy: str = '',
     ) -> None:
-        """Raises InvalidURL. Needs a running loop."""
+        """Prepare requests to one server. Needs a running loop. Raises InvalidURL."""
         assert session.connector is not None
         self._session = session
         self._connector = session.connector
@@ -56,7 +61,7 @@ class Route:
             server_hostname=server_name or None,
             proxy=_parse(proxy) if proxy else None,
         )
-        """Selects the connections, and holds the headers that all requests have."""
+        """A template request, which selects the pooled connections and holds the headers common to all requests."""
         self._is_absolute = bool(proxy) and not self._model.is_ssl()
 
     async def request(

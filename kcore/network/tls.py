@@ -25,7 +25,7 @@ log = structlog.get_logger('kcore.tls')
 
 
 class BadCertificate(BadSetting):
-    """Files that make no TLS identity; the text names them."""
+    """A certificate, key or CA file is unusable. The message names the files."""
 
 
 class Identity:

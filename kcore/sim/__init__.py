@@ -60,7 +60,7 @@ class Host:
 
 
 class World:
-    """Everything that one seed determines."""
+    """A simulation: the clock, the network and the hosts, all determined by one seed."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed

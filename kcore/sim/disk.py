@@ -23,14 +23,14 @@ LATENCY_S = 0.0002
 
 
 class _File:
-    """Content, and how much of it a crash cannot take."""
+    """A simulated file: its content, and how much of it is synced and so survives a crash."""
 
     def __init__(self, data: bytes = b'') -> None:
         self.data = bytearray(data)
         self.durable = len(data)
         self.reserved = False
         self.zeros_ahead = False
-        """The data is written over zeros: a crash leaves whole sectors of either."""
+        """Whether the file is preallocated with zeros, so that a crash leaves whole sectors of data or of zeros."""
 
 
 class SimAppendFile:
@@ -83,7 +83,7 @@ class SimDisk:
         self.incarnation = 0
         self.latency_s = LATENCY_S
         self.prompt = False
-        """Short writes take no time at all while nothing makes the disk slow."""
+        """Whether short writes take no virtual time, unless a fault makes the disk slow."""
         self.capacity: int | None = None
         """The disk's size in bytes; None for unlimited."""
         self.sync_error: OSError | None = None
@@ -118,7 +118,7 @@ class SimDisk:
         file.data[lo:hi] = bytes(hi - lo)
 
     def damage(self, path: Path, offset: int, bit: int = 0) -> None:
-        """Flip one bit at rest."""
+        """Flip one bit of a stored file."""
         self._files[path].data[offset] ^= 1 << bit
 
     @property
@@ -127,7 +127,7 @@ class SimDisk:
         return sum(len(f.data) for f in self._files.values())
 
     def room(self) -> int:
-        """Bytes that still fit."""
+        """The free space of the disk, in bytes."""
         return 1 << 62 if self.capacity is None else max(0, self.capacity - self.used)
 
     def reserve(self, size: int) -> None:

@@ -25,7 +25,7 @@ from kcore.sim.loop import HOST, Deadlock, SimClock, SimLoop, host_of, is_step
 from kcore.sim.outside import ANSWER_S, REACTION_S, CountedSocket, Outside
 
 TICKS_PER_S = 1 << 20
-"""Timers fall on this grid. Sums are then exact, and a run does not depend on the time at which it starts."""
+"""The resolution of timers. As a power of two it keeps sums exact, so a run does not depend on its start time."""
 POLL_TURNS = 50
 """A busy loop polls its sockets once in so many turns."""
 CREEP_TURNS, CREEP_S = 2_000, 0.5
@@ -34,8 +34,10 @@ STUCK_S = 10.0
 """Real time after which a frozen clock without any work counts as a deadlock."""
 
 Mode = Literal['real', 'frozen', 'unfrozen', 'forced']
-"""real: the clock follows the machine's. frozen: it does not jump. unfrozen: it jumps despite `frozen`.
-forced: it jumps despite `frozen` and long jobs.
+"""How the loop's clock moves.
+
+real: it follows the machine's. frozen: it does not jump. unfrozen: it jumps despite `frozen`. forced: it jumps despite
+`frozen` and long jobs.
 """
 
 
@@ -59,10 +61,10 @@ class LiveLoop(SimLoop):
         self._real_zero: float | None = None
         """In real time, the machine's time at which the loop's was 0."""
         self.observers: list[Callable[[], None]] = []
-        """They are called after each step of the clock and each change of its mode."""
+        """The callbacks that run after each step of the clock and each change of its mode."""
 
     def reseed(self, seed: int) -> None:
-        """What starts now runs in the same order as after an earlier call with this seed."""
+        """Reset the random order of tasks, so that the same seed gives the same order from here on."""
         self._rng.seed(seed)
         self._tasks_made = self._busy_turns = 0
 

@@ -211,7 +211,7 @@ class SimTransport(asyncio.Transport):
                 self._timer = self._loop.call_soon(self._deliver, context=self.peer._context)
 
     def _deliver(self) -> None:
-        """Everything under way arrives in one go, as from a socket's buffer."""
+        """Deliver all segments in flight at once, as a read from a socket's buffer would."""
         self._timer = None
         if self._lost or self._switch.is_cut(self.local, self.remote) or self.peer._reading_paused:
             return

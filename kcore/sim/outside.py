@@ -25,6 +25,8 @@ Ends = tuple[Any, Any]
 
 
 class Outside:
+    """Tracks the real sockets, threads and programs for which virtual time must wait."""
+
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self.sockets: dict[Ends, CountedSocket] = {}
@@ -32,7 +34,7 @@ class Outside:
         self.news_at = 0.0
 
     def note_news(self) -> None:
-        """Note that what open streams send next may cause a reaction. Otherwise it counts as a keep-alive."""
+        """Note that the next data on open streams may make an outside client react. Other data count as keep-alives."""
         self.news_at = time.monotonic()
 
     def add_job(self, running: Callable[[], bool], still_s: float | None = None) -> None:

@@ -38,7 +38,7 @@ The time doubles until a call is answered, because a member may be busy with the
 PING_S = 0.25
 DIAL_TIMEOUT_S = 0.5
 LEADER_CHECK_S = 3.0
-"""Time between two checks of the leader, so that a client returns to it after a failure. Also the longest rest."""
+"""The interval at which a client checks which member leads, to return to it. Also the longest idle pause."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,7 +84,7 @@ class Connector:
         self.endpoint: tuple[str, int] | None = None
         self.silence_s = SILENCE_S
         self.resting = False
-        """Whether `wake` must be called before a request is sent."""
+        """Whether the monitoring of the idle connection is paused, so that `wake` must be called before a request."""
         self._woken = asyncio.Event()
         self._look_around_at = 0.0
         self._hint: tuple[str, int] | None = None
@@ -209,7 +209,7 @@ class Connector:
             self._hooks.ping()
 
     def wake(self) -> None:
-        """End the rest. The member's silence counts from now."""
+        """Resume monitoring the connection after an idle pause. The member's silence counts from now."""
         self.resting = False
         self._woken.set()
         if self.link is not None:

@@ -23,7 +23,7 @@ class ClientLink(asyncio.Protocol):
         self.received_at = self._loop.time()
         """Loop time of the last bytes from the server."""
         self.answered = True
-        """Cleared by the connector when it expects bytes, and set by the next that arrive."""
+        """Whether the server has sent anything since the connector last began to expect an answer."""
         self.ready: asyncio.Future[Hello] = self._loop.create_future()
         self.lost: asyncio.Future[None] = self._loop.create_future()
         self.error = ''

@@ -201,7 +201,7 @@ def _size(batch: WatchBatch) -> int:
 
 
 class WatchTable:
-    """Which streams a connection serves, and what its stream messages mean."""
+    """The watches of one client connection. Passes each stream message of the server to its watches."""
 
     def __init__(self) -> None:
         self.streams: dict[int, WatchStream] = {}

@@ -143,7 +143,7 @@ class LmdbBackend:
         return view
 
     async def scrub(self) -> None:
-        """Verify all rows, also those that nobody reads. Raises OSError when its view is revoked."""
+        """Verify all rows, also those that are never read. Raises OSError when its view is revoked."""
         with contextlib.closing(self.view()) as view:
             for table in Table:
                 for n, _ in enumerate(view.scan(table, b'', None), 1):

@@ -15,7 +15,7 @@ class Draft:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._layers = [Layer()]
-        """The oldest comes first."""
+        """The layers with the draft's changes, oldest first."""
         self._long = Layer()
         """The records with long keys, which the engine keeps outside its layers."""
 

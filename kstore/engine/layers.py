@@ -23,11 +23,11 @@ from kstore.engine import longkeys
 from kstore.engine.longkeys import STORED_BYTES_MAX, LongKeys
 
 LAYER_RECORDS_MAX = 8_192
-"""Changed records in memory that ask for a flush."""
+"""The number of changed records in memory that triggers a flush."""
 LAYER_BYTES_MAX = 16 * 1024 * 1024
-"""Bytes of changed records in memory that ask for a flush."""
+"""The size of the changed records in memory that triggers a flush."""
 _START_BYTES = STORED_BYTES_MAX + 1
-"""How much of a scan's start a backend gets. None of its keys lies between that part and the whole."""
+"""The length to which a scan's start key is cut for the backend. No stored key lies between the cut and the whole."""
 
 
 class Table(IntEnum):
@@ -53,7 +53,7 @@ class Table(IntEnum):
 
 Records = Iterator[tuple[bytes, bytes]]
 Visits = Iterator[tuple[bytes, bytes | None]]
-"""Records, and among them None for those whose deletion is still in memory."""
+"""An iterator of keys and values, in which None is the value of a record whose deletion is not flushed yet."""
 
 
 class View(Protocol):
@@ -126,7 +126,7 @@ class Layer:
     def __init__(self) -> None:
         self.values: list[dict[bytes, bytes | None]] = [{} for _ in Table]
         self.keys: list[list[bytes]] = [[] for _ in Table]
-        """The same keys, sorted, so that a scan needs no sorting."""
+        """The changed keys of each table, sorted, so that a scan needs no sorting."""
         self.records = 0
         self.bytes = 0
         self.successor: Layer | None = None
@@ -281,7 +281,7 @@ class Engine:
         return present(self.visit(table, start, end))
 
     def visit(self, table: Table, start: bytes, end: bytes | None) -> Visits:
-        """`scan` for a reader that bounds its work, and so has to count the deleted records that it passes."""
+        """Scan a range, including deleted records, so that a reader can count them against its limit of work."""
         return _visit(self.backend, (*reversed(self._frozen), self._active), self._long, table, (start, end))
 
     def view(self) -> EngineView:

@@ -27,7 +27,7 @@ class LongKeys:
 
     def __init__(self, stored: Iterable[tuple[bytes, bytes]] = ()) -> None:
         self.values: dict[_Place, bytes | None] = {}
-        """None for a deleted row that is still in `_sorted` or `_new`."""
+        """The value of each long key; None for a deleted row that is still in `_sorted` or `_new`."""
         for _, row in stored:
             table, key, value = unpack(row)
             self.values[table, key] = value

@@ -1,4 +1,4 @@
-"""etcd's v3 API on the client port. The door is one more client of the member's core, and has no state machine.
+"""etcd's v3 API on the client port. It is one more client of the member's core, and has no state machine.
 
 `entrance` loads the rest for the first client, `front` takes the connections, and `dispatch` passes each call to the
 handler that `services` names.

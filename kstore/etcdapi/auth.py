@@ -79,7 +79,7 @@ class AuthService:
     # -- changes -------------------------------------------------------------------------------------------------
 
     async def _change(self, call: Call, *change: Any) -> bytes:
-        """Apply a change, here too, so that the client's next request finds it."""
+        """Replicate a change of auth, and wait until this member has applied it, for the client's next request."""
         (revision,) = await self._door.write(call, Action.AUTH, *change)
         with contextlib.suppress(StoreError):  # the change is made all the same
             await self._door.up_to_date()

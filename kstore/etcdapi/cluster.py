@@ -25,7 +25,7 @@ from kstore.urls import address_of, check_url
 from kstore.wire import Op
 
 URLS_MAX = 16
-"""Peer URLs of one member."""
+"""The most peer URLs that one member may have."""
 CATCH_UP_S = 1.0
 """How long a request that must also work without a majority waits for the latest writes."""
 POLL_S = 0.01
@@ -117,7 +117,10 @@ class Cluster:
         return pb.MemberRemoveResponse(**self._answer(members.values()))
 
     async def _admit(self, call: Call, concerned: int | None = None) -> dict[int, pb.Member]:
-        """Check the caller's right to change the members, and that the one concerned exists. Returns them all."""
+        """Check that the caller may change the membership, and that the member `concerned` exists.
+
+        Returns all members.
+        """
         await self._member.barrier.passed()
         self._member.fsm.auth.check_root(self._door.caller(call))
         members = self._members()
@@ -155,7 +158,7 @@ class Cluster:
         return {'header': header, 'members': sorted(members, key=lambda member: member.ID)}
 
     async def _admin(self, *request: Any, refusal: GrpcError | None = None) -> None:
-        """Have the leader change the members. `refusal` is the one reason that the checks before have left.
+        """Ask the leader for a membership change. If it refuses twice, raise `refusal`, or else the leader's error.
 
         A refused request is made once more: after each check of its quorum, a leader knows of no live peer.
         """

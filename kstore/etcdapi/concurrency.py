@@ -33,6 +33,8 @@ SESSION_TTL_S = 60
 
 
 class Concurrency:
+    """The handlers of etcd's Lock and Election services."""
+
     def __init__(self, door: Door, watchers: Watchers) -> None:
         self._door = door
         self._member = door.member
@@ -129,7 +131,10 @@ class Concurrency:
             raise _failure(errors.LEASE_NOT_FOUND()) from None
 
     async def _enter(self, call: Call, name: bytes, lease: int, value: bytes) -> tuple[KeyValue, int, bool]:
-        """Join the queue, unless the lease has a place in it. Returns its key, the revision, and whether it is new."""
+        """Join the queue of a lock or election, once per lease.
+
+        Returns the key, the revision, and whether the key is new.
+        """
         lease = await self._lease(call, lease)
         key = b'%b/%x' % (name, lease)
         read = [Do.RANGE, key]
@@ -179,7 +184,7 @@ class Concurrency:
 
 
 class _Tap:
-    """A watch whose client is a coroutine of the door."""
+    """A watch that the Lock and Election services read themselves, instead of sending it to a client."""
 
     def __init__(self, watchers: Watchers, key: bytes, end: bytes | None, start: int) -> None:
         self._events: deque[pb.Event] = deque()
@@ -225,5 +230,5 @@ def _leader_key(request: pb.ProclaimRequest | pb.ResignRequest) -> pb.LeaderKey:
 
 
 def _failure(reason: object) -> GrpcError:
-    """These services are clients of KV in etcd, and its errors lose their code on the way."""
+    """An error with the code UNKNOWN. In etcd, Lock and Election call KV, whose errors lose their code on the way."""
     return GrpcError(Code.UNKNOWN, str(reason))

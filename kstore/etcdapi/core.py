@@ -1,4 +1,4 @@
-"""What all services of the door share: the member, the header of responses, and tasks that end with the door."""
+"""The state that all services of etcd's API share: the member, the header of responses, and background tasks."""
 
 from __future__ import annotations
 
@@ -32,6 +32,8 @@ For a method with a stream of requests, `handler(call)` returns the function tha
 
 
 class Door:
+    """The state that the services of etcd's API share at one member."""
+
     def __init__(self, member: Member, env: Env) -> None:
         self.member = member
         self.env = env
@@ -67,7 +69,7 @@ class Door:
         return self._last_header[1]
 
     def start(self, name: str, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        """Run a task until the door closes."""
+        """Start a background task, which is cancelled when the API closes."""
         task = start_detached(name, work)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
@@ -85,7 +87,7 @@ class Door:
         return await answer_of(lambda respond: self.proposer.propose(action, arguments, respond, caller))
 
     def acknowledge(self, revision: int) -> pb.ResponseHeader:
-        """The header of the response to a write."""
+        """Record that a write at this revision is answered, and return the header of its response."""
         self.acknowledged = max(self.acknowledged, revision)
         return self.header(revision)
 

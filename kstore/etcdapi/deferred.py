@@ -47,7 +47,10 @@ def _empty(query: RangeQuery) -> RangeQuery:
 
 
 class Deferred:
-    """One transaction. Hold `oldest` (see `Store.holding`) from before the write until the response is made."""
+    """A transaction whose long ranges are read after its write.
+
+    Hold the revision `oldest` (see `Store.holding`) from before the write until the response is made.
+    """
 
     def __init__(self, store: Store, asked: translation.Transaction) -> None:
         self._store = store
@@ -63,7 +66,7 @@ class Deferred:
         self._writes = 0
 
     def _find_long(self, queries: list[RangeQuery]) -> set[RangeQuery]:
-        """The queries from the one on at which reading them all takes more than one event-loop iteration."""
+        """The queries to defer: those left when reading them in order has used up one event-loop iteration."""
         cost = 0
         for at, query in enumerate(queries):
             try:

@@ -33,7 +33,7 @@ lists everything again if one is refused. At such moments etcd still names the o
 _WRITES = frozenset({'KV/Put', 'KV/DeleteRange', 'KV/Txn'})
 _OF_LEARNERS = frozenset({'KV/Range', 'Maintenance/Status', 'Maintenance/Snapshot'})
 _OF_CORRUPT = ('Maintenance/', 'Cluster/', 'Auth/Authenticate')
-"""What a member with wrong contents still serves, so that it can be examined and replaced."""
+"""The methods that a corrupt member still serves, so that it can be examined and replaced."""
 
 
 class Dispatcher:
@@ -44,7 +44,7 @@ class Dispatcher:
         self._routes = {METHODS[name].path: (METHODS[name], handler) for name, handler in handlers.items()}
         self._write_bytes_max = door.member.config.max_request_bytes - ENVELOPE_BYTES
         self._led: dict[Call, None] = {}
-        """The streams that asked for a leader."""
+        """The open streams whose clients require the member to have a leader."""
         self._leaderless: asyncio.TimerHandle | None = None
         self._admits_led = True
         self.started: Counter[str] = Counter()
@@ -58,7 +58,7 @@ class Dispatcher:
         return self.started['Watch/Watch'] - ended, self._door.slow_watchers()
 
     def serve(self, path: bytes, call: Call) -> None:
-        """Raises GrpcError."""
+        """Check a call, and pass it to the handler of its method. Raises GrpcError."""
         if path not in self._routes:
             raise self._unknown(path)
         method, handler = self._routes[path]

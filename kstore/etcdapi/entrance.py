@@ -1,4 +1,4 @@
-"""Loads the door when its first client arrives, so that a member without one needs neither the time nor the memory."""
+"""Loads etcd's API when its first client arrives, so that a member without one saves the time and the memory."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 
 class Entrance:
+    """Accepts connections for etcd's API, whose modules it imports at the first one."""
+
     def __init__(self, member: Member, env: Env) -> None:
         self._member = member
         self._env = env

@@ -43,7 +43,7 @@ _DENIALS = {
         errors.USER_NOT_FOUND,
     )
 }
-"""By the text of `Denied`, which is etcd's."""
+"""etcd's status for each message of a `Denied` error. The messages are etcd's own."""
 
 
 def status_of(error: Exception) -> GrpcError | None:

@@ -1,4 +1,4 @@
-"""The door's connections, and the routes of requests that are not gRPC.
+"""The connections of etcd's API, and the routes of requests that are not gRPC.
 
 etcd's messages and services are loaded for the first call, and the library of metrics for the first scrape.
 Source of the guards against web pages: etcd's server/embed/serve.go.
@@ -41,6 +41,8 @@ _CORS = (
 
 
 class Front:
+    """Serves a member's HTTP/1.1 and HTTP/2 connections: gRPC, the JSON gateway, health and metrics."""
+
     def __init__(self, member: Member, env: Env) -> None:
         self._member = member
         self._env = env

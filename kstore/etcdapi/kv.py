@@ -27,7 +27,7 @@ SWEEP_POLL_S = 0.02
 
 
 class KeyValues:
-    """Range, Put, DeleteRange, Txn and Compact."""
+    """etcd's KV service: Range, Put, DeleteRange, Txn and Compact."""
 
     def __init__(self, door: Door) -> None:
         self._door = door
@@ -111,7 +111,7 @@ class KeyValues:
         *,
         guard: bytes | None = None,
     ) -> None:
-        """`size` is an estimate of the result's."""
+        """Replicate a write, and reply with its encoded result. `size` is the estimated size of that result."""
         door = self._door
 
         def reply(packed: bytes) -> None:

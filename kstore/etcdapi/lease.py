@@ -52,7 +52,7 @@ class Leases:
         return pb.LeaseRevokeResponse(header=self._door.acknowledge(revision))
 
     async def time_to_live(self, call: Call, request: pb.LeaseTimeToLiveRequest) -> pb.LeaseTimeToLiveResponse:
-        """The leader knows the time. The keys may be many, so they are listed here."""
+        """Report a lease's remaining time, which the leader knows. Its keys may be many, so this member lists them."""
         caller = self._door.caller(call)
         self._auth.check_known(caller)
         ask = partial(self._member.router.submit, Op.LEASE_TTL, request.ID, guard=WITHOUT_KEYS)
@@ -75,7 +75,7 @@ class Leases:
             yield 1
 
     async def leases(self, call: Call, request: pb.LeaseLeasesRequest) -> pb.LeaseLeasesResponse:
-        """etcd sorts them by expiry. Only our leader knows that, so the time on record stands in for it."""
+        """List all leases. etcd sorts them by expiry, which only our leader knows, so the checkpointed time is used."""
         await self._door.up_to_date()
         await call.drain()
         caller = self._door.caller(call)

@@ -34,7 +34,7 @@ NOT_ALLOWED = Page(405, b'Method Not Allowed\n')
 
 
 class PageCall(Call):
-    """Discards the request's body."""
+    """An HTTP request for a page such as `/health`, served as a call. Its body is discarded."""
 
     def __init__(self, client: Client, exchange: Exchange, head: Head, headers: Sequence[Field]) -> None:
         super().__init__(client, exchange, {})

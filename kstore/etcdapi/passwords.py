@@ -21,7 +21,7 @@ WAITING_MAX = 256
 PASSWORD_BYTES_MAX = 72
 """The most that bcrypt takes. A longer password cannot be set."""
 _HASH = re.compile(rb'\$2[aby]\$(0[4-9]|1[0-6])\$[./A-Za-z0-9]{53}')
-"""A client may bring its own hash. One of a higher cost matches nothing, because it could hold a thread for days."""
+"""The pattern of accepted bcrypt hashes. It limits the cost, since a client's own hash could hold a thread for days."""
 
 
 class Passwords:
@@ -31,13 +31,16 @@ class Passwords:
         self._waiting = 0
 
     async def hash(self, password: str) -> bytes:
-        """Raises GrpcError."""
+        """Hash a password with bcrypt. Raises GrpcError."""
         if len(password.encode()) > PASSWORD_BYTES_MAX:
             raise GrpcError(Code.UNKNOWN, f'bcrypt: password length exceeds {PASSWORD_BYTES_MAX} bytes')
         return await self._run(bcrypt.hashpw, password.encode(), bcrypt.gensalt(self._cost, b'2a'))
 
     async def matches(self, password: str, hashed: bytes) -> bool:
-        """Raises GrpcError. Earlier releases of etcd hashed the start of a longer password, so only that counts."""
+        """Whether a password matches a hash.
+
+        As in older etcd, only the start of a long one counts. Raises GrpcError.
+        """
         try:
             start = password.encode()[:PASSWORD_BYTES_MAX]
             return _HASH.fullmatch(hashed) is not None and await self._run(bcrypt.checkpw, start, hashed)

@@ -25,7 +25,7 @@ _STARTING = 'this member is starting'
 
 
 async def page(member: Member, path: str, query: Mapping[str, list[str]], *, heeds_alarms: bool) -> Page:
-    """heeds_alarms: whether an alarm makes `/health` fail. It never did at the address of `--http`."""
+    """Answer a health probe. With `heeds_alarms` an alarm fails `/health`; on the `--http` port it does not."""
     excluded = query.get('exclude', [])
     match path.split('/')[1:]:
         case ['health']:

@@ -1,4 +1,4 @@
-"""The door's write path: each write is applied at most once, also across a change of leader.
+"""The write path of etcd's API: each write is applied at most once, also across a change of leader.
 
 etcd's clients number no requests, so the door numbers them, in a session of its own (see kstore.state.session). The
 router can then repeat a write whose outcome is unknown, where etcd answers with an error.
@@ -43,7 +43,7 @@ class _Session:
 
 
 class Proposer:
-    """Sends the commands of one member's door to the leader."""
+    """Sends the writes of one member's etcd clients to the leader."""
 
     def __init__(self, member: Member, env: Env) -> None:
         self._member = member

@@ -29,16 +29,16 @@ from kstore.mvcc.store import Store
 from kstore.mvcc.walk import Moment, cost_of
 
 REPLY_BYTES_MAX = 192 * 1024 * 1024
-"""The key-values in one response."""
+"""The size limit of the key-values in one response."""
 PART_ROWS = 1_024
-"""The cost of the key-values in one piece of a response."""
+"""The work, counted in rows, after which a response begins a new piece."""
 
 Plan = Callable[[], Steps[Parts]]
-"""Begins a read: it checks the permission, and makes the response of the state at its first step."""
+"""A function that begins a read. It checks the permission, and answers from the state at its first step."""
 
 
 def embedded(number: int, parts: Parts) -> Parts:
-    """A message as the field `number` of another."""
+    """Encode a protobuf message as the field `number` of an enclosing message."""
     return [varint(number << 3 | BYTES) + varint(sum(map(len, parts))), *parts]
 
 

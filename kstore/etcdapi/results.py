@@ -18,9 +18,9 @@ from kstore.mvcc.store import Store
 RESULTS_BYTES_MAX = 16 * 1024 * 1024
 """The estimated size of the results in flight at which further writes that read have to wait."""
 RANGE_BYTES = 1024 * 1024
-"""The estimate for several keys, whose size is not known without reading them."""
+"""The assumed size of a result with several keys, whose real size is not known without reading them."""
 CALL_BYTES = 4096
-"""What a waiting write holds beside its request."""
+"""The memory that a waiting write is assumed to hold besides its request."""
 _PREV_KV = int(PutFlag.PREV_KV)
 
 
@@ -51,7 +51,10 @@ class Allowance:
         self._is_starting = False
 
     def take(self, size: int, request_bytes: Callable[[], int], start: Callable[[], None]) -> None:
-        """Call `start` now or later. It must lead to one `give_back`. Raises Overloaded."""
+        """Reserve `size` bytes for a result, and call `start` once they fit.
+
+        `give_back` must follow. Raises Overloaded.
+        """
         if not self._waiting and self._used < RESULTS_BYTES_MAX:
             self._used += size
             start()

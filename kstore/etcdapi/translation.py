@@ -77,7 +77,7 @@ def delete(request: pb.DeleteRangeRequest) -> tuple[Any, ...]:
 
 
 def transaction(request: pb.TxnRequest, room: int = TXN_OPS_MAX) -> Transaction:
-    """`room` is the number of operations that the enclosing transactions have left."""
+    """Translate etcd's TxnRequest. `room` is the number of operations that the enclosing transactions still allow."""
     room -= max(len(request.compare), len(request.success), len(request.failure))
     if room < 0:
         raise errors.TOO_MANY_OPS()
@@ -93,7 +93,10 @@ def _compare(compare: pb.Compare) -> list[Any]:
 
 
 def _operation(op: pb.RequestOp, room: int) -> list[Any]:
-    """A put or a range has no trailing defaults, so that the state machine recognises a compare-and-swap."""
+    """Translate one operation of a transaction.
+
+    Trailing defaults are left out, so that a compare-and-swap is recognised.
+    """
     match op.WhichOneof('request'):
         case 'request_put':
             return [_PUT, *put(op.request_put)]
@@ -116,7 +119,7 @@ def key_value(raw: Sequence[Any]) -> pb.KeyValue:
 
 
 def add_key_values(field: Any, kvs: Iterable[Sequence[Any]]) -> None:
-    """Append to a repeated field."""
+    """Append the store's key-values to a repeated protobuf field."""
     add = field.add
     for key, value, create, mod, version, lease in kvs:
         add(key=key, value=value, create_revision=create, mod_revision=mod, version=version, lease=lease)
@@ -135,7 +138,10 @@ def fill_delete(response: pb.DeleteRangeResponse, result: Sequence[Any]) -> pb.D
 
 
 def fill_txn(response: pb.TxnResponse, asked: Sequence[Any], result: Sequence[Any]) -> pb.TxnResponse:
-    """`asked` is the Transaction. The header of an operation has only a revision, and that of a nested one nothing."""
+    """Fill a TxnResponse from the result of the transaction `asked`.
+
+    The header of an operation has only a revision, and that of a nested transaction is empty.
+    """
     _, response.succeeded, results = result
     for op, done in zip(asked[1 if response.succeeded else 2], results, strict=True):
         fill_operation(response.responses.add(), op, done)

@@ -23,7 +23,7 @@ log = structlog.get_logger('kstore.door')
 
 FIELD = 'tokens'
 FIRST_ID = 1 << 32
-"""What is added to a member's id for the profile that holds its record."""
+"""The offset from a member's id to the id of the profile that stores its record of used tokens."""
 RECORDED_MAX = 10_000
 """The tokens in one member's record. Beyond that, those idle longest are left out."""
 INTERVALS = 20
@@ -31,7 +31,7 @@ INTERVALS = 20
 
 
 class Uses:
-    """This member's record, and the look-up in those of all members."""
+    """Records when auth tokens were used at this member, and looks tokens up in the records of all members."""
 
     def __init__(
         self,
@@ -50,11 +50,14 @@ class Uses:
         self.interval_s = ttl_s / INTERVALS
         """The time after which a further use of a token should be noted."""
         self.valid_s = ttl_s + 2 * self.interval_s
-        """How long a login or a recorded use counts. A later use may be unnoted, then unwritten, for an interval."""
+        """How long a token stays valid after a login or a recorded use.
+
+        The extra two intervals cover a later use that is not noted yet, or not written yet.
+        """
         self.in_use: Collection[bytes] = ()
         """Tokens that count as used all the time. Call `wake` after adding one."""
         self._noted: dict[bytes, float] = {}
-        """The uses that are not on record yet."""
+        """The time of each token's latest use that is not replicated yet."""
         self._is_running = False
 
     def note(self, token: bytes) -> None:
@@ -74,7 +77,7 @@ class Uses:
         return any(self._is_alive(record[digest]) for record in records if digest in record)
 
     def _is_alive(self, used_at: float) -> bool:
-        """No client could use a token here before this member's start, so that time does not count."""
+        """Whether a token last used at this time is still valid. The time before this member's start does not count."""
         return self._now() - max(used_at, self._member.started_at) < self.valid_s
 
     def _now(self) -> float:
@@ -84,7 +87,7 @@ class Uses:
         return dict(self._member.fsm.profiles().get(self._id, {}).get(FIELD, {}))
 
     async def _run(self) -> None:
-        """Keep the record up to date, until it is empty."""
+        """Replicate the record of used tokens at intervals, until it is empty."""
         while self._noted or self.in_use or self._record():
             await asyncio.sleep(self.interval_s)
             try:

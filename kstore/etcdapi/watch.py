@@ -15,7 +15,7 @@ from kstore.etcdapi.watchers import Watcher, Watchers
 from kstore.model import NO_END, WatchFlag
 
 WATCHERS_MAX = 100_000
-"""The watchers of all streams of a member. Each KiB of a watcher's keys counts as one more."""
+"""The most watchers on all streams of a member. Each KiB of a watcher's keys counts as one more."""
 HELD_BYTES_MAX = 64 * 1024
 """The requests of one stream that may wait for a follower to catch up. More are served at its present revision."""
 NO_WATCH = -1
@@ -120,7 +120,7 @@ class WatchStream:
         return ''
 
     def _cancel(self, watch_id: int) -> None:
-        """Events from before the request are sent first."""
+        """Cancel a watcher, after sending the events from before the request."""
         self._watchers[watch_id].settle()
         self._send(watch_id=watch_id, canceled=True)
         self._remove(watch_id)

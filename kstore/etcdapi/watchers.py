@@ -30,7 +30,7 @@ _PREV_KV = int(WatchFlag.PREV_KV)
 STREAM_WEIGHT, WATCHER_WEIGHT = 1.5, 0.2
 """What a frame costs for each stream and for each of its watchers: see `kstore.mvcc.watch.Listener.weight`."""
 WEIGHT_AT_ONCE = 48
-"""The weight of the groups that are served in one event-loop iteration."""
+"""The total `Listener.weight` of the watcher groups that are served in one event-loop iteration."""
 GATHER_BYTES = 64 * 1024
 """The size at which the responses for a group's watchers are sent, and the client's pace is checked."""
 
@@ -47,7 +47,7 @@ class Batch:
 
     @cached_property
     def responses(self) -> list[bytes]:
-        """Large batches are split between revisions, because many clients refuse a message of over 4 MiB."""
+        """The batch as encoded responses. It is split between revisions, as many clients refuse messages over 4 MiB."""
         return [b''.join([self._door.header_field(revision), *events]) for revision, events in self._parts()]
 
     @cached_property
@@ -88,7 +88,7 @@ def _bundles(groups: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
 
 
 class _Protobuf(Encoding):
-    """An event is an encoded `events` field of a WatchResponse."""
+    """Encodes watch events for etcd's clients, each as an `events` field of a WatchResponse."""
 
     def __init__(self, door: Door) -> None:
         self._door = door
@@ -103,7 +103,7 @@ class _Protobuf(Encoding):
         return bytes(response.SerializeToString())
 
     def past_event(self, store: Store, change: Change, flags: int) -> bytes:
-        """An event of the compacted revision has no previous value."""
+        """Encode an event from history. One at the compacted revision has no previous value."""
         return self.event(store, change, flags if change.revision > store.compacted else 0)
 
     def batch(self, feed: int, events: list[bytes], revision: int) -> Batch:
@@ -119,7 +119,7 @@ class _Protobuf(Encoding):
 
 
 class Outlet(Protocol):
-    """What a watcher needs of a call."""
+    """The part of a gRPC call's interface through which a watcher sends its responses."""
 
     @property
     def writable(self) -> bool: ...
@@ -130,7 +130,7 @@ class Outlet(Protocol):
 
 
 class Watcher:
-    """One watch. It must be closed."""
+    """One watch of an etcd client on a key or a range. It must be closed."""
 
     def __init__(self, watchers: Watchers, outlet: Outlet, scope: Scope, start: int, watch_id: int = 0) -> None:
         self._watchers = watchers
@@ -140,14 +140,14 @@ class Watcher:
         self._id_field: bytes = pb.WatchResponse(watch_id=watch_id).SerializeToString()
         self.accepts_fragments = False
         self.is_quiet = True
-        """Cleared whenever events are sent."""
+        """Whether no event was sent in the current interval of progress notifications."""
         self.behind = 0
         """The first revision that must be read from history; 0 while the feed serves this watcher."""
         self.backlog = Backlog()
         self.on_settled: Callable[[], None] = lambda: None
         """Called when the watcher has caught up, or when it was closed because its next revision is compacted."""
         self.compacted = 0
-        """In the second case, the oldest revision that is left."""
+        """If compaction closed the watcher, the oldest revision that still exists."""
         self.group = watchers.add(self)
         if start <= watchers.hub.published:
             self.fall_behind(start)
@@ -173,7 +173,7 @@ class Watcher:
 
 
 class Group:
-    """The watchers of one scope and one outlet. Flush it wherever its feed is settled."""
+    """The watchers of one stream that cover the same keys with the same flags. Flush it after each `Hub.settle`."""
 
     def __init__(self, all_watchers: Watchers, outlet: Outlet, scope: Scope) -> None:
         self._all = all_watchers
@@ -193,7 +193,7 @@ class Group:
         self._all.hub.events += batch.count * (len(self.watchers) - 1)  # the hub has counted one
 
     def flush(self) -> None:
-        """Send what was delivered."""
+        """Send the queued batches of events to the group's watchers."""
         batches = self._batches
         self._batches = []
         messages: list[bytes] = []
@@ -221,7 +221,7 @@ def _weight(scope: Scope) -> int:
 
 
 class Watchers:
-    """All watchers of a door. Serves those that are behind, a slice of history in each event-loop iteration."""
+    """All etcd watchers of a member. Those that are behind get a slice of history in each event-loop iteration."""
 
     def __init__(self, door: Door) -> None:
         self._door = door

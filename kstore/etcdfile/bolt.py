@@ -82,11 +82,11 @@ class Writer:
 
     @property
     def size_bytes(self) -> int:
-        """The size of the file, after `body`."""
+        """The size of the file. It is known once `body` has been consumed."""
         return self._pages * PAGE_BYTES
 
     def head(self) -> bytes:
-        """The first pages of the file, after `body`."""
+        """Encode the first pages of the file. Call it once `body` has been consumed."""
         pages = []
         for number in (0, 1):
             meta = _META_FIELDS.pack(*_Meta(_MAGIC, _VERSION, PAGE_BYTES, 0, self._root, 0, 2, self._pages, number))
@@ -118,7 +118,7 @@ class Writer:
         return root
 
     def _child(self, levels: list[_Level], depth: int, rows: list[Row], flags: int) -> bytes:
-        """A page, which is entered in the level above it."""
+        """Encode a page, and add its first key to the parent level."""
         if depth + 1 == len(levels):
             levels.append(_Level())
         levels[depth + 1].add((rows[0][0], self._pages.to_bytes(8, 'little')))
@@ -222,7 +222,7 @@ class Reader:
         return meta if sound and meta.page_bytes >= 512 else None
 
     def _page(self, number: int, budget: list[int], depth: int) -> Iterator[tuple[int, bytes, int, int]]:
-        """`budget` holds the number of pages that the scan may still visit, which ends one that repeats itself."""
+        """Iterate over the elements at or below a page. `budget` counts the pages left to visit, which ends a loop."""
         if not 2 <= number < self._pages:
             raise Corrupt(f'it has no page {number}')
         start = number * self._page_bytes

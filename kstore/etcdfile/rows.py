@@ -61,7 +61,10 @@ def version_row(version: Version) -> Row:
 
 
 def _lease_row(lease: int, ttl_s: int) -> Row:
-    """The remaining time is left out: an etcd without checkpoints would renew the lease only to that."""
+    """Encode a lease as etcd's row.
+
+    The remaining time is left out: etcd without checkpoints would renew only to that.
+    """
     return lease.to_bytes(8, 'big'), protobuf.message((1, lease), (2, ttl_s))
 
 

@@ -56,7 +56,7 @@ class Access:
         self._members = members
         self._key = secrets.token_bytes(32)
         self.tls: ClientTls = None
-        """How peers are dialled."""
+        """The TLS settings for connections to peers."""
 
     # -- clients -------------------------------------------------------------------------------------------------
 

@@ -45,7 +45,7 @@ class Alarms:
         return sorted({(member, kind) for member, kind in body} | self._mine())
 
     def serve(self, ticket: Ticket) -> None:
-        """Answer with the leader's part of `active`."""
+        """Answer a request for alarms at the leader, with the alarms that it knows."""
 
         def ready(error: StoreError | None) -> None:
             if error is None:

@@ -20,7 +20,7 @@ class ReadBarrier:
     """The linearizable reads that wait at one member."""
 
     def __init__(self, node: Node, clock: Clock, timeout_s: float, wake: Callable[[], None]) -> None:
-        """`wake` starts the router's sweeps."""
+        """Set up the barrier. `wake` makes the router begin to retry and expire waiting requests."""
         self._node = node
         self._now = clock.monotonic
         self._timeout_s = timeout_s

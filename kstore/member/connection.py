@@ -158,7 +158,7 @@ class Connection(asyncio.Protocol):
         self.certificate: dict[str, Any] | None = None
         """The other side's verified certificate."""
         self.stamp = b''
-        """What is put before the commands of a client with a certificate, from its first write on."""
+        """The encoded user of the client's certificate, which precedes each of its commands. Set at the first write."""
         self._secret: bytes | None = None
         """What a peer's hello offered as proof, until `hold` takes it."""
         self._held: list[bytes] = []

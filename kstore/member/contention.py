@@ -29,7 +29,7 @@ RELEASE = 1
 RELEASE_SHARE = 16
 """For every this many waiting swaps, one more loser is answered at a time."""
 PACE_S = 0.002
-"""Time that answered losers get to retry before the next ones are answered."""
+"""The time that clients of failed swaps get to retry before more failures are answered."""
 
 Propose = Callable[[Ticket, Callable[[], None]], None]
 """Replicates a ticket, and calls back when the attempt has ended."""
@@ -51,7 +51,7 @@ class _Line:
         self.arrived = 0
         """The number of tickets that ever waited in this line."""
         self.proven = 0
-        """How many of the `arrived` tickets came before a completed read round."""
+        """How many of the queued swaps, counted as in `arrived`, came before a completed read round."""
         self.timer: asyncio.TimerHandle | None = None
 
     @property

@@ -1,4 +1,4 @@
-"""What the leading member does with a ticket. A write takes three steps: space, contention, propose."""
+"""Serves requests (tickets) at the leader. A write is checked for space, queued if contended, and proposed."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class Leader:
             self._propose(ticket)
 
     def _admit(self, ticket: Ticket) -> None:
-        """Refuse what an alarm that was raised by hand forbids, and what poses as a command of the leader itself."""
+        """Refuse a write that a manually raised alarm forbids, or that only the leader itself may propose."""
         if self._fsm.auth.enabled and not ticket.body.startswith(STAMPED):
             command = ticket.command
             if command is not None and not command.client:

@@ -41,7 +41,7 @@ IDLE_S_MAX = 60.0
 PROOF_S = 0.1
 """For how long a read round proves to renewals that this member leads. It doubles the rate of a single client."""
 EXPIRE_KEYS_MAX = 1_000
-"""The keys at which a log entry that ends leases takes no further lease."""
+"""The number of attached keys at which a log entry that expires leases takes no further lease."""
 WITHOUT_KEYS = b'without keys'
 """The guard of a LEASE_TTL request that needs no keys. A leader of an earlier release ignores it and lists them."""
 
@@ -118,7 +118,10 @@ class LeaseKeeper:
         self._barrier.read(ready)
 
     def _surely_lives(self, lease_id: int, now: float) -> bool:
-        """An entry that is not applied here may revoke the lease, and another member may have applied it."""
+        """Whether a lease is certainly alive.
+
+        It is not while an unapplied entry could revoke it, as others may know that.
+        """
         return self._node.all_applied and self._leases.remaining(lease_id, now) > 0
 
     def holds_back(self, ticket: Ticket) -> bool:
@@ -207,7 +210,7 @@ class LeaseKeeper:
             self._proposed = False
 
     def _within_keys(self, due: list[int]) -> list[int]:
-        """The first of these leases, until they have EXPIRE_KEYS_MAX keys."""
+        """The leading part of `due` that one log entry expires: leases up to a total of EXPIRE_KEYS_MAX keys."""
         keys = 0
         for count, lease in enumerate(map(self._fsm.store.leases.get, due), 1):
             keys += len(lease.keys) if lease else 0

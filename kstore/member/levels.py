@@ -30,7 +30,7 @@ LOOKS = 8
 
 
 class Levels:
-    """The leader's part in raising the level."""
+    """Raises the store's feature level at the leader, once all members support the new level."""
 
     def __init__(self, node: Node, fsm: StoreFsm, peers: Peers, tickets: Tickets) -> None:
         self._node = node
@@ -39,7 +39,10 @@ class Levels:
         self._tickets = tickets
 
     def raise_if_known(self) -> None:
-        """Call this whenever the leader or the membership has changed, or a member was reached."""
+        """Raise the store's level if all members support it.
+
+        Call it after a change of leader, members or peer links.
+        """
         if self._fsm.level < LEVEL and self._node.is_leader and not self._behind():
             self._raise(lambda raised: None)
 

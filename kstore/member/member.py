@@ -141,7 +141,10 @@ class Member:
         self.node.on_leader_change(self._leader_changed)
 
     def _may_rest(self) -> bool:
-        """Members of 0.2.0 know no rest. Between machines, a silent failure is too likely to be found late."""
+        """Whether an idle leader may pause its heartbeats.
+
+        Members of Kubeling 0.2.0 do not support that. Between machines, a silent failure would too often be found late.
+        """
         return self.fsm.level > 1 and all(is_loopback(host) for host, _ in self.peers.addresses.values())
 
     async def run(self, tls: ClientTls = None) -> NoReturn:

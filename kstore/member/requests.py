@@ -59,7 +59,7 @@ class Requests:
             raise BadRequest(f'malformed request: {e}') from e
 
     def dispatch_status(self, connection: Connection, request: list[Any]) -> None:
-        """`dispatch` at a peer URL, where a member that joins asks for the status."""
+        """Serve a request at a peer URL, where a joining member asks for the status."""
         if request[1] != Op.STATUS:
             raise BadRequest('this is a peer URL; clients use one of --listen-client-urls')
         self.dispatch(connection, request)
@@ -174,7 +174,10 @@ class Requests:
 
 
 _UNCHECKED = frozenset({Op.RANGE, Op.STATUS, Op.PROGRESS, Op.UNWATCH})
-"""A range is checked when it is read. A client needs the others to find the leader and to keep its connection."""
+"""The operations without an access check at dispatch.
+
+A range is checked when it is read. A client needs the others to find the leader and to keep its connection.
+"""
 _HANDLERS: dict[int, Callable[..., None]] = {
     Op.RANGE: Requests._range,
     Op.WRITE: Requests.write,

@@ -57,7 +57,7 @@ class Ticket:
     size: int = 0
     """Bytes that count against INFLIGHT_BYTES_MAX."""
     uncertain: bool = False
-    """An earlier attempt by this member may have been applied."""
+    """Whether an earlier attempt by this member may have been applied."""
 
     @property
     def command(self) -> Command | None:
@@ -78,7 +78,7 @@ class Tickets:
     """Counts the open tickets of a member, and holds those that wait for another attempt."""
 
     def __init__(self, clock: Clock, timeout_s: float, wake: Callable[[], None]) -> None:
-        """`wake` starts the router's sweeps."""
+        """Set up the count. `wake` makes the router begin to retry and expire waiting requests."""
         self._now = clock.monotonic
         self._timeout_s = timeout_s
         self._wake = wake

@@ -46,7 +46,7 @@ class Flusher:
         self._unflushed = asyncio.Event()
         self._flush_now = asyncio.Event()
         self._worthwhile = asyncio.Event()
-        """Clear only while few changes wait for more."""
+        """Signals that a flush is worth its cost. It is clear only while a few changes wait for more."""
         self._worthwhile.set()
         self._defrags: list[Respond] = []
         self.commits = Buckets(DISK_BUCKETS_S)

@@ -35,7 +35,7 @@ REST = b''
 
 
 class Use(NamedTuple):
-    """What one prefix holds."""
+    """The number and size of the live keys below one prefix."""
 
     prefix: bytes
     keys: int

@@ -32,7 +32,7 @@ log = structlog.get_logger('kstore.verify')
 HASHES_MAX = 4
 """Hashes under way at one member; one more is refused."""
 SOON_S = 2.0
-"""The pause between two attempts at an urgent comparison."""
+"""The pause between two attempts at an urgent comparison of checksums with the leader."""
 
 
 async def content_hash(store: Store, revision: int) -> int:
@@ -50,7 +50,7 @@ async def content_hash(store: Store, revision: int) -> int:
 
 
 async def _dated_hash(store: Store, auth: Auth, revision: int) -> list[int]:
-    """`[revision, hash]`, followed by what dates the accounts, unless they are still those of a new store."""
+    """The store's checksum as `[revision, hash]`, followed by the version of the auth state if that has changed."""
     found = [revision, auth.checksum(await content_hash(store, revision))]
     accounts = auth.accounts
     return found if accounts.revision == 1 else [*found, accounts.revision, accounts.enabled, bool(accounts.secret)]

@@ -43,7 +43,7 @@ class Watch:
 
 
 class Subscription:
-    """A feed on this connection."""
+    """A connection's subscription to a shared feed of watch events."""
 
     __slots__ = ('_outlet', 'backlog', 'behind', 'feed', 'watches')
     weight = 1.0

@@ -28,12 +28,12 @@ COUNT_ONLY, KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)  # `
 UNLIMITED = 1 << 62
 
 _Ranked = tuple[bytes, bytes]
-"""What a row is sorted by, and its packed place."""
+"""A row's sort key and its packed `Place`."""
 _MEASURE = itemgetter(0)
 
 
 class Room(NamedTuple):
-    """Where an answer is cut."""
+    """The size limits at which the answer to a range query is cut."""
 
     bytes: int = RANGE_BYTES_MAX
     keys: int = RANGE_KEYS_MAX
@@ -42,7 +42,7 @@ class Room(NamedTuple):
 
 
 FRAME = Room()
-"""The room in an answer of the native protocol, and in the result of a transaction."""
+"""The limits of an answer in the native protocol, and of the result of a transaction."""
 
 
 class RangeResult(NamedTuple):
@@ -52,7 +52,7 @@ class RangeResult(NamedTuple):
     kvs: list[bytes]
     """Packed key-values."""
     cut: bool
-    """Whether the room, rather than the query's limit, ended the list."""
+    """Whether the answer's size limits, rather than the query's `limit`, ended the list."""
 
     def encode(self) -> bytes:
         head = pack(self.revision) + pack(self.total) + pack(self.more)
@@ -60,12 +60,12 @@ class RangeResult(NamedTuple):
 
 
 class Reading:
-    """One query, whose revision and sort options are known to be valid."""
+    """The execution of one range query, whose revision and sort options are known to be valid."""
 
     def __init__(
         self, store: Versions, query: RangeQuery, moment: Moment, room: Room, *, writing: bool = False
     ) -> None:
-        """`writing` is that of `Walk`."""
+        """Prepare the read. `writing` means that an unfinished transaction has written at the next revision."""
         self._store = store
         self._query = query
         self._room = room
@@ -83,7 +83,7 @@ class Reading:
         self._matches = 0
 
     def result(self) -> Steps[RangeResult]:
-        """Raises Stopped."""
+        """Run the query in steps, and return its result. Raises Stopped."""
         if self._most and (self._descending or self._query.sort_target != SortTarget.KEY):
             yield from self._list_sorted()
         else:

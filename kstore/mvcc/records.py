@@ -10,7 +10,7 @@ PLACE = Struct('>QQIQq')
 LOG_KEY = Struct('>QI')
 """The key of a row of `Table.LOG`: revision and sub-revision."""
 NOWHERE = bytes(LOG_KEY.size)
-"""The log key of the version before a key's first."""
+"""The log key that stands for "no previous version" in the first version of a key."""
 HEAD = 13
 """The bytes before the key-value in a log record: the log key of the version before, then 1 for a put, else 0."""
 _SHORT = [bytes([0x90 | n]) for n in range(16)]  # the heads of short arrays
@@ -31,7 +31,7 @@ class Place(NamedTuple):
 
 
 def array_head(count: int) -> bytes:
-    """What precedes the items of a msgpack array."""
+    """The header of a msgpack array with `count` items."""
     if count < len(_SHORT):
         return _SHORT[count]
     if count < 1 << 16:

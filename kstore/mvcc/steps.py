@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 TURN_ROWS = 4_096
 """The cost at which work pauses for one event-loop iteration."""
 PAUSE = 1 << 62
-"""The cost that ends a turn of any length."""
+"""A cost so high that yielding it always pauses the work."""
 ROW_BYTES = 1024
 """The bytes of values that cost as much as a row."""
 LONG_READS_MAX = 4
@@ -23,10 +23,10 @@ Steps = Generator[int, None, T]
 
 
 class Job(Generic[T]):
-    """Work that has begun. Finish it or close it."""
+    """A running computation that advances in steps. Finish it or close it."""
 
     result: T
-    """Set once `advance` has returned True."""
+    """The job's result, available once `advance` has returned True."""
 
     def __init__(self, steps: Steps[T]) -> None:
         self._steps = steps

@@ -46,7 +46,7 @@ class Change:
     record: bytes
     """Log record: `prev` reference, kind, key-value."""
     sub: int
-    """Its position among the writes of its revision."""
+    """The position of this write among the writes of its revision."""
 
     @property
     def is_put(self) -> bool:
@@ -92,9 +92,9 @@ class Store:
         self.remaining: dict[tuple[bytes, bytes | None, int], int] = {}
         """The number of remaining keys of paged lists, by the next page's key, end and revision."""
         self._retained = self.compacted
-        """No version is swept that a read at this revision or a later one needs."""
+        """The oldest revision whose versions the sweep after a compaction must keep."""
         self._swept_sub = 0
-        """Where the sweep goes on within the revision `_swept`."""
+        """The sub-revision within `_swept` at which the removal of compacted versions continues."""
         self._swept = _counter(self.engine, b'swept', 0)
         self._swept_for = self._swept
         self.leases = LeaseBook()
@@ -180,7 +180,7 @@ class Store:
             return (yield from Reading(self, query, Moment(revision), room, writing=written).result())
 
     def range(self, query: RangeQuery) -> RangeResult:
-        """`reading` without a pause."""
+        """Read a range of keys at once, without the pauses of `reading`."""
         return at_once(self.reading(query))
 
     def _one(self, query: RangeQuery) -> RangeResult:
@@ -207,7 +207,7 @@ class Store:
         return self._names(_KEYS, key, end)
 
     def leased(self, lease_id: int) -> Iterator[bytes | None]:
-        """The keys of a lease, in the manner of `visit`."""
+        """The keys attached to a lease, ascending, with None for each deleted row that the scan passes."""
         prefix = _LEASE.pack(lease_id)
         return (name and name[len(prefix) :] for name in self._names(Table.LEASED, prefix, prefix_end(prefix)))
 
@@ -258,7 +258,10 @@ class Store:
         return self._write(key, value, lease, self.revision, 0, raw=raw)
 
     def _write(self, key: bytes, value: bytes, lease: int, revision: int, sub: int, *, raw: bytes | None) -> Change:
-        """`raw` is the packed place of the key's newest version."""
+        """Write a new version of a key.
+
+        `raw` is the packed `Place` of its newest version, or None if it does not exist.
+        """
         engine = self.engine
         if raw is None:
             create = revision

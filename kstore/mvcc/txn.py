@@ -56,7 +56,7 @@ _RELATION: dict[int, Callable[[Any, Any], bool]] = {
 
 
 def may_be_long(transaction: Txn) -> bool:
-    """Whether its work can grow with the store, because it has a range of keys or reads an old revision."""
+    """Whether a transaction's work can grow with the store, because it has a key range or reads an old revision."""
     for op in (*transaction.compares, *transaction.success, *transaction.failure):
         if isinstance(op, Txn):
             if may_be_long(op):
@@ -79,7 +79,7 @@ def holds(store: Store, compare: Compare) -> Steps[bool]:
 
 
 def holds_at(store: Store, compare: Compare, revision: int) -> Steps[bool]:
-    """`holds` at a revision that the caller holds."""
+    """Whether a compare is satisfied at a revision, which the caller keeps from compaction."""
     walk = Walk(store, compare.key, compare.end, Moment(revision))
     is_empty = True
     while not walk.is_done:
@@ -102,7 +102,7 @@ def _holds_for(compare: Compare, place: Place) -> bool:
 
 
 def _holds_for_none(compare: Compare) -> bool:
-    """A missing key, or an empty range, counts as all zeros, and never satisfies a compare of the value."""
+    """Whether a compare holds for a missing key or empty range. Its numbers count as zero; a value never matches."""
     return compare.target != _VALUE and _holds_for(compare, _ABSENT)
 
 
@@ -220,7 +220,7 @@ def run(store: Store, steps: Sequence[Step], changes: list[Change]) -> list[byte
 
 
 def _at_next_revision(store: Store, steps: Sequence[Step], changes: list[Change]) -> Steps[list[bytes]]:
-    """The revision moves only if something has changed."""
+    """Run a transaction's steps at the next revision. The store's revision advances only if something changed."""
     first = len(changes)
     results = yield from _run(store, steps, store.revision + 1, changes, first)
     if len(changes) > first:

@@ -42,7 +42,7 @@ class Moment(NamedTuple):
 
 
 class Walk:
-    """The keys of a range, ascending. Hold the moment's revision (see `Store.holding`) while it may pause."""
+    """A scan of a key range as of one moment. Hold that revision (see `Store.holding`) while the scan may pause."""
 
     def __init__(
         self, store: Versions, key: bytes, end: bytes | None, moment: Moment, *, writing: bool = False
@@ -114,5 +114,5 @@ class Walk:
 
 
 def cost_of(record: bytes) -> int:
-    """What it costs to look a record up."""
+    """The cost of reading a record, in rows: see `kstore.mvcc.steps`."""
     return 2 + len(record) // ROW_BYTES

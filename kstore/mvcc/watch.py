@@ -43,7 +43,7 @@ REST_S_MIN, REST_S_MAX = 0.001, 0.03
 PENDING_BYTES_MAX = 256 * 1024
 """A pausing feed sends early once its pending events have this size."""
 PREPARE_PASSES = 3
-"""How often a large write looks for feeds that are new. It must end although watches keep beginning."""
+"""How often a large write looks for new feeds to encode its events for. The limit ends it while watches keep coming."""
 _SCAN_RECORDS = 20
 """The cost of starting to read history, in records read."""
 _NIL = b'\xc0'
@@ -57,37 +57,37 @@ class Fragments:
     """The events that a large write has for one scope."""
 
     parts: list[bytes] = field(default_factory=list)
-    """Results of `Encoding.fragment`."""
+    """The encoded events, in pieces made by `Encoding.fragment`."""
     count: int = 0
     first: int = 0
     """The revision of the oldest event."""
 
 
 class Encoding:
-    """How events are written for listeners. This is the store's own protocol; the etcd door has a subclass."""
+    """Encodes watch events in the store's native protocol. etcd's API has a subclass."""
 
     def event(self, store: Store, change: Change, flags: int) -> bytes:
         return encode_event(store, change, flags)
 
     def past_event(self, store: Store, change: Change, flags: int) -> bytes:
-        """An event that is read from history."""
+        """Encode an event that is read from history."""
         return self.event(store, change, flags)
 
     def batch(self, feed: int, events: list[bytes], revision: int) -> Any:
-        """What the listeners of a feed get for its events up to `revision`."""
+        """Build the frames that carry a feed's encoded events up to `revision` to its listeners."""
         return encode_frames(feed_head(feed), events, revision)
 
     def fragment(self, events: list[bytes]) -> bytes:
-        """Some events of one revision, as one piece."""
+        """Join encoded events of one revision into one piece of a large batch."""
         return pack_array(events)
 
     def large_batch(self, feed: int, fragments: Fragments, revision: int) -> Any:
-        """`batch` for events that are in pieces already."""
+        """Build a feed's frames, like `batch`, from events that are already joined into pieces."""
         return _frames(feed_head(feed), fragments.parts, revision)
 
 
 class Scope(NamedTuple):
-    """What a feed covers; equal scopes share a feed."""
+    """The key range, flags and encoding of a watch. Watches with equal scopes share a feed."""
 
     key: bytes
     end: bytes | None
@@ -108,7 +108,7 @@ class Listener(Protocol):
 
     @property
     def weight(self) -> float:
-        """What a frame for it costs both sides, in frames of the native protocol."""
+        """The cost of sending a frame to this listener, for server and client, relative to the native protocol."""
 
     def deliver(self, frames: Any, first: int, /) -> None:
         """Append shared frames whose oldest revision is `first`; must not block, may choose to read history later."""
@@ -116,6 +116,8 @@ class Listener(Protocol):
 
 @dataclass(eq=False, slots=True)
 class Feed:
+    """The stream of encoded events that all up-to-date watches of one scope share."""
+
     id: int
     scope: Scope
     listeners: dict[Listener, None] = field(default_factory=dict)
@@ -135,7 +137,7 @@ class Backlog:
 
     revision: int = 0
     sub: int = 0
-    """Where reading goes on."""
+    """The sub-revision at which reading continues."""
     events: list[bytes] = field(default_factory=list)
 
 
@@ -194,7 +196,7 @@ def _fragments_for(scope: Scope, store: Store, runs: Runs) -> Steps[Fragments]:
 
 
 class Hub:
-    """All feeds of a member."""
+    """Distributes a member's changes to its feeds, each of which serves all watches of one scope."""
 
     def __init__(self, store: Store, call_later: Callable[[float, Callable[[Feed], None], Feed], object]) -> None:
         self._call_later = call_later
@@ -203,7 +205,10 @@ class Hub:
         self._next_id = 1
         self._cuts: list[bytes] = []
         self._tree: list[list[Feed]] = []
-        """Node n has the children 2n and 2n + 1, and holds feeds that cover both. The second half are the pieces."""
+        """The segment tree that finds the feeds of a key.
+
+        Node n has the children 2n and 2n + 1, and holds the feeds that cover both. The second half are the leaves.
+        """
         self._exact: dict[bytes, list[Feed]] = {}
         self._ranges: dict[Feed, bytes] = {}
         """The feeds of more than one key, each with its end."""
@@ -212,12 +217,12 @@ class Hub:
         self._reporting: dict[Feed, None] = {}
         """The feeds that asked for progress notices."""
         self.on_unreported: Callable[[], None] = lambda: None
-        """Called when one of them may no longer know the present revision."""
+        """Called when a feed that wants progress notices may no longer know the current revision."""
         self.published = store.revision
         """Everything up to this revision has been given to the feeds."""
         self.history_records = HISTORY_RECORDS
         self.history_cost = 0
-        """Grows by `history_records` with each full slice, so that callers can bound the work of an iteration."""
+        """A running total of the work spent on reading history, in records, by which callers bound an iteration."""
         self.rest_per_listener_s = REST_PER_LISTENER_S
         self.rest_s_max = REST_S_MAX
         self.watches = 0
@@ -225,7 +230,10 @@ class Hub:
         self.events = 0
         """Events handed to listeners, for metrics."""
         self.on_restart: Callable[[int], None] = lambda served: None
-        """Called with the result of `restart`, for the watches of the etcd door."""
+        """Called after a snapshot replaced the state, with the last revision served.
+
+        etcd's watchers resume from there.
+        """
 
     def __len__(self) -> int:
         return len(self._feeds)

@@ -52,11 +52,11 @@ class RaftConfig:
     thrifty: bool = False
     """Defer messages that no client waits for until `release`, and send fewer heartbeats while idle."""
     entry_ticks: int = 8
-    """A leader that gets entries more often than this does not rest."""
+    """The shortest average gap between entries at which a leader still pauses its heartbeats."""
 
     @property
     def rest_ticks(self) -> int:
-        """The pause between the heartbeats of a leader that rests."""
+        """The ticks between the heartbeats of an idle leader."""
         return 8 * self.election_ticks
 
     def __post_init__(self) -> None:
@@ -71,7 +71,7 @@ class Stored(NamedTuple):
 
     hard_state: HardState
     snapshot: SnapshotMeta
-    """Where the log begins."""
+    """The snapshot after which the stored log begins."""
     entries: Sequence[Entry]
     applied: int = 0
     """The index of the last entry that the state machine has applied."""
@@ -295,7 +295,10 @@ class RaftCore:
     # --- out --------------------------------------------------------------------------------------------------------
 
     def ready(self) -> Ready | None:
-        """The next duties, or None when there are none. Several may be open at a time."""
+        """The next batch of messages, writes and committed entries; None if there is none.
+
+        Several may be open at once.
+        """
         if self._settled:
             return None
         log = self.log

@@ -33,20 +33,20 @@ class Heartbeats:
         self.ticks_left = core.config.heartbeat_ticks
         self.resting = False
         self._busy = self._busy_max = BUSY_ELECTIONS_MAX * core.config.election_ticks
-        """Rises by `entry_ticks` with each entry, and falls by one with each tick."""
+        """A measure of recent load, which rises by `entry_ticks` with each entry and falls by one with each tick."""
         self._unchecked = 0
-        """The ticks until two quorum checks have followed the last rest."""
+        """The ticks left until two quorum checks have run since heartbeats were last paused."""
 
     @property
     def checked(self) -> bool:
-        """Whether `Progress.active` is up to date. During a rest it is not."""
+        """Whether `Progress.active` is up to date. It is not while heartbeats are paused."""
         return self._unchecked <= 0 and not self.resting
 
     def tick(self) -> None:
         self.ticks_left -= 1
         self._busy -= self._busy > 0
         if self.resting:
-            self._core.elapsed -= 1  # nobody is asked, so no quorum check is due
+            self._core.elapsed -= 1  # no follower is asked, so no quorum check is due
         else:
             self._unchecked -= 1
 
@@ -80,7 +80,7 @@ class Heartbeats:
         self.interrupt()
 
     def interrupt(self) -> None:
-        """Send the next heartbeat at the usual time. The rest may go on after it."""
+        """Send the next heartbeat at the usual time. Heartbeats may pause again after it."""
         if self.resting:
             self.resting = False
             self.ticks_left = min(self.ticks_left, self._config.election_ticks // 3)
@@ -94,7 +94,10 @@ class Heartbeats:
 
 
 def wake(core: RaftCore) -> None:
-    """End the rest. A follower tells all others: the leader must answer, or else they must be ready to vote."""
+    """End an idle cluster's pause of heartbeats.
+
+    A follower tells all others: the leader must answer, or else they must be ready to vote.
+    """
     if core.leading is not None:
         core.leading.heartbeats.wake()
     elif core.elapsed < 0:

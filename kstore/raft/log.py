@@ -20,7 +20,10 @@ from kstore.raft.messages import Entry, SnapshotMeta
 
 
 class RaftLog:
-    """Invariants: offset <= applied <= min(committed, stable); committed <= last; stable <= handed <= last."""
+    """A member's Raft log in memory.
+
+    Invariants: offset <= applied <= min(committed, stable); committed <= last; stable <= handed <= last.
+    """
 
     __slots__ = (
         '_entries',

@@ -104,12 +104,12 @@ class MessageType(IntEnum):
     SNAPSHOT_RESP = 10
     """`index` = the next byte offset wanted; `reject` = start again or give up. Node to node, never for the core."""
     TRANSFER = 11
-    """A follower passes on its operator's wish that `hint` should lead."""
+    """A follower passes on an operator's request that the member `hint` should lead."""
     TIMEOUT_NOW = 12
     READ_INDEX = 13
     READ_INDEX_RESP = 14
     WAKE = 15
-    """A follower ends the rest of the cluster."""
+    """A follower asks an idle cluster to resume its regular heartbeats."""
 
 
 class Message(NamedTuple):
@@ -126,7 +126,7 @@ class Message(NamedTuple):
     commit: int = 0
     reject: bool = False
     hint: int = 0
-    """Rejected append: where the follower suggests to look next. Transfer: the wished leader. Or a flag above."""
+    """In a rejected append, the index to try next; in a transfer, the new leader. Else NOTICE, PATIENT or RESTING."""
     seq: int = 0
     """Heartbeats: number of the newest read round, echoed by the follower."""
     entries: tuple[Entry, ...] = ()

@@ -31,7 +31,7 @@ from kstore.replication.wal import Batch, DiskFull, Wal
 log = structlog.get_logger('kstore.node')
 
 DISK_BUCKETS_S = tuple(0.001 * 2**n for n in range(14))
-"""1 ms to 8.2 s, as in etcd's disk histograms."""
+"""The histogram bounds for disk latency: 1 ms to 8.2 s, as in etcd."""
 
 
 class LogWriter:

@@ -60,7 +60,10 @@ class Node:
         self.patient: Callable[[], bool] = lambda: False
         """Whether this member may learn of commits only from heartbeats (`RaftCore.patient`). Set it before `run`."""
         self.may_rest: Callable[[], bool] = lambda: False
-        """The same for `RaftCore.may_rest`."""
+        """Whether this member, as an idle leader, may pause its heartbeats (`RaftCore.may_rest`).
+
+        Set it before `run`.
+        """
         self._stored: Stored | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None
@@ -256,7 +259,7 @@ class Node:
     # -- leadership ----------------------------------------------------------------------------------------------
 
     def wake(self) -> None:
-        """End the rest of the cluster (see `kstore.raft.heartbeats`), because a member may have failed."""
+        """Make an idle cluster resume its heartbeats (see `kstore.raft.heartbeats`), as a member may have failed."""
         self.receive(Message(MessageType.WAKE, self.config.id, NO_ONE, 0))
 
     def peer_lost(self, peer: int) -> None:

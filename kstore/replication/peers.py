@@ -129,7 +129,7 @@ class PeerLink(asyncio.Protocol):
         self.flush()
 
     def flush(self) -> None:
-        """Send what has gathered."""
+        """Send the queued messages to the peer."""
         data = b''
         self._gathered_bytes = 0
         if self._messages:
@@ -154,9 +154,9 @@ class Peers:
         self.addresses = dict(addresses)
         """The addresses of the other members; see `update`."""
         self.levels: dict[int, int] = {}
-        """The level that each peer has shown last."""
+        """The feature level (`kstore.wire.LEVEL`) that each peer has last announced."""
         self.secret_for: Callable[[int], bytes] = lambda peer: b''
-        """What proves to a peer that this member has dialled."""
+        """Returns the secret by which this member proves its identity to a peer that it dials."""
         self._env = env
         self._links: dict[int, PeerLink] = {}
         self._sent_bytes: dict[int, int] = {}

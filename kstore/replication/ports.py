@@ -12,7 +12,7 @@ from kstore.raft.messages import ConfState, Entry, Message, SnapshotMeta
 LOG_KEEP_ENTRIES = 10_000
 """Applied entries kept for followers that lag; one that lags further gets a snapshot. The log is cut at twice this."""
 LOG_KEEP_BYTES = 32 << 20
-"""The same limit on kept entries, in bytes of data."""
+"""The size of the applied entries that are kept for lagging followers, in bytes of data."""
 FULL_RETRY_S = 0.5
 """Pause before a log batch or a snapshot that did not fit on the disk is retried."""
 
@@ -127,4 +127,4 @@ class NodeConfig:
     log_keep_entries: int = LOG_KEEP_ENTRIES
     log_keep_bytes: int = LOG_KEEP_BYTES
     apply_pause_s: float = 0.0
-    """The time between two turns of a long command. On virtual time it stands for the work."""
+    """The pause between two steps of a long command. In virtual time it stands for the work."""

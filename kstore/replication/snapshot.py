@@ -28,11 +28,11 @@ WINDOW = 4
 CHUNKS_MAX = 1 << 20
 """Chunks of one snapshot; the sender gives up and the receiver takes no more (half a terabyte at the usual size)."""
 CHUNK_BYTES_MAX = 1 << 20
-"""A larger chunk is none of ours and is not stored."""
+"""The size limit of a snapshot chunk. No member sends a larger one, so it is not stored."""
 ANSWER_S = 1.0
-"""Silence after which the window is sent again."""
+"""How long a sender waits for an acknowledgement before it sends the open snapshot chunks again."""
 TRIES = 10
-"""After this many silences in a row the stream is given up; the leader probes the follower again later."""
+"""The timeouts in a row after which a snapshot transfer is given up. The leader probes the follower again later."""
 _CRC_BYTES = 4
 
 
@@ -92,7 +92,10 @@ class SnapshotFiles:
 
 
 class Receiver:
-    """Takes numbered chunks in, answers with the next number wanted. One stream at a time; a newer one replaces it."""
+    """Receives a snapshot in numbered chunks, and answers with the next number.
+
+    A newer transfer replaces an older one.
+    """
 
     def __init__(self, files: SnapshotFiles, disk: Disk) -> None:
         self._files = files
@@ -128,7 +131,7 @@ class Receiver:
 
 
 class Sender:
-    """One stream to one follower."""
+    """Sends one snapshot to one follower, in chunks."""
 
     def __init__(self, first: Message, meta: SnapshotMeta, send: Callable[[list[Message]], None]) -> None:
         """`first` is the core's SNAPSHOT message, addressed to the follower."""

@@ -21,7 +21,7 @@ STALL_S = 0.01
 
 
 class Timers:
-    """Call `catch_up` before the core gets input, and `arm` once its output is processed."""
+    """The timers of a Raft node. Call `catch_up` before the core gets input, and `arm` once its output is processed."""
 
     def __init__(self, core: RaftCore, tick_s: float, tick: Callable[[], None], iterate: Callable[[], None]) -> None:
         self._core = core

@@ -51,7 +51,7 @@ from kstore.wire import pack
 log = structlog.get_logger('kstore.wal')
 
 SEGMENT_BYTES = 32 << 20
-"""A segment is closed by the first flush that brings it here."""
+"""The size at which a log segment is closed, by the first flush that reaches it."""
 PAYLOAD_BYTES_MAX = 64 << 20
 """The largest payload of a record; a larger length counts as damage. Batches are split far below it."""
 BATCH_BYTES = 1 << 20
@@ -225,7 +225,10 @@ class Wal:
     # --- writing --------------------------------------------------------------------------------------------------
 
     def append(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Encode for the next `take`. The first entry replaces whatever was stored from its index on."""
+        """Queue a hard state and entries for the next `take`.
+
+        The entries replace those stored from their first index on.
+        """
         if hard_state is not None:
             self._hard_state = hard_state
         if entries:

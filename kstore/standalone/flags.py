@@ -28,7 +28,7 @@ def _seconds(value: Any) -> Any:
 
 
 def _own(name: str) -> Any:
-    """The default, the bounds and the help of a field of `StoreConfig`."""
+    """Copy a field of `StoreConfig`, with its default, bounds and help, for use as one of etcd's flags."""
     return copy.copy(StoreConfig.model_fields[name])
 
 
@@ -109,7 +109,7 @@ class EtcdFlags(Config):
 
     @classmethod
     def settings_customise_sources(cls, *_: Any, **sources: Any) -> tuple[PydanticBaseSettingsSource, ...]:
-        """`kstore.standalone.sources` has read the variables."""
+        """Let pydantic use only the given values, because `kstore.standalone.sources` has read the environment."""
         return (sources['init_settings'],)
 
     @field_validator('log_level', mode='before')
@@ -209,7 +209,10 @@ class EtcdFlags(Config):
         }
 
     def _keepalive(self) -> dict[str, float]:
-        """As in etcd, either time at 0 turns pings off, and the interval is at least a second."""
+        """The settings for gRPC pings.
+
+        As in etcd, either time at 0 turns them off, and the interval is at least 1 s.
+        """
         if not (self.grpc_keepalive_interval and self.grpc_keepalive_timeout):
             return {}
         return {

@@ -72,7 +72,7 @@ def founder(name: str, members: Members, token: str, revision: int = 0) -> Ident
 
 
 def _number(*parts: object) -> int:
-    """A number from 1 to 2^31-1."""
+    """Hash the arguments to an id from 1 to 2^31-1."""
     digest = hashlib.sha256('\n'.join(map(str, parts)).encode(errors='replace')).digest()
     return int.from_bytes(digest[:8], 'big') % ((1 << 31) - 1) + 1
 
@@ -109,7 +109,10 @@ def _others(name: str, members: Members) -> list[str]:
 
 
 def _check_unstarted(member: int, name: str, status: dict[str, Any]) -> None:
-    """A member that has lost its log could vote twice, and has lost writes that it acknowledged."""
+    """Raise Refused if the member has run before.
+
+    Without its log it could vote twice, and lacks acknowledged writes.
+    """
     if member in (*status.get('started', ()), *status.get('removed', ())):
         raise Refused(f'member {name} ({member:x}) has run before, but its data directory is empty. {REPLACE}')
 

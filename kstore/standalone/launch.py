@@ -180,7 +180,7 @@ def _direct_log(target: str) -> None:
 
 
 def _notify_systemd() -> None:
-    """etcd's units have `Type=notify`. Source: sd_notify(3)."""
+    """Tell systemd that the member is ready, because etcd's units have `Type=notify`. Source: sd_notify(3)."""
     path = os.environ.get('NOTIFY_SOCKET')
     if path:
         with contextlib.closing(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)) as sock:

@@ -57,7 +57,7 @@ async def _settle(member: Member, own: dict[str, Any], peer_urls: list[str]) -> 
 
 
 async def wait_for_removal(member: Member, env: Env, tls: ClientTls) -> NoReturn:
-    """Raises Removed. A leader stops sending to a member that it removes, so that member has to ask."""
+    """Raise Removed once the cluster has removed this member. It has to ask, because the leader stops sending to it."""
     me = member.config.id
     cluster = member.config.cluster
     while True:

@@ -86,7 +86,7 @@ def _problem(name: str, value: str) -> str:
 
 
 def _name(text: str) -> str:
-    """etcd 3.6 drops the prefix of its experimental flags, and both spellings are in use."""
+    """A flag's name without `experimental-`. etcd 3.6 drops that prefix, and both spellings are in use."""
     return text.removeprefix('experimental-')
 
 

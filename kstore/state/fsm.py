@@ -40,7 +40,7 @@ _ALARMS = b'alarms'
 _PROFILE = b'member/'
 _PROFILES_END = b'member0'
 _REPLICATED = (b'revision', b'compacted', b'swept', _LEVEL, _ALARMS, _PROFILE, auth.PREFIX)
-"""How the rows of `Table.META` begin that belong in a snapshot."""
+"""The key prefixes of the rows of `Table.META` that belong in a snapshot."""
 _OF_LEVEL_1 = int(Action.UPGRADE)
 """The highest action that a store applies at level 1."""
 
@@ -84,9 +84,9 @@ class StoreFsm:
             Action.DESCRIBE: self._describe,
         }
         self._paused: Job[bytes] | None = None
-        """The long write of the entry after `applied_index`."""
+        """The paused job of a long write, which belongs to the entry after `applied_index`."""
         self.turn_rows: int | None = None
-        """The work after which a long write pauses, if not the usual."""
+        """The work, in rows, after which a long write pauses; None for the default."""
         self.chunk_bytes = SNAPSHOT_CHUNK_BYTES
 
     def _load(self) -> None:
@@ -138,7 +138,10 @@ class StoreFsm:
             self.on_changes(changes, self.store.revision)
 
     def _command(self, data: bytes, index: int) -> bytes | None:
-        """The result; None if the command has paused. Its session may then be saved, because `begin` is idempotent."""
+        """Apply a command, and return its result; None if it has paused.
+
+        The session of a paused command may be saved, because `begin` is idempotent.
+        """
         try:
             command = Command.decode(data)
             if self.level == 1 and (command.action > _OF_LEVEL_1 or command.caller):

@@ -16,7 +16,7 @@ from kstore.wire import pack
 
 
 class LeaseCommands:
-    """The handlers of those commands. Each checks its arguments, and returns a packed result or raises StoreError."""
+    """The handlers of lease commands. Each checks its arguments, and returns a packed result or raises StoreError."""
 
     def __init__(self, store: Store, writes: LongWrites, *, level: Callable[[], int]) -> None:
         self._store = store

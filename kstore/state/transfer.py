@@ -21,7 +21,7 @@ class Version(NamedTuple):
     """One write. A deletion has only `key` and `mod_revision`, so its `version` is 0."""
 
     sub: int
-    """Its position among the writes of its revision."""
+    """The position of this write among the writes of its revision."""
     kv: KeyValue
 
 
@@ -30,7 +30,7 @@ class Contents:
     revision: int
     compacted: int
     versions: Iterable[Version]
-    """By ascending revision and `sub`. Some that the compaction has made obsolete may still be among them."""
+    """All versions of all keys, by ascending revision and `sub`. Some that are compacted may still be among them."""
     leases: Sequence[tuple[int, int, int]] = ()
     """Each lease's id, TTL and remaining seconds; 0 remaining seconds mean the whole TTL."""
     auth: Accounts = field(default_factory=Accounts)

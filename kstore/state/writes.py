@@ -22,7 +22,7 @@ LARGE_WRITE_KEYS = 1_000
 
 
 class LongWrites:
-    """Runs such writes, one at a time, and collects the changes of all writes for the watches."""
+    """Runs long writes one at a time, and collects the changes of all writes for the watches."""
 
     def __init__(self, engine: Engine, store: Store) -> None:
         self._engine = engine

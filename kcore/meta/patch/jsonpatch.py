@@ -44,7 +44,7 @@ def json_patch(obj: Obj, operations: Sequence[Mapping[str, Any]], *, keeps_root:
 
 
 class _Document:
-    """What a JSON patch changes in place. The private methods raise LookupError for a path that is not there."""
+    """The document that a JSON patch changes in place. Its private methods raise LookupError for a missing path."""
 
     def __init__(self, root: Any, *, keeps_root: bool) -> None:
         self.root = root

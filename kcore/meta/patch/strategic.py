@@ -123,7 +123,7 @@ def _merge_ordered_lists(merged: Obj, patch: Obj, schema: Node) -> set[str]:
 
 
 def _check_order(value: list[Any], order: list[Any], merge_key: str, directive: str) -> None:
-    """The patch's own items must come in the announced order."""
+    """Check that a patch lists its items in the order of its `$setElementOrder` directive."""
     at = 0
     for item in value:
         if _has_directive(item):

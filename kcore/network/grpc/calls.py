@@ -34,7 +34,7 @@ _UNITS = {b'H': 3600, b'M': 60, b'S': 1, b'm': 1e-3, b'u': 1e-6, b'n': 1e-9}
 
 @dataclass(slots=True)
 class Budget:
-    """An amount that connections share. Once it is used up, each of them still gets `each`."""
+    """A memory limit that a server's connections share. Once it is used up, each connection still gets `each`."""
 
     total: int
     each: int
@@ -43,6 +43,8 @@ class Budget:
 
 @dataclass(slots=True)
 class Share:
+    """One connection's part of a server's memory `Budget`."""
+
     budget: Budget
     used: int = 0
 
@@ -57,7 +59,7 @@ class Share:
 
 @dataclass(slots=True)
 class Server:
-    """What the connections of a server have in common."""
+    """The handler, limits and settings that all connections of a gRPC server share."""
 
     serve: Callable[[bytes, Call], None]
     """Takes a call with its path, and sets its callbacks. What it raises ends the call."""
@@ -72,7 +74,7 @@ class Server:
     ping_interval_s: float = 0.0
     """The silence after which a client is pinged; 0 for never."""
     ping_timeout_s: float = 20.0
-    """How long it then has to answer, before its connection is closed."""
+    """How long a client has to answer a ping before its connection is closed."""
     bytes_received: int = 0
     bytes_sent: int = 0
 
@@ -83,7 +85,7 @@ class Server:
 
 
 class Client:
-    """The server's account of one connection."""
+    """A gRPC server's record of one connection, and of the memory that its calls hold."""
 
     def __init__(self, server: Server, transport: asyncio.Transport) -> None:
         self.server = server
@@ -92,7 +94,7 @@ class Client:
         self.received = Share(server.received)
         self.unsent = Share(server.unsent)
         self.waiting: OrderedDict[Call, None] = OrderedDict()
-        """The calls that are not writable only because of the others."""
+        """The calls that must wait to write only because other calls have too much unsent data."""
 
     @cached_property
     def certificate(self) -> dict[str, Any] | None:
@@ -107,7 +109,7 @@ class Client:
 
 
 class Call(ABC):
-    """Any number of `send` and then `end`, or one `reply`. A closed call ignores them.
+    """A gRPC call on the server. Answer with `send` and then `end`, or with one `reply`; a closed call ignores them.
 
     An exception in one of its callbacks ends the call. Subclasses turn bodies into messages and back.
     """

@@ -1,4 +1,4 @@
-"""The client's side: calls on one connection."""
+"""A gRPC client: concurrent calls on one HTTP/2 connection."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from kcore.network.http2.streams import Limits, Stream
 WINDOW_BYTES = 4 << 20
 """Unread bytes of one call at which the server has to pause."""
 LIMITS = Limits(streams=10_000, window=WINDOW_BYTES, credits=1_000)
-"""A server may send any number of small messages, so its credit is ample."""
+"""The HTTP/2 limits of a client. The budget of frames is large, since a server may send many small messages."""
 DRAIN_S = 30.0
 """How long calls may go on after the server's GOAWAY. A stream that lasts longer is better off at another server."""
 Metadata = Sequence[Field]
 
 
 class Call:
-    """One call. Its replies wait for `read`, unless `on_message` is set."""
+    """A gRPC call on the client. Its replies are buffered for `read`, unless `on_message` is set."""
 
     def __init__(self, channel: Channel, stream: Stream) -> None:
         self._channel = channel
@@ -114,7 +114,7 @@ class Channel(Connection):
         self._heads: dict[bytes, bytes] = {}
         self._streams_max = LIMITS.streams
         self._room = asyncio.Event()
-        """Set when a caller may be able to continue."""
+        """Set to wake the callers that wait for the connection to accept another call."""
         self._highest = -1
         self._drain: asyncio.TimerHandle | None = None
         self.failure = ''

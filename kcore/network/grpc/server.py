@@ -20,9 +20,9 @@ from kcore.network.http2.streams import Limits, Stream
 log = structlog.get_logger('kcore.grpc')
 
 CREDITS = 10
-"""The multiple of HTTP/2's usual credit. Go's clients may cancel thousands of calls at once."""
+"""The factor on HTTP/2's usual budget of control frames. Go's clients may cancel thousands of calls at once."""
 JOINED_BYTES_MAX = 1024 * 1024
-"""The pieces of a larger reply are sent as they are."""
+"""The size up to which the pieces of a reply are joined before they are sent."""
 _TIMER_S = 0.01
 """Timers may fire this early."""
 _GZIP = 16 + zlib.MAX_WBITS

@@ -22,7 +22,7 @@ from kcore.network.http2.frames import Code, Violation
 TABLE_BYTES_MAX = 4096
 """The size of the peer's table. It is the protocol's default, so no setting announces it."""
 FIELD_BYTES = 32
-"""What a field counts besides its name and value."""
+"""The overhead that HPACK adds to the size of a header's name and value."""
 _FIRST_DYNAMIC = len(HeaderTable.STATIC_TABLE)
 _BITS = bytes(REQUEST_CODES_LENGTH[:256])
 _REVERSED = bytes(int(f'{byte:08b}'[::-1], 2) for byte in range(256))
@@ -33,14 +33,14 @@ class Decoder:
 
     def __init__(self, head_bytes_max: int) -> None:
         self.changes = 0
-        """Grows when the table changes. Until then, equal blocks have equal fields."""
+        """A counter of changes to the HPACK table. While it stays the same, equal blocks decode to equal headers."""
         self._head_bytes_max = head_bytes_max
         self._table: list[Field] = [*HeaderTable.STATIC_TABLE]
         self._size = 0
         self._size_max = TABLE_BYTES_MAX
 
     def decode(self, block: bytes) -> Fields:
-        """Raises Violation."""
+        """Decode an HPACK block into header fields. Raises Violation."""
         try:
             found = self._fields(block)
         except (IndexError, HPACKDecodingError):
@@ -51,7 +51,10 @@ class Decoder:
         return tuple(found)
 
     def _fields(self, block: bytes) -> list[Field]:
-        """Stops when there are more fields than the size limit allows. Raises IndexError and HPACKDecodingError."""
+        """Decode a block's fields, until there are more than the size limit allows.
+
+        Raises IndexError, HPACKDecodingError.
+        """
         table = self._table
         at = 0
         end = len(block)

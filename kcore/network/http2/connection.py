@@ -29,7 +29,7 @@ class Connection(asyncio.Protocol, ABC):
     transport: asyncio.Transport
 
     def __init__(self, limits: Limits, expected: bytes = b'') -> None:
-        """expected: what the peer sends before its first frame."""
+        """Set up an HTTP/2 connection. `expected` is the preface that the peer sends before its first frame."""
         self.streams: dict[int, Stream] = {}
         self._output = Output(limits, self._forget)
         self._loop = self._output.loop
@@ -235,7 +235,11 @@ class Connection(asyncio.Protocol, ABC):
                 self._output.charge(1)
 
     def _on_window(self, number: int, size: int) -> None:
-        """A reader with a backlog returns megabytes in a burst of small updates, at any rate (RFC 9113, 6.9)."""
+        """Handle a WINDOW_UPDATE frame (RFC 9113, 6.9).
+
+        Updates that return what we have sent are not rate-limited, because a reader with a backlog sends them in
+        bursts.
+        """
         if 0 < size <= self._output.unreturned:
             self._output.unreturned -= size
         else:

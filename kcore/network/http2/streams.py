@@ -14,8 +14,10 @@ from kcore.network.http2.frames import DATA, FRAME_BYTES_MAX, Code, StreamViolat
 STREAM_WINDOW = 256 * 1024
 """Bytes of a request's body that the client may send ahead of the application."""
 FLUSH_BYTES = 64 * 1024
-"""Less than this waits for the end of the event-loop iteration, so that all streams share one write.
-TLS would split a larger write."""
+"""The amount of output that is written at once.
+
+Less waits for the end of the event-loop iteration, so that all streams share one write. TLS would split a larger write.
+"""
 DATA_BYTES_MAX = FLUSH_BYTES - frames.HEAD.size
 CREDIT_MAX, CREDIT_PER_S = 2_000, 500
 """The client's budget of frames that are neither a request nor its body.
@@ -32,7 +34,7 @@ class Limits(NamedTuple):
     streams: int = STREAMS_MAX
     window: int = STREAM_WINDOW
     credits: int = 1
-    """The multiple of CREDIT_MAX and CREDIT_PER_S."""
+    """The factor on the peer's budget of control frames, CREDIT_MAX and CREDIT_PER_S."""
 
 
 class Receiver(Protocol):
