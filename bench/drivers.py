@@ -16,7 +16,7 @@ from typing import Any, Protocol, Self
 
 from kcore.env import Env
 from kcore.etcd import messages as pb
-from kcore.etcd.client import Client, Stream
+from kcore.etcd.client import Client, StreamingCall
 from kcore.network.grpc.status import GrpcError
 from kcore.network.tls import ClientTls
 from kstore.client import StoreClient
@@ -119,7 +119,7 @@ class EtcdDriver:
     def __init__(self, client: Client, endpoint: tuple[str, int]) -> None:
         self._client = client
         self.endpoint = endpoint
-        self._watch: Stream | None = None
+        self._watch: StreamingCall | None = None
         self._created: deque[asyncio.Future[None]] = deque()
         self._watchers: list[OnEvents] = []
         """The callbacks by watch id, which etcd counts from 0 on each stream."""

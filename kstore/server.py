@@ -21,7 +21,7 @@ from kstore.config import StoreConfig
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
 from kstore.errors import Corrupt, Refused
-from kstore.etcdapi.entrance import Entrance
+from kstore.etcdapi.lazy import LazyFrontend
 from kstore.member.member import Member
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import ConfState
@@ -103,7 +103,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site) -> Non
     claim = partial(datadir.claim, config.data_dir, env.disk, config.id)
     backend = LmdbBackend(config.data_dir / 'state', converting=claim)
     member = Member(config, env, Engine(backend))
-    entrance = member.guests = Entrance(member, env)
+    frontend = member.http_frontend = LazyFrontend(member, env)
     member.verifier.urgent = backend.converted  # the checksums cannot tell what was damaged before
     try:
         claim()
@@ -118,7 +118,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site) -> Non
                 if site.attend is not None:
                     start(group, 'attendant', site.attend(member))
                 if config.http is not None:
-                    start_essential(group, 'http', entrance.serve_probes(config.http))
+                    start_essential(group, 'http', frontend.serve_probes(config.http))
                 log.info('store member serving', member=config.id, listen=config.listen, rv=member.store.revision)
                 await member.leader_known.wait()
                 env.disk.remove(config.data_dir / datadir.DAMAGE)

@@ -8,14 +8,14 @@ from typing import Any
 from kcore.env import Env
 from kcore.etcd.methods import METHODS, Method
 from kcore.ip import join_address
-from kcore.network.grpc.client import Call, Channel
+from kcore.network.grpc.client import Channel, ClientCall
 from kcore.network.grpc.status import Ended
 
 
-class Stream:
+class StreamingCall:
     """A streaming call. `async for` reads its responses until the server ends it without an error."""
 
-    def __init__(self, method: Method, call: Call) -> None:
+    def __init__(self, method: Method, call: ClientCall) -> None:
         self._method = method
         self.call = call
         self.close_send = call.close_send
@@ -28,7 +28,7 @@ class Stream:
         """The next response. Raises GrpcError, OSError."""
         return self._method.response.FromString(await self.call.read())
 
-    def __aiter__(self) -> Stream:
+    def __aiter__(self) -> StreamingCall:
         return self
 
     async def __anext__(self) -> Any:
@@ -65,9 +65,9 @@ class Client:
         reply = await self.channel.unary(method.path, _encode(method, request, fields), tuple(self.metadata.items()))
         return method.response.FromString(reply)
 
-    def stream(self, name: str) -> Stream:
+    def stream(self, name: str) -> StreamingCall:
         """Begin a streaming call. Raises OSError."""
-        return Stream(METHODS[name], self.channel.open(METHODS[name].path, tuple(self.metadata.items())))
+        return StreamingCall(METHODS[name], self.channel.open(METHODS[name].path, tuple(self.metadata.items())))
 
     def close(self) -> None:
         self.channel.close('the client was closed')

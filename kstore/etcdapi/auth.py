@@ -20,10 +20,10 @@ from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
 from kstore.command import Action, Caller
 from kstore.errors import StoreError
-from kstore.etcdapi.core import Door, Handler
+from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdapi.passwords import Passwords
 
-log = structlog.get_logger('kstore.door')
+log = structlog.get_logger('kstore.etcdapi')
 
 _NO_PASSWORD = 'auth: authentication failed, password was given for no password user'  # noqa: S105 — a message
 _PLAIN_CHANGES: dict[str, Callable[[Any], tuple[Any, ...]]] = {
@@ -39,11 +39,11 @@ _PLAIN_CHANGES: dict[str, Callable[[Any], tuple[Any, ...]]] = {
 
 
 class AuthService:
-    def __init__(self, door: Door) -> None:
-        self._door = door
-        self._auth = door.member.fsm.auth
-        self._passwords = Passwords(door.member.config.bcrypt_cost)
-        door.when_closed(self._passwords.close)
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
+        self._auth = api.member.fsm.auth
+        self._passwords = Passwords(api.member.config.bcrypt_cost)
+        api.when_closed(self._passwords.close)
 
     def handlers(self) -> dict[str, Handler]:
         return {
@@ -60,7 +60,7 @@ class AuthService:
         }
 
     async def _authenticate(self, call: Call, request: pb.AuthenticateRequest) -> pb.AuthenticateResponse:
-        await self._door.up_to_date()
+        await self._api.up_to_date()
         while self._auth.enabled:
             user = self._auth.accounts.users.get(request.name)
             if user is not None and user.password is None:
@@ -69,21 +69,21 @@ class AuthService:
                 log.warning('login refused', user=request.name[:100])
                 raise errors.AUTH_FAILED()
             if not self._auth.accounts.secret:
-                await self._door.write(None, Action.AUTH, 'offer secret', secrets.token_bytes(32))
-                await self._door.up_to_date()
+                await self._api.write(None, Action.AUTH, 'offer secret', secrets.token_bytes(32))
+                await self._api.up_to_date()
             if self._auth.accounts.secret and self._auth.accounts.users.get(request.name) == user:
-                token = self._door.callers.issue(Caller(request.name, user.since))
-                return pb.AuthenticateResponse(header=self._door.header(), token=token)
+                token = self._api.callers.issue(Caller(request.name, user.since))
+                return pb.AuthenticateResponse(header=self._api.header(), token=token)
         raise errors.AUTH_NOT_ENABLED()
 
     # -- changes -------------------------------------------------------------------------------------------------
 
     async def _change(self, call: Call, *change: Any) -> bytes:
         """Replicate a change of auth, and wait until this member has applied it, for the client's next request."""
-        (revision,) = await self._door.write(call, Action.AUTH, *change)
+        (revision,) = await self._api.write(call, Action.AUTH, *change)
         with contextlib.suppress(StoreError):  # the change is made all the same
-            await self._door.up_to_date()
-        return self._door.header_field(revision)
+            await self._api.up_to_date()
+        return self._api.header_field(revision)
 
     async def _plain_change(self, change: Callable[[Any], tuple[Any, ...]], call: Call, request: Any) -> bytes:
         return await self._change(call, *change(request))
@@ -116,33 +116,33 @@ class AuthService:
         await self._require_root(call)
         accounts = self._auth.accounts
         return pb.AuthStatusResponse(
-            header=self._door.header(), enabled=accounts.enabled, authRevision=accounts.revision
+            header=self._api.header(), enabled=accounts.enabled, authRevision=accounts.revision
         )
 
     async def _get_user(self, call: Call, request: pb.AuthUserGetRequest) -> pb.AuthUserGetResponse:
-        await self._door.up_to_date()
-        caller = self._door.caller(call)
+        await self._api.up_to_date()
+        caller = self._api.caller(call)
         if caller is None or caller.name != request.name:
             self._auth.check_root(caller)
-        return pb.AuthUserGetResponse(header=self._door.header(), roles=self._auth.user(request.name).roles)
+        return pb.AuthUserGetResponse(header=self._api.header(), roles=self._auth.user(request.name).roles)
 
     async def _list_users(self, call: Call, _: object) -> pb.AuthUserListResponse:
         await self._require_root(call)
-        return pb.AuthUserListResponse(header=self._door.header(), users=sorted(self._auth.accounts.users))
+        return pb.AuthUserListResponse(header=self._api.header(), users=sorted(self._auth.accounts.users))
 
     async def _get_role(self, call: Call, request: pb.AuthRoleGetRequest) -> pb.AuthRoleGetResponse:
-        await self._door.up_to_date()
-        caller = self._door.caller(call)
+        await self._api.up_to_date()
+        caller = self._api.caller(call)
         user = self._auth.accounts.users.get(caller.name) if caller else None
         if user is None or request.role not in user.roles:
             self._auth.check_root(caller)
         found = [{'permType': p.kind, 'key': p.key, 'range_end': p.end} for p in self._auth.role(request.role)]
-        return pb.AuthRoleGetResponse(header=self._door.header(), perm=found)
+        return pb.AuthRoleGetResponse(header=self._api.header(), perm=found)
 
     async def _list_roles(self, call: Call, _: object) -> pb.AuthRoleListResponse:
         await self._require_root(call)
-        return pb.AuthRoleListResponse(header=self._door.header(), roles=sorted(self._auth.accounts.roles))
+        return pb.AuthRoleListResponse(header=self._api.header(), roles=sorted(self._auth.accounts.roles))
 
     async def _require_root(self, call: Call) -> None:
-        await self._door.up_to_date()
-        self._auth.check_root(self._door.caller(call))
+        await self._api.up_to_date()
+        self._auth.check_root(self._api.caller(call))

@@ -19,7 +19,7 @@ from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import GrpcError
 from kstore.command import Action
 from kstore.errors import Refused, StoreError
-from kstore.etcdapi.core import Door, Handler
+from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.member.member import Member
 from kstore.urls import address_of, check_url
 from kstore.wire import Op
@@ -52,9 +52,9 @@ async def move_leader(member: Member, target: int) -> None:
 
 
 class Cluster:
-    def __init__(self, door: Door) -> None:
-        self._door = door
-        self._member = door.member
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
+        self._member = api.member
 
     def handlers(self) -> dict[str, Handler]:
         return {
@@ -78,8 +78,8 @@ class Cluster:
         new = 0
         used = {0, *members, *self._member.fsm.members()}
         while new in used:
-            new = self._door.env.rng.getrandbits(31)
-        await self._door.write(call, Action.DESCRIBE, new, {'peer_urls': urls, 'voter': not request.isLearner})
+            new = self._api.env.rng.getrandbits(31)
+        await self._api.write(call, Action.DESCRIBE, new, {'peer_urls': urls, 'voter': not request.isLearner})
         await self._admin('add', new, address_of(urls[0]))
         added = pb.Member(ID=new, peerURLs=urls, isLearner=request.isLearner)
         return pb.MemberAddResponse(member=added, **self._answer([*members.values(), added]))
@@ -96,7 +96,7 @@ class Cluster:
         urls = _checked(request.peerURLs)
         members = await self._admit(call, request.ID)
         _check_unused(urls, (member for member in members.values() if member.ID != request.ID))
-        await self._door.write(call, Action.DESCRIBE, request.ID, {'peer_urls': urls})
+        await self._api.write(call, Action.DESCRIBE, request.ID, {'peer_urls': urls})
         await self._admin('update', request.ID, address_of(urls[0]))
         members[request.ID].peerURLs[:] = urls
         return pb.MemberUpdateResponse(**self._answer(members.values()))
@@ -108,7 +108,7 @@ class Cluster:
         if not others:
             raise errors.MEMBER_NOT_ENOUGH_STARTED()
         if node.leader_id == request.ID:  # a leader that removes itself cannot finish the job
-            reached = [voter for voter in others if voter == self._door.member_id or self._member.peers.up(voter)]
+            reached = [voter for voter in others if voter == self._api.member_id or self._member.peers.up(voter)]
             if len(reached) <= len(others) // 2:
                 raise errors.UNHEALTHY()
             await move_leader(self._member, reached[0])
@@ -122,7 +122,7 @@ class Cluster:
         Returns all members.
         """
         await self._member.barrier.passed()
-        self._member.fsm.auth.check_root(self._door.caller(call))
+        self._member.fsm.auth.check_root(self._api.caller(call))
         members = self._members()
         if concerned is not None and concerned not in members:
             raise errors.MEMBER_NOT_FOUND()
@@ -153,7 +153,7 @@ class Cluster:
         return found
 
     def _answer(self, members: Iterable[pb.Member]) -> dict[str, Any]:
-        header = self._door.header()
+        header = self._api.header()
         header.ClearField('revision')
         return {'header': header, 'members': sorted(members, key=lambda member: member.ID)}
 

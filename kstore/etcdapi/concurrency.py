@@ -22,7 +22,7 @@ from kcore.network.grpc.status import Code, GrpcError
 from kstore.command import Action, Caller
 from kstore.errors import LeaseNotFound, StoreError
 from kstore.etcdapi import translation
-from kstore.etcdapi.core import Door, Handler
+from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdapi.lease import Leases
 from kstore.etcdapi.watchers import Watcher, Watchers
 from kstore.member.pacing import paced
@@ -35,9 +35,9 @@ SESSION_TTL_S = 60
 class Concurrency:
     """The handlers of etcd's Lock and Election services."""
 
-    def __init__(self, door: Door, watchers: Watchers) -> None:
-        self._door = door
-        self._member = door.member
+    def __init__(self, api: EtcdApi, watchers: Watchers) -> None:
+        self._api = api
+        self._member = api.member
         self._watchers = watchers
 
     def handlers(self) -> dict[str, Handler]:
@@ -55,13 +55,13 @@ class Concurrency:
         mine, _, is_new = await self._enter(call, request.name, request.lease, b'')
         if not await self._await_turn(call, request.name, mine, is_new=is_new):
             raise _failure('mutex: session is expired')
-        return pb.LockResponse(header=self._door.header(), key=mine.key)
+        return pb.LockResponse(header=self._api.header(), key=mine.key)
 
     async def unlock(self, call: Call, request: pb.UnlockRequest) -> pb.UnlockResponse:
         if not request.key:
             raise _failure(errors.EMPTY_KEY())
-        revision, *_ = await self._door.write(call, Action.DELETE, request.key)
-        return pb.UnlockResponse(header=self._door.acknowledge(revision))
+        revision, *_ = await self._api.write(call, Action.DELETE, request.key)
+        return pb.UnlockResponse(header=self._api.acknowledge(revision))
 
     async def campaign(self, call: Call, request: pb.CampaignRequest) -> pb.CampaignResponse:
         mine, revision, is_new = await self._enter(call, request.name, request.lease, request.value)
@@ -70,7 +70,7 @@ class Concurrency:
             await self.proclaim(call, pb.ProclaimRequest(leader=leader, value=request.value))
         if not await self._await_turn(call, request.name, mine, is_new=is_new):
             raise _failure('election: not leader')
-        return pb.CampaignResponse(header=self._door.header(revision), leader=leader)
+        return pb.CampaignResponse(header=self._api.header(revision), leader=leader)
 
     async def proclaim(self, call: Call, request: pb.ProclaimRequest) -> pb.ProclaimResponse:
         leader = _leader_key(request)
@@ -78,25 +78,25 @@ class Concurrency:
         revision, succeeded, _ = await self._txn(call, leader.key, leader.rev, [put], [])
         if not succeeded:
             raise _failure('election: not leader')
-        return pb.ProclaimResponse(header=self._door.acknowledge(revision))
+        return pb.ProclaimResponse(header=self._api.acknowledge(revision))
 
     async def resign(self, call: Call, request: pb.ResignRequest) -> pb.ResignResponse:
         leader = _leader_key(request)
         revision, _, _ = await self._txn(call, leader.key, leader.rev, [[Do.DELETE, leader.key]], [])
-        return pb.ResignResponse(header=self._door.acknowledge(revision))
+        return pb.ResignResponse(header=self._api.acknowledge(revision))
 
     async def leader(self, call: Call, request: pb.LeaderRequest) -> pb.LeaderResponse:
-        await self._door.up_to_date()
-        first, revision = await self._first(self._door.caller(call), request.name)
+        await self._api.up_to_date()
+        first, revision = await self._first(self._api.caller(call), request.name)
         if first is None:
             raise _failure('election: no leader')
-        return pb.LeaderResponse(header=self._door.header(revision), kv=translation.key_value(first))
+        return pb.LeaderResponse(header=self._api.header(revision), kv=translation.key_value(first))
 
     async def observe(self, call: Call, request: pb.LeaderRequest) -> None:
         """Send the present leader, each value that it proclaims, and then the same for its successor."""
         prefix = request.name + b'/'
-        caller = self._door.caller(call)
-        await self._door.up_to_date()
+        caller = self._api.caller(call)
+        await self._api.up_to_date()
         while True:
             await call.drain()
             first, revision = await self._first(caller, request.name)
@@ -116,17 +116,17 @@ class Concurrency:
                     call.send(self._leader_response(event.kv, event.kv.mod_revision))
 
     def _leader_response(self, kv: pb.KeyValue, revision: int) -> bytes:
-        return bytes(pb.LeaderResponse(header=self._door.header(revision), kv=kv).SerializeToString())
+        return bytes(pb.LeaderResponse(header=self._api.header(revision), kv=kv).SerializeToString())
 
     # -- the queue -----------------------------------------------------------------------------------------------
 
     async def _lease(self, call: Call, lease: int) -> int:
-        return lease or int((await Leases(self._door).grant(call, pb.LeaseGrantRequest(TTL=SESSION_TTL_S))).ID)
+        return lease or int((await Leases(self._api).grant(call, pb.LeaseGrantRequest(TTL=SESSION_TTL_S))).ID)
 
     async def _txn(self, call: Call, key: bytes, created: int, success: list[Any], failure: list[Any]) -> Any:
         """Run a transaction that asks whether a key was created at a revision."""
         try:
-            return await self._door.write(call, Action.TXN, [_created(key, created)], success, failure)
+            return await self._api.write(call, Action.TXN, [_created(key, created)], success, failure)
         except LeaseNotFound:
             raise _failure(errors.LEASE_NOT_FOUND()) from None
 
@@ -139,15 +139,15 @@ class Concurrency:
         key = b'%b/%x' % (name, lease)
         read = [Do.RANGE, key]
         revision, is_new, results = await self._txn(call, key, 0, [[Do.PUT, key, value, lease], read], [read])
-        self._door.acknowledge(revision)
+        self._api.acknowledge(revision)
         return KeyValue(*results[-1][3][0])._replace(lease=lease), revision, is_new
 
     async def _await_turn(self, call: Call, name: bytes, mine: KeyValue, *, is_new: bool) -> bool:
         """Wait until all older keys are gone, and return whether `mine` is still there. Giving up deletes it."""
-        caller = self._door.caller(call)
+        caller = self._api.caller(call)
         try:
             while True:
-                await self._door.up_to_date()
+                await self._api.up_to_date()
                 before, revision = await self._first(caller, name, SortOrder.DESCEND, mine.create_revision - 1)
                 if before is None:
                     break
@@ -158,7 +158,7 @@ class Concurrency:
             if is_new:
                 leave: translation.Transaction
                 leave = [_created(mine.key, mine.create_revision)], [[Do.DELETE, mine.key]], []
-                self._door.proposer.propose(Action.TXN, leave, lambda _: None, caller)  # or else it ends with its lease
+                self._api.proposer.propose(Action.TXN, leave, lambda _: None, caller)  # or else it ends with its lease
             raise
         place = self._member.store.place(mine.key)
         return place is not None and place.create == mine.create_revision

@@ -31,7 +31,7 @@ For a method with a stream of requests, `handler(call)` returns the function tha
 """
 
 
-class Door:
+class EtcdApi:
     """The state that the services of etcd's API share at one member."""
 
     def __init__(self, member: Member, env: Env) -> None:

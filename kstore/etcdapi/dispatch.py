@@ -18,7 +18,7 @@ from kcore.etcd import errors
 from kcore.etcd.methods import METHODS, Method
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
-from kstore.etcdapi.core import Door, Handler, reply
+from kstore.etcdapi.core import EtcdApi, Handler, reply
 
 ENVELOPE_BYTES = 17
 """What etcd adds to a write before it compares the size with its limit."""
@@ -37,12 +37,12 @@ _OF_CORRUPT = ('Maintenance/', 'Cluster/', 'Auth/Authenticate')
 
 
 class Dispatcher:
-    def __init__(self, door: Door, handlers: Mapping[str, Handler]) -> None:
-        self._door = door
-        self._member = door.member
-        self._node = door.member.node
+    def __init__(self, api: EtcdApi, handlers: Mapping[str, Handler]) -> None:
+        self._api = api
+        self._member = api.member
+        self._node = api.member.node
         self._routes = {METHODS[name].path: (METHODS[name], handler) for name, handler in handlers.items()}
-        self._write_bytes_max = door.member.config.max_request_bytes - ENVELOPE_BYTES
+        self._write_bytes_max = api.member.config.max_request_bytes - ENVELOPE_BYTES
         self._led: dict[Call, None] = {}
         """The open streams whose clients require the member to have a leader."""
         self._leaderless: asyncio.TimerHandle | None = None
@@ -55,7 +55,7 @@ class Dispatcher:
     def watch_figures(self) -> tuple[int, int]:
         """The number of open watch streams, and of watchers that read history."""
         ended = sum(count for (name, _), count in self.handled.items() if name == 'Watch/Watch')
-        return self.started['Watch/Watch'] - ended, self._door.slow_watchers()
+        return self.started['Watch/Watch'] - ended, self._api.slow_watchers()
 
     def serve(self, path: bytes, call: Call) -> None:
         """Check a call, and pass it to the handler of its method. Raises GrpcError."""
@@ -65,7 +65,7 @@ class Dispatcher:
         self.started[method.name] += 1
         call.when_closed(partial(self._closed, method, call))
         self._admit(method, call)
-        if self._door.callers.is_ahead(call):
+        if self._api.callers.is_ahead(call):
             self._bind_when_caught_up(method, handler, call)
         else:
             self._bind(method, handler, call)
@@ -136,7 +136,7 @@ class Dispatcher:
             raise errors.NOT_SUPPORTED_FOR_LEARNER()
         result = handler(call, request)
         if isinstance(result, CoroutineType):
-            self._door.serve(call, result)
+            self._api.serve(call, result)
         elif result is not None:
             reply(call, result)
 

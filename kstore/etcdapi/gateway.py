@@ -17,7 +17,7 @@ import orjson
 from kcore.etcd.jsonform import PIECE_BYTES, Malformed, from_json, pieces, to_json
 from kcore.etcd.methods import METHODS, Method
 from kcore.network.exchange import Exchange
-from kcore.network.grpc.calls import Call, Client
+from kcore.network.grpc.calls import Call, ClientState
 from kcore.network.grpc.status import Code, GrpcError
 from kcore.network.http2.fields import Field, Head
 from kstore.etcdapi.pages import JSON, Page
@@ -43,7 +43,7 @@ class JsonCall(Call):
     is_gateway = True
 
     def __init__(
-        self, client: Client, exchange: Exchange, head: Head, method: Method, headers: Sequence[Field]
+        self, client: ClientState, exchange: Exchange, head: Head, method: Method, headers: Sequence[Field]
     ) -> None:
         super().__init__(
             client, exchange, {name.removeprefix(b'grpc-metadata-'): value for name, value in head.headers}

@@ -13,9 +13,9 @@ from kcore.network.grpc.calls import Call
 from kstore.command import Action
 from kstore.errors import ResultTooLarge, StoreError
 from kstore.etcdapi import translation
-from kstore.etcdapi.core import Door, Handler, Parts
+from kstore.etcdapi.core import EtcdApi, Handler, Parts
 from kstore.etcdapi.deferred import Deferred, wide_reads
-from kstore.etcdapi.reader import Reader
+from kstore.etcdapi.reader import RangeReader
 from kstore.etcdapi.results import Allowance, estimate
 from kstore.member.pacing import paced
 from kstore.member.tickets import Respond, answer_of, outcome
@@ -29,10 +29,10 @@ SWEEP_POLL_S = 0.02
 class KeyValues:
     """etcd's KV service: Range, Put, DeleteRange, Txn and Compact."""
 
-    def __init__(self, door: Door) -> None:
-        self._door = door
-        self._store = door.member.store
-        self._reader = Reader(door)
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
+        self._store = api.member.store
+        self._reader = RangeReader(api)
         self._results = Allowance()
 
     def handlers(self) -> dict[str, Handler]:
@@ -64,7 +64,7 @@ class KeyValues:
         guard = compares[0][0] if len(compares) == 1 and compares[0][1] is None else None
         size = estimate(self._store, (Do.TXN, *asked))
         if any(wide_reads(asked)):
-            self._door.serve(call, self._txn_with_ranges(call, asked, size, guard))
+            self._api.serve(call, self._txn_with_ranges(call, asked, size, guard))
         else:
             self._write(call, Action.TXN, asked, partial(_txn_response, asked), size, guard=guard)
 
@@ -72,34 +72,34 @@ class KeyValues:
         self, call: Call, asked: translation.Transaction, size: int, guard: bytes | None
     ) -> Parts:
         """Replicate a transaction, and read its long ranges here: see `kstore.etcdapi.deferred`."""
-        door = self._door
+        api = self._api
         deferred = Deferred(self._store, asked)
         with self._store.holding(deferred.oldest):
             if deferred.is_shortened:  # the state machine does not see which keys are read
-                await door.up_to_date()
-                door.member.fsm.auth.check_txn(door.caller(call), operations.parse(*asked))
+                await api.up_to_date()
+                api.member.fsm.auth.check_txn(api.caller(call), operations.parse(*asked))
             propose = partial(self._propose, call, Action.TXN, deferred.command, size=size, guard=guard)
             result = await answer_of(propose)
-            door.acknowledged = max(door.acknowledged, result[0])
+            api.acknowledged = max(api.acknowledged, result[0])
             if deferred.is_whole(result):
-                return [door.header_field(result[0]), _txn_response(asked, result)]
+                return [api.header_field(result[0]), _txn_response(asked, result)]
             try:
                 if self._store.revision < result[0]:
-                    await door.up_to_date()
+                    await api.up_to_date()
                 async with self._reader.long_reads:
-                    return [door.header_field(result[0]), *await paced(deferred.response(result))]
+                    return [api.header_field(result[0]), *await paced(deferred.response(result))]
             except StoreError as e:  # its own status would tell the client that nothing was written
                 raise ResultTooLarge(f'the transaction was applied at revision {result[0]}, but not read: {e}') from e
 
     async def compact(self, call: Call, request: pb.CompactionRequest) -> pb.CompactionResponse:
         if request.revision < 0:
             raise errors.COMPACTED()
-        (revision,) = await self._door.write(call, Action.COMPACT, request.revision)
+        (revision,) = await self._api.write(call, Action.COMPACT, request.revision)
         if request.physical:
-            await self._door.up_to_date()
+            await self._api.up_to_date()
             while self._store.sweeping:  # noqa: ASYNC110 — the flusher sweeps in slices
                 await asyncio.sleep(SWEEP_POLL_S)
-        return pb.CompactionResponse(header=self._door.header(revision))
+        return pb.CompactionResponse(header=self._api.header(revision))
 
     def _write(
         self,
@@ -112,12 +112,12 @@ class KeyValues:
         guard: bytes | None = None,
     ) -> None:
         """Replicate a write, and reply with its encoded result. `size` is the estimated size of that result."""
-        door = self._door
+        api = self._api
 
         def reply(packed: bytes) -> None:
             result = outcome(packed)
-            door.acknowledged = max(door.acknowledged, result[0])
-            call.reply(door.header_field(result[0]) + encode(result))
+            api.acknowledged = max(api.acknowledged, result[0])
+            call.reply(api.header_field(result[0]) + encode(result))
 
         self._propose(call, action, arguments, partial(call.run, reply), size=size, guard=guard)
 
@@ -125,8 +125,8 @@ class KeyValues:
         self, call: Call, action: Action, arguments: Sequence[Any], respond: Respond, *, size: int, guard: bytes | None
     ) -> None:
         """Replicate a command once there is room for its result, unless the call has closed by then."""
-        proposer = self._door.proposer
-        caller = self._door.caller(call)
+        proposer = self._api.proposer
+        caller = self._api.caller(call)
 
         def answered(packed: bytes) -> None:
             respond(packed)

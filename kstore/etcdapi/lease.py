@@ -10,7 +10,7 @@ from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kstore.command import Action, Caller
 from kstore.errors import LeaseExists
-from kstore.etcdapi.core import Door, Handler
+from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.member.leasekeeper import WITHOUT_KEYS
 from kstore.member.pacing import paced
 from kstore.member.tickets import answer_of, outcome
@@ -20,16 +20,16 @@ from kstore.wire import Op
 
 
 class Leases:
-    def __init__(self, door: Door) -> None:
-        self._door = door
-        self._member = door.member
-        self._auth = door.member.fsm.auth
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
+        self._member = api.member
+        self._auth = api.member.fsm.auth
 
     def handlers(self) -> dict[str, Handler]:
         return {
             'Lease/LeaseGrant': self.grant,
             'Lease/LeaseRevoke': self.revoke,
-            'Lease/LeaseKeepAlive': lambda call: _Renewals(self._door, call).take,
+            'Lease/LeaseKeepAlive': lambda call: _Renewals(self._api, call).take,
             'Lease/LeaseTimeToLive': self.time_to_live,
             'Lease/LeaseLeases': self.leases,
         }
@@ -38,31 +38,31 @@ class Leases:
         if request.TTL > TTL_S_MAX:
             raise errors.LEASE_TTL_TOO_LARGE()
         while True:
-            lease_id = request.ID or self._door.env.rng.getrandbits(62) + 1
+            lease_id = request.ID or self._api.env.rng.getrandbits(62) + 1
             try:
-                _, ttl_s = await self._door.write(call, Action.GRANT, lease_id, max(request.TTL, 0))
+                _, ttl_s = await self._api.write(call, Action.GRANT, lease_id, max(request.TTL, 0))
             except LeaseExists:
                 if request.ID:
                     raise
             else:
-                return pb.LeaseGrantResponse(header=self._door.header(), ID=lease_id, TTL=ttl_s)
+                return pb.LeaseGrantResponse(header=self._api.header(), ID=lease_id, TTL=ttl_s)
 
     async def revoke(self, call: Call, request: pb.LeaseRevokeRequest) -> pb.LeaseRevokeResponse:
-        (revision,) = await self._door.write(call, Action.REVOKE, request.ID)
-        return pb.LeaseRevokeResponse(header=self._door.acknowledge(revision))
+        (revision,) = await self._api.write(call, Action.REVOKE, request.ID)
+        return pb.LeaseRevokeResponse(header=self._api.acknowledge(revision))
 
     async def time_to_live(self, call: Call, request: pb.LeaseTimeToLiveRequest) -> pb.LeaseTimeToLiveResponse:
         """Report a lease's remaining time, which the leader knows. Its keys may be many, so this member lists them."""
-        caller = self._door.caller(call)
+        caller = self._api.caller(call)
         self._auth.check_known(caller)
         ask = partial(self._member.router.submit, Op.LEASE_TTL, request.ID, guard=WITHOUT_KEYS)
         _, ttl_s, remaining_s, _ = await answer_of(ask)
-        response = pb.LeaseTimeToLiveResponse(header=self._door.header(), ID=request.ID, TTL=-1)
+        response = pb.LeaseTimeToLiveResponse(header=self._api.header(), ID=request.ID, TTL=-1)
         if ttl_s > 0:
             response.TTL = min(int(remaining_s), ttl_s - 1)  # rounded down
             response.grantedTTL = ttl_s
             if request.keys:
-                await self._door.up_to_date()
+                await self._api.up_to_date()
                 await call.drain()
                 await paced(self._add_keys(response, caller))
         return response
@@ -76,33 +76,33 @@ class Leases:
 
     async def leases(self, call: Call, request: pb.LeaseLeasesRequest) -> pb.LeaseLeasesResponse:
         """List all leases. etcd sorts them by expiry, which only our leader knows, so the checkpointed time is used."""
-        await self._door.up_to_date()
+        await self._api.up_to_date()
         await call.drain()
-        caller = self._door.caller(call)
+        caller = self._api.caller(call)
         self._auth.check_known(caller)
         found = sorted(self._member.store.leases.all(), key=lambda lease: lease.remaining_s)
         for lease in found:
             self._auth.check_lease(caller, lease.id, write=False)
-        return pb.LeaseLeasesResponse(header=self._door.header(), leases=[{'ID': lease.id} for lease in found])
+        return pb.LeaseLeasesResponse(header=self._api.header(), leases=[{'ID': lease.id} for lease in found])
 
 
 class _Renewals:
     """One stream of keep-alives. They go to the leader together, and are answered in their order."""
 
-    def __init__(self, door: Door, call: Call) -> None:
-        self._door = door
+    def __init__(self, api: EtcdApi, call: Call) -> None:
+        self._api = api
         self._call = call
         self._slots: deque[list[bytes]] = deque()
         """For each unanswered request its header, and then also the rest of its response."""
         self._is_last = False
         call.on_half_close = self._half_closed
-        door.callers.keep(call)
+        api.callers.keep(call)
 
     def take(self, request: pb.LeaseKeepAliveRequest) -> None:
-        self._door.member.fsm.auth.check_lease(self._door.caller(self._call), request.ID, write=True)
-        slot = [self._door.header_field()]  # of now: the lease may be gone at a later revision
+        self._api.member.fsm.auth.check_lease(self._api.caller(self._call), request.ID, write=True)
+        slot = [self._api.header_field()]  # of now: the lease may be gone at a later revision
         self._slots.append(slot)
-        self._door.member.router.submit(Op.KEEPALIVE, request.ID, partial(self._call.run, self._renewed, slot))
+        self._api.member.router.submit(Op.KEEPALIVE, request.ID, partial(self._call.run, self._renewed, slot))
 
     def _renewed(self, slot: list[bytes], result: bytes) -> None:
         lease_id, ttl_s = outcome(result)

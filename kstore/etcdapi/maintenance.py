@@ -19,7 +19,7 @@ from kcore.network.grpc.calls import Call
 from kstore.command import Action
 from kstore.errors import Overloaded, Refused
 from kstore.etcdapi.cluster import catch_up, move_leader
-from kstore.etcdapi.core import Door, Handler
+from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdfile import rows
 from kstore.etcdfile.bolt import Writer
 from kstore.member.backups import BACKUPS_MAX
@@ -37,9 +37,9 @@ _ALARMS = {'NOSPACE': 1, 'CORRUPT': 2}
 
 
 class Maintenance:
-    def __init__(self, door: Door) -> None:
-        self._door = door
-        self._member = door.member
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
+        self._member = api.member
         self._readers = 0
 
     def handlers(self) -> dict[str, Handler]:
@@ -56,14 +56,14 @@ class Maintenance:
     async def _admit(self, call: Call) -> None:
         """Check that the caller is root. An operator needs these requests also while there is no majority."""
         await catch_up(self._member)
-        self._member.fsm.auth.check_root(self._door.caller(call))
+        self._member.fsm.auth.check_root(self._api.caller(call))
 
     def _status(self, call: Call, request: pb.StatusRequest) -> pb.StatusResponse:
         status = self._member.status()
         alarms = sorted(self._member.alarms.known())
         problems = [] if status['leader'] else [str(errors.NO_LEADER())]
         return pb.StatusResponse(
-            header=self._door.header(),
+            header=self._api.header(),
             version=VERSION,
             dbSize=status['db_bytes'],
             dbSizeInUse=status['db_used_bytes'],
@@ -79,7 +79,7 @@ class Maintenance:
         auth = self._member.fsm.auth
         active = [(member, _ALARMS[name]) for member, name in await self._member.alarms.active()]
         if request.action == pb.AlarmRequest.GET:
-            auth.check_known(self._door.caller(call))
+            auth.check_known(self._api.caller(call))
             found = [alarm for alarm in active if request.alarm in (0, alarm[1])]
         else:
             await self._admit(call)
@@ -88,8 +88,8 @@ class Maintenance:
             name = next((name for name, number in _ALARMS.items() if number == request.alarm), '')
             found = [alarm] if name and (raised or alarm in active) else []
             if found and (raised or (request.memberID, name) in self._member.fsm.alarms):
-                await self._door.write(call, Action.ALARM, request.memberID, name, raised)
-        return pb.AlarmResponse(header=self._door.header(), alarms=[{'memberID': m, 'alarm': a} for m, a in found])
+                await self._api.write(call, Action.ALARM, request.memberID, name, raised)
+        return pb.AlarmResponse(header=self._api.header(), alarms=[{'memberID': m, 'alarm': a} for m, a in found])
 
     async def _defragment(self, call: Call, request: pb.DefragmentRequest) -> pb.DefragmentResponse:
         await self._admit(call)
@@ -166,7 +166,7 @@ class Maintenance:
                 if unpaused >= CHUNK_BYTES:
                     unpaused = 0
                     await asyncio.sleep(0)
-        header = self._door.header(contents.revision)
+        header = self._api.header(contents.revision)
         return pb.HashKVResponse(header=header, hash=crc, compact_revision=compacted or -1)
 
     def _is_empty(self, revision: int) -> Steps[bool]:

@@ -10,7 +10,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 
 from kcore.buckets import Buckets
 from kcore.etcd import CLUSTER_VERSION
-from kcore.network.grpc.calls import Server
+from kcore.network.grpc.calls import GrpcServer
 from kstore import __version__
 from kstore.member.member import Member
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _GRPC_LABELS = ('grpc_type', 'grpc_service', 'grpc_method')
 
 
-def render(member: Member, server: Server, dispatcher: Dispatcher | None, *, prefixes: bool) -> bytes:
+def render(member: Member, server: GrpcServer, dispatcher: Dispatcher | None, *, prefixes: bool) -> bytes:
     """The text for a scraper. prefixes: with the use of space by prefix, which shows parts of keys. Raises Stopped."""
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
@@ -31,7 +31,7 @@ def render(member: Member, server: Server, dispatcher: Dispatcher | None, *, pre
 class MemberCollector:
     """Reads the figures at scrape time: serving a request costs nothing extra."""
 
-    def __init__(self, member: Member, server: Server, dispatcher: Dispatcher | None, *, prefixes: bool) -> None:
+    def __init__(self, member: Member, server: GrpcServer, dispatcher: Dispatcher | None, *, prefixes: bool) -> None:
         self._member = member
         self._server = server
         self._dispatcher = dispatcher

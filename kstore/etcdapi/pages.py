@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kcore.network.exchange import Exchange
-from kcore.network.grpc.calls import Call, Client
+from kcore.network.grpc.calls import Call, ClientState
 from kcore.network.grpc.status import Code, GrpcError
 from kcore.network.http2.fields import Field, Head
 
@@ -36,7 +36,7 @@ NOT_ALLOWED = Page(405, b'Method Not Allowed\n')
 class PageCall(Call):
     """An HTTP request for a page such as `/health`, served as a call. Its body is discarded."""
 
-    def __init__(self, client: Client, exchange: Exchange, head: Head, headers: Sequence[Field]) -> None:
+    def __init__(self, client: ClientState, exchange: Exchange, head: Head, headers: Sequence[Field]) -> None:
         super().__init__(client, exchange, {})
         self._has_body = head.method != b'HEAD'
         self._headers = headers

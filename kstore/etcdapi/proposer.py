@@ -1,6 +1,6 @@
 """The write path of etcd's API: each write is applied at most once, also across a change of leader.
 
-etcd's clients number no requests, so the door numbers them, in a session of its own (see kstore.state.session). The
+etcd's clients number no requests, so the member numbers them, in a session of its own (see kstore.state.session). The
 router can then repeat a write whose outcome is unknown, where etcd answers with an error.
 """
 

@@ -19,11 +19,11 @@ from kcore.protobuf import BYTES, message, varint
 from kstore.command import Caller
 from kstore.errors import StoreError
 from kstore.etcdapi import translation
-from kstore.etcdapi.core import Door, Parts
+from kstore.etcdapi.core import EtcdApi, Parts
 from kstore.member.pacing import finish
 from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
-from kstore.mvcc.reading import UNLIMITED, RangeResult, Reading, Room
+from kstore.mvcc.reading import UNLIMITED, AnswerLimits, RangeResult, Reading
 from kstore.mvcc.steps import LONG_READS_MAX, Job, Steps
 from kstore.mvcc.store import Store
 from kstore.mvcc.walk import Moment, cost_of
@@ -50,8 +50,8 @@ class Reply:
         self._left = REPLY_BYTES_MAX
 
     @property
-    def room(self) -> Room:
-        return Room(self._left, UNLIMITED, counts_values=False)
+    def room(self) -> AnswerLimits:
+        return AnswerLimits(self._left, UNLIMITED, counts_values=False)
 
     def range(self, query: RangeQuery, moment: Moment) -> Steps[Parts]:
         """Read and encode a range at a moment that the caller holds, unless the query names a revision."""
@@ -84,29 +84,29 @@ class Reply:
         return [*parts, response.SerializeToString()]
 
 
-class Reader:
-    def __init__(self, door: Door) -> None:
-        self._door = door
-        self._member = door.member
-        self._store = door.member.store
+class RangeReader:
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
+        self._member = api.member
+        self._store = api.member.store
         self.long_reads = asyncio.Semaphore(LONG_READS_MAX)
 
     def range(self, call: Call, request: pb.RangeRequest) -> None:
         query = translation.query(request)
-        plan = partial(self._range, self._door.caller(call), query)
+        plan = partial(self._range, self._api.caller(call), query)
         self._when_readable(call, plan, serializable=request.serializable)
 
     def txn(self, call: Call, asked: translation.Transaction, *, serializable: bool) -> None:
         """Serve a transaction whose operations are all ranges."""
         transaction = operations.parse(*asked)
-        self._when_readable(call, partial(self._txn, self._door.caller(call), transaction), serializable=serializable)
+        self._when_readable(call, partial(self._txn, self._api.caller(call), transaction), serializable=serializable)
 
     def _range(self, caller: Caller | None, query: RangeQuery) -> Steps[Parts]:
         self._member.fsm.auth.check_read(caller, query.key, query.end)
         reply = Reply(self._store)
         found = yield from self._store.reading(query, reply.room)
         parts = yield from reply.encode(found)
-        return [self._door.header_field(found.revision), *parts]
+        return [self._api.header_field(found.revision), *parts]
 
     def _txn(self, caller: Caller | None, transaction: operations.Txn) -> Steps[Parts]:
         store = self._store
@@ -128,7 +128,7 @@ class Reader:
                 for query in queries:
                     encoded = yield from reply.range(query, Moment(revision))
                     responses += embedded(3, embedded(1, [header, *encoded]))
-        return [self._door.header_field(revision), message((2, succeeded)), *responses]
+        return [self._api.header_field(revision), message((2, succeeded)), *responses]
 
     def _when_readable(self, call: Call, plan: Plan, *, serializable: bool) -> None:
         """Read once the local state is new enough and the client can take the answer.
@@ -142,7 +142,7 @@ class Reader:
             else:
                 call.end(error)
 
-        if serializable and (self._store.revision >= self._door.acknowledged or not self._member.node.leader_id):
+        if serializable and (self._store.revision >= self._api.acknowledged or not self._member.node.leader_id):
             passed(None)
         else:
             self._member.barrier.read(passed)
@@ -152,7 +152,7 @@ class Reader:
         if job.advance():
             call.reply_parts(job.result)
         else:
-            self._door.serve(call, self._read_long(call, plan, job))
+            self._api.serve(call, self._read_long(call, plan, job))
             call.when_closed(job.close)
 
     async def _read_long(self, call: Call, plan: Plan, job: Job[Parts]) -> Parts:

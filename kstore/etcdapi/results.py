@@ -1,6 +1,6 @@
 """Bounds the memory of writes that also read.
 
-Every member keeps a write's result in the door's session until it is answered, and a small request can have a large
+Every member keeps a write's result in the proposer's session until it is answered, and a small request can have a large
 result. So writes wait while the results of those in flight may be large.
 """
 

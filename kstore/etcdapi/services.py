@@ -5,22 +5,22 @@ from __future__ import annotations
 from kstore.etcdapi.auth import AuthService
 from kstore.etcdapi.cluster import Cluster
 from kstore.etcdapi.concurrency import Concurrency
-from kstore.etcdapi.core import Door, Handler
+from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdapi.kv import KeyValues
 from kstore.etcdapi.lease import Leases
 from kstore.etcdapi.maintenance import Maintenance
-from kstore.etcdapi.watch import WatchStream
+from kstore.etcdapi.watch import WatchCall
 from kstore.etcdapi.watchers import Watchers
 
 
-def handlers(door: Door) -> dict[str, Handler]:
-    watchers = Watchers(door)
+def handlers(api: EtcdApi) -> dict[str, Handler]:
+    watchers = Watchers(api)
     return {
-        **KeyValues(door).handlers(),
-        'Watch/Watch': lambda call: WatchStream(door, watchers, call).take,
-        **Leases(door).handlers(),
-        **AuthService(door).handlers(),
-        **Concurrency(door, watchers).handlers(),
-        **Cluster(door).handlers(),
-        **Maintenance(door).handlers(),
+        **KeyValues(api).handlers(),
+        'Watch/Watch': lambda call: WatchCall(api, watchers, call).take,
+        **Leases(api).handlers(),
+        **AuthService(api).handlers(),
+        **Concurrency(api, watchers).handlers(),
+        **Cluster(api).handlers(),
+        **Maintenance(api).handlers(),
     }

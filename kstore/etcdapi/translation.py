@@ -76,13 +76,17 @@ def delete(request: pb.DeleteRangeRequest) -> tuple[Any, ...]:
     return request.key, request.range_end or None, request.prev_kv * _PREV_KV
 
 
-def transaction(request: pb.TxnRequest, room: int = TXN_OPS_MAX) -> Transaction:
-    """Translate etcd's TxnRequest. `room` is the number of operations that the enclosing transactions still allow."""
-    room -= max(len(request.compare), len(request.success), len(request.failure))
-    if room < 0:
+def transaction(request: pb.TxnRequest, ops_left: int = TXN_OPS_MAX) -> Transaction:
+    """Translate etcd's TxnRequest. `ops_left` is the number of operations that the enclosing transactions allow."""
+    ops_left -= max(len(request.compare), len(request.success), len(request.failure))
+    if ops_left < 0:
         raise errors.TOO_MANY_OPS()
     compares = [_compare(compare) for compare in request.compare]
-    return compares, [_operation(op, room) for op in request.success], [_operation(op, room) for op in request.failure]
+    return (
+        compares,
+        [_operation(op, ops_left) for op in request.success],
+        [_operation(op, ops_left) for op in request.failure],
+    )
 
 
 def _compare(compare: pb.Compare) -> list[Any]:
@@ -92,7 +96,7 @@ def _compare(compare: pb.Compare) -> list[Any]:
     return [compare.key, compare.range_end or None, compare.target, compare.result, operand]
 
 
-def _operation(op: pb.RequestOp, room: int) -> list[Any]:
+def _operation(op: pb.RequestOp, ops_left: int) -> list[Any]:
     """Translate one operation of a transaction.
 
     Trailing defaults are left out, so that a compare-and-swap is recognised.
@@ -106,7 +110,7 @@ def _operation(op: pb.RequestOp, room: int) -> list[Any]:
         case 'request_delete_range':
             return [_DELETE, *delete(op.request_delete_range)]
         case 'request_txn':
-            return [_TXN, *transaction(op.request_txn, room)]
+            return [_TXN, *transaction(op.request_txn, ops_left)]
     raise errors.KEY_NOT_FOUND()
 
 

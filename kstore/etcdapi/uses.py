@@ -19,7 +19,7 @@ from kstore.command import Action
 from kstore.errors import StoreError
 from kstore.member.member import Member
 
-log = structlog.get_logger('kstore.door')
+log = structlog.get_logger('kstore.etcdapi')
 
 FIELD = 'tokens'
 FIRST_ID = 1 << 32

@@ -9,7 +9,7 @@ from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kstore.errors import Denied
-from kstore.etcdapi.core import Door
+from kstore.etcdapi.core import EtcdApi
 from kstore.etcdapi.failures import status_of
 from kstore.etcdapi.watchers import Watcher, Watchers
 from kstore.model import NO_END, WatchFlag
@@ -22,13 +22,13 @@ NO_WATCH = -1
 _FILTERS = {pb.WatchCreateRequest.NOPUT: WatchFlag.NO_PUT, pb.WatchCreateRequest.NODELETE: WatchFlag.NO_DELETE}
 
 
-class WatchStream:
+class WatchCall:
     """One call of Watch, with any number of watchers."""
 
-    def __init__(self, door: Door, watchers: Watchers, call: Call) -> None:
-        self._door = door
-        self._member = door.member
-        self._hub = door.member.hub
+    def __init__(self, api: EtcdApi, watchers: Watchers, call: Call) -> None:
+        self._api = api
+        self._member = api.member
+        self._hub = api.member.hub
         self._call = call
         self._all = watchers
         self._watchers: dict[int, Watcher] = {}
@@ -73,7 +73,7 @@ class WatchStream:
                 self._report_progress()
 
     def _send(self, revision: int = 0, **fields: object) -> None:
-        self._call.send(self._door.header_field(revision) + pb.WatchResponse(**fields).SerializeToString())
+        self._call.send(self._api.header_field(revision) + pb.WatchResponse(**fields).SerializeToString())
 
     # -- watchers ------------------------------------------------------------------------------------------------
 
@@ -107,14 +107,14 @@ class WatchStream:
         if request.start_revision < 0:
             return str(errors.COMPACTED())
         try:
-            self._member.fsm.auth.check_read(self._door.caller(self._call), key, end)
+            self._member.fsm.auth.check_read(self._api.caller(self._call), key, end)
         except Denied as e:
             status = status_of(e) or errors.PERMISSION_DENIED()
             return f'rpc error: code = {status.code.text} desc = {status}'
         if end is not None and end != NO_END and key >= end:
             return 'mvcc: watcher range is empty'
         if request.watch_id and request.watch_id in self._watchers:
-            return 'mvcc: duplicate watch ID provided on the WatchStream'
+            return 'mvcc: duplicate watch ID provided on the WatchCall'
         if self._all.weight >= WATCHERS_MAX:
             return f'etcdserver: this member has reached its limit of {WATCHERS_MAX} watchers'
         return ''
@@ -128,7 +128,7 @@ class WatchStream:
     def _settled(self, watch_id: int) -> None:
         compacted = self._watchers[watch_id].compacted
         if compacted:
-            response = pb.WatchResponse(header=self._door.header(), watch_id=watch_id, canceled=True)
+            response = pb.WatchResponse(header=self._api.header(), watch_id=watch_id, canceled=True)
             response.header.revision = 0
             response.compact_revision = compacted
             self._call.send(response.SerializeToString())

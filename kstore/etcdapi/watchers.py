@@ -21,7 +21,7 @@ import msgpack
 from kcore.etcd import messages as pb
 from kstore.errors import Compacted, Corrupt
 from kstore.etcdapi import translation
-from kstore.etcdapi.core import Door
+from kstore.etcdapi.core import EtcdApi
 from kstore.model import WatchFlag
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.watch import FRAGMENT_BYTES, Backlog, Encoding, Fragments, Scope
@@ -35,11 +35,11 @@ GATHER_BYTES = 64 * 1024
 """The size at which the responses for a group's watchers are sent, and the client's pace is checked."""
 
 
-class Batch:
+class EventBatch:
     """The events of whole revisions, as watch responses that lack only the watch id."""
 
-    def __init__(self, door: Door, events: list[bytes], revision: int) -> None:
-        self._door = door
+    def __init__(self, api: EtcdApi, events: list[bytes], revision: int) -> None:
+        self._api = api
         self._events = events
         self._revision = revision
         self.count = len(events)
@@ -48,7 +48,7 @@ class Batch:
     @cached_property
     def responses(self) -> list[bytes]:
         """The batch as encoded responses. It is split between revisions, as many clients refuse messages over 4 MiB."""
-        return [b''.join([self._door.header_field(revision), *events]) for revision, events in self._parts()]
+        return [b''.join([self._api.header_field(revision), *events]) for revision, events in self._parts()]
 
     @cached_property
     def fragments(self) -> list[bytes]:
@@ -56,7 +56,7 @@ class Batch:
         more = pb.WatchResponse(fragment=True).SerializeToString()
         found = []
         for revision, events in self._parts():
-            header = self._door.header_field(revision)
+            header = self._api.header_field(revision)
             *first, last = _bundles([event] for event in events)
             found += [*(header + more + b''.join(bundle) for bundle in first), header + b''.join(last)]
         return found
@@ -90,8 +90,8 @@ def _bundles(groups: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
 class _Protobuf(Encoding):
     """Encodes watch events for etcd's clients, each as an `events` field of a WatchResponse."""
 
-    def __init__(self, door: Door) -> None:
-        self._door = door
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
 
     def event(self, store: Store, change: Change, flags: int) -> bytes:
         response = pb.WatchResponse()
@@ -106,19 +106,20 @@ class _Protobuf(Encoding):
         """Encode an event from history. One at the compacted revision has no previous value."""
         return self.event(store, change, flags if change.revision > store.compacted else 0)
 
-    def batch(self, feed: int, events: list[bytes], revision: int) -> Batch:
-        return Batch(self._door, events, revision)
+    def batch(self, feed: int, events: list[bytes], revision: int) -> EventBatch:
+        return EventBatch(self._api, events, revision)
 
     def fragment(self, events: list[bytes]) -> bytes:
         return b''.join(events)
 
-    def large_batch(self, feed: int, fragments: Fragments, revision: int) -> Batch:
-        batch = Batch(self._door, fragments.parts, revision)  # a fragment has one revision, so it can pass for an event
+    def large_batch(self, feed: int, fragments: Fragments, revision: int) -> EventBatch:
+        # A fragment has one revision, so it can pass for an event.
+        batch = EventBatch(self._api, fragments.parts, revision)
         batch.count = fragments.count
         return batch
 
 
-class Outlet(Protocol):
+class ResponseSink(Protocol):
     """The part of a gRPC call's interface through which a watcher sends its responses."""
 
     @property
@@ -132,7 +133,7 @@ class Outlet(Protocol):
 class Watcher:
     """One watch of an etcd client on a key or a range. It must be closed."""
 
-    def __init__(self, watchers: Watchers, outlet: Outlet, scope: Scope, start: int, watch_id: int = 0) -> None:
+    def __init__(self, watchers: Watchers, outlet: ResponseSink, scope: Scope, start: int, watch_id: int = 0) -> None:
         self._watchers = watchers
         self.outlet = outlet
         self.scope = scope
@@ -152,7 +153,7 @@ class Watcher:
         if start <= watchers.hub.published:
             self.fall_behind(start)
 
-    def add_responses(self, batch: Batch, messages: list[bytes]) -> None:
+    def add_responses(self, batch: EventBatch, messages: list[bytes]) -> None:
         """Append what must be sent to this watcher for the batch."""
         self.is_quiet = False
         for response in batch.fragments if self.accepts_fragments else batch.responses:
@@ -175,10 +176,10 @@ class Watcher:
 class Group:
     """The watchers of one stream that cover the same keys with the same flags. Flush it after each `Hub.settle`."""
 
-    def __init__(self, all_watchers: Watchers, outlet: Outlet, scope: Scope) -> None:
+    def __init__(self, all_watchers: Watchers, outlet: ResponseSink, scope: Scope) -> None:
         self._all = all_watchers
         self._outlet = outlet
-        self._batches: list[tuple[Batch, int]] = []
+        self._batches: list[tuple[EventBatch, int]] = []
         self.watchers: dict[Watcher, None] = {}
         self.feed = all_watchers.hub.join(scope, self)
 
@@ -186,7 +187,7 @@ class Group:
     def weight(self) -> float:
         return STREAM_WEIGHT + WATCHER_WEIGHT * len(self.watchers)
 
-    def deliver(self, batch: Batch, first: int) -> None:
+    def deliver(self, batch: EventBatch, first: int) -> None:
         if not self._batches:
             self._all.enqueue(self)
         self._batches.append((batch, first))
@@ -223,23 +224,23 @@ def _weight(scope: Scope) -> int:
 class Watchers:
     """All etcd watchers of a member. Those that are behind get a slice of history in each event-loop iteration."""
 
-    def __init__(self, door: Door) -> None:
-        self._door = door
-        self._store = door.member.store
-        self.hub = door.member.hub
-        self._encoding = _Protobuf(door)
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
+        self._store = api.member.store
+        self.hub = api.member.hub
+        self._encoding = _Protobuf(api)
         self._all: dict[Watcher, None] = {}
-        self._groups: dict[tuple[Outlet, Scope], Group] = {}
+        self._groups: dict[tuple[ResponseSink, Scope], Group] = {}
         self._queue: deque[Group] = deque()
         """The groups that have something to send. While there is one, `_flush` is scheduled."""
         self._due: dict[Watcher, None] = {}
         """The watchers that are behind and whose client reads. The newest is served first, as it is least behind."""
-        self._blocked: dict[Outlet, dict[Watcher, None]] = {}
+        self._blocked: dict[ResponseSink, dict[Watcher, None]] = {}
         self._is_scheduled = False
         self.weight = 0
         """The number of watchers, and one more for each KiB of their keys."""
         self.hub.on_restart = self._restart
-        door.slow_watchers = lambda: sum(bool(watcher.behind) for watcher in self._all)
+        api.slow_watchers = lambda: sum(bool(watcher.behind) for watcher in self._all)
 
     def scope(self, key: bytes, end: bytes | None, flags: int = 0) -> Scope:
         return Scope(key, end, flags, self._encoding)
@@ -282,7 +283,7 @@ class Watchers:
         if self._queue:
             asyncio.get_running_loop().call_soon(self._flush)
 
-    def forget(self, outlet: Outlet) -> None:
+    def forget(self, outlet: ResponseSink) -> None:
         """Drop what is known of an outlet that has closed."""
         self._blocked.pop(outlet, None)
 
@@ -297,7 +298,7 @@ class Watchers:
             self._blocked[outlet] = {watcher: None}
             outlet.when_writable(partial(self._unblock, outlet))
 
-    def _unblock(self, outlet: Outlet) -> None:
+    def _unblock(self, outlet: ResponseSink) -> None:
         self._due |= dict.fromkeys(reversed(self._blocked.pop(outlet, {})))  # the first to wait is served first
         self._schedule()
 
@@ -316,7 +317,7 @@ class Watchers:
         self._is_scheduled = False
         if not self._store.whole:
             return  # `_restart` comes when the snapshot is in
-        slices: dict[tuple[Scope, int], tuple[Batch | None, int]] = {}
+        slices: dict[tuple[Scope, int], tuple[EventBatch | None, int]] = {}
         budget = self.hub.history_records
         with contextlib.suppress(Corrupt):  # the member closes all connections, and ends
             while self._due and budget > 0:
@@ -325,7 +326,7 @@ class Watchers:
         if self._due:
             self._schedule()
 
-    def _serve(self, watcher: Watcher, slices: dict[tuple[Scope, int], tuple[Batch | None, int]]) -> int:
+    def _serve(self, watcher: Watcher, slices: dict[tuple[Scope, int], tuple[EventBatch | None, int]]) -> int:
         """Send one slice of history if the client reads, and return the cost. `slices` has those read just before."""
         place = (watcher.scope, watcher.behind)
         cost = 1
@@ -358,7 +359,7 @@ class Watchers:
             watcher.on_settled()
         return cost
 
-    def _read(self, watcher: Watcher) -> tuple[Batch | None, int]:
+    def _read(self, watcher: Watcher) -> tuple[EventBatch | None, int]:
         """The next slice of a watcher's history, and its last revision."""
         events, last = self.hub.history(watcher.scope, watcher.behind, watcher.backlog)
-        return Batch(self._door, events, last) if events else None, last
+        return EventBatch(self._api, events, last) if events else None, last

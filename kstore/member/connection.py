@@ -85,7 +85,7 @@ class Outbox:
             self._schedule()
 
 
-class Guests(Protocol):
+class HttpFrontend(Protocol):
     """Serves the clients that speak gRPC or HTTP."""
 
     def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:
@@ -101,7 +101,7 @@ class Handler(Protocol):
     hub: Hub
     store: Store
     outbox: Outbox
-    guests: Guests | None
+    http_frontend: HttpFrontend | None
 
     def hello(self, theirs: Hello) -> Hello:
         """Answer the other side's hello with ours. Raises ProtocolError if the two must not talk to each other."""
@@ -283,14 +283,14 @@ class Connection(asyncio.Protocol):
 
     def _sniff(self, first: bytes) -> bytes:
         """Hand the connection over if it begins with the method of an HTTP request. Returns the bytes that are ours."""
-        if self._handler.guests is None or not self._for_clients or not first[:1].isupper():
+        if self._handler.http_frontend is None or not self._for_clients or not first[:1].isupper():
             self._first = None
             return first
         self._first = first
         if len(first) >= len(b'PRI') and self._transport is not None and self._timer is not None:
             self._first = None
             self._timer.cancel()
-            self._handler.guests.accept(self._transport, first, self.connection_lost)
+            self._handler.http_frontend.accept(self._transport, first, self.connection_lost)
         return b''
 
     def _no_hello(self) -> None:

@@ -27,7 +27,7 @@ from kstore.member.admin import Admin
 from kstore.member.alarms import Alarms
 from kstore.member.backups import Backups
 from kstore.member.barrier import ReadBarrier
-from kstore.member.connection import Connection, Guests, Outbox
+from kstore.member.connection import Connection, HttpFrontend, Outbox
 from kstore.member.leader import Leader, Service
 from kstore.member.leasekeeper import LeaseKeeper
 from kstore.member.levels import Levels
@@ -120,7 +120,7 @@ class Member:
         )  # fmt: skip
 
         self.outbox = Outbox()
-        self.guests: Guests | None = None
+        self.http_frontend: HttpFrontend | None = None
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
         self._serving = True
         self.leader_changes = 0
@@ -182,8 +182,8 @@ class Member:
     def stop_serving(self) -> None:
         """Close all connections, also those that are still being accepted."""
         self._serving = False
-        if self.guests is not None:
-            self.guests.close()
+        if self.http_frontend is not None:
+            self.http_frontend.close()
         for connection in tuple(self.connections):
             connection.close()
 

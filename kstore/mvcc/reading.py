@@ -32,7 +32,7 @@ _Ranked = tuple[bytes, bytes]
 _MEASURE = itemgetter(0)
 
 
-class Room(NamedTuple):
+class AnswerLimits(NamedTuple):
     """The size limits at which the answer to a range query is cut."""
 
     bytes: int = RANGE_BYTES_MAX
@@ -41,7 +41,7 @@ class Room(NamedTuple):
     """Whether values count although only the keys are asked for."""
 
 
-FRAME = Room()
+FRAME = AnswerLimits()
 """The limits of an answer in the native protocol, and of the result of a transaction."""
 
 
@@ -63,19 +63,19 @@ class Reading:
     """The execution of one range query, whose revision and sort options are known to be valid."""
 
     def __init__(
-        self, store: Versions, query: RangeQuery, moment: Moment, room: Room, *, writing: bool = False
+        self, store: Versions, query: RangeQuery, moment: Moment, limits: AnswerLimits, *, writing: bool = False
     ) -> None:
         """Prepare the read. `writing` means that an unfinished transaction has written at the next revision."""
         self._store = store
         self._query = query
-        self._room = room
+        self._limits = limits
         self._revision = store.revision
         self._walk = Walk(store, query.key, query.end, moment, writing=writing)
         is_paged = not (writing or moment.writes or select.is_special(query))
         self._paged_at = moment.revision if is_paged else 0
         """The revision for which the number of remaining keys may be cached."""
         self._limit = query.limit if query.limit > 0 else UNLIMITED
-        self._most = 0 if query.flags & COUNT_ONLY else min(self._limit, room.keys)
+        self._most = 0 if query.flags & COUNT_ONLY else min(self._limit, limits.keys)
         self._descending = query.sort_order == SortOrder.DESCEND
         self._kvs: list[bytes] = []
         self._size = 0
@@ -113,14 +113,14 @@ class Reading:
 
     @property
     def _is_full(self) -> bool:
-        return len(self._kvs) >= self._most or self._size >= self._room.bytes
+        return len(self._kvs) >= self._most or self._size >= self._limits.bytes
 
     def _list(self, place: bytes) -> int:
         """Add a row to the answer, and return the cost."""
         kv = self._walk.key_value(place)
         listed = select.without_value(kv) if self._query.flags & KEYS_ONLY else kv
         self._kvs.append(listed)
-        self._size += len(kv if self._room.counts_values else listed)
+        self._size += len(kv if self._limits.counts_values else listed)
         return cost_of(kv)
 
     def _list_by_key(self) -> Steps[None]:
@@ -147,7 +147,7 @@ class Reading:
             run.sort(key=_MEASURE, reverse=self._descending)
             runs.append(run)
             count += len(run)
-            if count > 2 * self._most or size > 2 * self._room.bytes:
+            if count > 2 * self._most or size > 2 * self._limits.bytes:
                 best, size = yield from self._best(runs)
                 runs = [best]
                 count = len(best)
@@ -175,7 +175,7 @@ class Reading:
         best: list[_Ranked] = []
         size = 0
         for row in self._merged(runs):
-            if len(best) >= self._most or size >= self._room.bytes:
+            if len(best) >= self._most or size >= self._limits.bytes:
                 break
             best.append(row)
             size += self._value_bytes(row[0])

@@ -23,7 +23,7 @@ from kstore.errors import Compacted, FutureRevision, Stopped
 from kstore.model import NO_END, KeyValue, RangeQuery, prefix_end
 from kstore.mvcc import select
 from kstore.mvcc.lease import Lease, LeaseBook
-from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, RangeResult, Reading, Room
+from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, AnswerLimits, RangeResult, Reading
 from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE, Place
 from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.walk import BATCH_ROWS, Moment, Walk
@@ -166,7 +166,7 @@ class Store:
         with self.holding(revision):
             yield Walk(self, key, end, Moment(revision))
 
-    def reading(self, query: RangeQuery, room: Room = FRAME, *, written: bool = False) -> Steps[RangeResult]:
+    def reading(self, query: RangeQuery, limits: AnswerLimits = FRAME, *, written: bool = False) -> Steps[RangeResult]:
         """Read a range of keys in steps. Raises what `check_revision` raises; BadRequest for an unknown sort.
 
         written: from within a transaction that has already written something, at the revision after the present one.
@@ -177,7 +177,7 @@ class Store:
         select.check_sort(query)
         revision = query.revision if query.revision > 0 else self.revision + written
         with self.holding(revision):
-            return (yield from Reading(self, query, Moment(revision), room, writing=written).result())
+            return (yield from Reading(self, query, Moment(revision), limits, writing=written).result())
 
     def range(self, query: RangeQuery) -> RangeResult:
         """Read a range of keys at once, without the pauses of `reading`."""

@@ -38,7 +38,7 @@ IMPORTED_INDEX = 1
 """The log index of a state that comes from etcd."""
 
 
-class Summary(NamedTuple):
+class BackupSummary(NamedTuple):
     """What a backup holds."""
 
     log_index: int
@@ -75,7 +75,7 @@ async def save(chunks: AsyncIterator[bytes], path: Path, env: Env) -> int:
     return size
 
 
-def summarize(path: Path, env: Env, *, check_hash: bool = True) -> Summary:
+def summarize(path: Path, env: Env, *, check_hash: bool = True) -> BackupSummary:
     """Check a whole backup and count what is in it. Raises Corrupt, OSError."""
     if _is_etcds(path):
         with _etcd_contents(path, check_hash) as contents:
@@ -114,11 +114,11 @@ def _count(contents: Contents) -> tuple[int, int]:
     return len(live), versions
 
 
-def _etcd_summary(path: Path, contents: Contents, keys: int, versions: int) -> Summary:
-    return Summary(IMPORTED_INDEX, contents.revision, keys, len(contents.leases), versions, path.stat().st_size)
+def _etcd_summary(path: Path, contents: Contents, keys: int, versions: int) -> BackupSummary:
+    return BackupSummary(IMPORTED_INDEX, contents.revision, keys, len(contents.leases), versions, path.stat().st_size)
 
 
-def _summarize(path: Path, data: bytes) -> Summary:
+def _summarize(path: Path, data: bytes) -> BackupSummary:
     reader = wire.FrameReader()
     crc = 0
     complete = False
@@ -144,12 +144,12 @@ def _summarize(path: Path, data: bytes) -> Summary:
             crc = zlib.crc32(wire.frame(payload), crc)
     if not complete or reader.pending:
         raise Corrupt(f'{path} is cut short or damaged: its checksum does not match')
-    return Summary(index, revision, counts[Table.KEYS], counts[Table.LEASES], counts[Table.LOG], len(data))
+    return BackupSummary(index, revision, counts[Table.KEYS], counts[Table.LEASES], counts[Table.LOG], len(data))
 
 
 async def restore(
     path: Path, data_dir: Path, members: tuple[int, ...], env: Env, *, bump: int = 0, check_hash: bool = True
-) -> Summary:
+) -> BackupSummary:
     """Make the data directory of one member of a new cluster with these members.
 
     bump: added to the revision, and everything before it counts as compacted, so that watchers from before the backup
@@ -167,13 +167,13 @@ async def restore(
     return found._replace(revision=found.revision + bump)
 
 
-async def _fill(path: Path, data_dir: Path, env: Env, bump: int, check_hash: bool) -> Summary:
+async def _fill(path: Path, data_dir: Path, env: Env, bump: int, check_hash: bool) -> BackupSummary:
     """Make the tables of a data directory from a backup."""
     with contextlib.ExitStack() as stack:
         source = stack.enter_context(_etcd_contents(path, check_hash)) if _is_etcds(path) else summarize(path, env)
         env.disk.mkdir(data_dir)
         engine = stack.enter_context(contextlib.closing(Engine(LmdbBackend(data_dir / 'state'))))
-        if isinstance(source, Summary):
+        if isinstance(source, BackupSummary):
             found = source
             await load_snapshot(engine, _pieces(env.disk.read(path)), found.log_index)
         else:
@@ -204,7 +204,7 @@ async def _pieces(data: bytes) -> AsyncIterator[bytes]:
         yield data[at : at + READ_BYTES]
 
 
-async def recover(data_dir: Path, member: int, address: str, env: Env, *, bump: int = 0) -> Summary:
+async def recover(data_dir: Path, member: int, address: str, env: Env, *, bump: int = 0) -> BackupSummary:
     """Make `member`, whose data this is, the only member; the old log stays as `wal.before-recover`.
 
     Everything in its log is kept, even what no majority had confirmed. Raises LogCorrupt, BadRequest, OSError; Refused
@@ -219,7 +219,7 @@ async def recover(data_dir: Path, member: int, address: str, env: Env, *, bump: 
         return found
 
 
-async def _recover(data_dir: Path, member: int, address: str, env: Env, bump: int) -> Summary:
+async def _recover(data_dir: Path, member: int, address: str, env: Env, bump: int) -> BackupSummary:
     old = data_dir / 'wal.before-recover'
     if env.disk.exists(old):
         raise BadRequest(f'{old} exists: this directory was recovered before; move it away to do it again')
@@ -250,7 +250,7 @@ async def _recover(data_dir: Path, member: int, address: str, env: Env, bump: in
     env.disk.rename(data_dir / 'wal', old)
     meta = SnapshotMeta(index, term, ConfState((member,)))
     _create_log(data_dir / 'wal', env, meta, max(term, found.hard_state.term))
-    return Summary(index, revision, keys, leases, 0, size)
+    return BackupSummary(index, revision, keys, leases, 0, size)
 
 
 def _create_log(directory: Path, env: Env, begin: SnapshotMeta, term: int = RESTORED_TERM) -> None:

@@ -187,8 +187,8 @@ def _warn_of_quota(used_bytes: int, snapshot_bytes: int) -> None:
 
 
 async def _restore_like_etcd(
-    given: dict[str, Any], restore: Callable[[Path, tuple[int, ...]], Awaitable[backup.Summary]], env: Env
-) -> tuple[Path, backup.Summary]:
+    given: dict[str, Any], restore: Callable[[Path, tuple[int, ...]], Awaitable[backup.BackupSummary]], env: Env
+) -> tuple[Path, backup.BackupSummary]:
     from kstore.standalone import identity  # noqa: PLC0415 — the other verbs start without these
     from kstore.standalone.flags import EtcdFlags  # noqa: PLC0415
 

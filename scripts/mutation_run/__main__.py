@@ -36,7 +36,7 @@ PARTS = {
     'saved': Part('kubeling/cluster/archives/saved', '/saved/|/test_saved'),
     'kind': Part('kubeling/cluster/compat/kind', r'/test_kind[._]'),
     'envtest': Part('kubeling/cluster/compat/envtest', '/test_envtest'),
-    'etcd': Part('kstore/etcdapi', '/door/|/standalone/'),
+    'etcd': Part('kstore/etcdapi', '/etcdapi/|/standalone/'),
     **{name: Part(name, f'(?<!/sim)/{name}/', 30, False) for name in ('kapi', 'kcontrol', 'kstore', 'knode')},
 }
 

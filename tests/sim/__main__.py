@@ -23,7 +23,7 @@ world.
   from its operation; equal results, events and state on all members; reads of the past; watches ordered, unique,
   atomic, complete, with true previous values and bookmarks; leases expire, never early, and no later than their
   checkpoint at the last leader change allows; every value applied once.
-- `door`. Runs: `store`, in which every second client speaks etcd's protocol, never repeats a write, and resumes
+- `etcdapi`. Runs: `store`, in which every second client speaks etcd's protocol, never repeats a write, and resumes
   watches as clientv3 does. Faults: the same. Checkers: the same, on one history of both protocols; a write that got
   `no leader` or `too many requests` was not applied.
 - `members`. Runs: `store`, and an operator who adds, promotes and removes members through the client. A new member
@@ -53,17 +53,16 @@ from typing import Any
 
 import structlog
 
-from tests.support.sim.kstore import etcdapi_world as door_world
-from tests.support.sim.kstore import members_world, node_world, raft_world, store_world
+from tests.support.sim.kstore import etcdapi_world, members_world, node_world, raft_world, store_world
 
 WORLDS: dict[str, Callable[[int], Any]] = {
     'raft': raft_world.simulate,
     'node': node_world.simulate,
     'store': store_world.simulate,
-    'door': door_world.simulate,
+    'etcdapi': etcdapi_world.simulate,
     'members': members_world.simulate,
 }
-SHARES = ('raft', 'store', 'raft', 'node', 'members', 'raft', 'store', 'members', 'door', 'raft')
+SHARES = ('raft', 'store', 'raft', 'node', 'members', 'raft', 'store', 'members', 'etcdapi', 'raft')
 """Which world gets seed n, by n modulo ten."""
 REPORT_S = 10.0
 

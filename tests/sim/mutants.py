@@ -27,7 +27,7 @@ class Mutant(NamedTuple):
 
     what: str
     world: str
-    """`raft`, `node`, `store` or `door`; or `unit FILE` for a bug whose window is too short for random faults."""
+    """`raft`, `node`, `store` or `etcdapi`; or `unit FILE` for a bug whose window is too short for random faults."""
     seed: int
     """The seed that found it last. The search starts there."""
     path: str
@@ -147,17 +147,17 @@ MUTANTS = (
            '        self._hub.settle(subscription.feed.scope)\n', ''),
     Mutant('a snapshot discards the events of a resting feed', 'unit tests/servers/kstore/test_connection.py', 0, 'kstore/mvcc/watch.py',
            '            self._send(feed)\n        served', '            feed.pending.clear()\n        served'),
-    Mutant('the door repeats a write without a session', 'door', 21, 'kstore/etcdapi/proposer.py',
+    Mutant('the etcd API repeats a write without a session', 'etcdapi', 21, 'kstore/etcdapi/proposer.py',
            'Command(action, arguments, session.id, sequence,', 'Command(action, arguments, 0, sequence,'),
-    Mutant('the door reads without the barrier', 'door', 0, 'kstore/etcdapi/reader.py',
+    Mutant('the etcd API reads without the barrier', 'etcdapi', 0, 'kstore/etcdapi/reader.py',
            'self._member.barrier.read(passed)', 'passed(None)'),
-    Mutant('a watcher of the door is silent about a restored snapshot', 'door', 60, 'kstore/etcdapi/watchers.py',
+    Mutant('a watcher of the etcd API is silent about a restored snapshot', 'etcdapi', 60, 'kstore/etcdapi/watchers.py',
            'watcher.fall_behind(served + 1)', 'pass'),
-    Mutant('a watcher of the door gets the events of a resting feed twice', 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
+    Mutant('a watcher of the etcd API gets the events of a resting feed twice', 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
            '            self.hub.settle(watcher.scope)  # history has covered the pending events\n', ''),
-    Mutant("the door's progress overtakes the events of a resting feed", 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
+    Mutant("etcd's progress notice overtakes the events of a resting feed", 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
            '        self._watchers.hub.settle(self.scope)\n', ''),
-    Mutant("the door's progress overtakes the events of a waiting group", 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
+    Mutant("etcd's progress notice overtakes the events of a waiting group", 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
            '        self.group.flush()\n', ''),
     Mutant('a snapshot discards the events of a waiting group', 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
            '            watcher.group.flush()\n            watcher.fall', '            watcher.fall'),

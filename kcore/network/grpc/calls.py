@@ -33,7 +33,7 @@ _UNITS = {b'H': 3600, b'M': 60, b'S': 1, b'm': 1e-3, b'u': 1e-6, b'n': 1e-9}
 
 
 @dataclass(slots=True)
-class Budget:
+class MemoryBudget:
     """A memory limit that a server's connections share. Once it is used up, each connection still gets `each`."""
 
     total: int
@@ -43,9 +43,9 @@ class Budget:
 
 @dataclass(slots=True)
 class Share:
-    """One connection's part of a server's memory `Budget`."""
+    """One connection's part of a server's `MemoryBudget`."""
 
-    budget: Budget
+    budget: MemoryBudget
     used: int = 0
 
     def add(self, amount: int) -> None:
@@ -58,7 +58,7 @@ class Share:
 
 
 @dataclass(slots=True)
-class Server:
+class GrpcServer:
     """The handler, limits and settings that all connections of a gRPC server share."""
 
     serve: Callable[[bytes, Call], None]
@@ -67,10 +67,10 @@ class Server:
     """The status for an exception of the application. None means that it is a bug."""
     busy: Callable[[], GrpcError] = lambda: GrpcError(Code.RESOURCE_EXHAUSTED, 'too many requests')
     message_bytes_max: int = 4 * MIB
-    streams: Budget = field(default_factory=lambda: Budget(50_000, 100))
-    received: Budget = field(default_factory=lambda: Budget(128 * MIB, 4 * MIB))
+    streams: MemoryBudget = field(default_factory=lambda: MemoryBudget(50_000, 100))
+    received: MemoryBudget = field(default_factory=lambda: MemoryBudget(128 * MIB, 4 * MIB))
     """The bytes of requests that are still incomplete."""
-    unsent: Budget = field(default_factory=lambda: Budget(64 * MIB, 4 * MIB))
+    unsent: MemoryBudget = field(default_factory=lambda: MemoryBudget(64 * MIB, 4 * MIB))
     ping_interval_s: float = 0.0
     """The silence after which a client is pinged; 0 for never."""
     ping_timeout_s: float = 20.0
@@ -84,10 +84,10 @@ class Server:
             raise GrpcError(Code.RESOURCE_EXHAUSTED, f'grpc: received message larger than max ({size} vs. {most})')
 
 
-class Client:
+class ClientState:
     """A gRPC server's record of one connection, and of the memory that its calls hold."""
 
-    def __init__(self, server: Server, transport: asyncio.Transport) -> None:
+    def __init__(self, server: GrpcServer, transport: asyncio.Transport) -> None:
         self.server = server
         self.transport = transport
         self.loop = asyncio.get_running_loop()
@@ -117,7 +117,7 @@ class Call(ABC):
     is_gateway = False
     """Whether the client speaks JSON."""
 
-    def __init__(self, client: Client, exchange: Exchange, metadata: Mapping[bytes, bytes]) -> None:
+    def __init__(self, client: ClientState, exchange: Exchange, metadata: Mapping[bytes, bytes]) -> None:
         self.metadata = metadata
         self.streams_requests = False
         """Whether messages are passed on as they arrive. Otherwise there is exactly one, when the request has ended."""

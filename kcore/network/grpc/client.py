@@ -22,7 +22,7 @@ DRAIN_S = 30.0
 Metadata = Sequence[Field]
 
 
-class Call:
+class ClientCall:
     """A gRPC call on the client. Its replies are buffered for `read`, unless `on_message` is set."""
 
     def __init__(self, channel: Channel, stream: Stream) -> None:
@@ -134,7 +134,7 @@ class Channel(Connection):
         self._room.set()
         self._lose_streams()
 
-    def open(self, path: bytes, metadata: Metadata = ()) -> Call:
+    def open(self, path: bytes, metadata: Metadata = ()) -> ClientCall:
         """Begin a call, even if the server has no room for it. Raises OSError."""
         self._check()
         if self._highest >= frames.ID_MASK:
@@ -145,7 +145,7 @@ class Channel(Connection):
         self._highest += 2
         stream = self.streams[self._highest] = Stream(self._output, self._highest, None, is_received=False)
         stream.begin(self._heads[path] + fields.encode(metadata) if metadata else self._heads[path])
-        return Call(self, stream)
+        return ClientCall(self, stream)
 
     async def room(self) -> None:
         """Wait until the server has room for another call. Raises OSError."""
@@ -155,7 +155,7 @@ class Channel(Connection):
             await self.ready()
 
     @contextlib.asynccontextmanager
-    async def call(self, path: bytes, request: bytes, metadata: Metadata, *, unary: bool) -> AsyncIterator[Call]:
+    async def call(self, path: bytes, request: bytes, metadata: Metadata, *, unary: bool) -> AsyncIterator[ClientCall]:
         """Send one request. Raises OSError."""
         await self.room()
         call = self.open(path, metadata)

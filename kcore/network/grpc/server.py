@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import structlog
 
-from kcore.network.grpc.calls import Call, Client, Server, Share
+from kcore.network.grpc.calls import Call, ClientState, GrpcServer, Share
 from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, Code, GrpcError, prefixed, trailers_of
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.fields import Head
@@ -31,9 +31,9 @@ _OK = fields.encode([(b'grpc-status', b'0')])
 
 
 class GrpcConnection(ServerConnection):
-    def __init__(self, transport: asyncio.Transport, server: Server, streams_max: int) -> None:
+    def __init__(self, transport: asyncio.Transport, server: GrpcServer, streams_max: int) -> None:
         super().__init__(transport, Limits(streams_max, credits=CREDITS))
-        self.client = Client(server, transport)
+        self.client = ClientState(server, transport)
         self._share = Share(server.streams)
         self._heard_at = self._loop.time()
         self._keepalive: asyncio.TimerHandle | None = None

@@ -15,7 +15,7 @@ from kstore.engine.memory import Image, MemoryBackend
 from kstore.errors import BadRequest, Compacted, FutureRevision, KeyNotFound, LeaseNotFound, TooLarge
 from kstore.model import NO_END, KeyValue, PutFlag, RangeFlag, RangeQuery, Relation, SortOrder, SortTarget, Target
 from kstore.mvcc import operations, txn
-from kstore.mvcc.reading import RANGE_KEYS_MAX, Room
+from kstore.mvcc.reading import RANGE_KEYS_MAX, AnswerLimits
 from kstore.mvcc.steps import at_once
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.watch import Backlog, Hub, Scope
@@ -256,17 +256,17 @@ def test_a_page_within_a_transaction_counts_what_the_transaction_wrote(store: St
 
 
 def test_a_range_answer_has_fewer_keys_than_the_item_limit_of_a_frame(store: Store):
-    assert Room().keys == RANGE_KEYS_MAX < ITEMS_MAX
+    assert AnswerLimits().keys == RANGE_KEYS_MAX < ITEMS_MAX
     for n in range(5):
         put(store, b'k%d' % n)
-    result = at_once(store.reading(RangeQuery(b'k', b'l'), Room(keys=3)))
+    result = at_once(store.reading(RangeQuery(b'k', b'l'), AnswerLimits(keys=3)))
     assert (len(result.kvs), result.more, result.cut, result.total) == (3, True, True, 5)
 
 
 def test_an_answer_over_the_byte_limit_is_cut_and_says_so(store: Store):
     for n in range(10):
         put(store, b'k%d' % n, b'x' * 1000)
-    result = at_once(store.reading(RangeQuery(b'k', b'l'), Room(bytes=2500)))
+    result = at_once(store.reading(RangeQuery(b'k', b'l'), AnswerLimits(bytes=2500)))
     assert (len(result.kvs), result.more, result.cut, result.total) == (3, True, True, 10)
 
 

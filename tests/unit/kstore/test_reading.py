@@ -10,7 +10,7 @@ from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.errors import Stopped
 from kstore.model import NO_END, KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
-from kstore.mvcc.reading import Room
+from kstore.mvcc.reading import AnswerLimits
 from kstore.mvcc.steps import Job
 from kstore.mvcc.store import Store
 from kstore.wire import pack, unpack
@@ -42,7 +42,7 @@ async def change(store: Store, rng: random.Random) -> None:
     store.sweep()
 
 
-def expected(state: list[KeyValue], query: RangeQuery, room: Room) -> tuple[int, bool, list[KeyValue]]:
+def expected(state: list[KeyValue], query: RangeQuery, room: AnswerLimits) -> tuple[int, bool, list[KeyValue]]:
     inside = [kv for kv in state if kv.key >= query.key]
     if query.flags & RangeFlag.COUNT_ONLY:
         return len(inside), False, []
@@ -71,7 +71,7 @@ async def test_writes_flushes_and_compactions_between_the_steps_do_not_change_th
             sort_order=rng.choice(list(SortOrder)),
             min_mod=rng.choice([0, store.revision - 9]),
         )
-        room = rng.choice([Room(), Room(bytes=50), Room(keys=2)])
+        room = rng.choice([AnswerLimits(), AnswerLimits(bytes=50), AnswerLimits(keys=2)])
         job = Job(store.reading(query, room))
         while not job.advance():
             await change(store, rng)

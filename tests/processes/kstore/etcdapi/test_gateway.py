@@ -1,4 +1,4 @@
-"""The JSON gateway gives etcd's answers, and both ways into the door have etcd's limits."""
+"""The JSON gateway gives etcd's answers, and both ways into the etcd API have etcd's limits."""
 
 from __future__ import annotations
 

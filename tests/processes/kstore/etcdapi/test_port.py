@@ -6,9 +6,9 @@ import subprocess
 import sys
 
 
-def test_a_member_loads_the_door_only_as_far_as_its_clients_need_it():
+def test_a_member_loads_the_etcd_api_only_as_far_as_its_clients_need_it():
     program = """import sys, kstore.server
-assert not {'hpack', 'httptools', 'kstore.etcdapi.front'} & sys.modules.keys()
-import kstore.etcdapi.front
+assert not {'hpack', 'httptools', 'kstore.etcdapi.frontend'} & sys.modules.keys()
+import kstore.etcdapi.frontend
 assert not {'google.protobuf', 'prometheus_client', 'aiohttp'} & sys.modules.keys()"""
     subprocess.run([sys.executable, '-c', program], check=True)

@@ -21,7 +21,7 @@ from kstore.client import StoreClient
 from kstore.command import Action, Caller, Command
 from kstore.errors import BadRequest, Denied
 from kstore.etcdapi import passwords
-from kstore.etcdapi.core import Door
+from kstore.etcdapi.core import EtcdApi
 from kstore.member.verify import _dated_hash
 from kstore.wire import LEVEL, FrameReader, Hello, Op, Peer, Role, cluster_id, frame, pack, unpack
 from tests.support.certificates import Authority
@@ -95,7 +95,7 @@ async def test_a_member_that_has_missed_the_enabling_of_auth_lets_nobody_past_it
     await client.call('Auth/AuthEnable')
     leader.member.node.propose(Command(Action.AUTH, ['offer secret', b's']).encode(), lambda _: None)
     await until(lambda: leader.member.fsm.auth.accounts.secret)
-    token = Door(leader.member, leader.host.env).callers.issue(Caller('root'))
+    token = EtcdApi(leader.member, leader.host.env).callers.issue(Caller('root'))
     with_token.metadata = {b'token': token.encode()}
     assert not behind.member.fsm.auth.enabled
     forged: list[bytes] = []
@@ -278,13 +278,13 @@ async def test_a_certificate_names_its_user_and_the_native_protocol_is_open_to_r
     cert, key = authority.issue('member', 'member')
     store = await stores(1, bcrypt_cost=4, tls_cert=cert, tls_key=key, tls_ca=authority.file, root_common_names=['api'])
     tls = {name: trusting(authority, authority.issue(name, name)) for name in ('root', 'app', 'api', 'none')}
-    door = {name: await store.etcd(1, trusting(authority, authority.issue(name, name))()) for name in tls}
+    clients = {name: await store.etcd(1, trusting(authority, authority.issue(name, name))()) for name in tls}
     native = {name: await store.client(tls=tls[name], deadline_s=60) for name in tls}
-    await enable(door['none'], app='/app')
-    await door['app'].call('KV/Put', key=b'/app/a')
+    await enable(clients['none'], app='/app')
+    await clients['app'].call('KV/Put', key=b'/app/a')
     for name in ('app', 'none'):
         with pytest.raises(GrpcError, match='permission denied'):
-            await door[name].call('KV/Put', key=b'/a')
+            await clients[name].call('KV/Put', key=b'/a')
         one = native[name]
         for attempt in (
             one.get(b'/app/a'),
@@ -304,11 +304,11 @@ async def test_a_certificate_names_its_user_and_the_native_protocol_is_open_to_r
             with pytest.raises(Denied, match='auth is enabled: use etcdctl'):
                 await attempt
     for name in ('root', 'api'):
-        await door[name].call('KV/Put', key=b'/a')
+        await clients[name].call('KV/Put', key=b'/a')
         assert (await native[name].cas(b'/' + name.encode(), 0, b'')).succeeded
-    await login(door['root'], 'app')
+    await login(clients['root'], 'app')
     with pytest.raises(GrpcError, match='permission denied'):
-        await door['root'].call('KV/Put', key=b'/a')  # a token counts before the certificate
+        await clients['root'].call('KV/Put', key=b'/a')  # a token counts before the certificate
 
 
 async def test_the_members_and_their_status_need_no_login_because_etcdctl_asks_for_them_without_one(stores: Stores):

@@ -1,4 +1,4 @@
-"""The door's KV and Lease services. What one member answers to one client is compared in test_differential.py."""
+"""etcd's KV and Lease services. What one member answers to one client is compared in test_differential.py."""
 
 from __future__ import annotations
 

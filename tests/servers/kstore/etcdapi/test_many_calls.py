@@ -1,4 +1,4 @@
-"""The door with several watchers or reads at once, and with more than it has room for."""
+"""The etcd API with several watchers or reads at once, and with more than it has room for."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def test_history_is_not_buffered_for_the_watchers_of_a_client_that_does_no
     for _ in range(30):
         stream.send(create_request={'key': b'a', 'start_revision': 1})
     await asyncio.sleep(1.0)
-    assert 0 < store.member.guests._front.server.unsent.used < 100_000
+    assert 0 < store.member.http_frontend._frontend.server.unsent.used < 100_000
     responses = [await stream.read() for _ in range(60)]
     assert sorted(response.watch_id for response in responses if response.events) == list(range(30))
 
@@ -54,7 +54,7 @@ async def test_long_reads_beyond_the_limit_wait_and_are_answered_in_full(store, 
 @simulated()
 async def test_a_request_for_which_there_is_no_memory_gets_the_error_of_etcd(store):
     etcd = await store.etcd()
-    budget = store.member.guests._front.server.received
+    budget = store.member.http_frontend._frontend.server.received
     budget.total = budget.each = 1_000
     with pytest.raises(GrpcError, match='etcdserver: too many requests'):
         await etcd.call('KV/Put', key=b'a', value=bytes(1_000_000))

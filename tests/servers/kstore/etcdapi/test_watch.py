@@ -1,4 +1,4 @@
-"""The door's Watch service, where time, size or a slow client matter. The rest is in test_differential.py."""
+"""etcd's Watch service, where time, size or a slow client matter. The rest is in test_differential.py."""
 
 from __future__ import annotations
 
@@ -77,8 +77,8 @@ async def test_a_client_that_does_not_read_is_served_from_history_later(store, m
     etcd = await store.etcd()
     stream = await watching(etcd)
     await put(writer, 30, 20_000)
-    assert 0 < store.member.guests._front.server.unsent.used < 100_000
-    assert store.member.guests._front._dispatcher.watch_figures() == (1, 1)
+    assert 0 < store.member.http_frontend._frontend.server.unsent.used < 100_000
+    assert store.member.http_frontend._frontend._dispatcher.watch_figures() == (1, 1)
     stream.send(progress_request={})
     if is_compacted:
         await writer.call('KV/Compact', revision=31)

@@ -1,4 +1,4 @@
-"""Seeded histories with clients of both protocols; `python -m tests.sim --only door` runs many more."""
+"""Seeded histories with clients of both protocols; `python -m tests.sim --only etcdapi` runs many more."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Members with their doors on virtual time, for tests that wait, pause or partition."""
+"""Members with etcd's API on virtual time, for tests that wait, pause or partition."""
 
 from __future__ import annotations
 

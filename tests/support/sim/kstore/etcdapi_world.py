@@ -10,7 +10,7 @@ from typing import Any, Self
 
 from kcore.env import Env
 from kcore.etcd import messages as pb
-from kcore.etcd.client import Client, Stream
+from kcore.etcd.client import Client, StreamingCall
 from kcore.network.grpc.status import GrpcError
 from kstore.errors import Compacted, FutureRevision, LeaseNotFound, NoSpace, Refused, Timeout
 from kstore.model import CasReply, DeleteReply, Do, Event, GetReply, KeyValue, TxnReply, WatchBatch, WriteReply
@@ -22,7 +22,7 @@ ERRORS = {
     'space exceeded': NoSpace, 'no leader': Refused, 'too many requests': Refused, 'for learner': Refused,
     'needs a release after': Refused, 'request timed out': Timeout, 'server stopped': Timeout,
 }  # fmt: skip
-"""What the door may answer. All but Timeout promise that nothing was written."""
+"""What the etcd API may answer. All but Timeout promise that nothing was written."""
 SILENCE_S = 1.0
 
 
@@ -51,7 +51,7 @@ class Connector:
                 Timeout if isinstance(e, OSError) else next((k for text, k in ERRORS.items() if text in str(e)), None)
             )
             if kind is None:
-                raise Violation(f'the door answers {e!r}') from e
+                raise Violation(f'the etcd API answers {e!r}') from e
             if client is not None and kind in (Timeout, Refused):
                 client.close()
             raise kind(str(e)) from e
@@ -135,7 +135,7 @@ class Watch:
         self._deadline_s = client.deadline_s
         self._request = request
         self.next = revision
-        self._stream: Stream | None = None
+        self._stream: StreamingCall | None = None
 
     async def __aenter__(self) -> Self:
         try:
@@ -212,7 +212,7 @@ def _event(event: pb.Event) -> Event:
     return Event('delete' if event.type == pb.Event.DELETE else 'put', _key_value(event.kv), previous)
 
 
-class DoorWorld(StoreWorld):
+class EtcdApiWorld(StoreWorld):
     def __init__(self, seed: int, **options: Any) -> None:
         super().__init__(seed, **options)
         self.options['watch_progress_s'] = 0.7
@@ -228,8 +228,8 @@ class DoorWorld(StoreWorld):
         return EtcdClient(self.rng.sample(hosts, len(hosts)), env, self.deadline_s)
 
 
-def simulate(seed: int, seconds: float = 8.0, **options: Any) -> DoorWorld:
+def simulate(seed: int, seconds: float = 8.0, **options: Any) -> EtcdApiWorld:
     """One seeded run. Raises Violation, or what a member died of."""
-    world = DoorWorld(seed, **options)
+    world = EtcdApiWorld(seed, **options)
     world.run(seconds)
     return world

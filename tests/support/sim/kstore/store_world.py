@@ -22,7 +22,7 @@ from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import Image, MemoryBackend
-from kstore.etcdapi.entrance import Entrance
+from kstore.etcdapi.lazy import LazyFrontend
 from kstore.member.member import Member
 from kstore.mvcc.watch import HISTORY_RECORDS
 from kstore.raft.confchange import ConfChange, Op
@@ -187,7 +187,7 @@ class StoreWorld:
         self.ledger.attach(machine.id, member.fsm)
         self.ledger.stands(machine.id, member.fsm)
         member.node.on_leader_change(lambda leader, term: self._led(machine.id, leader, term))
-        member.guests = Entrance(member, env)
+        member.http_frontend = LazyFrontend(member, env)
         machine.member = member
         server = await env.net.listen(member.connection, machine.host.name, PORT)
         try:

@@ -10,7 +10,7 @@ import hpack
 import pytest
 
 from kcore.network.grpc import calls
-from kcore.network.grpc.calls import MIB, Budget, Call, Server
+from kcore.network.grpc.calls import MIB, Call, GrpcServer, MemoryBudget
 from kcore.network.grpc.client import WINDOW_BYTES, Channel
 from kcore.network.grpc.server import GrpcConnection
 from kcore.network.grpc.status import PREFIX, Code, Ended, GrpcError, prefixed
@@ -30,7 +30,7 @@ class App(asyncio.Protocol):
     """A server with a few methods. It is also the first protocol of its connections."""
 
     def __init__(self, world: World | None = None) -> None:
-        self.world, self.server, self.streams_max = world, Server(self.serve), 10_000
+        self.world, self.server, self.streams_max = world, GrpcServer(self.serve), 10_000
         self.calls: list[Call] = []
         self.sent = 0
 
@@ -189,7 +189,7 @@ async def test_a_client_may_open_and_cancel_thousands_of_calls_at_once(app):
 
 @simulated
 async def test_calls_beyond_the_limit_wait_in_the_client_or_are_refused(app):
-    app.streams_max, app.server.streams = 3, Budget(total=3, each=1)
+    app.streams_max, app.server.streams = 3, MemoryBudget(total=3, each=1)
     first = await app.connect()
     second = await app.connect()
     assert await asyncio.gather(*(first.unary(b'/echo', b'a') for _ in range(10))) == [b'a'] * 10
@@ -230,7 +230,7 @@ async def test_a_bad_request_is_refused_by_its_first_bytes(app):
 
 @simulated
 async def test_incomplete_requests_are_bounded_and_leave_room_for_other_clients(app):
-    app.server.received = Budget(total=MIB, each=2 * len(PIECE))
+    app.server.received = MemoryBudget(total=MIB, each=2 * len(PIECE))
     greedy = await app.connect()
     modest = await app.connect()
     opened = [greedy.open(b'/echo') for _ in range(30)]
@@ -257,7 +257,7 @@ async def test_a_call_that_is_not_read_pauses_alone_and_goes_on_later(app):
 
 @simulated
 async def test_replies_are_not_computed_for_a_client_that_does_not_read(app):
-    app.server.unsent = Budget(total=MIB, each=len(PIECE))
+    app.server.unsent = MemoryBudget(total=MIB, each=len(PIECE))
     channel = await app.connect()
     channel.transport.pause_reading()
     replies = asyncio.gather(*(channel.unary(b'/large', b'') for _ in range(100)))

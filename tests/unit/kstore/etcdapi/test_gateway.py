@@ -1,4 +1,4 @@
-"""The JSON gateway gives etcd's answers, and both ways into the door have etcd's limits."""
+"""The JSON gateway gives etcd's answers, and both ways into the etcd API have etcd's limits."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ async def test_a_large_reply_becomes_json_in_many_turns_of_the_loop_and_counts_a
     def serve(path: bytes, call: calls.Call) -> None:
         call.on_message = lambda _: call.reply(reply.SerializeToString())
 
-    server = calls.Server(serve)
+    server = calls.GrpcServer(serve)
     wire = Wire()
     turns = 0
 
     class Connection(Http1Connection):
         def on_request(self, exchange, head) -> None:
-            JsonCall(calls.Client(server, wire), exchange, head, METHODS['KV/Txn'], ()).start(b'')
+            JsonCall(calls.ClientState(server, wire), exchange, head, METHODS['KV/Txn'], ()).start(b'')
 
     connection = Connection()
     connection.connection_made(wire)
@@ -65,9 +65,9 @@ def call_with(method: str, pieces: list[bytes]) -> tuple[list[bytes], Code | Non
     output = Output(Limits(window=1 << 30), lambda _: None)
     output.transport = Wire()
     stream = Stream(output, 1, None, is_received=False)
-    server = calls.Server(serve, message_bytes_max=500_000)
+    server = calls.GrpcServer(serve, message_bytes_max=500_000)
     call = JsonCall(
-        calls.Client(server, output.transport), stream, Head(b'POST', b'', b'', [], None), METHODS[method], ()
+        calls.ClientState(server, output.transport), stream, Head(b'POST', b'', b'', [], None), METHODS[method], ()
     )
     call.start(b'')
     for piece in pieces:

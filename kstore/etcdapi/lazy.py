@@ -11,16 +11,16 @@ from kcore.ip import split_address
 from kstore.member.member import Member
 
 if TYPE_CHECKING:
-    from kstore.etcdapi.front import Front
+    from kstore.etcdapi.frontend import Frontend
 
 
-class Entrance:
+class LazyFrontend:
     """Accepts connections for etcd's API, whose modules it imports at the first one."""
 
     def __init__(self, member: Member, env: Env) -> None:
         self._member = member
         self._env = env
-        self._front: Front | None = None
+        self._frontend: Frontend | None = None
 
     def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:
         self._opened().accept(transport, first, on_lost)
@@ -34,12 +34,12 @@ class Entrance:
             server.close()
 
     def close(self) -> None:
-        if self._front is not None:
-            self._front.close()
+        if self._frontend is not None:
+            self._frontend.close()
 
-    def _opened(self) -> Front:
-        if self._front is None:
-            from kstore.etcdapi.front import Front  # noqa: PLC0415
+    def _opened(self) -> Frontend:
+        if self._frontend is None:
+            from kstore.etcdapi.frontend import Frontend  # noqa: PLC0415
 
-            self._front = Front(self._member, self._env)
-        return self._front
+            self._frontend = Frontend(self._member, self._env)
+        return self._frontend

@@ -15,7 +15,7 @@ from kcore.env import Env
 from kcore.etcd import errors
 from kcore.network.exchange import Exchange
 from kcore.network.grpc import health
-from kcore.network.grpc.calls import Call, Client, Server
+from kcore.network.grpc.calls import Call, ClientState, GrpcServer
 from kcore.network.grpc.server import GrpcConnection
 from kcore.network.http1 import Http1Connection
 from kcore.network.http2.fields import Head
@@ -25,7 +25,7 @@ from kstore.etcdapi.pages import NOT_ALLOWED, NOT_FOUND, Page, PageCall
 from kstore.member.member import CONNECTIONS_MAX, Member
 
 if TYPE_CHECKING:
-    from kstore.etcdapi.core import Door
+    from kstore.etcdapi.core import EtcdApi
     from kstore.etcdapi.dispatch import Dispatcher
 
 OnLost = Callable[[Exception | None], None]
@@ -40,7 +40,7 @@ _CORS = (
 )
 
 
-class Front:
+class Frontend:
     """Serves a member's HTTP/1.1 and HTTP/2 connections: gRPC, the JSON gateway, health and metrics."""
 
     def __init__(self, member: Member, env: Env) -> None:
@@ -48,11 +48,11 @@ class Front:
         self._env = env
         self.config = member.config
         most = self.config.max_request_bytes + GRPC_OVERHEAD_BYTES
-        self.server = Server(self._serve_call, failures.status_of, errors.REQUEST_TOO_MANY_REQUESTS, most)
+        self.server = GrpcServer(self._serve_call, failures.status_of, errors.REQUEST_TOO_MANY_REQUESTS, most)
         self.server.ping_interval_s = self.config.grpc_keepalive_interval_s
         self.server.ping_timeout_s = self.config.grpc_keepalive_timeout_s
         self.connections: dict[_Http1 | _Http2, OnLost] = {}
-        self._door: Door | None = None
+        self._api: EtcdApi | None = None
         self._dispatcher: Dispatcher | None = None
 
     def accept(self, transport: asyncio.Transport, first: bytes, on_lost: OnLost) -> None:
@@ -73,15 +73,15 @@ class Front:
         for connection in tuple(self.connections):
             connection.transport.abort()
             connection.connection_lost(None)
-        if self._door is not None:
-            self._door.close()
+        if self._api is not None:
+            self._api.close()
 
     def lost(self, connection: _Http1 | _Http2, error: Exception | None) -> None:
         on_lost = self.connections.pop(connection, None)
         if on_lost:
             on_lost(error)
 
-    def serve(self, client: Client, exchange: Exchange, head: Head, *, has_api: bool) -> None:
+    def serve(self, client: ClientState, exchange: Exchange, head: Head, *, has_api: bool) -> None:
         """Serve a request that is not gRPC."""
         path, _, query = head.path[:QUERY_BYTES_MAX].decode(errors='replace').partition('?')
         origin = dict(head.headers).get(b'origin')
@@ -103,7 +103,7 @@ class Front:
         else:
             call.when_closed(start_detached('page', self._serve_page(call, head, path, query, has_api=has_api)).cancel)
 
-    def _guard(self, client: Client, head: Head, origin: bytes | None) -> Page | None:
+    def _guard(self, client: ClientState, head: Head, origin: bytes | None) -> Page | None:
         """Refuse a request that a web page may have sent without its user's knowledge."""
         hosts = self.config.host_whitelist
         origins = self.config.cors
@@ -142,40 +142,40 @@ class Front:
         if self._dispatcher is None:
             from kstore.etcdapi import core, dispatch, services  # noqa: PLC0415
 
-            self._door = core.Door(self._member, self._env)
-            self._dispatcher = dispatch.Dispatcher(self._door, services.handlers(self._door))
+            self._api = core.EtcdApi(self._member, self._env)
+            self._dispatcher = dispatch.Dispatcher(self._api, services.handlers(self._api))
         self._dispatcher.serve(path, call)
 
 
 class _Http2(GrpcConnection):
-    def __init__(self, transport: asyncio.Transport, front: Front) -> None:
-        super().__init__(transport, front.server, front.config.max_concurrent_streams)
-        self._front = front
+    def __init__(self, transport: asyncio.Transport, frontend: Frontend) -> None:
+        super().__init__(transport, frontend.server, frontend.config.max_concurrent_streams)
+        self._frontend = frontend
 
     def on_other_request(self, stream: Exchange, head: Head) -> None:
-        self._front.serve(self.client, stream, head, has_api=True)
+        self._frontend.serve(self.client, stream, head, has_api=True)
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._front.lost(self, exc)
+        self._frontend.lost(self, exc)
 
 
 class _Http1(Http1Connection):
-    def __init__(self, front: Front, *, has_api: bool) -> None:
+    def __init__(self, frontend: Frontend, *, has_api: bool) -> None:
         super().__init__()
-        self._front = front
+        self._frontend = frontend
         self._has_api = has_api
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        self._client = Client(self._front.server, self.transport)
-        self._front.connections[self] = lambda _: None
-        if len(self._front.connections) > CONNECTIONS_MAX:
+        self._client = ClientState(self._frontend.server, self.transport)
+        self._frontend.connections[self] = lambda _: None
+        if len(self._frontend.connections) > CONNECTIONS_MAX:
             self.transport.abort()
 
     def on_request(self, exchange: Exchange, head: Head) -> None:
-        self._front.serve(self._client, exchange, head, has_api=self._has_api)
+        self._frontend.serve(self._client, exchange, head, has_api=self._has_api)
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._front.lost(self, exc)
+        self._frontend.lost(self, exc)
