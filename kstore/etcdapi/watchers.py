@@ -23,8 +23,9 @@ from kstore.errors import Compacted, Corrupt
 from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi
 from kstore.model import WatchFlag
+from kstore.mvcc.encoding import FRAGMENT_BYTES, Encoding, Fragments, Scope
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import FRAGMENT_BYTES, Backlog, Encoding, Fragments, Scope
+from kstore.mvcc.watch import Backlog
 
 _PREV_KV = int(WatchFlag.PREV_KV)
 STREAM_WEIGHT, WATCHER_WEIGHT = 1.5, 0.2

@@ -17,8 +17,9 @@ import structlog
 
 from kstore.errors import Corrupt, ProtocolError, StoreError
 from kstore.member.watching import Watches
+from kstore.mvcc.encoding import Scope
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Hub, Scope
+from kstore.mvcc.watch import Hub
 from kstore.wire import (
     FRAME_BYTES_MAX,
     HELLO_BYTES_MAX,

@@ -20,8 +20,9 @@ from kstore.member.usage import DEPTH_MAX, Usage, Use
 from kstore.member.verify import Hasher, Verifier
 from kstore.model import RangeFlag
 from kstore.mvcc import operations
+from kstore.mvcc.encoding import Scope
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Hub, Scope
+from kstore.mvcc.watch import Hub
 from kstore.wire import Op, failure, pack, success
 
 

@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from kstore.errors import BadRequest, Compacted, Overloaded, StoreError, to_wire
+from kstore.mvcc.encoding import Scope, encode_frames, feed_head, history_head, progress_frame
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Backlog, Hub, Scope, encode_frames, feed_head, history_head, progress_frame
+from kstore.mvcc.watch import Backlog, Hub
 from kstore.wire import Stream, frame, pack
 
 WATCHES_MAX = 10_000
@@ -124,7 +125,7 @@ class Watches:
             return
         self._hub.settle(subscription.feed.scope)
         if not subscription.behind:
-            self._outlet.send(progress_frame(subscription.feed, self._hub.published))
+            self._outlet.send(progress_frame(subscription.feed.id, self._hub.published))
 
     def close(self) -> None:
         self._hub.watches -= len(self)

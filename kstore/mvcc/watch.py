@@ -18,21 +18,17 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 from kstore.errors import Compacted
 from kstore.model import NO_END, WatchFlag
-from kstore.mvcc.records import pack_array
+from kstore.mvcc.encoding import PREV_KV, SCAN_RECORDS, Encoding, Fragments, Scope, fragments_for, progress_frame
 from kstore.mvcc.runs import Runs
 from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.walk import cost_of
-from kstore.wire import Stream, frame, pack
 
-FRAGMENT_BYTES = 1024 * 1024
-"""The most bytes of events in one frame. A longer batch is split, with `more` set on all frames but the last."""
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
 """Log records, and their bytes, read for one watch per event-loop iteration. A revision is sent only as a whole."""
@@ -44,63 +40,6 @@ PENDING_BYTES_MAX = 256 * 1024
 """A pausing feed sends early once its pending events have this size."""
 PREPARE_PASSES = 3
 """How often a large write looks for new feeds to encode its events for. The limit ends it while watches keep coming."""
-_SCAN_RECORDS = 20
-"""The cost of starting to read history, in records read."""
-_NIL = b'\xc0'
-_PREV_KV = int(WatchFlag.PREV_KV)
-_NO_PUT = int(WatchFlag.NO_PUT)
-_NO_DELETE = int(WatchFlag.NO_DELETE)
-
-
-@dataclass(slots=True)
-class Fragments:
-    """The events that a large write has for one scope."""
-
-    parts: list[bytes] = field(default_factory=list)
-    """The encoded events, in pieces made by `Encoding.fragment`."""
-    count: int = 0
-    first: int = 0
-    """The revision of the oldest event."""
-
-
-class Encoding:
-    """Encodes watch events in the store's native protocol. etcd's API has a subclass."""
-
-    def event(self, store: Store, change: Change, flags: int) -> bytes:
-        return encode_event(store, change, flags)
-
-    def past_event(self, store: Store, change: Change, flags: int) -> bytes:
-        """Encode an event that is read from history."""
-        return self.event(store, change, flags)
-
-    def batch(self, feed: int, events: list[bytes], revision: int) -> Any:
-        """Build the frames that carry a feed's encoded events up to `revision` to its listeners."""
-        return encode_frames(feed_head(feed), events, revision)
-
-    def fragment(self, events: list[bytes]) -> bytes:
-        """Join encoded events of one revision into one piece of a large batch."""
-        return pack_array(events)
-
-    def large_batch(self, feed: int, fragments: Fragments, revision: int) -> Any:
-        """Build a feed's frames, like `batch`, from events that are already joined into pieces."""
-        return _frames(feed_head(feed), fragments.parts, revision)
-
-
-class Scope(NamedTuple):
-    """The key range, flags and encoding of a watch. Watches with equal scopes share a feed."""
-
-    key: bytes
-    end: bytes | None
-    flags: int
-    encoding: Encoding = Encoding()
-
-    def covers(self, key: bytes) -> bool:
-        if self.end is None:
-            return key == self.key
-        return key >= self.key and (self.end == NO_END or key < self.end)
-
-    def wants(self, change: Change) -> bool:
-        return not self.flags & (_NO_PUT if change.is_put else _NO_DELETE)
 
 
 class Listener(Protocol):
@@ -139,60 +78,6 @@ class Backlog:
     sub: int = 0
     """The sub-revision at which reading continues."""
     events: list[bytes] = field(default_factory=list)
-
-
-def encode_event(store: Store, change: Change, flags: int) -> bytes:
-    """Encode an event as `[type, key-value, previous or nil]`."""
-    previous = (store.previous(change) if flags & _PREV_KV else None) or _NIL
-    return b''.join((b'\x93', change.record[12:], previous))
-
-
-def encode_frames(head: bytes, events: Iterable[bytes], revision: int) -> bytes:
-    """Frames `[0, kind, id, revision, more, events]`; `head` is the packed `0, kind, id`."""
-    fragments: list[bytes] = []
-    fragment: list[bytes] = []
-    size = 0
-    for event in events:
-        if size + len(event) > FRAGMENT_BYTES and fragment:
-            fragments.append(pack_array(fragment))
-            fragment = []
-            size = 0
-        fragment.append(event)
-        size += len(event)
-    fragments.append(pack_array(fragment))
-    return _frames(head, fragments, revision)
-
-
-def _frames(head: bytes, fragments: list[bytes], revision: int) -> bytes:
-    head = b'\x96' + head + pack(revision)
-    frames = [frame(head + b'\xc3' + fragment) for fragment in fragments[:-1]]
-    frames.append(frame(head + b'\xc2' + fragments[-1]))
-    return b''.join(frames)
-
-
-def _fragments_for(scope: Scope, store: Store, runs: Runs) -> Steps[Fragments]:
-    found = Fragments()
-    for run in runs.within(scope.key, scope.end):
-        events: list[bytes] = []
-        size = 0
-        for change in run:
-            yield 1
-            if not scope.wants(change):
-                continue
-            event = scope.encoding.event(store, change, scope.flags)
-            if size + len(event) > FRAGMENT_BYTES and events:
-                found.parts.append(scope.encoding.fragment(events))
-                events = []
-                size = 0
-            events.append(event)
-            size += len(event)
-            found.count += 1
-            found.first = found.first or change.revision
-            yield cost_of(event)
-        if events:
-            found.parts.append(scope.encoding.fragment(events))
-        yield _SCAN_RECORDS
-    return found
 
 
 class Hub:
@@ -288,7 +173,7 @@ class Hub:
         for _ in range(PREPARE_PASSES):
             for scope in tuple(self._feeds):
                 if scope in self._feeds and scope not in found:
-                    found[scope] = yield from _fragments_for(scope, draft, runs)
+                    found[scope] = yield from fragments_for(scope, draft, runs)
         self._prepared = runs, found
 
     def _publish_prepared(self, runs: Runs, found: dict[Scope, Fragments], revision: int) -> None:
@@ -298,7 +183,7 @@ class Hub:
         self.published = revision
         self.on_unreported()
         for scope, feed in tuple(self._feeds.items()):
-            fragments = found.get(scope) or at_once(_fragments_for(scope, self._store, runs))
+            fragments = found.get(scope) or at_once(fragments_for(scope, self._store, runs))
             if fragments.count:
                 feed.first = fragments.first
                 self._deliver(feed, scope.encoding.large_batch(feed.id, fragments, revision), fragments.count)
@@ -316,7 +201,7 @@ class Hub:
             encoded: dict[tuple[Encoding, int], bytes] = {}
             for feed in self.feeds_of(change.key):
                 if feed.scope.wants(change):
-                    encoding, flags = form = feed.scope.encoding, feed.scope.flags & _PREV_KV
+                    encoding, flags = form = feed.scope.encoding, feed.scope.flags & PREV_KV
                     event = encoded[form] = encoded.get(form) or encoding.event(self._store, change, flags)
                     if not feed.pending:
                         feed.first = change.revision
@@ -377,7 +262,7 @@ class Hub:
         for feed in tuple(self._reporting):
             if not feed.pending:
                 if feed.progress < self.published:
-                    note = progress_frame(feed, self.published)
+                    note = progress_frame(feed.id, self.published)
                     for listener in tuple(feed.listeners):
                         listener.deliver(note, self.published + 1)
                 feed.progress = -1  # at rest: one notice per interval
@@ -396,7 +281,7 @@ class Hub:
         backlog.events = []
         size = whole = 0
         revision = start
-        self.history_cost += _SCAN_RECORDS
+        self.history_cost += SCAN_RECORDS
         for seen, change in enumerate(store.history(start, store.revision + 1, sub)):
             if change.revision != revision:
                 if sub:  # a long revision is sent by itself
@@ -431,15 +316,3 @@ class Hub:
                     self._tree[high - 1].append(feed)
                 low = (low + 1) >> 1
                 high = high >> 1
-
-
-def feed_head(feed: int) -> bytes:
-    return bytes((0, Stream.FEED)) + pack(feed)
-
-
-def history_head(watch: int) -> bytes:
-    return bytes((0, Stream.HISTORY)) + pack(watch)
-
-
-def progress_frame(feed: Feed, revision: int) -> bytes:
-    return frame(pack([0, int(Stream.PROGRESS), feed.id, revision]))

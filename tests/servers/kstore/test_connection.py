@@ -17,7 +17,7 @@ from kstore.engine.memory import MemoryBackend
 from kstore.member.connection import EVENT_WRITES, WRITE_BUFFER_BYTES, Connection
 from kstore.member.member import Member
 from kstore.model import NO_END, RangeFlag
-from kstore.mvcc.watch import Scope
+from kstore.mvcc.encoding import Scope
 from kstore.raft.messages import Entry, EntryKind
 from kstore.wire import FrameReader, Hello, Op, Role, Stream, frame, pack, success, unpack
 from tests.support.waiting import until

@@ -15,10 +15,11 @@ from kstore.engine.memory import Image, MemoryBackend
 from kstore.errors import BadRequest, Compacted, FutureRevision, KeyNotFound, LeaseNotFound, TooLarge
 from kstore.model import NO_END, KeyValue, PutFlag, RangeFlag, RangeQuery, Relation, SortOrder, SortTarget, Target
 from kstore.mvcc import operations, txn
+from kstore.mvcc.encoding import Scope
 from kstore.mvcc.reading import RANGE_KEYS_MAX, AnswerLimits
 from kstore.mvcc.steps import at_once
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.watch import Backlog, Hub, Scope
+from kstore.mvcc.watch import Backlog, Hub
 from kstore.wire import ITEMS_MAX, unpack
 
 KEYS = [b'a', b'b', b'ba', b'c', b'd']

@@ -142,7 +142,7 @@ async def test_a_large_deletion_does_not_slow_down_those_who_read_past_it(store,
 @pytest.mark.parametrize('ending', ['delete', 'txn', 'revoke', 'expiry'])
 @simulated()
 async def test_a_long_write_and_its_events_leave_room_for_other_work(store, monkeypatch, ending):
-    monkeypatch.setattr('kstore.mvcc.watch.FRAGMENT_BYTES', 10_000)
+    monkeypatch.setattr('kstore.mvcc.encoding.FRAGMENT_BYTES', 10_000)
     etcd = await store.etcd()
     native = await store.native()
     await etcd.call('Lease/LeaseGrant', ID=1, TTL=10)
