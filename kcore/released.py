@@ -22,6 +22,7 @@ MOVED = {
     **{f'kcore.meta.{name}': f'kcore.contracts.{name}' for name in _CONTRACTS},
     **{f'kcore.{name}': f'kcore.network.{name}' for name in _NETWORK},
     **{f'kcore.{name}': f'kcore.env.{name}' for name in ('net', 'tlsserver')},
+    **{f'kcore.sim.{name}': f'kcore.env.simulated.{name}' for name in ('disk', 'loop', 'net', 'processes')},
 }
 
 

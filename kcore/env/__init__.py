@@ -14,7 +14,6 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from importlib import import_module
 from typing import Protocol
 
 from kcore.env.disk import (
@@ -91,9 +90,10 @@ class Env:
 
     @staticmethod
     def sim(seed: int) -> Env:
-        """The released name of `kcore.sim.sim_env`. It is looked up by name, because `kcore.sim` builds on `Env`."""
-        env: Env = import_module('kcore.sim').sim_env(seed)
-        return env
+        """The `Env` of a single simulated host. `kcore.sim.World` simulates several."""
+        from kcore.env.simulated.host import single_host_parts  # noqa: PLC0415 — real components start without it
+
+        return Env(*single_host_parts(seed))
 
 
 def _uuid4() -> str:

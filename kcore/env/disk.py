@@ -1,4 +1,4 @@
-"""The disk of an `Env`. `kcore.sim.disk` is the simulated one.
+"""The disk of an `Env`. `kcore.env.simulated.disk` is the simulated one.
 
 Blocking calls are plain methods of `Disk`; a caller on the event loop that must not wait for the device writes
 `await env.disk.offload(file.sync)`. Under simulation `offload` runs inline after a virtual delay.

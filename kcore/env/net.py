@@ -1,4 +1,4 @@
-"""The network of an `Env`: listeners for servers, connections for clients. `kcore.sim.net` is the simulated one."""
+"""The network of an `Env`: listeners for servers, connections for clients. See also `simulated.net`."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Protocol
 
-from kcore.env import tlsserver
 from kcore.env.openfiles import Gauge, raise_open_files
+from kcore.env.tlsserver import serve as serve_tls
 from kcore.ip import IPV6, is_loopback, join_address
 
 if TYPE_CHECKING:
@@ -140,7 +140,7 @@ class _RealIncoming:
 
     async def serve(self, factory: ProtocolFactory, tls: ssl.SSLContext, handshake_s: float) -> None:
         async with asyncio.timeout(handshake_s):
-            await tlsserver.serve(self._socket, factory, tls, self._threads)
+            await serve_tls(self._socket, factory, tls, self._threads)
 
     def close(self) -> None:
         self._socket.close()

@@ -18,7 +18,8 @@ import aiohttp
 from aiohttp.client_proto import ResponseHandler
 
 from kcore.env import Clock, Env
-from kcore.env.net import Network
+from kcore.env.connector import NetworkConnector as NetworkConnector  # noqa: PLC0414 — a released name
+from kcore.env.connector import connect as connect  # noqa: PLC0414 — a released name
 from kcore.ip import join_address
 from kcore.network import trust
 from kcore.network.tls import trouble
@@ -83,28 +84,6 @@ def _open_by_turns(connector: aiohttp.BaseConnector, turns: Turns) -> None:
             return await create(req, traces, timeout)
 
     connector._create_connection = in_turn  # type: ignore[method-assign]
-
-
-class NetworkConnector(aiohttp.BaseConnector):
-    """Opens its connections with `Network.connect`. `tls` makes the context for https."""
-
-    def __init__(self, net: Network, tls: Callable[[], ssl.SSLContext] | None = None, **options: Any) -> None:
-        super().__init__(**options)
-        self._net = net
-        self._tls = tls
-
-    async def _create_connection(self, req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
-        return await connect(self._net, req, self._factory(), self._tls() if self._tls and req.is_ssl() else None)
-
-
-async def connect(
-    net: Network, request: aiohttp.ClientRequest, protocol: ResponseHandler, tls: ssl.SSLContext | None = None
-) -> ResponseHandler:
-    try:
-        await net.connect(lambda: protocol, request.host, request.port or 0, tls=tls)
-    except OSError as e:
-        raise aiohttp.ClientConnectorError(request.connection_key, e) from e
-    return protocol
 
 
 class Pool:

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import uuid
 from collections.abc import Coroutine
 from contextvars import copy_context
 from dataclasses import dataclass
@@ -22,10 +21,10 @@ from typing import Any, TypeVar, cast
 
 from kcore import tasks
 from kcore.env import Env
-from kcore.sim.disk import SimDisk
-from kcore.sim.loop import HOST, Deadlock, SimClock, SimLoop
-from kcore.sim.net import SimNetwork, Switch
-from kcore.sim.processes import NoProcesses
+from kcore.env.simulated.disk import SimDisk
+from kcore.env.simulated.host import host_parts
+from kcore.env.simulated.loop import HOST, Deadlock, SimClock, SimLoop
+from kcore.env.simulated.net import Switch
 
 __all__ = ['Deadlock', 'Host', 'SimClock', 'SimDisk', 'SimLoop', 'Switch', 'World', 'sim_env']
 
@@ -72,10 +71,8 @@ class World:
     def host(self, name: str) -> Host:
         """The host with this name (also its address), made on first use."""
         if name not in self.hosts:
-            rng = random.Random(f'{self.seed}/{name}')  # noqa: S311
-            disk = SimDisk(rng)
-            env = Env(self.clock, rng, disk, SimNetwork(self.net, name), NoProcesses(), lambda: _uid(rng))
-            self.hosts[name] = Host(name, env, disk)
+            parts = host_parts(self.seed, name, self.clock, self.net)
+            self.hosts[name] = Host(name, Env(*parts), parts.disk)
         return self.hosts[name]
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
@@ -93,8 +90,4 @@ class World:
 
 def sim_env(seed: int) -> Env:
     """The `Env` of the only host of a fresh world."""
-    return World(seed).host('127.0.0.1').env
-
-
-def _uid(rng: random.Random) -> str:
-    return str(uuid.UUID(int=rng.getrandbits(128), version=4))
+    return Env.sim(seed)

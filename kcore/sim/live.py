@@ -21,7 +21,7 @@ from contextvars import Context
 from heapq import heapify, heappop, heappush
 from typing import Any, Literal
 
-from kcore.sim.loop import HOST, Deadlock, SimClock, SimLoop, host_of, is_step
+from kcore.env.simulated.loop import HOST, Deadlock, SimClock, SimLoop, host_of, is_step
 from kcore.sim.outside import ANSWER_S, REACTION_S, CountedSocket, Outside
 
 TICKS_PER_S = 1 << 20

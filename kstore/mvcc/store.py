@@ -258,10 +258,7 @@ class Store:
         return self._write(key, value, lease, self.revision, 0, raw=raw)
 
     def _write(self, key: bytes, value: bytes, lease: int, revision: int, sub: int, *, raw: bytes | None) -> Change:
-        """Write a new version of a key.
-
-        `raw` is the packed `Place` of its newest version, or None if it does not exist.
-        """
+        """Write a new version of a key. `raw` is the packed `Place` of its current version, if it has one."""
         engine = self.engine
         if raw is None:
             create = revision

@@ -60,10 +60,7 @@ class Node:
         self.patient: Callable[[], bool] = lambda: False
         """Whether this member may learn of commits only from heartbeats (`RaftCore.patient`). Set it before `run`."""
         self.may_rest: Callable[[], bool] = lambda: False
-        """Whether this member, as an idle leader, may pause its heartbeats (`RaftCore.may_rest`).
-
-        Set it before `run`.
-        """
+        """Whether this member, as an idle leader, may pause its heartbeats. Set it before `run`."""
         self._stored: Stored | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None

@@ -21,7 +21,7 @@ from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
 from kcore.contracts import catchup
 from kcore.env.net import BACKLOG
-from kcore.sim.net import NEVER_S
+from kcore.env.simulated.net import NEVER_S
 from kubeling.testing.errors import as_usage
 from kubeling.testing.machine import Machine, cancel
 from kubeling.testing.site import API, MANAGER, SCHEDULER

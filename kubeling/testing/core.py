@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any, Literal, Self, cast
 from weakref import WeakSet
 
 from kapi.storage.base import Versioned
+from kcore.env.simulated.loop import EPOCH
 from kcore.meta.objects import uid_of
 from kcore.process import GC_THRESHOLDS
 from kcore.sim.live import LiveLoop
-from kcore.sim.loop import EPOCH
 from knode.images.layers.removal import remove_tree
 from kubeling.seeds import SEEDS
 from kubeling.testing import logs, systemtime

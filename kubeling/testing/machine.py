@@ -7,8 +7,8 @@ from contextvars import Context
 from typing import Any, cast
 
 from kcore import routine, tasks
+from kcore.env.simulated.loop import HOST
 from kcore.sim.live import LiveLoop
-from kcore.sim.loop import HOST
 from kubeling.testing import logs
 from kubeling.testing.clock import Duration, live_loop, seconds
 from kubeling.testing.errors import ClusterFailed

@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Hashable, Iterable
 from types import MethodType, TracebackType
 from typing import Any, NamedTuple, NoReturn, TypeVar, cast
 
-from kcore.sim.loop import HOST
+from kcore.env.simulated.loop import HOST
 from kubeling.testing.errors import UsageError, is_plumbing
 
 F = TypeVar('F', bound=Callable[..., Any])

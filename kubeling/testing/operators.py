@@ -17,8 +17,8 @@ from types import ModuleType
 from typing import Any
 
 from kcore import tasks
+from kcore.env.simulated.loop import HOST
 from kcore.sim.live import LiveLoop
-from kcore.sim.loop import HOST
 from kubeling.cluster.lifecycle.environment import variables
 from kubeling.testing.clock import Clock
 from kubeling.testing.errors import CommandFailed, UsageError

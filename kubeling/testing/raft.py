@@ -10,7 +10,7 @@ from pathlib import Path
 from kapi.storage.base import Storage
 from kapi.storage.urls import open_storage
 from kcore.env import Env
-from kcore.sim.disk import SimDisk
+from kcore.env.simulated.disk import SimDisk
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import Image, MemoryBackend

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any, TypeVar
 
+from kcore.env.simulated.loop import HOST
 from kcore.sim.live import LiveLoop
-from kcore.sim.loop import HOST
 from kcore.sim.outside import JOB_S
 from kubeling.testing.machine import cancel
 from kubeling.testing.portal import FromThread, Portal

@@ -19,11 +19,11 @@ from kclient.api import Client, WatchEvent
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env, RealDisk, RealProcesses
 from kcore.env.net import ProtocolFactory, RealNetwork
+from kcore.env.simulated.net import SimNetwork, Switch, pool_options
 from kcore.features.gates import DEFAULT, Gates
 from kcore.ip import ip_address, ip_range, join_address
 from kcore.meta.gvk import Resource
 from kcore.network import http
-from kcore.sim.net import SimNetwork, Switch, pool_options
 from knode.runtime.scripts import Program
 from kubeling.testing.clock import Clock
 from kubeling.testing.mistakes import Ledger, awaited

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kcore.sim.disk import LATENCY_S
+from kcore.env.simulated.disk import LATENCY_S
 from kcore.tasks import Died
 from kstore.raft.confchange import ConfChange, parse
 from kstore.raft.errors import LeadershipLost, LogCorrupt, LogFull, NotLeader, ProposalDropped, RaftError, ReadDropped

@@ -13,7 +13,7 @@ from contextlib import closing
 
 import pytest
 
-from kcore.sim.loop import HOST
+from kcore.env.simulated.loop import HOST
 from kubeling.testing import Cluster, core, run
 from kubeling.testing.runner import Runner
 from tests.support.testing.objects import obj

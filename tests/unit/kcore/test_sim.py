@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from kcore.env import AppendFile, Env
+from kcore.env.simulated.disk import SimDisk
 from kcore.sim import Deadlock, World
-from kcore.sim.disk import SimDisk
 
 
 async def _sleepers(log: list[int], n: int) -> None:

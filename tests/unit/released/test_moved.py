@@ -17,6 +17,7 @@ RELEASED = {
         kcore.meta.federation kcore.meta.ingress kcore.meta.jointoken kcore.meta.localvolumes kcore.meta.machines
         kcore.meta.peers kcore.meta.revocation kcore.meta.simulation kcore.meta.tokensecrets kcore.meta.users""",
     'kcore.env': 'kcore.net kcore.tlsserver',
+    'kcore.env.simulated': 'kcore.sim.disk kcore.sim.loop kcore.sim.net kcore.sim.processes',
     'kcore.network': 'kcore.http kcore.issuers kcore.serving kcore.tls kcore.trust kcore.upgrade',
     'knode.node': 'knode.errors',
     'knode.pods.volumes': 'knode.volumes.payload',

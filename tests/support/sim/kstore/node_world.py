@@ -18,8 +18,8 @@ from typing import Any
 import msgpack
 
 from kcore import tasks
+from kcore.env.simulated.disk import LATENCY_S
 from kcore.sim import Host, World
-from kcore.sim.disk import LATENCY_S
 from kstore.raft.messages import Entry, EntryKind, Message, MessageType, SnapshotMeta
 from kstore.replication.node import Node, NodeConfig
 from tests.support.sim.kstore.raft_world import Violation

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from kcore import tasks
+from kcore.env.simulated.disk import LATENCY_S
 from kcore.sim import Host, World
-from kcore.sim.disk import LATENCY_S
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine

@@ -326,7 +326,7 @@ class SimNetwork:
         return [SimAcceptor(self._switch, host, port)]
 
     def connector(self, connections: int, idle_s: float) -> BaseConnector:
-        from kcore.network.http import NetworkConnector  # noqa: PLC0415 — simulations of the store need no aiohttp
+        from kcore.env.connector import NetworkConnector  # noqa: PLC0415 — simulations of the store need no aiohttp
 
         return NetworkConnector(self, **pool_options(connections, idle_s))
 

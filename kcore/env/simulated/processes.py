@@ -7,7 +7,7 @@ import os
 from collections.abc import Sequence
 from typing import Any
 
-from kcore.env import Process
+from kcore.env.processes import Process
 
 
 class NoProcesses:
