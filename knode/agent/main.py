@@ -167,8 +167,10 @@ def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) ->
     root = None
     if config.pod_network == 'private' and isinstance(driver := drivers[DEFAULT], ProcessDriver):
         from knode.runtime.node_root import NodeRoot  # noqa: PLC0415 — only this mode needs it
+        from knode.runtime.traced_root import TracedNodeRoot  # noqa: PLC0415
 
-        root = NodeRoot(config, env, driver.errand, machine_id=machine.machine_id, logs=logs.root)
+        root_class = TracedNodeRoot if config.is_traced else NodeRoot
+        root = root_class(config, env, driver.errand, machine_id=machine.machine_id, logs=logs.root)
     images = open_images(config, env, networks.node if networks else None)
     checkpoints = Checkpoints(env, config.data_dir)
     return Platform(machine, drivers, images, checkpoints, log_directory=logs, node_root=root)

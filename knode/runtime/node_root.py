@@ -16,6 +16,7 @@ import errno
 import glob
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
@@ -26,6 +27,7 @@ from kcore.env import Env
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
 from knode.node.linux import host
+from knode.runtime.driver import Mount
 from knode.runtime.shim.contract import NODE_ROOT_FD
 from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import ShimConnection
@@ -134,6 +136,10 @@ class NodeRoot:
         if link.is_symlink() and (target := link.readlink()).is_relative_to(self.directory):
             return str('/' / target.relative_to(self.directory))
         return ''
+
+    def container_mounts(self, mount: Mount, path: str) -> list[Mount]:
+        """The mounts that show a container this path of the node as `mount` asks. Raises OSError."""
+        return [replace(mount, source=path, within=str(self.directory))]
 
     def mount_points(self) -> list[Path]:
         """The places in the directory that lead to files of the machine or of other pods."""

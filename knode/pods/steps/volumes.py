@@ -37,6 +37,12 @@ class Mounts:
         self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
+        try:
+            return self._describe(state, container, spec)
+        except OSError as e:
+            raise ContainerConfigError(f'failed to prepare the mounts of container "{spec.name}": {os_text(e)}') from e
+
+    def _describe(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         known = {v['name']: v for v in state.pod['spec'].get('volumes') or ()}
         can = state.driver.capabilities
         env: dict[str, str] = {}
@@ -55,7 +61,8 @@ class Mounts:
                 if can.simulated:
                     _prepare(state, mount, m['name'], spec.name)
             elif (root := self._host.node_root) is not None and (path := root.inside(Path(mount.source))):
-                mounts.append(replace(mount, source=path, within=str(root.directory)))
+                own, *inner = root.container_mounts(mount, path)
+                mounts = [*inner, *mounts, own]
             elif 'hostPath' in volume and (logs := self._logs(mount, f'{volume["hostPath"]["path"]}/{sub}')):
                 mounts[:0] = logs  # so that the container's own mounts at these paths cover them
             else:
@@ -65,10 +72,7 @@ class Mounts:
             spec = replace(spec, env={**env, **spec.env})
         if can.is_traced:
             updated = [str(state.paths.volumes / name) for name, v in known.items() if v.keys() & CONTENT_KINDS]
-            try:
-                mounts = pin(mounts, updated, spec.name)
-            except OSError as e:
-                raise ContainerConfigError(f'failed to prepare subPath of container "{spec.name}": {os_text(e)}') from e
+            mounts = pin(mounts, updated, spec.name)
         if can.has_mounts or can.simulated:
             return replace(spec, mounts=(*spec.mounts, *mounts)), ()
         return spec, [NO_MOUNTS] if mounts else ()

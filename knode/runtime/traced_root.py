@@ -1,0 +1,120 @@
+"""The root directory of a private node whose containers are traced.
+
+Nothing can be mounted there. The node's mounts are a table, by which the agent resolves paths, and each container gets
+those that lie inside its host paths.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+
+from knode.runtime.driver import Mount
+from knode.runtime.node_root import Missing, NodeRoot, Opened
+from knode.runtime.shim.walk import LINKS_MAX
+
+TOP = Path('/')
+
+
+class TracedNodeRoot(NodeRoot):
+    """A `NodeRoot` without a mount namespace."""
+
+    @contextlib.asynccontextmanager
+    async def open(self, path: str, missing: Missing = '') -> AsyncIterator[Opened]:
+        await self.prepare()
+        resolved = self._make(path, missing)
+        fd = os.open(self._locate(resolved).source, os.O_PATH)
+        try:
+            yield Opened(fd, str(resolved))
+        finally:
+            os.close(fd)
+
+    async def remove_directories(self, paths: Sequence[str]) -> None:
+        await self.prepare()
+        for path in paths:
+            with contextlib.suppress(FileNotFoundError):
+                os.rmdir(self._locate(self._resolve(path)).source)
+
+    async def prepare(self) -> None:
+        self._populate()
+
+    def container_mounts(self, mount: Mount, path: str) -> list[Mount]:
+        self._populate()
+        top = self._make(f'{path}/{mount.sub_path}', 'directory' if mount.sub_path else '')
+        if not top.is_relative_to(path):
+            raise OSError(errno.EXDEV, 'the subPath leads out of its volume', mount.sub_path)
+        inner = [found for target, found in self._table.items() if top in target.parents]
+        return [
+            Mount(m.source, str(mount.target / Path(m.target).relative_to(top)), mount.read_only or m.read_only)
+            for m in (self._locate(top), *inner)
+        ]
+
+    @cached_property
+    def _table(self) -> dict[Path, Mount]:
+        """The node's mounts, by their paths in the node. `_populate` adds all but the root itself."""
+        return {TOP: Mount(str(self.directory), '/')}
+
+    def _populate(self) -> None:
+        """Create the files that the root lacks, and fill the table of mounts. Raises OSError."""
+        if self._furnished:
+            return
+        furniture = self._furniture()
+        for path in (*furniture['directories'], '/var/log'):
+            self._make(path, 'directory')
+        self.outside(str(self._make('/tmp', 'directory'))).chmod(0o1777)  # noqa: S108 — the node's own
+        for path, link in furniture['links'].items():
+            if not os.path.lexists(self.outside(path)):
+                self.outside(path).symlink_to(link)
+        for path, text in furniture['files'].items():
+            if not os.path.lexists(self.outside(path)):
+                self._env.disk.replace(self.outside(path), text.encode(), sync=False)
+        for source, path, read_only in furniture['mounts']:
+            target = self._resolve(path)
+            for covered in [known for known in self._table if target in known.parents]:
+                del self._table[covered]
+            if self._locate(target).source == str(self.outside(str(target))):
+                self._make(str(target.parent), 'directory')
+            self._table[target] = Mount(os.path.realpath(source), str(target), read_only)
+        self._furnished = True
+        self.used.set()
+
+    def _locate(self, path: Path) -> Mount:
+        """The file of the machine that a path of the node without links stands for."""
+        mount = next(self._table[above] for above in (path, *path.parents) if above in self._table)
+        return replace(mount, source=str(mount.source / path.relative_to(mount.target)), target=str(path))
+
+    def _resolve(self, path: str) -> Path:
+        """A path of the node, with its links resolved inside the node. Raises OSError."""
+        resolved = TOP
+        waiting = list(Path(path).parts)
+        links = 0
+        while waiting:
+            step = Path(os.path.normpath(resolved / waiting.pop(0).replace('//', '/')))
+            source = Path(self._locate(step).source)
+            if not source.is_symlink():
+                resolved = step
+                continue
+            links += 1
+            if links > LINKS_MAX:
+                raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
+            waiting[:0] = source.readlink().parts
+        return resolved
+
+    def _make(self, path: str, missing: Missing) -> Path:
+        """Resolve a path, and create it as `missing` says if it does not exist. Raises OSError."""
+        resolved = self._resolve(path)
+        found = self._locate(resolved)
+        if not missing or os.path.exists(found.source):
+            return resolved
+        if found.read_only:
+            raise OSError(errno.EROFS, os.strerror(errno.EROFS), path)
+        if missing == 'directory':
+            os.makedirs(found.source, 0o755, exist_ok=True)
+        else:
+            Path(found.source).touch(0o644)
+        return resolved
