@@ -1,6 +1,6 @@
 """The node agent: it runs pods as processes, from container images or from programs of the machine.
 
-Each room imports only rooms on later lines.
+Each folder imports only folders on later lines.
 
 - `agent` joins the parts into one process. `fleet` simulates many nodes that have no agent.
 - `server` is the kubelet's HTTPS API.

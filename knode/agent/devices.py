@@ -25,6 +25,8 @@ CHECK_S = 10.0
 
 
 class DeclaredDevices:
+    """Publishes the devices that the node's settings declare, and follows their health."""
+
     def __init__(
         self,
         config: NodeConfig,
@@ -36,7 +38,7 @@ class DeclaredDevices:
         warn: Callable[[str, str], None],
         has_files: bool,
     ) -> None:
-        """has_files: false for a simulated machine, on which every path exists. Raises BadSetting."""
+        """Load the devices. has_files: false for a simulated machine, where every path exists. Raises BadSetting."""
         groups = load(config.devices, client.env)
         claims.declared = {id_of(one.driver, one.pool, one.name): one for one in devices_of(groups, config.name)}
         self._name = config.name

@@ -43,12 +43,16 @@ class JoinError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
+    """The API server URLs and the join token with which a machine joins a cluster."""
+
     servers: tuple[str, ...]
     token: str
 
 
 @dataclass(frozen=True, slots=True)
 class Discovery:
+    """What a joining machine has learned about an authenticated cluster."""
+
     token: JoinToken
     authority: bytes
     access: ClientConfig

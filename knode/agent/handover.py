@@ -28,6 +28,8 @@ ANSWER_S = 60.0
 
 
 class Handover:
+    """Passes the listening sockets of a running agent to the agent that replaces it."""
+
     def __init__(self, data_dir: Path) -> None:
         self._data_dir = data_dir
         self._open = contextlib.ExitStack()
@@ -47,7 +49,7 @@ class Handover:
         return sock, f'/proc/self/fd/{folder}/{NAME}'
 
     def take(self) -> None:
-        """Inherit from the running agent, if there is one. Blocks, so call it first. Raises BadSetting."""
+        """Take over the listening sockets of a running agent, if any. Blocks, so call it first. Raises BadSetting."""
         inherited: list[socket.socket] = []
         try:
             self._predecessor, path = self._endpoint()

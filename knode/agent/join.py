@@ -35,11 +35,11 @@ from knode.agent.discovery import Discovery, Invitation, JoinError, authority_of
 log = structlog.get_logger('knode.join')
 
 ISSUED_WITHIN_S = 60.0
-"""A joining node that has no certificate after this time exits with an error."""
+"""How long a joining node waits for its certificate before it exits with an error."""
 RENEW_AT = 0.7
 """Part of a certificate's life after which a new one is asked for; a random tenth is added."""
 LOOK_S, LOOK_S_MIN, LOOKS_LEFT = 600.0, 1.0, 0.05
-"""Certificates and the authority are checked after a twentieth of the time left, within these bounds."""
+"""The share of a certificate's remaining life after which it is checked again, within `LOOK_S_MIN` and `LOOK_S`."""
 
 
 class Credentials:

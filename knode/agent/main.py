@@ -108,7 +108,7 @@ def _choose_sandbox(config: NodeConfig) -> Choice:
 
 
 def joined(credentials: Credentials) -> Run[NodeConfig]:
-    """Like `run`, and keeps the credentials renewed meanwhile."""
+    """A function that runs the agent, and meanwhile renews the credentials of its joined node."""
 
     async def both(config: NodeConfig, env: Env, ready: Ready) -> None:
         async with asyncio.TaskGroup() as group:
@@ -129,7 +129,7 @@ async def serve(
     handover: Handover | None = None,
     why_traced: str = '',
 ) -> None:
-    """Like `run`, with a client that the caller provides.
+    """Run the agent with an API client that the caller provides.
 
     ready: called once the API has the node's status and lease, and the true status of the pods that were running.
     why_traced: the reason why this node has not chosen namespaces.
@@ -472,7 +472,10 @@ class Agent(AgentParts):
         return tasks
 
     async def _watch_pods(self) -> None:
-        """After a restore, pods are bound to a node that remembers no podCIDR. So it reads its Node first."""
+        """Watch the node's pods, once its podCIDR is known or its Node has been read.
+
+        A restored node remembers none.
+        """
         if not self._pool.cidr:
             await self._keeper.informer.synced()
         await self._pods.run()

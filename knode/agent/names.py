@@ -39,6 +39,8 @@ KEY = f'{NAMESPACE}/{SERVICE}'
 
 
 class NameService:
+    """The agent's DNS server, with the watches and sockets that it needs."""
+
     def __init__(
         self,
         config: NodeConfig,

@@ -21,13 +21,15 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Platform:
+    """The runtime drivers, stores and measurements that an agent gets from its real or simulated machine."""
+
     machine: Machine
     drivers: Mapping[str, RuntimeDriver]
     images: ImageStore
     checkpoints: Checkpoints
     read_host: ReadHost = read_host
     disk_level: Callable[[], Level] | None = None
-    """Replaces the figures of the real file system and process table."""
+    """A function that measures a simulated disk; None to measure the real file system and process table."""
     root: Path | None = None
     """The directory that stands for `/` in host paths."""
     log_directory: LogDirectory | None = None

@@ -44,6 +44,8 @@ SETTINGS: Mapping[str, Any] = {
 
 @dataclass(frozen=True, slots=True)
 class Saved:
+    """A snapshot of a simulated machine's pods."""
+
     checkpoints: Mapping[str, Checkpoint] = field(default_factory=dict)
     pods: tuple[SavedPod, ...] = ()
     boots: int = 0

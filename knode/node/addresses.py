@@ -1,4 +1,4 @@
-"""Addresses of this node's pods, out of its podCIDR. The checkpoint keeps the result."""
+"""Assigns addresses from the node's podCIDR to its pods. Each pod's checkpoint stores its address."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class AddressPool:
 
     @property
     def prefix(self) -> int:
-        """Length of the podCIDR; 0 while there is none."""
+        """The prefix length of the podCIDR; 0 while the node has none."""
         return self._network.prefixlen if self._network else 0
 
     @property

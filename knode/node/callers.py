@@ -10,6 +10,8 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class User:
+    """An authenticated client of the node."""
+
     name: str
     groups: tuple[str, ...] = ()
     uid: str = ''

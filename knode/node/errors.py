@@ -1,4 +1,4 @@
-"""What can go wrong on a node. All of it derives from `NodeError`; what users see of it are pod events and statuses."""
+"""The errors of the node agent. All derive from `NodeError`, and users see them in pods' events and statuses."""
 
 from __future__ import annotations
 

@@ -59,6 +59,8 @@ SHUTTING_DOWN = 'node is shutting down'
 
 
 class NodeKeeper:
+    """Registers the Node, renews its lease and reports its status."""
+
     def __init__(
         self,
         config: NodeConfig,
@@ -103,7 +105,7 @@ class NodeKeeper:
         self._release.on_change(self._changed.set)
         self._node: Obj | None = None
         self._sent: tuple[Obj, Obj] | None = None
-        """The essence of the last report, and of what the API stored: it drops zeros and rewrites quantities."""
+        """The stable fields of the last status as sent, and as stored: the API drops zeros and rewrites quantities."""
         self._sent_at = float('-inf')
         self._lease: Obj | None = None
         self._leases = client.within(config.lease_duration_s / 4)
@@ -336,12 +338,15 @@ class NodeKeeper:
 
 
 def reference(name: str) -> Obj:
-    """What events about the node refer to: by name, as the kubelet does, since it may not know the uid."""
+    """The object reference for events about the node.
+
+    Like the kubelet's it uses the name, as the uid may be unknown.
+    """
     return {'apiVersion': 'v1', 'kind': 'Node', 'metadata': {'name': name, 'uid': name}}
 
 
 def _essence(status: dict[str, Any]) -> dict[str, Any]:
-    """A status without what changes by itself: times, free memory in messages, key order."""
+    """The stable fields of a node's status: without times, the free memory in messages, and the order of keys."""
     keep = {k: status.get(k) or None for k in ESSENTIAL}  # the API drops an empty list
     keep['conditions'] = {
         c['type']: (c.get('status'), c.get('reason'))

@@ -28,18 +28,18 @@ PRESSURES: Mapping[str, tuple[tuple[str, str], tuple[str, str]]] = {
         ('KubeletHasSufficientPID', 'kubelet has sufficient PID available'),
     ),
 }
-"""Condition → reason and message while it holds, and while it does not."""
+"""For each pressure condition: its reason and message while it is true, and while it is false."""
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What is known of the machine, once at the start."""
+    """The facts about the machine that the agent reads once, at its start."""
 
     hostname: str
     cpu: str
     memory: str
     storage: str
-    """`cpu`, `memory` and `storage` are Kubernetes quantities."""
+    """The capacity of local storage. Like `cpu` and `memory`, it is a Kubernetes quantity."""
     pods: int
     machine_id: str
     boot_id: str

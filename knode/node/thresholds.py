@@ -19,7 +19,7 @@ CONDITIONS: Mapping[str, str] = {
     'imagefs.inodesFree': 'DiskPressure',
     'pid.available': 'PIDPressure',
 }
-"""Signal → the node's condition. Images are files of the node: both file systems are one."""
+"""The node condition of each eviction signal. Images lie on the node's file system, so both have one condition."""
 RESOURCES: Mapping[str, str] = {
     'memory.available': 'memory',
     'nodefs.available': 'ephemeral-storage',

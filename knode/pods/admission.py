@@ -64,7 +64,7 @@ class Judgement:
 
     verdict: Verdict | None = None
     shortages: tuple[Shortage, ...] = ()
-    """Why a critical pod has to wait until others have made room."""
+    """The resources that a critical pod lacks until other pods have been preempted."""
 
 
 def judge(
@@ -130,7 +130,7 @@ def _ports(pod: Obj, others: Iterable[Obj]) -> Verdict | None:
     for other in others if mine else ():
         for ip, protocol, number in _host_ports(other):
             ips = mine.get((protocol, number))
-            if ips and (ip in ips or '0.0.0.0' in ips or ip == '0.0.0.0'):  # noqa: S104 — a wish in a spec, no bind
+            if ips and (ip in ips or '0.0.0.0' in ips or ip == '0.0.0.0'):  # noqa: S104 — a value of a spec, no bind
                 return _predicate('NodePorts', "node(s) didn't have free ports for the requested pod ports")
     return None
 
@@ -177,7 +177,7 @@ def _unclaimed(pod: Obj) -> Mapping[str, int]:
     return {name: wanted for name, wanted in requests(pod).items() if name not in served}
 
 
-# --- making room
+# --- preemption
 
 
 def victims(pod: Obj, others: Iterable[Obj], shortages: Iterable[Shortage]) -> list[Obj] | None:
@@ -235,7 +235,7 @@ def _nearest(pods: Iterable[Obj], needs: Mapping[str, int]) -> list[Obj]:
 
 
 def no_room(shortages: Iterable[Shortage]) -> Verdict:
-    """The verdict for a critical pod for which preemption cannot make room."""
+    """The verdict for a critical pod for which preemption cannot free enough resources."""
     needs = ''.join(f'(res: {s.name}, q: {s.missing}), ' for s in shortages)
     text = (
         'Unexpected error while attempting to recover from admission failure: preemption: error finding a set of pods '

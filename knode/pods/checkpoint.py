@@ -1,4 +1,4 @@
-"""What the agent must still know after it was killed: which pods it runs, where, under which handle and address.
+"""The checkpoints of pods: the state that a restarted agent needs to take over their sandboxes and addresses.
 
 One JSON file a pod, in the pod's directory, with a checksum. Written before the first container starts. Only that a pod
 was ended is synced: a power cut ends every container anyway, and `salvage` rebuilds what is lost or damaged.
@@ -28,6 +28,8 @@ FILE = 'pod.json'
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
+    """The stored state of one pod on this node."""
+
     pod: Obj
     """The API object as last seen, with the resources that the node has granted."""
     address: str = ''

@@ -1,4 +1,4 @@
-"""What only the node can enforce of `--machine-programs refuse` and of the Pod Security levels baseline and restricted.
+"""Enforces the parts of `--machine-programs refuse` and of Pod Security levels that the API server cannot check.
 
 The API server judges a pod's spec. But the node decides whether an image becomes a stand-in, and whether a container
 shares the machine's network or processes for lack of namespaces. It reads the level from the pod's namespace, which a
@@ -34,10 +34,12 @@ from knode.pods.static.manifest import is_static
 log = structlog.get_logger('knode.pods')
 
 RESTART_PATIENCE_S = 2.0
-"""How long a pod that has run here waits for the API."""
+"""How long a pod that has already run here waits for the API to tell its Pod Security level."""
 
 
 class Confinement:
+    """Keeps one pod from the machine's files, processes and network where its namespace or the node forbids them."""
+
     def __init__(self, host: Host, state: PodState) -> None:
         self._host = host
         self._state = state

@@ -23,7 +23,7 @@ from knode.pods.state import PodState
 from knode.pods.volumes import held
 
 BYTES_MAX = 1 << 20
-"""Limit of all such files of one container."""
+"""The size limit of all env files of one container together."""
 LINE_BYTES_MAX = 64 * 1024 - 1
 """The longest line that the kubelet reads."""
 _AFTER_QUOTE = re.compile(r'[ \t]*(#.*)?')

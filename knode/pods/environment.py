@@ -36,6 +36,8 @@ class Downward:
 
 @dataclass(frozen=True, slots=True)
 class EnvFile:
+    """The parsed content of a file that a `fileKeyRef` names."""
+
     values: Mapping[str, str]
     """The first value of each name, up to the first error."""
     error: str = ''
@@ -154,7 +156,10 @@ def _value_from(pod: Obj, container: Obj, value_from: Obj, facts: Downward, sour
 
 
 def _from_file(ref: Obj, file: EnvFile) -> str | None:
-    """As in the kubelet, an empty value counts as missing, and `optional` does not excuse a missing file."""
+    """The value of a `fileKeyRef`.
+
+    As in the kubelet, an empty value is missing, and `optional` excuses no missing file.
+    """
     where = f'file "{ref["path"]}" of volume "{ref["volumeName"]}"'
     if file.error and ref['key'] not in file.values:
         raise ContainerConfigError(f"couldn't parse env {where}: {file.error}")

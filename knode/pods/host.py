@@ -1,4 +1,4 @@
-"""What the pod workers of one node share."""
+"""The services and settings that all pod workers of one node share."""
 
 from __future__ import annotations
 
@@ -40,8 +40,7 @@ if TYPE_CHECKING:
     from knode.runtime.node_root import NodeRoot
 
 STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5
-"""Starts are limited so that the first pods of a burst start soon.
-A pod that waits for an image or the API blocks no other."""
+"""How long a starting pod may hold one of the `STARTS_AT_ONCE` turns, which let a burst's first pods start soon."""
 
 
 class Objects(Protocol):
@@ -54,7 +53,7 @@ class Objects(Protocol):
         """List the objects that match a field selector and a label selector. Raises kclient errors."""
 
     async def create(self, resource: Resource, obj: Obj) -> Obj:
-        """Raises kclient errors."""
+        """Create an object in the API. Raises kclient errors."""
 
     def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
         """Call `on_change` when one of these objects changes. This replaces the objects that it followed before."""
@@ -109,13 +108,13 @@ class Host:
     name_server: str = ''
     """HOST:PORT of a name server of the cluster, for pods whose resolv.conf cannot name it; empty: there is none."""
     store: Store | None = None
-    """Holds the volumes of the built-in provisioner."""
+    """The store that holds the volumes of the built-in provisioner."""
     logs: LogCollector | None = None
     root: Path | None = None
     """The directory that stands for `/` in the host paths of a simulated machine."""
     log_directory: LogDirectory | None = None
     node_root: NodeRoot | None = None
-    """What host paths are resolved in, in the private mode."""
+    """The node's own root directory, in which host paths are resolved; None unless the node is private."""
     csi: CsiVolumes | None = None
     slow_keys: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while an RSA key is made, so that pod certificates take one thread at most."""
@@ -126,7 +125,7 @@ class Host:
 
     @property
     def gates(self) -> Gates:
-        """The cluster's gates. They change under a running agent when the cluster moves to another release."""
+        """The cluster's feature gates. They change under a running agent with the cluster's Kubernetes release."""
         return self.release.gates
 
     @property

@@ -29,6 +29,8 @@ NOT_YET = Checks(started=False, ready=False)
 
 
 class Lifecycle:
+    """Runs the hooks of one pod's containers, and stops the containers."""
+
     def __init__(self, host: Host, state: PodState, wake: Callable[[], None]) -> None:
         self._host = host
         self._state = state

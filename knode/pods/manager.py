@@ -37,7 +37,7 @@ from knode.pods.workers import Workers
 log = structlog.get_logger('knode.pods')
 
 COLLECT_AFTER = 50
-"""Garbage is collected after this many pods have gone.
+"""The number of removed pods after which Python's garbage collector runs.
 
 A worker and its parts form reference cycles, and Python would collect them only once in millions of objects, keeping
 hundreds of pods in memory.
@@ -46,6 +46,8 @@ SHUT = Verdict('NodeShutdown', 'Pod was rejected as the node is shutting down.')
 
 
 class PodManager:
+    """Admits the pods that are bound to this node, and runs a worker for each."""
+
     def __init__(
         self,
         host: Host,
@@ -72,7 +74,7 @@ class PodManager:
         self._old: list[PodWorker] = []
         self._gone = 0
         self._awaiting: set[str] = set()
-        """Uids of critical pods for which others are making room."""
+        """The uids of the critical pods that wait for the preemption of other pods."""
 
     async def run(self) -> NoReturn:
         """Adopt the previous agent's pods, then follow the API. Cancelling leaves the pods running."""

@@ -81,14 +81,14 @@ class Memory:
                 self._root.rmdir()
 
     def sweep(self, known: set[str]) -> None:
-        """Remove what belongs to no known pod."""
+        """Remove the directories in memory that belong to no known pod."""
         if self._root is not None and self._root.exists():
             for uid in set(os.listdir(self._root)) - known:
                 self.remove(uid)
 
 
 def discard(data_dir: Path) -> None:
-    """Remove what a node that runs no more has left in memory."""
+    """Remove the directory in memory of a node that no longer runs."""
     with contextlib.suppress(OSError):  # it has left nothing, or what is there is not ours
         root = Path(os.readlink(data_dir / LINK))
         (data_dir / LINK).unlink()
@@ -103,7 +103,7 @@ def _file_system(path: Path) -> str:
 
 
 def _make_private(path: Path) -> None:
-    """A directory that its owner alone can enter. Raises OSError, also if another user owns it."""
+    """Create a directory that only its owner can enter. Raises OSError, also if another user owns it."""
     try:
         path.mkdir(0o700)
     except FileExistsError:

@@ -14,10 +14,10 @@ from knode.pods.paths import Paths
 from knode.runtime.driver import Record
 
 TERMINATION_MESSAGE_BYTES_MAX = 4096
-"""The bytes that are taken from the end of the container's file."""
+"""The most bytes of a termination message that are taken from the end of the container's file."""
 FALLBACK_LINES_MAX = 80
 FALLBACK_BYTES_MAX = 2048
-"""The bytes that are taken from the end of its log instead."""
+"""The most bytes of a termination message that are taken from the end of the container's log."""
 FALLBACK_READ_BYTES = 64 * 1024
 """Bytes read from the log's end: enough for 2 KiB of text in one-letter lines, each with its time and stream."""
 POD_MESSAGES_BYTES_MAX = 12 * 1024

@@ -1,4 +1,4 @@
-"""What the pod workers count, under the kubelet's names. Source: pkg/kubelet/metrics/metrics.go."""
+"""The metrics of the pod workers, under the kubelet's names. Source: pkg/kubelet/metrics/metrics.go."""
 
 from __future__ import annotations
 

@@ -65,7 +65,7 @@ class Pending:
 
 @dataclass(frozen=True, slots=True)
 class Checks:
-    """What the probes found of one running container."""
+    """The probe results of one running container."""
 
     started: bool = True
     ready: bool = True
@@ -103,7 +103,7 @@ class View:
     round: int = 0
     """How often all containers were restarted; see `knode.pods.restarts`."""
     paused_until: float | None = None
-    """Wall seconds at which this round may begin, while that is ahead."""
+    """The time in wall seconds at which containers may start after a restart of them all; None once it has passed."""
 
     @property
     def spec(self) -> Obj:
@@ -142,16 +142,18 @@ def containers_of(spec: Obj) -> list[tuple[Obj, Kind]]:
 
 @dataclass(frozen=True, slots=True)
 class OpenSandbox:
-    pass
+    """The action that opens the pod's sandbox."""
 
 
 @dataclass(frozen=True, slots=True)
 class CloseSandbox:
-    pass
+    """The action that removes the pod's sandbox."""
 
 
 @dataclass(frozen=True, slots=True)
 class Start:
+    """The action that starts an attempt of a container."""
+
     container: Obj
     kind: Kind
     attempt: int
@@ -162,6 +164,8 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
+    """The action that stops a running container."""
+
     record: Record
     grace_s: float
     message: str
@@ -170,7 +174,7 @@ class Stop:
     held: bool = False
     """It is not yet the container's turn to stop: its preStop hook runs, but the signal waits."""
     replaces: bool = False
-    """Another attempt follows, whatever the restart policy says."""
+    """Whether another attempt of the container follows, whatever the restart policy says."""
     reason: str = ''
     """The reason that the container's status gives for its end; empty: that of its exit code."""
 
@@ -194,6 +198,8 @@ Action = OpenSandbox | CloseSandbox | Start | Stop | Resize
 
 @dataclass(frozen=True, slots=True)
 class Decision:
+    """The actions that a pod needs now, and when to decide again."""
+
     actions: tuple[Action, ...] = ()
     wake_at: float | None = None
     """Wall seconds at which time alone changes the decision or the status."""

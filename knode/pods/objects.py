@@ -18,6 +18,8 @@ ROOT_CA = 'kube-root-ca.crt'
 
 
 class ApiObjects:
+    """Reads and watches the API objects that the node's pods refer to."""
+
     def __init__(self, client: Client) -> None:
         self._client = client
         self.service_informer = Informer(client, SERVICES, indexers={'namespace': by_namespace})

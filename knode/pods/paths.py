@@ -8,6 +8,8 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Paths:
+    """The files and directories of one pod."""
+
     root: Path
 
     @property

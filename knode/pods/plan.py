@@ -1,4 +1,4 @@
-"""What to do about a pod: a pure function of what is wanted and what is observed.
+"""Decides the next actions for a pod, as a pure function of its spec and its observed containers.
 
 Theory: no memory but the records, which live as long as the pod's directory; so an agent that starts afresh decides
 as one that never stopped. The pause before a restart doubles with each attempt from 10 s to 300 s (the first restart

@@ -12,6 +12,8 @@ from kcore.meta.objects import Obj, get_path
 
 
 class Path(TypedDict):
+    """A device file or a mount that comes with a device."""
+
     source: str
     target: str
     read_only: bool
@@ -19,26 +21,31 @@ class Path(TypedDict):
 
 
 class Given(TypedDict):
-    """A device, with what a container gets with it."""
+    """A prepared device, with the variables, files and mounts that its container gets."""
 
     id: str
     requests: list[str]
-    """The requests of the claim that it serves; none means all."""
+    """The requests of the claim that this device serves; empty for all."""
     declared: bool
-    """Whether the node declares it. The paths of a plugin's device lie in the node's root directory."""
+    """Whether the node's settings declare the device.
+
+    The paths of a plugin's device lie in the node's root directory.
+    """
     env: dict[str, str]
     paths: list[Path]
     ignored: list[str]
-    """What its plugin asks for and the node does not do."""
+    """The container edits that the device's plugin asks for, and that the node does not apply."""
 
 
 class Claim(TypedDict):
+    """A ResourceClaim of a pod, with its prepared devices."""
+
     entry: str
-    """Its name in `spec.resourceClaims`; empty for the claim of the pod's extended resources."""
+    """The claim's name in `spec.resourceClaims`; empty for the claim of the pod's extended resources."""
     name: str
     uid: str
     plugins: list[str]
-    """The drivers whose plugins may have prepared it."""
+    """The drivers whose plugins may have prepared the claim."""
     devices: list[Given]
     ready: bool
 

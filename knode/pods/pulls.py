@@ -48,7 +48,7 @@ class _Wish(NamedTuple):
     """An image that the pod wants."""
 
     user: str
-    """The name of the container, or `/` and the name of the volume."""
+    """What needs the image: the name of a container, or `/` and the name of a volume."""
     source: Obj
     """The container's spec, or these fields of it for a volume: `image`, `imagePullPolicy`."""
     say: Say
@@ -63,6 +63,8 @@ class _Wish(NamedTuple):
 
 
 class Pulls:
+    """Gets the images of one pod, by their pull policies."""
+
     def __init__(self, host: Host, state: PodState, pulled: Callable[[str], None], confinement: Confinement) -> None:
         """pulled: called with a container's name when a pull that it waits for has ended."""
         self._host = host
@@ -75,7 +77,7 @@ class Pulls:
         self._report_at: dict[tuple[str, str], float] = {}
         """The duration at which each pull emits its next progress event."""
         self._offered: dict[str, str] = {}
-        """What the node had under the image's name when each container or volume last tried to get it."""
+        """The image that the node had under the requested name at the last attempt of each container or volume."""
         self._waiters: dict[str, Waiter] = {}
         self._of_volumes: dict[str, Image] = {}
         self.seconds = 0.0

@@ -18,6 +18,8 @@ from knode.runtime.facts import Facts
 
 
 class Reporter:
+    """Reports the status of one pod, and the events that follow from its containers' records."""
+
     def __init__(self, host: Host, state: PodState, freed: Callable[[], None]) -> None:
         """freed:  called when the pod has ended."""
         self._host = host

@@ -4,7 +4,7 @@ What would not fit even on the empty node is Infeasible; what does not fit besid
 judged again whenever one of them leaves or shrinks. Source: pkg/kubelet/allocation/allocation_manager.go,
 pkg/kubelet/events/resize.go, KEP-1287.
 
-Waiting resizes get free room by priority, then by QoS class, then by age. A memory limit is lowered only while the
+Waiting resizes get resources by priority, then by QoS class, then by age. A memory limit is lowered only while the
 usage is below it. Until then PodResizeInProgress has the reason Error.
 """
 

@@ -19,9 +19,9 @@ NODE_CRITICAL = 'system-node-critical'
 SYSTEM_CRITICAL_PRIORITY = 2_000_000_000
 NO_CORE_DUMPS = {'RLIMIT_CORE': (0, 0)}
 IMAGE_RLIMITS = NO_CORE_DUMPS | {'RLIMIT_NOFILE': (1 << 20, 1 << 30)}
-"""Images expect more open files than the 1024 of a login shell. The shim lowers both numbers to its own hard limit."""
+"""The rlimits of images, which expect more than a login shell's 1024 open files. The shim caps them at its own."""
 DATA_FACTOR, DATA_SPARE_BYTES = 2, 1 << 30
-"""`RLIMIT_DATA` is the memory limit times this factor, plus these bytes."""
+"""The bytes that `RLIMIT_DATA` allows beyond `DATA_FACTOR` times the container's memory limit."""
 
 
 def requests(pod: Obj) -> dict[str, int]:

@@ -19,13 +19,13 @@ from knode.pods.model import Kind, View, containers_of
 from knode.runtime.driver import Record
 
 RESTARTING = 'RestartingAllContainers'
-"""The reason of a container that was stopped for a new round, or waits for its turn in it."""
+"""The reason in the status of a container that is stopped, or waits, because all of its pod's containers restart."""
 ROUND_PAUSE_S = 1.0
 """The least time from the exit that ends a round to the next start. There is no other back-off between rounds."""
 
 
 def with_round(view: View) -> View:
-    """The view with the pod's current round."""
+    """The view with the pod's current round, which counts the restarts of all its containers together."""
     if not can_restart_all(view.spec):
         return view
     latest = [(c, k, r) for c, k in containers_of(view.spec) if k != 'ephemeral' and (r := view.latest(c['name']))]
@@ -48,7 +48,7 @@ def is_outdated(view: View, record: Record) -> bool:
 
 
 def is_restarting(view: View) -> bool:
-    """Whether the pod is between two rounds."""
+    """Whether the pod is in the middle of a restart of all its containers."""
     return view.paused_until is not None or any(is_outdated(view, r) for r in view.running())
 
 

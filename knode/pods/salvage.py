@@ -30,6 +30,8 @@ log = structlog.get_logger('knode.checkpoint')
 
 
 class Salvage:
+    """Rebuilds or removes the pod directories that have no usable checkpoint."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
         self._shims: dict[str, State | None] = {}
@@ -90,7 +92,7 @@ class Salvage:
         self._host.memory.remove(uid)
 
     async def _lacks_records(self, checkpoint: Checkpoint) -> bool:
-        """Whether only the API can tell which of its containers must not run again."""
+        """Whether the shim's records are lost, so that only the API can tell which containers must not run again."""
         spec = checkpoint.pod['spec']
         if checkpoint.handle is None or all(restart_policy(spec, c) == 'Always' for c in spec['containers']):
             return False

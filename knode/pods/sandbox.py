@@ -24,6 +24,8 @@ NOT_ISOLATED = (
 
 
 class Sandboxes:
+    """Opens and closes the sandbox of one pod."""
+
     def __init__(
         self, host: Host, state: PodState, volumes: Volumes, pulls: Pulls, changed: Callable[[], None]
     ) -> None:

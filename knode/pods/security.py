@@ -138,7 +138,7 @@ def check(security: Obj, can: Capabilities) -> None:
 def without_relaxations(security: Obj, level: str) -> Obj:
     """The securityContext of a pod with `hostUsers: false` whose ids are the node's all the same. Raises RunError.
 
-    From 1.35 on, the Pod Security levels allow such a pod more, because they take its root for a stranger to the node.
+    From 1.35 on, the Pod Security levels allow such a pod more, because they assume that its root is not the node's.
     """
     if security.get('procMount') == 'Unmasked':
         raise RunError("procMount Unmasked: the namespace's Pod Security level allows it only on a node that is root")

@@ -23,6 +23,8 @@ RETRY_S = 5.0
 
 
 class Starter:
+    """Starts the containers of one pod."""
+
     def __init__(self, host: Host, state: PodState, pulls: Pulls, confinement: Confinement) -> None:
         self._host = host
         self._state = state

@@ -20,6 +20,8 @@ from knode.runtime.driver import Handle, Record, RuntimeDriver
 
 @dataclass(slots=True)
 class PodState:
+    """Everything that this node knows about one pod."""
+
     checkpoint: Checkpoint
     """The part of the state that survives a restart of the agent."""
     paths: Paths
@@ -28,11 +30,11 @@ class PodState:
     wanted: Obj
     """The pod as the API has it. It may ask for more resources than the node has granted."""
     removed: bool = False
-    """The API does not know the pod any more."""
+    """Whether the pod is gone from the API."""
     retired: bool = False
     """Whether this is a static pod whose manifest is gone."""
     unsaved: bool = False
-    """The checkpoint has changed since it was written."""
+    """Whether the checkpoint has changed since it was written."""
     waits: dict[str, Wait] = field(default_factory=dict)
     """Why containers have not been started, by name."""
     reported: Mapping[str, Any] | None = None
@@ -103,12 +105,12 @@ class PodState:
 
     @property
     def ending(self) -> bool:
-        """The containers have to end, for whatever reason."""
+        """Whether the pod's containers have to end, for whatever reason."""
         return self.grace_s is not None or self.checkpoint.verdict is not None
 
     @property
     def ended(self) -> bool:
-        """The reported phase is Failed or Succeeded."""
+        """Whether the pod's reported phase is Failed or Succeeded."""
         return (self.reported or {}).get('phase') in TERMINAL
 
     @property

@@ -11,6 +11,8 @@ from knode.pods.workers import Workers
 
 
 class StaticPods:
+    """Starts and ends the workers of static pods as their manifests come and go."""
+
     def __init__(self, workers: Workers, mirrors: Mirrors, admit: Callable[[Obj], None]) -> None:
         self._workers = workers
         self._mirrors = mirrors

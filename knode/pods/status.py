@@ -113,7 +113,10 @@ def _settled(view: View) -> View:
 
 
 def _bridged(view: View, reported: Mapping[str, Any]) -> View:
-    """A container that was just stopped to be replaced stays as reported: a kubelet stops and starts it in one step."""
+    """The view in which a container that was just stopped for replacement still runs.
+
+    A kubelet replaces it in one step.
+    """
     if view.grace_s is not None or view.verdict is not None:
         return view
     for shown in reported.get('containerStatuses') or ():
@@ -255,7 +258,7 @@ OWN_CONDITIONS = (
     'PodResizeInProgress',
     'AllContainersRestarting',
 )
-"""For these conditions the last reported value is used. The API's lagging copy and it would alternate for ever."""
+"""The conditions whose previous value comes from the last report. With the API's lagging copy they would flap."""
 RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 
 

@@ -32,10 +32,10 @@ log = structlog.get_logger('knode.statuses')
 SETTLE_S = 0.05
 """How long a starting pod's status is held back. The next status usually replaces it, which saves a write."""
 SENDERS = 8
-"""Requests in flight at once."""
+"""The most status requests that are in flight at once."""
 REFUSED_PAUSE_S = 30.0
 ADDRESSES = ('podIPs', 'hostIPs')
-"""Lists that a strategic patch would merge by their values."""
+"""The address lists of a pod's status, which a strategic patch would merge instead of replacing them."""
 ROUTING = ('conditions', 'podIP', 'podIPs')
 """The status fields from which the endpoints of Services are computed."""
 
@@ -59,6 +59,8 @@ class _Reported:
 
 
 class Statuses:
+    """The queue of pod statuses on their way to the API."""
+
     def __init__(
         self, client: Client, env: Env, metrics: KubeletMetrics | None = None, events: EventRecorder | None = None
     ) -> None:
@@ -84,7 +86,7 @@ class Statuses:
             self._queue.add(uid)
 
     def resume(self, pod: Obj, status: Mapping[str, Any]) -> None:
-        """`push` for the first status of a pod, without a write if the API has it already."""
+        """Queue the first status of a pod, unless the API has that status already."""
         if _has_status(pod, status):
             self._reported[pod['metadata']['uid']] = _Reported(_revision(pod), status)
         else:
@@ -95,7 +97,7 @@ class Statuses:
         self.push(pod, {}, finished=True)
 
     def observe(self, old: Obj | None, new: Obj | None) -> None:
-        """A handler for an informer of pods."""
+        """Compare a pod from the informer with the status that was reported for it, and forget deleted pods."""
         uid = new['metadata']['uid'] if new is not None else ''
         if old is not None and old['metadata']['uid'] != uid:
             self._reported.pop(old['metadata']['uid'], None)

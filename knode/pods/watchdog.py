@@ -42,6 +42,8 @@ class _Watched:
 
 
 class Watchdog:
+    """Kills the containers that exceed a memory limit that no control group enforces."""
+
     def __init__(self, env: Env, states: Callable[[], Iterable[PodState]]) -> None:
         self._env = env
         self._states = states

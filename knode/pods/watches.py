@@ -26,6 +26,8 @@ OnChange = Callable[[Ref, str], None]
 
 
 class ObjectWatches:
+    """Shares one watch of each mounted object among the pods that mount it."""
+
     def __init__(self, client: Client) -> None:
         self._client = client
         self._refs: dict[OnChange, frozenset[Ref]] = {}

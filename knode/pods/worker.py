@@ -43,6 +43,8 @@ log = structlog.get_logger('knode.worker')
 
 
 class PodWorker:
+    """Runs one pod, from its admission until nothing of it is left on the node."""
+
     def __init__(self, host: Host, checkpoint: Checkpoint, freed: Callable[[], None]) -> None:
         """freed:  called when the pod has ended, so that what it held can be given to another."""
         self._host = host
@@ -68,7 +70,7 @@ class PodWorker:
         self.resizer = Resizer(host, state, self.wake)
         self.reporter = Reporter(host, state, freed)
         self.gone = False
-        """Nothing of the pod is left on this node."""
+        """Whether nothing of the pod is left on this node."""
         self.listeners: set[asyncio.Event] = set()
         """Events that are set after each turn of the worker."""
 

@@ -10,6 +10,8 @@ from knode.pods.worker import PodWorker
 
 
 class Workers(dict[str, PodWorker]):
+    """The workers of this node's pods, by uid."""
+
     def __init__(self, **workers: PodWorker) -> None:
         super().__init__(workers)
         self.adopted = asyncio.Event()

@@ -30,6 +30,8 @@ SUBORDINATE = '100000-165535'
 
 @dataclass(frozen=True, slots=True)
 class Row:
+    """One feature of containers, and how far this machine provides it."""
+
     what: str
     have: str
     remedy: str = ''

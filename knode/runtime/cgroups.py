@@ -34,7 +34,7 @@ PROCS = 'cgroup.procs'
 HANDED_DOWN = 'cgroup.subtree_control'
 MEMORY_LIMIT = {True: 'memory.max', False: 'memory.limit_in_bytes'}
 NO_SWAP = {True: 'memory.swap.max', False: 'memory.swappiness'}
-"""The file that turns swap off, by `unified`. At 0, a container over its limit is killed (the kubelet's NoSwap)."""
+"""The file that turns swap off, by whether groups are of version 2. At 0, a container over its limit is killed."""
 
 
 @dataclass(frozen=True, slots=True)

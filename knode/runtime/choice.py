@@ -23,11 +23,15 @@ SandboxSetting = Literal['auto', 'namespaces', 'tracing']
 
 
 class SandboxKind(StrEnum):
+    """The two ways in which a container gets its own files, users and network."""
+
     NAMESPACES = 'namespaces'
     TRACING = 'tracing'
 
 
 class Choice(NamedTuple):
+    """The chosen sandbox, and the reason against namespaces."""
+
     kind: SandboxKind
     refusal: str = ''
     """Why `auto` found namespaces unfit; empty if they are fit, or were not tried."""

@@ -30,7 +30,7 @@ log = structlog.get_logger('knode.cgroups')
 MOUNT = Path('/sys/fs/cgroup')
 LEAF = 'kubeling-agent'
 UNIT_VARIABLE = 'KUBELING_DELEGATED_UNIT'
-"""Set by a unit to the path of its own group, if the agent may make groups inside it."""
+"""The variable in which a systemd unit names its own control group, if the agent may make groups inside it."""
 WAIT_S = 10.0
 POLL_S = 0.005
 MANAGER = ('org.freedesktop.systemd1', '/org/freedesktop/systemd1', 'org.freedesktop.systemd1.Manager')
@@ -69,7 +69,10 @@ async def take(env: Env, data_dir: Path) -> None:
 
 
 async def share(env: Env, data_dir: Path) -> None:
-    """`take` one group for all agents of this process. Otherwise each would move the process out of the other's."""
+    """Take one delegated group for all agents of this process.
+
+    Otherwise each would move it out of the other's group.
+    """
     await take(env, data_dir)
     if applies() and (own := group_of()).name == LEAF:
         os.environ[UNIT_VARIABLE] = str(own.parent)
@@ -117,7 +120,7 @@ def _call(*words: str) -> str:
 
 
 def remedy(enforced: Collection[str]) -> str:
-    """What would give an agent with only these controllers the others; empty if nothing is known to."""
+    """The command that would give the agent the missing controllers; empty if none is known."""
     if not applies() or os.geteuid() == 0:
         return ''
     if not enforced:

@@ -21,7 +21,7 @@ LOCALHOST = '127.0.0.1'
 
 @dataclass(frozen=True, slots=True)
 class Capabilities:
-    """What the driver can honour; the rest is refused or announced, never dropped in silence."""
+    """The features that a runtime driver provides. A pod that asks for others is refused or gets an event."""
 
     exec: bool = True
     attach: bool = True
@@ -31,7 +31,7 @@ class Capabilities:
     isolates_fs: bool = False
     """Whether pods and containers get mount namespaces."""
     isolates_pids: bool = False
-    """Containers see their own processes only, and nothing of them outlives the sandbox."""
+    """Whether containers see only their own processes, none of which outlives the sandbox."""
     isolates_network: bool = False
     controllers: Sequence[str] = ()
     """The controllers that limit containers with `Facts.cgroups`. Without `memory`, a watchdog does that."""
@@ -40,11 +40,11 @@ class Capabilities:
     kept_ids: Ids | None = None
     """The user ids that an ordinary user's volumes were written with."""
     isolates_users: bool = False
-    """Pods can have `hostUsers: false`."""
+    """Whether pods can have `hostUsers: false`."""
     refusals: Mapping[str, str] = field(default_factory=dict)
-    """`mounts`, `pids`, `images` or `network` → why the kernel does not isolate it."""
+    """Why each missing feature is missing, by its name: `mounts`, `pids`, `users`, `images` or `network`."""
     simulated: bool = False
-    """Containers have no processes, so mounts, privileges and hooks succeed without an effect."""
+    """Whether containers have no processes, so that mounts, privileges and hooks succeed without an effect."""
 
     @property
     def is_traced(self) -> bool:
@@ -132,9 +132,9 @@ class Mount:
     sub_path: str = ''
     """A path inside the source that is mounted instead of it. It is created if missing, and cannot lead outside."""
     recursive: bool = False
-    """`read_only` holds for what is mounted below the source, too."""
+    """Whether `read_only` also holds for the mounts below the source."""
     own: bool = False
-    """The source belongs to the pod, so mount points are made in it even if it is `read_only`."""
+    """Whether the source belongs to the pod, so that mount points are made in it even if it is `read_only`."""
     within: str = ''
     """The directory that stands for `/` while `source` is resolved; empty for the machine's root."""
     propagation: str = ''
@@ -142,7 +142,7 @@ class Mount:
     layers: Sequence[str] = ()
     """The layers of an image, topmost first, to mount in place of `source`, which is then an empty directory."""
     is_device: bool = False
-    """The source is a device file that is allocated to the container, which may therefore open it."""
+    """Whether the source is a device file that is allocated to the container, which may therefore open it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +156,7 @@ class Limits:
     pod_pids: int = 0
     pod_cpu_milli: int = 0
     pod_memory_bytes: int = 0
-    """These three limit the pod's containers together."""
+    """The memory limit of all the pod's containers together. `pod_pids` and `pod_cpu_milli` are such totals too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,11 +167,11 @@ class Root:
     """The layers' directories, topmost first. All are in one layer store."""
     upper: str
     work: str
-    """The overlay's upper and work directories. Both are created if missing."""
+    """The overlay's work directory. Like `upper`, the writable layer, it is created if missing."""
     user: str = ''
     """`USER[:GROUP]`, resolved by the image's accounts. It replaces the spec's uid and gid."""
     merge_groups: bool = True
-    """The user also gets the groups that the image lists it in."""
+    """Whether the user also gets the groups that the image lists it in."""
     volumes: Sequence[str] = ()
     """Directories that are created if missing, and stay writable below a read-only root."""
     sysctls: Mapping[str, str] = field(default_factory=dict)
@@ -211,13 +211,13 @@ class ContainerSpec:
     unmasked: bool = False
     """Whether nothing of /proc and /sys is masked."""
     seccomp: bool = False
-    """The default profile applies."""
+    """Whether the default seccomp profile applies."""
     read_only_root: bool = False
     """Whether everything is read-only except the writable mounts, /dev and /proc."""
     share_pids: bool = False
     """Whether the container shares a PID namespace with the pod's other containers that have this set."""
     pids_of: str = ''
-    """Id of the container whose PID namespace it joins."""
+    """The id of another container, whose PID namespace this container joins."""
     mounts: Sequence[Mount] = ()
     staging: str = ''
     """A directory that the driver may create for arranging the mounts. If it exists, it is empty."""
@@ -234,7 +234,7 @@ def _shallow(data: Record | ContainerSpec, *without: str) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class Sandbox:
-    """What a driver has to know to make a pod's surroundings."""
+    """The description from which a driver makes a pod's sandbox."""
 
     uid: str
     namespace: str
@@ -246,9 +246,9 @@ class Sandbox:
     hostname: str = ''
     """The containers' host name; empty for the machine's own."""
     host_pids: bool = False
-    """Containers see and signal all processes of the machine."""
+    """Whether containers see and can signal all processes of the machine."""
     host_ipc: bool = False
-    """System V IPC and POSIX message queues are the machine's."""
+    """Whether the pod uses the machine's System V IPC and POSIX message queues."""
     address: str = ''
     own_network: bool = False
     """Whether the pod has its own network namespace. Otherwise its address is one of the machine's."""

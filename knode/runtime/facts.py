@@ -13,22 +13,24 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Facts:
+    """The agent's own data about one attempt of a container, which are stored with its record."""
+
     image: str = ''
     """The image, as the pod's spec names it."""
     image_id: str = ''
     kind: str = 'main'
     sandbox: str = ''
-    """Identity of the sandbox in which it was started."""
+    """The identity of the sandbox in which the attempt was started."""
     backoff_s: float = 0.0
     """Pause between the end of this attempt and the next one."""
     resources: Mapping[str, Any] | None = None
-    """What the container was started with or last resized to; None: unknown."""
+    """The requests and limits that the container was started with or last resized to; None if unknown."""
     pod_resources: Mapping[str, Any] | None = None
-    """The resources of the pod as a whole at that time, if it had any."""
+    """The pod-level resources at the container's start or last resize, if the pod had any."""
     round: int = 0
     """How often all containers of the pod were restarted before this attempt."""
     volume_images: Sequence[str] = ()
-    """The ids of the images that it mounts."""
+    """The ids of the images that the container mounts as volumes."""
 
     user: Mapping[str, Any] | None = None
     """The user and group ids of the container's first process, as the pod's status shows them."""
@@ -41,9 +43,9 @@ class Facts:
     cgroups: Sequence[str] = ()
     """The files by which a process enters its control groups."""
     limit_files: bool = False
-    """Whether plain files state its limits (`knode.runtime.limit_files`)."""
+    """Whether plain files state the container's limits (`knode.runtime.limit_files`)."""
     limits: Sequence[int] = ()
-    """The fields of the `Limits` that its groups or files have."""
+    """The values of the `Limits` that were written to the container's control groups or limit files."""
 
     cwd: str = ''
     uid: int | None = None
@@ -56,9 +58,9 @@ class Facts:
 
     ready: bool | None = None
     started: bool | None = None
-    """The last results of the container's probes; None before the first one."""
+    """The last result of the startup probe, as `ready` is that of the readiness probe; None before the first."""
     replaced: bool = False
-    """Another attempt follows, whatever the restart policy says."""
+    """Whether another attempt of the container follows, whatever the restart policy says."""
     post_start_error: str = ''
     switch_error: str = ''
     """Why a process does not see the user that it has switched to, on a node with one user id."""

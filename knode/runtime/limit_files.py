@@ -24,9 +24,9 @@ from knode.runtime.shim.contract import CONTROLLER_LIST
 log = structlog.get_logger('knode.cgroups')
 
 UNLIMITED = (1 << 63) - 4096
-"""What version 1 shows for memory without a limit."""
+"""The memory limit that a control group of version 1 shows if it has none."""
 NEEDED_BY_JAVA = ('cpuset', 'cpu', 'cpuacct', 'memory')
-"""Java up to 24 ignores control groups unless /proc/cgroups lists all of these. Newer kernels may omit some."""
+"""The controllers that /proc/cgroups must list, or Java up to 24 ignores its limits. Newer kernels may omit some."""
 NO_USAGE = Stats(0, 0, 0)
 
 
@@ -43,7 +43,7 @@ class Kernel:
 
     @classmethod
     def parse(cls, own: str, listed: str) -> Kernel:
-        """own: the text of /proc/self/cgroup. listed: that of /proc/cgroups."""
+        """Parse the texts of /proc/self/cgroup (`own`) and /proc/cgroups (`listed`)."""
         joints = [line.split(':')[1] for line in own.splitlines()]
         if any('memory' in joint.split(',') for joint in joints):
             return cls(tuple(j for j in joints if {*j.split(',')} & {*NEEDED_BY_JAVA, 'pids'}))
@@ -82,7 +82,7 @@ def view(directory: str, limits: Limits, enforced: Collection[str]) -> dict[str,
 
 
 def resize(directory: str, limits: Limits) -> None:
-    """Raises OSError."""
+    """Write new limits to a container's limit files. Raises OSError."""
     _write(directory, _limits(this_kernel(), limits))
 
 

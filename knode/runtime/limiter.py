@@ -13,6 +13,8 @@ from knode.runtime.facts import Facts
 
 
 class Limiter:
+    """Sets, changes and measures the limits of containers."""
+
     def __init__(self, groups: Cgroups, *, shows_groups: bool = True) -> None:
         """shows_groups: whether a container can see its own control groups. Otherwise files state all its limits."""
         self._shows_groups = shows_groups

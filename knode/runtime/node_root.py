@@ -69,7 +69,7 @@ READ_ONLY = (
     '/lib/modules', '/usr/bin', '/usr/lib/*-linux-gnu', '/usr/lib/ld-*', '/usr/lib/os-release', '/usr/lib64',
     '/usr/sbin', '/usr/share/ca-certificates', '/usr/share/zoneinfo', '/usr/src',
 )  # fmt: skip
-"""What a node shows of the machine, where that has it. The programs are for `kubectl debug node` and `chroot /host`."""
+"""The machine's paths that a node shows read-only. The programs are for `kubectl debug node` and `chroot /host`."""
 
 
 def _shown() -> list[str]:
@@ -95,6 +95,8 @@ def misfit(mounts: Sequence[nodemounts.NodeMount]) -> str:
 
 
 class Opened(NamedTuple):
+    """An open file or directory of a node's root directory."""
+
     fd: int
     """An O_PATH descriptor."""
     path: str
@@ -107,6 +109,8 @@ class Opened(NamedTuple):
 
 
 class NodeRoot:
+    """The root directory of a private node, with its mounts."""
+
     def __init__(self, config: NodeConfig, env: Env, ask: Ask, *, machine_id: str, logs: Path) -> None:
         """logs: the directory with `pods` and `containers`."""
         self.directory = config.data_dir / 'root'

@@ -52,7 +52,7 @@ NS_PER_S = 1_000_000_000
 
 
 class _Pod:
-    """What is known of one sandbox."""
+    """The driver's connection to one pod's shim, and the records of its containers."""
 
     def __init__(self, handle: Handle, changed: Callable[[], None], cgroups: Cgroups) -> None:
         self.handle = handle
@@ -93,6 +93,8 @@ class _Pod:
 
 
 class ProcessDriver:
+    """The `RuntimeDriver` that runs containers as processes, in namespaces or under a tracer."""
+
     name = 'process'
 
     def __init__(
@@ -248,7 +250,10 @@ class ProcessDriver:
         return pod.take(await pod.shim().call('start', spec=wanted))
 
     def _identity(self, spec: ContainerSpec) -> dict[str, Any]:
-        """Make a program of the machine run as the agent's user, even if that is uid 0 in the node's user namespace."""
+        """The fields of a start request that say how the container gets its user.
+
+        Programs of the machine get the agent's.
+        """
         if self._zygote.ids in {None, Ids.ROOT}:
             return {'adopts': UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED} if spec.root else {}
         if spec.root and self._traced:

@@ -15,7 +15,7 @@ import orjson
 from knode.node.errors import ShimError, ShimGone
 
 ANSWER_TIMEOUT_S = 30.0
-"""A shim that is silent this long is stuck and counts as gone. It normally answers in microseconds."""
+"""How long a shim may be silent before it counts as gone. It normally answers in microseconds."""
 UNIX_PATH_MAX = 100
 
 Event = dict[str, Any]

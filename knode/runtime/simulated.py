@@ -60,6 +60,8 @@ class _Pod:
 
 
 class SimulatedDriver:
+    """The `RuntimeDriver` whose containers follow scripts and have no processes."""
+
     name: str = 'simulated'
     capabilities = Capabilities(exec=False, attach=False, change_user=True, simulated=True, isolates_users=True)
 

@@ -27,7 +27,7 @@ class State:
     record: Record
     script: dict[str, Any]
     own: dict[str, Any] = field(default_factory=dict)
-    """Settings that the function made. They override the script."""
+    """The script settings that the container's function has changed. They override the script."""
     cpu_ns: int = 0
     counted_ns: int = 0
     """The wall time up to which `cpu_ns` is counted."""
@@ -44,6 +44,8 @@ def launched(record: Record, script: Mapping[str, Any], now_ns: int, pid: int = 
 
 
 class Attempt:
+    """Runs one attempt of a simulated container."""
+
     def __init__(self, state: State, clock: Clock, changed: Callable[[], None]) -> None:
         self.state = state
         self._clock = clock

@@ -1,4 +1,4 @@
-"""What the processes of one pod use, by container, from /proc. Blocking; costs some 50 µs a process.
+"""Measures the CPU and memory of a pod's containers from /proc. It blocks for some 50 µs for each process.
 
 Only the pod's own processes are visited, along the kernel's lists of children. A process whose parent has ended is a
 child of the one that keeps the container's PID namespace. Where containers share one, that is the shim, and the mark in

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger('knode.zygote')
 
 FORK_TIMEOUT_S = 10.0
-"""A zygote that takes longer is replaced, and the new one is asked once more."""
+"""How long the zygote may take to fork a shim. A slower zygote is replaced, and the new one is asked once more."""
 FORKS_AT_ONCE = 64
 """Most requests that wait in the zygote's socket. The kernel buffers a few hundred."""
 SHIM_MAIN = Path(__file__).parent / 'shim' / '__main__.py'
@@ -56,7 +56,7 @@ class Zygote:
         self._reaper: asyncio.Task[int] | None = None
 
     async def fork(self, sandbox: Sandbox, *, own_pids: bool, network: int = -1) -> tuple[ShimConnection, State]:
-        """A new shim in the sandbox's directory, and its state; `shim.sock` listens. Raises ShimError.
+        """Fork a shim in the sandbox's directory, and return its connection and state. Raises ShimError.
 
         network:  descriptor of the network namespace that it shall be in; -1: the machine's.
         """
@@ -78,7 +78,7 @@ class Zygote:
         return await self._request({'errand': errand, 'node_root': namespace >= 0}, [namespace] * (namespace >= 0))
 
     async def probe(self) -> dict[str, str]:
-        """What this machine gives containers: `knode.runtime.shim.probe.look`. Raises ShimError."""
+        """Try the kernel's container features, and return why each fails; see `shim.probe.look`. Raises ShimError."""
         connection, answer = await self._request({'probe': True, 'own_pids': self.ids is not None})
         connection.close()
         await self.close()  # 6 MB that a node without pods has no use for

@@ -32,7 +32,7 @@ def _checked(check: names.NameCheck) -> AfterValidator:
 
 
 def _file(text: str) -> str:
-    """`PATH` is short for `PATH:PATH`."""
+    """Check a device file's `MACHINE_PATH:CONTAINER_PATH`. A single path stands for both."""
     whole = text if ':' in text else f'{text}:{text}'
     nodemounts.parse(whole)
     return whole
@@ -45,13 +45,15 @@ _Path = Annotated[str, AfterValidator(_file)]
 
 
 class Version(BaseModel):
+    """A device attribute whose value is a version."""
+
     model_config = ConfigDict(extra='forbid', frozen=True)
 
     version: _Text
 
 
 class Group(BaseModel):
-    """docs/devices.md describes the fields."""
+    """A group of identical devices in the node's settings. docs/devices.md describes the fields."""
 
     model_config = ConfigDict(extra='forbid', frozen=True, coerce_numbers_to_str=True)
 
@@ -79,6 +81,8 @@ class Group(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class Device:
+    """One device of a node, or one partition of a device."""
+
     group: Group
     node: str
     index: int
@@ -96,7 +100,7 @@ class Device:
 
     @property
     def whole(self) -> str:
-        """The name of the device that this one is, or is a part of."""
+        """The name of the whole device: this device's own, or that of the device that it is a partition of."""
         return f'{self.group.name}-{self.index}'
 
     @property

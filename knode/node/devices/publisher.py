@@ -29,6 +29,8 @@ def _by_node(part: Obj) -> Iterable[str]:
 
 
 class Publisher:
+    """Writes the ResourceSlices of declared devices whenever the API's differ from them."""
+
     def __init__(
         self,
         client: Client,
@@ -55,7 +57,7 @@ class Publisher:
         )
         self._queue: WorkQueue[str] = WorkQueue(client.env, base_s=0.2, cap_s=60.0)
         self._moved = asyncio.Event()
-        """Set when the cluster has moved to another release."""
+        """Set when the cluster has moved to another Kubernetes release."""
         client.release.on_change(self._on_release)
         nodes.on_change(self._on_node)
         self._slices.on_change(lambda old, new: self._queue.add(*_by_node(new or old or {})))
@@ -83,7 +85,7 @@ class Publisher:
         raise AssertionError('workers never end')
 
     def _served(self) -> list[Group]:
-        """The groups that the cluster's release can describe. The others get a warning."""
+        """The device groups that the cluster's Kubernetes release can describe. The other groups get a warning."""
         gates = self._client.release.gates
         served = []
         for group in self._groups:

@@ -79,7 +79,7 @@ def _described(device: Device) -> Obj:
 
 
 def _slots(device: Device) -> Obj:
-    """What a device takes of the counter that its whole and all its parts share."""
+    """The amount that a device consumes of the counter shared by a whole device and all its partitions."""
     return {'slots': {'value': str(math.lcm(*device.group.partitions) // device.parts)}}
 
 

@@ -1,4 +1,4 @@
-"""Two clocks and a handful of Linux calls, for the shim and for all that must start as quickly.
+"""Clocks, file access and Linux calls for the shim and for other processes that must start quickly.
 
 The shim is a process of its own and too small for `kcore.env` (which brings asyncio and ssl along), so this module
 is its `Env`: nothing below `knode/runtime/shim` asks for the time.
@@ -130,7 +130,7 @@ CAPABILITIES = [n for n in range(64) if prctl(PR_CAPBSET_READ, n, 1) or prctl(PR
 
 
 def bound_capabilities(kept: list[int]) -> None:
-    """Drop every other capability from the bounding set: no later `exec` can bring it back."""
+    """Drop all capabilities but `kept` from the bounding set, so that no later `exec` can bring them back."""
     for number in CAPABILITIES:
         if number not in kept and not prctl(PR_CAPBSET_DROP, number):
             raise OSError(ctypes.get_errno(), f'capability {number} cannot be dropped')
@@ -160,7 +160,7 @@ def write_all(fd: int, data: bytes) -> None:
 
 
 def write_file(path: str, text: str) -> None:
-    """One write to a file of /proc or /sys. Raises OSError with the path."""
+    """Write text to a file of /proc or /sys in a single call. Raises OSError with the path."""
     fd = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
     try:
         os.write(fd, text.encode())
@@ -227,7 +227,7 @@ def inner_pid(pid: int) -> int:
 
 
 def children(pid: int) -> list[int]:
-    """Direct children, from the kernel's own list (CONFIG_PROC_CHILDREN). Empty when it has none."""
+    """The pids of the children that a process's first thread has started (CONFIG_PROC_CHILDREN)."""
     try:
         return [int(p) for p in read_file(f'/proc/{pid}/task/{pid}/children').split()]
     except OSError:
@@ -235,7 +235,7 @@ def children(pid: int) -> list[int]:
 
 
 def all_children(pid: int) -> list[int]:
-    """Like `children`, also those that another thread than the first has started."""
+    """The pids of the children that any thread of a process has started."""
     try:
         threads = os.listdir(f'/proc/{pid}/task')
     except OSError:

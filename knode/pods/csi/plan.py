@@ -1,4 +1,4 @@
-"""What a CSI driver is asked for one volume of a pod. Pure. Source: pkg/volume/csi/{csi_mounter,csi_attacher}.go."""
+"""Computes the requests to a CSI driver for a pod's volume. Source: pkg/volume/csi/{csi_mounter,csi_attacher}.go."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from knode.runtime.node_root import KUBELET
 PREFIX = 'csi.storage.k8s.io'
 ACCESS_MODES = {'ReadWriteOnce': 1, 'ReadWriteOncePod': 1, 'ReadOnlyMany': 3, 'ReadWriteMany': 5}
 FINER_ACCESS_MODES = ACCESS_MODES | {'ReadWriteOncePod': 6, 'ReadWriteOnce': 7}
-"""The modes for a driver with the capability SINGLE_NODE_MULTI_WRITER."""
+"""The CSI access modes for a driver that has the capability SINGLE_NODE_MULTI_WRITER."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ class Wish:
         return self.source.get('volumeAttributes') or {}
 
     def capability(self, of_driver: Collection[int]) -> bytes:
-        """The message VolumeCapability."""
+        """The CSI message VolumeCapability for this volume."""
         flags = get_path(self.persistent or {}, 'spec.mountOptions') or ()
         group = str(self.group) if self.group is not None and VOLUME_MOUNT_GROUP in of_driver else ''
         mount = encode((1, self.source.get('fsType', '')), *((2, flag) for flag in flags), (3, group))

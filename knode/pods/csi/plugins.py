@@ -45,6 +45,8 @@ Socket = tuple[str, int, int]
 
 @dataclass(frozen=True, slots=True)
 class Driver:
+    """A registered CSI or DRA driver of this node."""
+
     name: str
     endpoint: str
     capabilities: frozenset[int] = frozenset()
@@ -53,6 +55,8 @@ class Driver:
 
 
 class Plugins:
+    """Registers the CSI and DRA drivers of the node, and keeps its CSINode current."""
+
     def __init__(self, node: str, client: Client, root: NodeRoot) -> None:
         self._node = node
         self._client = client

@@ -41,6 +41,8 @@ class CsiError(VolumeError):
 
 @dataclass(frozen=True, slots=True)
 class PluginInfo:
+    """A plugin's answer to the registration call GetInfo."""
+
     kind: str
     name: str
     endpoint: str
@@ -49,9 +51,11 @@ class PluginInfo:
 
 @dataclass(frozen=True, slots=True)
 class NodeInfo:
+    """A CSI driver's answer to NodeGetInfo."""
+
     node_id: str
     volumes_max: int
-    """0: no limit."""
+    """The most volumes of the driver that the node can have; 0 for no limit."""
     topology: Mapping[str, str]
 
 
@@ -93,24 +97,24 @@ def encode(*fields: tuple[int, int | str | bytes | Mapping[str, str]]) -> bytes:
 
 
 def plugin_info(reply: bytes) -> PluginInfo:
-    """Raises CsiError."""
+    """Decode the reply to GetInfo. Raises CsiError."""
     return PluginInfo(text_of(reply, 1), text_of(reply, 2), text_of(reply, 3), tuple(texts_of(reply, 4)))
 
 
 def node_info(reply: bytes) -> NodeInfo:
-    """Raises CsiError."""
+    """Decode the reply to NodeGetInfo. Raises CsiError."""
     segments = (segment for topology in all_of(reply, 3) for segment in all_of(topology, 1))
     most = _number(reply, 2)
     return NodeInfo(text_of(reply, 1), most if most < 1 << 63 else 0, {text_of(s, 1): text_of(s, 2) for s in segments})
 
 
 def capabilities(reply: bytes) -> frozenset[int]:
-    """Raises CsiError."""
+    """Decode the reply to NodeGetCapabilities into the capabilities' numbers. Raises CsiError."""
     return frozenset(_number(rpc, 1) for capability in all_of(reply, 1) for rpc in all_of(capability, 1))
 
 
 def all_of(message: bytes, number: int, wire: int = protobuf.BYTES) -> list[Any]:
-    """The values of a field. This and the next two functions raise CsiError."""
+    """All values of one field of a protobuf message. Raises CsiError, as `text_of` and `texts_of` do."""
     try:
         return [value for found, kind, value in protobuf.fields(message) if (found, kind) == (number, wire)]
     except protobuf.ProtobufError as e:

@@ -1,4 +1,4 @@
-"""Has CSI drivers stage and publish the volumes of pods, and undo both.
+"""Asks CSI drivers to stage and publish the volumes of pods, and later to unpublish and unstage them.
 
 Each step is recorded on disk before the driver is asked, so that an agent that is killed leaves no volume behind.
 Source: pkg/kubelet/volumemanager, pkg/volume/csi, the CSI specification's volume lifecycle.
@@ -56,7 +56,7 @@ class Use:
     republish: bool
     staged: bool = False
     published: bool = False
-    """This and `staged` say that the driver may have done the step."""
+    """Whether the driver may have published the volume. Like `staged`, it is set before the driver is asked."""
 
     @property
     def volume(self) -> str:
@@ -72,6 +72,8 @@ class Use:
 
 
 class CsiVolumes:
+    """The CSI volumes that the node's pods use, and the calls that mount and unmount them."""
+
     def __init__(self, config: NodeConfig, client: Client, root: NodeRoot) -> None:
         self._node = config.name
         self._client = client

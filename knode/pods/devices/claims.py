@@ -33,6 +33,8 @@ def id_of(driver: str, pool: str, device: str) -> str:
 
 
 class Claims:
+    """Prepares and unprepares the ResourceClaims of the node's pods."""
+
     def __init__(self, states: Callable[[], Iterable[PodState]] = tuple, plugins: Plugins | None = None) -> None:
         """states: all pods of the node."""
         self._states = states

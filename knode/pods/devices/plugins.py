@@ -27,9 +27,9 @@ log = structlog.get_logger('knode.devices')
 
 CALL_TIMEOUT_S = 45.0
 CDI_DIRECTORIES = ('/etc/cdi', '/var/run/cdi')
-"""Of two devices with one name, that of the later directory counts."""
+"""The directories with CDI files. Of two devices with one name, the one in the later directory counts."""
 CDI_BYTES_MAX = 1 << 20
-"""The devices of a larger CDI file cannot be resolved, and their pods get `FailedPrepareDynamicResources`."""
+"""The size limit of a CDI file. Pods with devices of a larger file get `FailedPrepareDynamicResources`."""
 
 
 class _Model(BaseModel):
@@ -65,11 +65,11 @@ class _Spec(_Model):
 
 
 Cdi = Mapping[str, tuple[_Edits, _Edits]]
-"""What the file of a CDI device and the device itself ask for, by `KIND=NAME`."""
+"""The container edits of each CDI device, by `KIND=NAME`: the edits of its whole file, and its own."""
 
 
 async def registered(plugins: Plugins, name: str) -> Driver:
-    """Raises DeviceError."""
+    """The registered DRA driver with this name. Raises DeviceError."""
     try:
         return await plugins.driver(name, of_devices=True)
     except VolumeError:
@@ -87,7 +87,7 @@ async def prepare(root: NodeRoot, driver: Driver, namespace: str, claim: Claim) 
 
 
 async def unprepare(root: NodeRoot, driver: Driver, namespace: str, claim: Claim) -> None:
-    """Raises DeviceError."""
+    """Ask a plugin to unprepare its devices of a claim. Raises DeviceError."""
     await _call(root, driver, 'NodeUnprepareResources', namespace, claim)
 
 

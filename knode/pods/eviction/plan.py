@@ -1,4 +1,4 @@
-"""What eviction decides: pure functions of thresholds, levels and what pods use.
+"""The decisions of eviction, as pure functions of thresholds, measured levels and the pods' usage.
 
 Theory: `step` is the kubelet's synchronize loop without I/O. A threshold is met below its value and left only
 when the signal is above it by the minimum reclaim; a condition lasts as long as one of its thresholds was met within
@@ -38,6 +38,8 @@ class State:
 
 @dataclass(frozen=True, slots=True)
 class Step:
+    """The result of one eviction check."""
+
     state: State
     conditions: frozenset[str]
     due: Threshold | None

@@ -1,4 +1,4 @@
-"""One check, once: exec, HTTP or TCP. Returns whether it passed and the failure message.
+"""Runs a single exec, HTTP or TCP check, and returns whether it passed, with the message of a failure.
 
 Source: pkg/probe/{http,tcp,exec}; the texts are what `kubectl describe` is known to show.
 """
@@ -24,16 +24,16 @@ Outcome = tuple[bool, str]
 """Whether a check passed, and a message. The message of a check that passed is a warning."""
 
 BODY_BYTES_MAX = 10 * 1024
-"""The rest of a longer body is dropped."""
+"""The most bytes that an HTTP probe reads of a response's body."""
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 REDIRECTS_MAX = 10
-"""A probe with more redirects fails."""
+"""The most redirects that an HTTP probe follows before it fails."""
 _NO_TIMEOUT = aiohttp.ClientTimeout()
-"""The probe's own deadline covers connecting, too."""
+"""Turns off aiohttp's timeouts, because the probe's own deadline also covers connecting."""
 
 
 def port_number(container: Obj, port: int | str) -> int:
-    """A number, or the container's port of that name. Raises ValueError."""
+    """Resolve a probe's port, which is a number or the name of a container's port. Raises ValueError."""
     if isinstance(port, int):
         number = port
     else:

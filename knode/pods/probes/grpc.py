@@ -18,7 +18,7 @@ from knode.pods.probes.checks import user_agent
 
 STATUS_NAMES = {0: 'UNKNOWN', 1: 'SERVING', 2: 'NOT_SERVING', 3: 'SERVICE_UNKNOWN'}
 REPLY_BYTES_MAX = 1 << 16
-"""A probe with a larger reply fails."""
+"""The size limit of a health check's reply. A probe with a larger reply fails."""
 SHOWN_CHARS_MAX = 1 << 10
 """The most of a server's error message that goes into an event."""
 

@@ -46,6 +46,8 @@ class _State:
 
 
 class Prober:
+    """Runs the probes of one pod's containers, and keeps their results."""
+
     def __init__(self, host: Host, pod: PodState, changed: Callable[[], None]) -> None:
         self._host = host
         self._pod = pod

@@ -30,6 +30,8 @@ RESCAN_S = 20.0
 
 
 class ComponentPods:
+    """Keeps a mirror pod for each component that the supervisor runs."""
+
     def __init__(self, env: Env, path: Path, node: str, address: str, mirrors: Mirrors) -> None:
         self._env = env
         self._path = path

@@ -1,4 +1,4 @@
-"""From a manifest file to the pod that this node runs: pure.
+"""Turns a manifest file into the static pod that this node runs. Pure.
 
 The pod belongs to its file and its node: its name ends in the node's, its uid is a hash of both and of what the file
 says, so that a changed manifest is another pod. Source: pkg/kubelet/config/common.go, pkg/kubelet/types/pod_update.go.
@@ -28,7 +28,7 @@ SOURCE = 'kubernetes.io/config.source'
 MIRROR = 'kubernetes.io/config.mirror'
 TOLERATION = {'operator': 'Exists', 'effect': 'NoExecute'}
 MANIFEST_BYTES_MAX = 10 << 20
-"""The kubelet's `maxConfigLength`."""
+"""The size limit of a static pod's manifest, which is the kubelet's `maxConfigLength`."""
 _TYPES = {
     **dict.fromkeys(('metadata', 'spec', 'metadata.annotations', 'metadata.labels'), dict),
     **dict.fromkeys(('spec.initContainers', 'spec.tolerations', 'spec.volumes'), list),

@@ -25,6 +25,8 @@ RESCAN_S = 20.0
 
 
 class StaticSource:
+    """Reads the static pods from their directory, and reports each change."""
+
     def __init__(
         self,
         env: Env,

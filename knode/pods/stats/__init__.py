@@ -1,1 +1,1 @@
-"""What the node, its pods and their containers use: sampled, turned into rates, and shown (cAdvisor's role)."""
+"""Samples the resource usage of the node, its pods and their containers, and serves it, as cAdvisor does."""

@@ -27,7 +27,7 @@ from knode.runtime.driver import Handle, Record, RuntimeDriver, Stats
 ReadHost = Callable[[Clock], tuple[Reading, Reading]]
 """Returns the usage of the machine and of the agent."""
 SETTLE_S = 60.0
-"""After this time the rates show a changed usage in full."""
+"""The time after which the rates fully show a change of usage."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +62,8 @@ class _Meters:
 
 
 class Collector:
+    """Samples the resource usage of the node and its pods."""
+
     def __init__(
         self, config: NodeConfig, env: Env, states: Callable[[], Iterable[PodState]], host: ReadHost | None = None
     ) -> None:

@@ -41,6 +41,8 @@ class Space:
 
 @dataclass(frozen=True, slots=True)
 class PodSpace:
+    """The disk usage of one pod."""
+
     rootfs: Mapping[str, Space] = field(default_factory=dict)
     """What each container has written outside of volumes, by container name."""
     logs: Mapping[str, Space] = field(default_factory=dict)
@@ -53,6 +55,8 @@ class PodSpace:
 
 @dataclass(frozen=True, slots=True)
 class Found:
+    """One measurement of the disk usage of the node and its pods."""
+
     at: datetime
     node: Space
     device: str
@@ -85,6 +89,8 @@ def space(path: Path | str) -> Space:
 
 
 class Disks:
+    """Measures disk usage, and caches the result."""
+
     def __init__(self, env: Env, data_dir: Path, states: Callable[[], Iterable[PodState]]) -> None:
         self._env = env
         self._data_dir = data_dir

@@ -33,7 +33,7 @@ def _gauge(name: str, text: str, labels: Sequence[str] = ()) -> GaugeMetricFamil
 
 
 class ResourceMetrics(Exposed):
-    """What metrics-server scrapes; each value carries the moment it was taken."""
+    """The CPU and memory metrics that metrics-server scrapes. Each value carries the time of its sample."""
 
     def __init__(self, latest: Latest) -> None:
         self._latest = latest
@@ -223,6 +223,8 @@ STATIC = ('', 'true')
 
 @dataclass(frozen=True, slots=True)
 class Counts:
+    """The numbers of sandboxes, containers and pods on the node, for its metrics."""
+
     sandboxes: int
     running: int
     exited: int

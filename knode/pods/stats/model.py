@@ -1,4 +1,4 @@
-"""Readings, and the rates between them. Pure."""
+"""Readings of resource usage, and the CPU rates between them. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ WINDOW_MIN_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """Counters at one moment, as they were found."""
+    """The raw counters of resource usage at one moment."""
 
     at: datetime
     monotonic_s: float
@@ -24,7 +24,7 @@ class Reading:
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """A reading with its rate."""
+    """A reading of resource usage, with the CPU rate since an earlier reading."""
 
     at: datetime
     cpu_ns: int
@@ -38,7 +38,7 @@ class Use:
 
 
 class Meter:
-    """One counter over time. CPU time of processes that ended unseen is not taken back from the total."""
+    """Turns successive readings into CPU rates. The total keeps the CPU time of processes that ended unseen."""
 
     def __init__(self, begun_s: float | None = None) -> None:
         """begun_s:  monotonic second at which the counter was zero; None: unknown."""
@@ -61,6 +61,8 @@ class Meter:
 
 @dataclass(frozen=True, slots=True)
 class ContainerUse:
+    """The resource usage of one container."""
+
     id: str
     name: str
     image: str
@@ -70,6 +72,8 @@ class ContainerUse:
 
 @dataclass(frozen=True, slots=True)
 class PodUse:
+    """The resource usage of one pod and of its containers."""
+
     namespace: str
     name: str
     uid: str

@@ -1,1 +1,1 @@
-"""What a container consists of, as an ordered list of steps: see `knode.pods.steps.order`."""
+"""The steps that describe a container to its runtime driver. `knode.pods.steps.order` lists them."""

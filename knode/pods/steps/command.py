@@ -21,6 +21,8 @@ from knode.runtime.driver import ContainerSpec
 
 
 class Command:
+    """The step that sets a container's variables and command."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
 

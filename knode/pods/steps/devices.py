@@ -13,6 +13,8 @@ from knode.runtime.driver import ContainerSpec, Mount
 
 
 class Devices:
+    """The step that gives a container its allocated devices."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
 

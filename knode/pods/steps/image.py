@@ -15,6 +15,8 @@ from knode.runtime.driver import ContainerSpec, Mount, Root
 
 
 class FromImage:
+    """The step that applies the image's files and configuration."""
+
     def __init__(self, host: Host) -> None:
         self._disk = host.env.disk
 

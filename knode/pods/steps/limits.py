@@ -13,6 +13,8 @@ from knode.runtime.driver import ContainerSpec
 
 
 class Limits:
+    """The step that sets a container's resource limits."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
         self._qos = ''

@@ -21,6 +21,8 @@ NO_CLUSTER_DNS = Note(
 
 
 class Names:
+    """The step that writes a container's files for name resolution."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
 

@@ -14,6 +14,8 @@ from knode.runtime.driver import ContainerSpec, Mount
 
 
 class Pages:
+    """The step that mounts the default page of a web server's stand-in."""
+
     def __init__(self, host: Host) -> None:
         self._disk = host.env.disk
 

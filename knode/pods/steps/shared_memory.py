@@ -14,6 +14,8 @@ SHM = '/dev/shm'  # noqa: S108 — a mount path
 
 
 class SharedMemory:
+    """The step that mounts the pod's /dev/shm."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
 

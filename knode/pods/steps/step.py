@@ -26,12 +26,12 @@ class Container:
     kind: Kind
     image: Image
     volume_images: Mapping[str, Image] = field(default_factory=dict)
-    """The images of the `image` volumes that it mounts, by volume name."""
+    """The images of the `image` volumes that the container mounts, by volume name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """An event of the pod."""
+    """A remark of a step about what this node does not honour. It becomes an event of the pod."""
 
     reason: str
     message: str
@@ -42,6 +42,8 @@ Described = tuple[ContainerSpec, Sequence[Note]]
 
 
 class Step(Protocol):
+    """A function that fills in one part of a container's description."""
+
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         """Return the description with this step's part filled in. After an error the container waits and is retried.
 

@@ -1,4 +1,4 @@
-"""The container's working directory, and variables for what no namespace shows it: its address and its directories."""
+"""Sets the container's working directory and host name, and the variables with its address and its directories."""
 
 from __future__ import annotations
 

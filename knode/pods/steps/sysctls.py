@@ -28,13 +28,15 @@ CEILINGS = (
     'fs.inotify.max_user_watches', 'fs.nr_open', 'kernel.pid_max', 'kernel.threads-max', 'net.core.netdev_max_backlog',
     'net.core.rmem_max', 'net.core.wmem_max', 'net.netfilter.nf_conntrack_max', 'vm.max_map_count',
 )  # fmt: skip
-"""A higher value on the machine satisfies a pod that asks for one of these."""
+"""The sysctls that are upper limits, so that a higher value on the machine also satisfies a pod."""
 EXACT = ('vm.dirty_background_ratio', 'vm.dirty_ratio', 'vm.overcommit_memory', 'vm.swappiness', 'vm.zone_reclaim_mode')
 _NUMBER = re.compile(rb'\s*(\d{1,20})\s')
-"""Only a number gets into the command, which an administrator may copy."""
+"""Matches the number that a container wrote. No other text may get into the command that an administrator copies."""
 
 
 class Sysctls:
+    """The step that lets a privileged init container write sysctls without changing the machine."""
+
     def __init__(self, host: Host) -> None:
         self._disk = host.env.disk
 

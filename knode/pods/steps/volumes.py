@@ -33,6 +33,8 @@ NO_MOUNTS = Note(
 
 
 class Mounts:
+    """The step that mounts the pod's volumes in a container."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
 

@@ -29,13 +29,13 @@ from knode.pods.host import Host
 log = structlog.get_logger('knode.volumes')
 
 CERTIFICATES_MAX = 32
-"""The most sources of one pod. Each costs a key and requests to the API."""
+"""The most `podCertificate` sources of one pod. Each costs a key and requests to the API."""
 PATIENCE_S = 2.0
 """How long a starting pod waits for its signers before it gets a FailedMount event."""
 POLL_S_MIN = 0.05
 POLL_S_MAX = 10.0
 CLOCK_LOOK_S = 60.0
-"""A certificate expires by the wall clock, which also advances while the machine is suspended."""
+"""The longest pause between two reads of the wall clock, which also advances while the machine is suspended."""
 JITTER_S = 300.0
 OVERDUE_S = 600.0
 PENDING = 'credential bundle is not issued yet'
@@ -43,6 +43,8 @@ PENDING = 'credential bundle is not issued yet'
 
 @dataclass(frozen=True, slots=True)
 class Credential:
+    """The private key and the certificate chain of a `podCertificate` source."""
+
     key: bytes = field(repr=False)
     chain: bytes
 
@@ -58,6 +60,8 @@ class _Source:
 
 
 class PodCertificates:
+    """Obtains and renews the certificates of one pod."""
+
     def __init__(self, host: Host, changed: Callable[[], None]) -> None:
         """changed:  called when a source has a new certificate."""
         self._host = host
@@ -81,7 +85,7 @@ class PodCertificates:
         return source.credential
 
     def close(self) -> None:
-        """Stop asking, and forget the keys."""
+        """Stop requesting certificates, and forget the keys."""
         for task in self._tasks:
             task.cancel()
         self._sources = {}
@@ -101,7 +105,7 @@ class PodCertificates:
             log.exception('pod certificate crashed')
 
     async def _keep(self, pod: Obj, source: _Source) -> None:
-        """Get a certificate again and again, until a signer refuses. The last one then stays."""
+        """Obtain and renew a source's certificate until its signer refuses. The last certificate then stays."""
         while True:
             key, stub = await self._generate(source.spec['keyType'])
             request = await self._answered(pod, source, stub)
@@ -155,7 +159,7 @@ class PodCertificates:
         return request
 
     async def _request(self, pod: Obj, source: Obj, stub: bytes) -> Obj:
-        """Raises ClientError, VolumeError."""
+        """Build the PodCertificateRequest of a source. Raises ClientError, VolumeError."""
         spec = {
             'signerName': source['signerName'],
             'maxExpirationSeconds': source.get('maxExpirationSeconds'),

@@ -42,6 +42,8 @@ CHECK_S = 60.0
 
 
 class Volumes:
+    """Sets up, refreshes and removes the volumes of one pod."""
+
     def __init__(self, host: Host, state: PodState, wake: Callable[[], None] = lambda: None) -> None:
         """wake:  called when a volume that could not be set up may be possible now."""
         self._host = host
@@ -49,7 +51,7 @@ class Volumes:
         self._paths = state.paths
         self._wake = wake
         self.stale = asyncio.Event()
-        """Set when what the volumes say about the pod has changed."""
+        """Set when the volumes have to be refreshed, because the pod or a mounted object has changed."""
         self._made = False
         self._writing = asyncio.Lock()
         self._read: dict[Ref, Obj | None] = {}

@@ -10,7 +10,7 @@ from knode.pods.model import containers_of
 from knode.pods.volumes.payload import Nested
 
 PATH_MAX = 4096
-"""A container with a longer mount path fails to start."""
+"""The kernel's limit on the length of a path. A container with a longer mount path fails to start."""
 
 
 def mount_points(spec: Obj) -> dict[str, Nested]:

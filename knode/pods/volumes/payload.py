@@ -21,6 +21,8 @@ from knode.node.linux import host
 
 @dataclass(frozen=True, slots=True)
 class File:
+    """The content, mode and owner of one file of a volume."""
+
     content: bytes
     mode: int
     uid: int | None = None

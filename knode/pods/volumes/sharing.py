@@ -1,4 +1,4 @@
-"""What the sandbox of a pod needs so that mounts propagate."""
+"""Finds the mount namespace and the shared directories that a pod's sandbox needs for mount propagation."""
 
 from __future__ import annotations
 

@@ -27,6 +27,8 @@ class _Token:
 
 
 class Tokens:
+    """Caches and renews the service account tokens of one pod."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
         self._tokens: dict[tuple[str, int], _Token] = {}

@@ -1,4 +1,4 @@
-"""The zygote: a warm, tiny interpreter that forks one shim a pod, so that none of them pays for a start of its own.
+"""The zygote: a small interpreter that forks the shim of each pod, so that no shim pays for Python's start.
 
 Run by path with `python -I -S` (no site packages). The argument names the user ids that containers get
 (`userns.Ids`): the zygote enters that user namespace once, and each of its forks has the privileges in it.

@@ -14,7 +14,10 @@ from typing import Any
 
 
 def adopt(mounts: Sequence[Mapping[str, Any]], uid: int, mark: str) -> None:
-    """The container's files must be the caller's root, so that no link leads elsewhere. Raises OSError."""
+    """Give the marked volumes to a user.
+
+    The caller's root must be the container's, so no link leads out. Raises OSError.
+    """
     for target in (f'/{m["target"]}' for m in mounts if not m['read_only']):
         if _is_marked(target, mark):
             # The top loses its mark last, so that the next attempt finishes an interrupted walk.

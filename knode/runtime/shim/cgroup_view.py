@@ -22,13 +22,13 @@ from knode.runtime.shim.kernel import MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY
 
 ROOT = '/sys/fs/cgroup'
 ASIDE = '/sys/fs/cgroup-limits'
-"""Java prefers the first mount whose path begins like `ROOT`, and .NET takes the last mount."""
+"""A second place for limit files. Java prefers the first mount whose path begins like `ROOT`, and .NET the last."""
 CHECK_THE_TYPE = ('JAVA_', 'DOTNET_')
 """The prefixes of the variables that images of Java and .NET set."""
 FLAGS = MS_NOSUID | MS_NODEV | MS_NOEXEC | MS_RDONLY
 
 View = Mapping[str, Any] | None
-"""The result of `knode.runtime.limit_files.view`."""
+"""The hierarchies and limit files to show to a container, as `knode.runtime.limit_files.view` returns them."""
 Trees = Iterator[tuple[int, str]]
 """Detached mounts with their places, in the order in which they must be attached."""
 

@@ -24,7 +24,7 @@ from knode.runtime.shim.client import RECEIVE_BYTES, receive, send
 from knode.runtime.shim.sandbox import ShimSandbox, Spec, StartError
 
 NOT_STARTED = 128
-"""Exit code of a container whose process never came to be, as containerd reports it."""
+"""The exit code of a container whose process could not be started, as containerd reports it."""
 
 
 class Started(NamedTuple):

@@ -36,6 +36,8 @@ def send(sock: socket.socket, data: bytes, *fds: int) -> int:
 
 
 class Client:
+    """One connection of an agent to the shim."""
+
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
         sock.setblocking(False)

@@ -28,6 +28,8 @@ F_SETPIPE_SZ = 1031
 
 
 class Container:
+    """One attempt of a container, with its record, its streams and its log."""
+
     def __init__(self, record: Record) -> None:
         self.record = record
         self.pid = 0
@@ -35,9 +37,12 @@ class Container:
         self.keeper = 0
         """Like `pid`, for a helper that leads the container's PID namespace in place of its first process."""
         self.surroundings: dict[str, Any] = {}
-        """What exec commands inherit. It is never written to disk, because an environment may hold Secrets."""
+        """The settings that exec commands inherit.
+
+        They never reach the disk, because an environment may hold Secrets.
+        """
         self.deadline: float | None = None
-        """Monotonic time of the SIGKILL."""
+        """The monotonic time at which a stopping container gets SIGKILL."""
         self.swept = bool(record['finished_ns'])
         self.tty = False
         self._log: LogFile | None = None
@@ -123,7 +128,7 @@ class Container:
         return [reader for reader, stream in self._attached.items() if stream == self._order.index(fd)]
 
     def full_reader(self, fd: int) -> int | None:
-        """One of `readers` that has no room for `select.PIPE_BUF` bytes."""
+        """The pipe of an attached client that cannot take `select.PIPE_BUF` more bytes, if there is one."""
         for reader in self.readers(fd):
             poll = select.poll()
             poll.register(reader, select.POLLOUT)

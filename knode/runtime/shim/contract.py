@@ -12,4 +12,4 @@ NODE_ROOT_FD = 200
 UNOWNED = 'user.kubeling.unowned'
 """The extended attribute of a directory whose files were written with one user id."""
 UNOWNED_FOR_ROOT = 'trusted.kubeling.unowned'
-"""The same on a node of the machine's root. No container can set it to get root's files."""
+"""The attribute `UNOWNED` on a node that runs as the machine's root. No container can set it to get root's files."""

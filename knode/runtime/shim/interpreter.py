@@ -15,7 +15,7 @@ from knode.runtime.shim.users import from_fork
 
 OWN = '/proc/self/exe'
 SCRIPTS_MAX = 6
-"""The kernel follows no longer chain of scripts and their interpreters."""
+"""The longest chain of scripts and their interpreters that the kernel follows."""
 FIRST_LINE_BYTES = 256
 IS_READ_ONLY = os.path.exists(OWN) and bool(os.statvfs(OWN).f_flag & os.ST_RDONLY)
 """Whether this process runs from a read-only mount."""

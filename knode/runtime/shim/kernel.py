@@ -64,7 +64,7 @@ _mount, _umount2, _unshare, _setns, _sethostname, _syscall = (
 )
 _mount.argtypes = (ctypes.c_char_p, ctypes.c_char_p, ctypes.c_char_p, ctypes.c_ulong, ctypes.c_char_p)
 _python = ctypes.PyDLL(None, use_errno=True)
-"""Calls that keep the interpreter's lock: a child that comes out of one must have it."""
+"""The C functions that are called without releasing the interpreter's lock, which a cloned child must hold."""
 _clone, _before, _in_parent, _in_child = (
     getattr(_python, name) for name in ('syscall', 'PyOS_BeforeFork', 'PyOS_AfterFork_Parent', 'PyOS_AfterFork_Child')
 )
@@ -198,7 +198,7 @@ def suspend_capabilities(*numbers: int) -> None:
 
 
 def attach_tree(tree: int, target: str) -> None:
-    """Mount what `copy_tree` gave. Raises OSError."""
+    """Attach a detached mount at a path. Raises OSError."""
     _done(_syscall(NUMBERS['move_mount'], tree, b'', AT_FDCWD, _bytes(target), _MOVE_MOUNT_F_EMPTY_PATH), target)
 
 
@@ -250,13 +250,13 @@ def trace_set(request: int, tid: int, which: int, registers: bytearray) -> None:
 
 
 def read_memory(tid: int, address: int, size: int) -> bytes:
-    """Raises OSError."""
+    """Read the memory of another process. Raises OSError."""
     _transfer('process_vm_readv', tid, address, found := bytearray(size))
     return bytes(found)
 
 
 def write_memory(tid: int, address: int, data: bytes) -> None:
-    """Raises OSError."""
+    """Write to the memory of another process. Raises OSError."""
     _transfer('process_vm_writev', tid, address, bytearray(data))
 
 

@@ -20,11 +20,11 @@ from knode.node.linux import host
 LINE_BYTES_MAX = 16 * 1024
 FILE_BYTES_MAX = 10 * 1024 * 1024
 FILES_MAX = 5
-"""The files of one log. Rotation deletes the oldest."""
+"""The most files of one container's log. Rotation deletes the oldest."""
 BACKLOG_FILES_MAX = 100
-"""The number of files, the live one included, while a reader is behind."""
+"""The most files of one container's log, the live one included, while a reader is behind."""
 BACKLOG_FREE_BYTES_MIN = 1 << 30
-"""No backlog is kept on a disk with less free space."""
+"""The least free disk space with which old log files are kept for a slow reader."""
 BACKLOG_SUFFIX = '.unread'
 """The suffix of log files that are kept only for a reader. They do not count as the pod's use of storage."""
 _SECOND_NS = 1_000_000_000

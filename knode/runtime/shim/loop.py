@@ -7,6 +7,8 @@ from collections.abc import Callable
 
 
 class Loop:
+    """Calls a handler for each descriptor that is ready."""
+
     def __init__(self) -> None:
         self._poll = select.poll()
         self._handlers: dict[int, Callable[[int], None]] = {}

@@ -12,6 +12,8 @@ from knode.runtime.shim.loop import Loop
 
 
 class Outputs:
+    """Copies the output of a pod's containers to their logs and attached clients."""
+
     def __init__(self, loop: Loop, publish: Callable[[Record], None]) -> None:
         self._loop = loop
         self._publish = publish

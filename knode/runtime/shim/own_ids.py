@@ -23,14 +23,16 @@ from knode.runtime.shim.users import READ, Users
 
 COUNT = 1 << 16
 FIRST, PODS_MAX = 1 << 30, 4096
-"""The ranges begin above those that useradd gives to users, within those that systemd leaves to containers."""
+"""The most pods with ids of their own. From `FIRST` on, ids lie above useradd's, where systemd expects containers."""
 LOCKS = '/run/kubeling-user-ids.lock'
-"""A shim locks one byte of this file for its range, so that all clusters of the machine keep apart."""
+"""The file in which a shim locks one byte for its range of ids, so that all clusters of the machine keep apart."""
 _PR_SET_SECUREBITS = 28
 _NO_SETUID_FIXUP = 4
 
 
 class OwnIds(NamedTuple):
+    """A pod's own user namespace, and where its range of ids begins."""
+
     namespace: int
     first: int
     """The id of the pod's root in the shim's namespace."""

@@ -21,9 +21,11 @@ EVERYBODY = -1
 
 
 class Pids:
+    """Creates and joins the PID namespaces of a pod, and finds its orphans."""
+
     def __init__(self) -> None:
         self.own = os.getpid() == 1
-        """The shim leads a namespace: its pids are not those of the machine."""
+        """Whether the shim leads a PID namespace, so that its pids are not those of the machine."""
         self.shim = int(os.readlink('/proc/self'))
         """The shim's pid on the machine, read from /proc, which is still the machine's."""
         self._ours = os.open('/proc/self/ns/pid', os.O_RDONLY | os.O_CLOEXEC) if self.own else -1

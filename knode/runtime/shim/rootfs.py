@@ -215,7 +215,7 @@ def _keep_writable(paths: Sequence[str]) -> None:
 
 
 def _make_like(tree: int, path: str) -> None:
-    """A mount point of the type that `tree` needs."""
+    """Create a mount point: a directory or a file, as the detached mount needs."""
     if stat.S_ISDIR(os.fstat(tree).st_mode):
         os.mkdir(path)
     else:

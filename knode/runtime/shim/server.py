@@ -25,6 +25,8 @@ class BadRequest(Exception):
 
 
 class Server:
+    """Serves the shim's socket."""
+
     def __init__(self, loop: Loop, listener: socket.socket, operations: object, left: Callable[[Client], None]) -> None:
         """operations: has a method `op_NAME` for each request. left: called when a connection has ended."""
         self._loop = loop

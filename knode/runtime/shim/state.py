@@ -16,7 +16,7 @@ from knode.node.linux import host
 
 STATE_FILE = 'shim.json'
 STATE_BYTES_MAX = 64 * 1024
-"""Beyond this size the next write replaces the file."""
+"""The size of the state log beyond which the next write replaces the file."""
 
 State = dict[str, Any]
 

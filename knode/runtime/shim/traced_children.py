@@ -17,6 +17,8 @@ DIRECTORY = 'tracer'
 
 
 class TracedChildren(Children):
+    """Starts, reaps and kills the processes of a pod under its tracer."""
+
     is_traced = True
 
     def __init__(self, containers: Mapping[str, Container], loop: Loop, changed: Callable[[Container], None]) -> None:

@@ -23,15 +23,22 @@ READ = os.O_RDONLY | os.O_CLOEXEC
 
 
 class Key(NamedTuple):
+    """Identifies a user namespace that processes of one pod can share."""
+
     uid: int
     gid: int
     image: bool = True
-    """Programs of the machine have namespaces of their own: their /proc/PID/root leads to the machine's files."""
+    """Whether the namespace is for images.
+
+    Programs of the machine stay apart: their /proc/PID/root leads to its files.
+    """
     parent: int = 0
     """The inode of the parent namespace; 0 for the shim's."""
 
 
 class Users:
+    """Creates and caches the user namespaces of one pod."""
+
     def __init__(self) -> None:
         self.namespaces: dict[Key, int] = {}
         self._proc = -1
@@ -71,7 +78,7 @@ class Users:
         return self.namespaces[key]
 
     def _make(self, tid: int, key: Key, report: int) -> int:
-        """The container's root may trace this fork once it is in the namespace, so it first gives up all outside."""
+        """Make the namespace in a fork, which first gives up the machine's files: the container's root may trace it."""
         files, parent = (os.open(f'{tid}/ns/{kind}', READ, dir_fd=self.proc()) for kind in ('mnt', 'user'))
         kernel.unshare(kernel.CLONE_NEWNS)
         own = kernel.copy_tree('/proc/self')

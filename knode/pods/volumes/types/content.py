@@ -23,8 +23,7 @@ from knode.pods.volumes.types.volume import Volume
 DEFAULT_MODE = 0o644
 CONTENT_KINDS = ('configMap', 'secret', 'downwardAPI', 'projected')
 POD_BYTES_MAX, FILE_BYTES_MIN = 64 << 20, 4096
-"""Size limit of all such volumes of a pod, counting each file as at least a page.
-A small spec can name one key many times."""
+"""The least size that a file counts toward `POD_BYTES_MAX`, the limit of all of a pod's volumes of API objects."""
 
 
 async def content(volume: Volume) -> None:

@@ -46,7 +46,7 @@ def _in_shared_memory(volume: Volume) -> Path:
 
 
 def in_memory(state: PodState) -> dict[str, int]:
-    """Directories of `emptyDir` volumes of medium Memory → most bytes; 0: no limit."""
+    """The size limit of each `emptyDir` that the sandbox holds in memory, by its directory; 0 for no limit."""
     if not state.driver.capabilities.isolates_fs:
         return {}
     found = {}

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 async def apply_group(volume: Volume, path: str, opened: Opened | None = None) -> None:
-    """Apply `fsGroup` to a directory. opened: the same, if it lies in the node's root.
+    """Apply `fsGroup` to a directory. opened: that directory's descriptor, if it lies in the node's root.
 
     Upstream skips a volume that another pod has mounted (pkg/volume/local); we do only if its root matches.
     """

@@ -28,7 +28,7 @@ HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
     'CharDevice': (stat.S_ISCHR, 'a character device'),
     'BlockDevice': (stat.S_ISBLK, 'a block device'),
 }
-"""`hostPath.type` → what the path has to be."""
+"""For each `hostPath.type`: the test of the file's mode, and the words for that kind of file."""
 CREATED: Mapping[str, Missing] = {'': 'directory', 'DirectoryOrCreate': 'directory', 'FileOrCreate': 'file'}
 REFUSED = (
     "A hostPath is a path of the machine, used with the agent's rights. Prepare it there, use a PersistentVolumeClaim, "
@@ -108,7 +108,7 @@ def _is_only_read(volume: Volume) -> bool:
 
 
 def _is_missing(path: str) -> bool:
-    """Whether a path is known not to exist, which one behind a closed directory is not."""
+    """Whether a path is known not to exist. That is unknown behind a directory that the agent may not enter."""
     try:
         os.lstat(path)
     except OSError as e:

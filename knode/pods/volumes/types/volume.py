@@ -19,6 +19,8 @@ from knode.pods.volumes.tokens import Tokens
 
 @dataclass(frozen=True, slots=True)
 class Volume:
+    """One volume of a pod, with the services that its set-up function may use."""
+
     host: Host
     state: PodState
     pod: Obj
@@ -48,18 +50,21 @@ class Volume:
 
     @property
     def path(self) -> Path:
-        """What containers mount: a directory that the type makes, or a symlink."""
+        """The path that containers mount: a directory that the volume's type makes, or a symlink."""
         return self.state.paths.volumes / str(self.spec['name'])
 
     def lead_to(self, target: Path) -> None:
-        """Make `path` a link to what lies outside the pod's directory."""
+        """Make the volume's `path` a symlink to a target outside the pod's directory."""
         self.host.env.disk.mkdir(self.path.parent)
         self.path.unlink(missing_ok=True)
         self.path.symlink_to(target)
 
     @property
     def gid(self) -> int | None:
-        """The group of its files. An ordinary user can give only its own, which containers then get, too."""
+        """The group to give the volume's files, if any.
+
+        An ordinary user can give only its own, which containers get too.
+        """
         if self.state.driver.capabilities.is_traced:
             return None
         wanted: int | None = (self.pod['spec'].get('securityContext') or {}).get('fsGroup')
