@@ -115,7 +115,7 @@ class Credentials:
                 pem = await _issued(client, name)
         except TimeoutError as e:
             hint = f'`kubectl certificate approve {name}` does it by hand'
-            raise JoinError(f'nobody approved and signed request {name} in {ISSUED_WITHIN_S:.0f} s; {hint}') from e
+            raise JoinError(f'request {name} was not approved and signed in {ISSUED_WITHIN_S:.0f} s; {hint}') from e
         except certificates.NotIssued as e:
             raise JoinError(f'the {what} certificate was not issued: {e}') from e
         self._env.disk.replace(self.pair(what)[0], certificates.key_pem(key) + pem)

@@ -234,7 +234,7 @@ def _nearest(pods: Iterable[Obj], needs: Mapping[str, int]) -> list[Obj]:
     return chosen
 
 
-def no_room(shortages: Iterable[Shortage]) -> Verdict:
+def cannot_preempt(shortages: Iterable[Shortage]) -> Verdict:
     """The verdict for a critical pod for which preemption cannot free enough resources."""
     needs = ''.join(f'(res: {s.name}, q: {s.missing}), ' for s in shortages)
     text = (

@@ -97,7 +97,7 @@ class Checkpoints:
         self._env.disk.replace(directory / FILE, data, sync=sync)
 
     def load(self) -> list[Checkpoint]:
-        """Read all checkpoints. An unreadable one is logged and left for `strangers`."""
+        """Read all checkpoints. An unreadable one is logged and left for `without_checkpoint`."""
         found = []
         for name in self._env.disk.listdir(self.root):
             try:
@@ -108,7 +108,7 @@ class Checkpoints:
                 log.error('pod checkpoint is damaged', directory=name, err=str(e))
         return found
 
-    def strangers(self, known: set[str]) -> list[Path]:
+    def without_checkpoint(self, known: set[str]) -> list[Path]:
         """The pod directories that have no valid checkpoint."""
         return [self.root / n for n in self._env.disk.listdir(self.root) if n not in known]
 

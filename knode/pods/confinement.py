@@ -103,16 +103,16 @@ class Confinement:
         reference = container['image']
         registry = self._host.images.registry
         if reference.startswith(SCHEME):
-            wishes = security.merged(self._state.pod, container)
+            context = security.merged(self._state.pod, container)
             can = self._host.default_driver.capabilities
             if can.is_traced:  # pip is not traced
                 can = replace(can, change_user=os.geteuid() == 0)
-            if can.change_user and (user := wishes.get('runAsUser')) not in {None, os.geteuid()}:
+            if can.change_user and (user := context.get('runAsUser')) not in {None, os.geteuid()}:
                 raise ImageError(
                     f'pip would run as root, but the container runs as user {user}; '
                     f'remove runAsUser, or have an administrator run `kctl image pull {reference}`'
                 )
-            return security.bounding(wishes, can) if can.change_user or not can.is_traced else None
+            return security.bounding(context, can) if can.change_user or not can.is_traced else None
         if self._state.confined and registry is not None and not self._host.images.is_hosted(reference):
             host = parse(reference).host
             if is_local(URL(f'//{host}').host or '') and host not in registry.place.hosts.insecure:

@@ -79,17 +79,17 @@ async def read_files(state: PodState, container: Obj, disk: Disk) -> dict[tuple[
     """The files that a container's variables refer to, by volume and path. Raises ContainerConfigError."""
     refs = (ref for entry in container.get('env') or () if (ref := (entry.get('valueFrom') or {}).get('fileKeyRef')))
     files = {}
-    room = BYTES_MAX
+    bytes_left = BYTES_MAX
     for volume, path in dict.fromkeys((ref['volumeName'], ref['path']) for ref in refs):
         if not any(v['name'] == volume and 'emptyDir' in v for v in state.pod['spec'].get('volumes') or ()):
             raise ContainerConfigError(f'cannot find the volume "{volume}" referenced by FileKeyRef')
         try:
-            data = await _read(state, volume, path, room + 1, disk)
+            data = await _read(state, volume, path, bytes_left + 1, disk)
         except OSError as e:
             files[volume, path] = EnvFile({}, (e.strerror or str(e)).lower())
             continue
-        room = room - len(data)
-        if room < 0:
+        bytes_left = bytes_left - len(data)
+        if bytes_left < 0:
             raise ContainerConfigError(f"the container's env files exceed {BYTES_MAX >> 20} MiB")
         files[volume, path] = await disk.offload(parse, data)
     return files

@@ -19,7 +19,7 @@ import structlog
 from kclient.informer import Informer
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of
 from kcore.tasks import start
-from knode.pods.admission import PREEMPTED, PREFIX, Judgement, judge, no_room, victims
+from knode.pods.admission import PREEMPTED, PREFIX, Judgement, cannot_preempt, judge, victims
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.host import Host
 from knode.pods.model import Verdict
@@ -94,7 +94,7 @@ class PodManager:
             for uid, worker in self._workers.items():
                 if uid not in known and not is_static(worker.state.pod):
                     worker.remove()
-            await self._salvage.bury_all()
+            await self._salvage.remove_unclaimed()
             await asyncio.Event().wait()
         raise AssertionError('workers never end the manager')
 
@@ -186,14 +186,14 @@ class PodManager:
         holders = {uid: w for uid, w in self._workers.items() if w.state.holds_resources}
         chosen = victims(pod, [w.state.pod for w in holders.values()], found.shortages)
         if chosen is None:
-            self._take(pod, no_room(found.shortages))
+            self._take(pod, cannot_preempt(found.shortages))
             return
         assert self._group is not None
         self._awaiting.add(pod['metadata']['uid'])
         start(
             self._group,
-            f'room for {key_of(pod)}',
-            self._make_room(pod, [holders[v['metadata']['uid']] for v in chosen], found.shortages[0].name),
+            f'preemption for {key_of(pod)}',
+            self._preempt(pod, [holders[v['metadata']['uid']] for v in chosen], found.shortages[0].name),
         )
 
     def _judge(self, pod: Obj) -> Judgement:
@@ -233,7 +233,7 @@ class PodManager:
             worker.refuse(verdict)
             self._host.emit(pod, 'Warning', verdict.reason, verdict.message.removeprefix(PREFIX))
 
-    async def _make_room(self, pod: Obj, chosen: Sequence[PodWorker], lacking: str) -> None:
+    async def _preempt(self, pod: Obj, chosen: Sequence[PodWorker], lacking: str) -> None:
         """Preempt the chosen pods, then admit the critical pod if it is still wanted. lacking: the scarce resource."""
         uid = pod['metadata']['uid']
         for worker in chosen:

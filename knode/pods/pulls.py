@@ -44,7 +44,7 @@ OWN_LOGINS = 'KubeletEnsureSecretPulledImages'
 Say = Callable[[str, str, str], None]
 
 
-class _Wish(NamedTuple):
+class _ImageRequest(NamedTuple):
     """An image that the pod wants."""
 
     user: str
@@ -103,50 +103,50 @@ class Pulls:
         }
         for name in (name for name in volumes if name not in self._of_volumes):
             source = {'image': volumes[name].get('reference', ''), 'imagePullPolicy': volumes[name].get('pullPolicy')}
-            found = await self._get(_Wish(f'/{name}', source, partial(self._host.emit, pod)))
+            found = await self._get(_ImageRequest(f'/{name}', source, partial(self._host.emit, pod)))
             if isinstance(found, Wait):
                 return found
             self._of_volumes[name] = found
         say = partial(self._host.emit, pod, container=c['name'], where=WHERE[action.kind])
-        found = await self._get(_Wish(c['name'], c, say))
+        found = await self._get(_ImageRequest(c['name'], c, say))
         return found if isinstance(found, Wait) else (found, {name: self._of_volumes[name] for name in volumes})
 
-    async def _get(self, wish: _Wish) -> Image | Wait:
+    async def _get(self, request: _ImageRequest) -> Image | Wait:
         """The image, or why it is missing. Its arrival then ends the wait and the back-off."""
         arrivals = self._host.images.arrivals
-        reference = wish.source['image']
-        if wish.key not in self._under_way:
+        reference = request.source['image']
+        if request.key not in self._under_way:
             offer = arrivals.offer(reference)
-            if offer != self._offered.get(wish.user):
-                self._failed.pop(wish.key, None)
-            self._offered[wish.user] = offer
-        found = await self._try(wish)
-        if isinstance(found, Wait) and wish.key not in self._under_way:
-            self._waiters[wish.user] = Waiter(reference, self._offered[wish.user], partial(self._wake, wish))
-            arrivals.add(self._waiters[wish.user])
+            if offer != self._offered.get(request.user):
+                self._failed.pop(request.key, None)
+            self._offered[request.user] = offer
+        found = await self._try(request)
+        if isinstance(found, Wait) and request.key not in self._under_way:
+            self._waiters[request.user] = Waiter(reference, self._offered[request.user], partial(self._wake, request))
+            arrivals.add(self._waiters[request.user])
         return found
 
-    async def _try(self, wish: _Wish) -> Image | Wait:
-        key = wish.key
-        say = wish.say
-        reference = wish.source['image']
-        policy = wish.source.get('imagePullPolicy')
-        if wish.is_volume and (damage := await self._host.images.verify(reference)):
+    async def _try(self, request: _ImageRequest) -> Image | Wait:
+        key = request.key
+        say = request.say
+        reference = request.source['image']
+        policy = request.source.get('imagePullPolicy')
+        if request.is_volume and (damage := await self._host.images.verify(reference)):
             say('Warning', 'ImageDamaged', damage)
         now = self._host.env.clock.wall().timestamp()
         try:
             pull = self._under_way.get(key)
             if pull is not None:
                 return self._follow(key, pull, now, say)
-            self.release(wish.user)  # the container's image may have been changed during a pull
+            self.release(request.user)  # the container's image may have been changed during a pull
             if self._host.images.lacks_pushed(reference):  # a push reaches every node, whatever the policy
-                return self._back_off(key, now, say) or self._start(wish, now)
-            found = await self._present(wish)
+                return self._back_off(key, now, say) or self._start(request, now)
+            found = await self._present(request)
             if found is not None:
                 self._say_present(reference, found, policy, say)
                 return self._use(key, found)
             if policy != 'Never':
-                return self._back_off(key, now, say) or self._start(wish, now)
+                return self._back_off(key, now, say) or self._start(request, now)
         except InvalidImageName as e:
             say('Warning', 'InspectFailed', str(e))
             say('Warning', 'Failed', 'Error: InvalidImageName')
@@ -159,14 +159,14 @@ class Pulls:
         say('Warning', 'Failed', 'Error: ErrImageNeverPull')
         return Wait('ErrImageNeverPull', message, now + PULL_BASE_S)
 
-    async def _present(self, wish: _Wish) -> Image | None:
+    async def _present(self, request: _ImageRequest) -> Image | None:
         """The node's image, if the pod may use it without a pull. Raises ImageError."""
-        reference = wish.source['image']
+        reference = request.source['image']
         store = self._host.images
-        stand_in = not wish.is_volume
-        if wish.is_volume and is_machine_program(reference):
+        stand_in = not request.is_volume
+        if request.is_volume and is_machine_program(reference):
             raise InvalidImageName(f'"{reference}" is a program of the machine; a volume needs a container image')
-        if wish.source.get('imagePullPolicy') == 'Always' and store.is_pulled(reference, stand_in=stand_in):
+        if request.source.get('imagePullPolicy') == 'Always' and store.is_pulled(reference, stand_in=stand_in):
             return None
         found = store.find(reference, stand_in=stand_in)
         return found if found is not None and await self._may_use(found) else None
@@ -198,25 +198,25 @@ class Pulls:
         say('Warning', 'Failed', 'Error: ImagePullBackOff')
         return Wait('ImagePullBackOff', f'{message}: ErrImagePull: {why}', until)
 
-    def _start(self, wish: _Wish, now: float) -> Wait:
+    def _start(self, request: _ImageRequest, now: float) -> Wait:
         pod = self._state.pod
-        key = wish.key
-        capabilities = self._confinement.pull_rights(wish.source)
-        wish.say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
+        key = request.key
+        capabilities = self._confinement.pull_rights(request.source)
+        request.say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
         names = tuple(ref['name'] for ref in pod['spec'].get('imagePullSecrets') or () if ref.get('name'))
         secrets = Secrets(pod['metadata']['namespace'] if names else '', names, partial(self._keyring, pod))
-        pull = self._host.images.pull(key[1], secrets, stand_in=not wish.is_volume, capabilities=capabilities)
-        pull.task.add_done_callback(lambda _: self._wake(wish))
+        pull = self._host.images.pull(key[1], secrets, stand_in=not request.is_volume, capabilities=capabilities)
+        pull.task.add_done_callback(lambda _: self._wake(request))
         self._under_way[key] = pull
         self._report_at[key] = FIRST_REPORT_S
         return Wait(CREATING, '', now + FIRST_REPORT_S)
 
-    def _wake(self, wish: _Wish) -> None:
-        if not wish.is_volume:
-            self._pulled(wish.user)
+    def _wake(self, request: _ImageRequest) -> None:
+        if not request.is_volume:
+            self._pulled(request.user)
             return
         for c, _ in containers_of(self._state.pod['spec']):
-            if any(m['name'] == wish.user[1:] for m in c.get('volumeMounts') or ()):
+            if any(m['name'] == request.user[1:] for m in c.get('volumeMounts') or ()):
                 self._pulled(c['name'])
 
     def _follow(self, key: tuple[str, str], pull: Pull, now: float, say: Say) -> Image | Wait:

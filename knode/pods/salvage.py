@@ -49,10 +49,10 @@ class Salvage:
         checkpoints = self._host.checkpoints
         usable = [c for c in checkpoints.load() if not await self._lacks_records(c)]
         known = {c.uid for c in usable}
-        for directory in checkpoints.strangers(known):
+        for directory in checkpoints.without_checkpoint(known):
             shim = self._shims[directory.name] = await self._shim(directory)
             if not (directory / FILE).exists() and not (shim and shim['containers']):  # it was being made or removed
-                await self._bury(directory.name)
+                await self._remove(directory.name)
         self._host.memory.sweep(known | self._shims.keys())
         if self._host.log_directory is not None:
             await remove_logs(self._host, self._host.log_directory.uids() - known - self._shims.keys())
@@ -77,16 +77,16 @@ class Salvage:
         failed = verdict if status.get('phase') == 'Failed' else None
         return Checkpoint(pod, address if handle else '', status.get('startTime', ''), handle, failed)
 
-    async def bury_all(self) -> None:
+    async def remove_unclaimed(self) -> None:
         """Remove the directories that no pod has claimed."""
         while self._shims:
-            await self._bury(next(iter(self._shims)))
+            await self._remove(next(iter(self._shims)))
 
-    async def _bury(self, uid: str) -> None:
+    async def _remove(self, uid: str) -> None:
         shim = self._shims.pop(uid)
         killed = await self._host.env.disk.offload(end_all, [shim]) if shim else 0
         self._host.metrics.orphan_found()
-        log.warning('stranger removed', directory=uid, killed=killed)
+        log.warning('directory of an unknown pod removed', directory=uid, killed=killed)
         await self._host.checkpoints.remove(uid)
         await remove_logs(self._host, {uid})
         self._host.memory.remove(uid)

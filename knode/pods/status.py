@@ -176,8 +176,8 @@ def _mount(m: Obj, latest: Record | None) -> dict[str, Any]:
     found = {'name': m['name'], 'mountPath': m['mountPath']}
     if not m.get('readOnly'):
         return found
-    wish = m.get('recursiveReadOnly', 'Disabled')
-    deep = wish == 'Enabled' or (wish == 'IfPossible' and latest is not None and latest.facts.mounts > 0)
+    requested = m.get('recursiveReadOnly', 'Disabled')
+    deep = requested == 'Enabled' or (requested == 'IfPossible' and latest is not None and latest.facts.mounts > 0)
     return {**found, 'readOnly': True, 'recursiveReadOnly': 'Enabled' if deep else 'Disabled'}
 
 

@@ -116,7 +116,7 @@ class Statuses:
             and not _ended_by_others(new, reported)
             and not _has_status(new, reported.status)
         ):
-            log.info('status was changed by somebody else', uid=uid)
+            log.info('status was changed by another writer', uid=uid)
             self.push(new, reported.status, finished=False)
 
     async def run(self) -> NoReturn:

@@ -124,8 +124,8 @@ class NodeRoot:
         self._ask = ask
         self._machine_id = machine_id
         self._logs = logs
-        self._furnishing = asyncio.Lock()
-        self._furnished = False
+        self._populating = asyncio.Lock()
+        self._populated = False
         self._failed: dict[str, str] = {}
         """What is wrong with each target whose mount has failed."""
         if env.disk.exists(self.directory):
@@ -147,7 +147,7 @@ class NodeRoot:
 
     def mount_points(self) -> list[Path]:
         """The places in the directory that lead to files of the machine or of other pods."""
-        targets = (f'{KUBELET}/pods', *(target for _, target, _ in self._furniture()['mounts']))
+        targets = (f'{KUBELET}/pods', *(target for _, target, _ in self._contents()['mounts']))
         return [*map(self.outside, targets), *map(Path, OF_KERNEL)]
 
     @contextlib.asynccontextmanager
@@ -177,24 +177,24 @@ class NodeRoot:
 
     async def prepare(self) -> None:
         """Find or make the namespace. Raises OSError, ShimError."""
-        async with self._furnishing:
-            if self._furnished:
+        async with self._populating:
+            if self._populated:
                 return
             self._env.disk.mkdir(self.directory, 0o755)
             if self.namespace < 0:
                 self.namespace = self._kept_by_shims()
-            furniture = self._furniture()
-            async with self._errand({'furniture': furniture}) as answer:
+            contents = self._contents()
+            async with self._errand({'contents': contents}) as answer:
                 namespace = os.open(f'/proc/{answer["pid"]}/ns/mnt', os.O_RDONLY | os.O_CLOEXEC)
             self._failed.clear()
-            for source, target, _ in furniture['mounts']:
+            for source, target, _ in contents['mounts']:
                 why = answer['failed'].get(target)
                 if why:
                     log.warning('mount failed', source=source, target=target, err=why)
                     self._failed[target] = f'the mount of {source} at {target} has failed: {why}'
             self.close()
             self.namespace = namespace
-            self._furnished = True
+            self._populated = True
             self.used.set()
 
     def close(self) -> None:
@@ -202,7 +202,7 @@ class NodeRoot:
         if self.namespace >= 0:
             os.close(self.namespace)
         self.namespace = -1
-        self._furnished = False
+        self._populated = False
 
     @contextlib.asynccontextmanager
     async def _errand(self, errand: dict[str, Any]) -> AsyncIterator[dict[str, Any]]:
@@ -212,7 +212,7 @@ class NodeRoot:
             raise ShimError(f"the node's root directory: {e}") from e
         with contextlib.closing(connection):
             if 'errno' in answer:
-                self._furnished &= answer['path'] is not None  # else the namespace could not be entered
+                self._populated &= answer['path'] is not None  # else the namespace could not be entered
                 raise OSError(answer['errno'], os.strerror(answer['errno']), answer['path'])
             yield answer
 
@@ -226,7 +226,7 @@ class NodeRoot:
                     return os.open(kept, os.O_RDONLY | os.O_CLOEXEC)
         return -1
 
-    def _furniture(self) -> dict[str, Any]:
+    def _contents(self) -> dict[str, Any]:
         name = self._config.name
         mounts = [
             *((path, path, False) for path in OF_KERNEL),

@@ -61,26 +61,26 @@ class TracedNodeRoot(NodeRoot):
 
     def _populate(self) -> None:
         """Create the files that the root lacks, and fill the table of mounts. Raises OSError."""
-        if self._furnished:
+        if self._populated:
             return
-        furniture = self._furniture()
-        for path in (*furniture['directories'], '/var/log'):
+        contents = self._contents()
+        for path in (*contents['directories'], '/var/log'):
             self._make(path, 'directory')
         self.outside(str(self._make('/tmp', 'directory'))).chmod(0o1777)  # noqa: S108 — the node's own
-        for path, link in furniture['links'].items():
+        for path, link in contents['links'].items():
             if not os.path.lexists(self.outside(path)):
                 self.outside(path).symlink_to(link)
-        for path, text in furniture['files'].items():
+        for path, text in contents['files'].items():
             if not os.path.lexists(self.outside(path)):
                 self._env.disk.replace(self.outside(path), text.encode(), sync=False)
-        for source, path, read_only in furniture['mounts']:
+        for source, path, read_only in contents['mounts']:
             target = self._resolve(path)
             for covered in [known for known in self._table if target in known.parents]:
                 del self._table[covered]
             if self._locate(target).source == str(self.outside(str(target))):
                 self._make(str(target.parent), 'directory')
             self._table[target] = Mount(os.path.realpath(source), str(target), read_only)
-        self._furnished = True
+        self._populated = True
         self.used.set()
 
     def _locate(self, path: Path) -> Mount:

@@ -117,13 +117,13 @@ class Publisher:
     async def _publish(self, node: Obj) -> None:
         present = {name_of(part): part for part in self._slices.store.by_index('node', name_of(node))}
         devices = devices_of(self._served(), name_of(node))
-        for wish in slices.wanted(node, devices, self._labels, list(present.values())):
-            part = present.pop(name_of(wish), None)
+        for desired in slices.wanted(node, devices, self._labels, list(present.values())):
+            part = present.pop(name_of(desired), None)
             if part is None:
-                await self._client.create(RESOURCESLICES, wish)
-            elif not slices.is_current(part, wish):
-                wish['metadata']['resourceVersion'] = part['metadata']['resourceVersion']
-                await self._client.update(RESOURCESLICES, wish)
+                await self._client.create(RESOURCESLICES, desired)
+            elif not slices.is_current(part, desired):
+                desired['metadata']['resourceVersion'] = part['metadata']['resourceVersion']
+                await self._client.update(RESOURCESLICES, desired)
         for name in present:
             with contextlib.suppress(NotFound):
                 await self._client.delete(RESOURCESLICES, name)

@@ -45,9 +45,9 @@ def wanted(node: Obj, devices: Iterable[Device], labels: Mapping[str, str], pres
     return slices
 
 
-def is_current(present: Obj, wish: Obj) -> bool:
-    return annotations_of(present).get(DIGEST) == annotations_of(wish)[DIGEST] and (
-        spec_of(present)['pool'] == spec_of(wish)['pool']
+def is_current(present: Obj, desired: Obj) -> bool:
+    return annotations_of(present).get(DIGEST) == annotations_of(desired)[DIGEST] and (
+        spec_of(present)['pool'] == spec_of(desired)['pool']
     )
 
 

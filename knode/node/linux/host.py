@@ -115,7 +115,7 @@ def default_signals() -> None:
     _sigprocmask(_SIG_SETMASK, _NO_SIGNALS, None)
 
 
-def reap_nobody() -> None:
+def leave_no_zombies() -> None:
     """Let the kernel reap this process's children from now on, so that they leave no zombies."""
     _signal(_SIGCHLD, _SIG_IGN)
 

@@ -18,7 +18,7 @@ FINER_ACCESS_MODES = ACCESS_MODES | {'ReadWriteOncePod': 6, 'ReadWriteOnce': 7}
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class CsiVolume:
     """A CSI volume that a pod wants."""
 
     pod: Obj

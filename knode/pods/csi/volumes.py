@@ -30,7 +30,7 @@ from knode.node.config import NodeConfig
 from knode.node.errors import NodeError, VolumeError
 from knode.node.machine import short_hash
 from knode.pods.csi import plan, protocol
-from knode.pods.csi.plan import PREFIX, Wish
+from knode.pods.csi.plan import PREFIX, CsiVolume
 from knode.pods.csi.plugins import Driver, Plugins
 from knode.pods.csi.protocol import NODE, STAGE_UNSTAGE, CsiError, encode
 from knode.runtime.node_root import NodeRoot
@@ -45,7 +45,7 @@ SWEEP_S = 2.0
 
 
 @dataclass(slots=True)
-class Use:
+class VolumeUse:
     """One pod's use of one volume, as it is stored."""
 
     uid: str
@@ -89,7 +89,7 @@ class CsiVolumes:
         self._reporting = asyncio.Lock()
         self._reported: list[str] | None = None
 
-    def of_pod(self, uid: str) -> list[Use]:
+    def of_pod(self, uid: str) -> list[VolumeUse]:
         return [use for use in self._uses.values() if use.uid == uid]
 
     async def publish(self, pod: Obj, volume: Obj, persistent: Obj | None) -> tuple[str, bool]:
@@ -97,56 +97,56 @@ class CsiVolumes:
 
         Returns its path in the node, and whether the caller has to apply `fsGroup`.
         """
-        wish = Wish(pod, volume, persistent)
+        csi = CsiVolume(pod, volume, persistent)
         with contextlib.suppress(NotFound):
-            wish = replace(wish, settings=(await self._client.get(CSIDRIVERS, wish.driver))['spec'])
-        wish.check()
-        driver = await self.plugins.driver(wish.driver)
-        republish = bool(wish.setting('requiresRepublish'))
-        use = Use(uid_of(pod), wish.name, wish.driver, wish.handle, wish.needs_attachment, republish)
+            csi = replace(csi, settings=(await self._client.get(CSIDRIVERS, csi.driver))['spec'])
+        csi.check()
+        driver = await self.plugins.driver(csi.driver)
+        republish = bool(csi.setting('requiresRepublish'))
+        use = VolumeUse(uid_of(pod), csi.name, csi.driver, csi.handle, csi.needs_attachment, republish)
         use = self._uses.setdefault(use.target, use)
         await self._report()  # from here on the controller does not detach it
         attachment = await self._attachment(use) if use.attached else {}
         stages = persistent is not None and STAGE_UNSTAGE in driver.capabilities
-        capability = wish.capability(driver.capabilities)
+        capability = csi.capability(driver.capabilities)
         async with self._locks.setdefault(use.volume, asyncio.Lock()):
             if stages:
-                await self._stage(driver, use, wish, attachment)
-            secrets = await self._secret(wish, 'nodePublishSecretRef')
-            context = wish.context()
-            (secrets if wish.setting('serviceAccountTokenInSecrets') else context).update(await self._tokens(wish))
+                await self._stage(driver, use, csi, attachment)
+            secrets = await self._secret(csi, 'nodePublishSecretRef')
+            context = csi.context()
+            (secrets if csi.setting('serviceAccountTokenInSecrets') else context).update(await self._tokens(csi))
             request = encode(
                 (1, use.handle),
                 (2, attachment),
                 (3, use.staging if stages else ''),
                 (4, use.target),
                 (5, capability),
-                (6, int(wish.read_only)),
+                (6, int(csi.read_only)),
                 (7, secrets),
                 (8, context),
             )
             async with self._step(use, 'published'):
                 await self._root.make_directory(str(PurePosixPath(use.target).parent))
                 await self._call(driver, 'NodePublishVolume', request)
-        return use.target, wish.gets_group(driver.capabilities)
+        return use.target, csi.gets_group(driver.capabilities)
 
-    async def _stage(self, driver: Driver, use: Use, wish: Wish, attachment: Obj) -> None:
+    async def _stage(self, driver: Driver, use: VolumeUse, csi: CsiVolume, attachment: Obj) -> None:
         async with self._step(use, 'staged'):
             if use.volume not in self._staged:
                 request = encode(
                     (1, use.handle),
                     (2, attachment),
                     (3, use.staging),
-                    (4, wish.capability(driver.capabilities)),
-                    (5, await self._secret(wish, 'nodeStageSecretRef')),
-                    (6, wish.attributes()),
+                    (4, csi.capability(driver.capabilities)),
+                    (5, await self._secret(csi, 'nodeStageSecretRef')),
+                    (6, csi.attributes()),
                 )
                 await self._root.make_directory(use.staging)
                 await self._call(driver, 'NodeStageVolume', request)
                 self._staged.add(use.volume)
 
     @contextlib.asynccontextmanager
-    async def _step(self, use: Use, step: Literal['staged', 'published']) -> AsyncIterator[None]:
+    async def _step(self, use: VolumeUse, step: Literal['staged', 'published']) -> AsyncIterator[None]:
         """Record a step before it is tried, and take that back if the driver refuses the first attempt."""
         first = not getattr(use, step)
         if first:
@@ -174,7 +174,7 @@ class CsiVolumes:
         if failures:
             raise VolumeError('; '.join(failures))
 
-    async def _undo(self, use: Use) -> None:
+    async def _undo(self, use: VolumeUse) -> None:
         if use.published:
             await self._release(use, 'NodeUnpublishVolume', use.target)
             use.published = False
@@ -188,7 +188,7 @@ class CsiVolumes:
         self._file(use).unlink(missing_ok=True)
         self._uses.pop(use.target, None)
 
-    async def _release(self, use: Use, method: str, path: str) -> None:
+    async def _release(self, use: VolumeUse, method: str, path: str) -> None:
         try:
             await self._call(await self.plugins.driver(use.driver), method, encode((1, use.handle), (2, path)))
         except CsiError as e:
@@ -228,7 +228,7 @@ class CsiVolumes:
                 await self._client.patch(NODES, self._node, change, subresource='status')
                 self._reported = names
 
-    async def _attachment(self, use: Use) -> Obj:
+    async def _attachment(self, use: VolumeUse) -> Obj:
         """Wait for the volume's VolumeAttachment, and return what the attacher has written for the node."""
         name = attachment_name(use.driver, use.handle, self._node)
         why = ''
@@ -241,19 +241,19 @@ class CsiVolumes:
             await asyncio.sleep(ATTACH_POLL_S)
         raise VolumeError(f'timed out waiting for VolumeAttachment {name}: {why or "no attacher has attached it"}')
 
-    async def _secret(self, wish: Wish, field: str) -> dict[str, str]:
-        ref = wish.secret(field)
+    async def _secret(self, csi: CsiVolume, field: str) -> dict[str, str]:
+        ref = csi.secret(field)
         if ref is None:
             return {}
         data = (await self._client.get(SECRETS, *ref)).get('data') or {}
         return {key: base64.b64decode(value).decode(errors='replace') for key, value in data.items()}
 
-    async def _tokens(self, wish: Wish) -> dict[str, str]:
+    async def _tokens(self, csi: CsiVolume) -> dict[str, str]:
         """The attribute with the tokens of the pod's service account that the CSIDriver asks for."""
-        pod = wish.pod
+        pod = csi.pod
         tokens = {}
         bound = {'apiVersion': 'v1', 'kind': 'Pod', 'name': name_of(pod), 'uid': uid_of(pod)}
-        for wanted in (wish.settings or {}).get('tokenRequests') or ():
+        for wanted in (csi.settings or {}).get('tokenRequests') or ():
             audience = wanted.get('audience', '')
             spec = {'audiences': [audience] * bool(audience), 'expirationSeconds': wanted.get('expirationSeconds')}
             request = {
@@ -270,18 +270,18 @@ class CsiVolumes:
     async def _call(self, driver: Driver, method: str, request: bytes) -> None:
         await protocol.call(self._root, driver.endpoint, NODE + method, request, CALL_TIMEOUT_S)
 
-    def _file(self, use: Use) -> Path:
+    def _file(self, use: VolumeUse) -> Path:
         return self._records / f'{short_hash(use.target)}.json'
 
-    async def _save(self, use: Use) -> None:
+    async def _save(self, use: VolumeUse) -> None:
         self._env.disk.mkdir(self._records, 0o700)
         await self._env.disk.offload(write_state, self._env.disk, self._file(use), {'version': VERSION, **asdict(use)})
 
-    def _load(self) -> list[Use]:
+    def _load(self) -> list[VolumeUse]:
         found = []
         for path in sorted(self._records.glob('*.json')):
             try:
-                found.append(Use(**{k: v for k, v in read_state(self._env.disk, path).items() if k != 'version'}))
+                found.append(VolumeUse(**{k: v for k, v in read_state(self._env.disk, path).items() if k != 'version'}))
             except (Damaged, TypeError) as e:
                 log.error('the record of a volume is damaged; its driver will not be asked to unmount it', err=str(e))
         return found

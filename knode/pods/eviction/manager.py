@@ -20,7 +20,7 @@ from knode.node.config import NodeConfig
 from knode.node.errors import ImageGcFailed
 from knode.node.linux import host
 from knode.node.thresholds import CONDITIONS, RESOURCES, Level, Threshold, thresholds
-from knode.pods.eviction.plan import State, Used, message, over_own_limit, ranked, refusal, step
+from knode.pods.eviction.plan import EvictionState, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.model import Verdict, containers_of
 from knode.pods.resources import limit
@@ -80,7 +80,7 @@ class EvictionManager:
             config.eviction_soft_grace_period,
             config.eviction_minimum_reclaim,
         )
-        self._state = State()
+        self._state = EvictionState()
         self.conditions: frozenset[str] = frozenset()
 
     async def run(self) -> NoReturn:

@@ -25,7 +25,7 @@ MEMORY_PRESSURE_TAINT = {'key': 'node.kubernetes.io/memory-pressure', 'effect': 
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class EvictionState:
     """The state that one eviction check passes to the next."""
 
     met: frozenset[Threshold] = frozenset()
@@ -37,22 +37,22 @@ class State:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class EvictionStep:
     """The result of one eviction check."""
 
-    state: State
+    state: EvictionState
     conditions: frozenset[str]
     due: Threshold | None
     """The threshold for which pods have to be evicted, if any."""
 
 
 def step(
-    state: State,
+    state: EvictionState,
     thresholds: Iterable[Threshold],
     levels: Mapping[str, Level],
     now: float,
     transition_s: float = TRANSITION_S,
-) -> Step:
+) -> EvictionStep:
     met = {t for t in thresholds if _is_met(t, levels, with_reclaim=t in state.met)}
     since = {t: state.since.get(t, now) for t in met}
     seen = {**state.seen, **{CONDITIONS[t.signal]: now for t in met}}
@@ -60,7 +60,7 @@ def step(
     past = frozenset(t for t in met if now - since[t] >= t.grace_s)
     # Memory first: without it nothing else can be done.
     order = sorted(past, key=lambda t: (not t.signal.startswith('memory'), t.signal, t.grace_s))
-    return Step(State(past, since, seen), conditions, order[0] if order else None)
+    return EvictionStep(EvictionState(past, since, seen), conditions, order[0] if order else None)
 
 
 def _is_met(t: Threshold, levels: Mapping[str, Level], *, with_reclaim: bool) -> bool:

@@ -12,7 +12,7 @@ from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec
 
 
-class Limits:
+class ResourceLimits:
     """The step that sets a container's resource limits."""
 
     def __init__(self, host: Host) -> None:

@@ -9,7 +9,7 @@ from knode.pods.host import Host
 from knode.pods.steps.command import Command
 from knode.pods.steps.devices import Devices
 from knode.pods.steps.image import FromImage
-from knode.pods.steps.limits import Limits
+from knode.pods.steps.limits import ResourceLimits
 from knode.pods.steps.names import Names
 from knode.pods.steps.pages import Pages
 from knode.pods.steps.privileges import privileges
@@ -29,7 +29,7 @@ def steps(host: Host) -> tuple[Step, ...]:
         processes,
         surroundings,
         Command(host),
-        Limits(host),
+        ResourceLimits(host),
         Mounts(host),
         Devices(host),
         Pages(host),

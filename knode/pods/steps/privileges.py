@@ -23,38 +23,40 @@ LASTING_VOLUMES = frozenset(('persistentVolumeClaim', 'ephemeral', 'hostPath'))
 
 
 async def privileges(state: PodState, container: Container, spec: ContainerSpec) -> Described:
-    wishes = security.merged(state.pod, container.spec)
+    context = security.merged(state.pod, container.spec)
     if state.driver.capabilities.simulated:
-        security.image_user(state.pod, container.spec, wishes, of_image='65532')  # only `runAsUser: 0` is known as root
+        security.image_user(
+            state.pod, container.spec, context, of_image='65532'
+        )  # only `runAsUser: 0` is known as root
         return spec, ()
-    security.check(wishes, state.driver.capabilities)
+    security.check(context, state.driver.capabilities)
     spec = replace(
         spec,
-        no_new_privs=wishes.get('allowPrivilegeEscalation') is False,
-        read_only_root=bool(wishes.get('readOnlyRootFilesystem')),
+        no_new_privs=context.get('allowPrivilegeEscalation') is False,
+        read_only_root=bool(context.get('readOnlyRootFilesystem')),
     )
     if spec.root is None:
-        return _of_program(state, container.spec, wishes, spec)
-    return _of_image(state, container.spec, wishes, spec, spec.root)
+        return _of_program(state, container.spec, context, spec)
+    return _of_image(state, container.spec, context, spec, spec.root)
 
 
-def _of_program(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec) -> Described:
+def _of_program(state: PodState, c: Obj, context: Obj, spec: ContainerSpec) -> Described:
     if state.pod['spec'].get('hostUsers') is False:
         raise RunError('hostUsers false: a program of the machine has no user namespace; use a container image')
     can = state.driver.capabilities
-    uid, gid, groups = security.user(state.pod, c, wishes, can)
+    uid, gid, groups = security.user(state.pod, c, context, can)
     spec = replace(
         spec,
         uid=uid,
         gid=gid,
         groups=groups,
-        capabilities=security.bounding(wishes, can),
+        capabilities=security.bounding(context, can),
         facts=replace(spec.facts, user=security.identity(uid, gid, groups)),
     )
-    return spec, [Note('SecurityNotEnforced', text) for text in security.announcements(wishes, can)]
+    return spec, [Note('SecurityNotEnforced', text) for text in security.announcements(context, can)]
 
 
-def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: Root) -> Described:
+def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: Root) -> Described:
     """Apply the securityContext to a container with an image.
 
     The shim is root in the node's user namespace, even under an ordinary user.
@@ -63,27 +65,27 @@ def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: R
     _check_owners(state.pod, can)
     own_users = state.pod['spec'].get('hostUsers') is False
     if own_users and state.confined and not has_all_ids():
-        wishes = security.without_relaxations(wishes, state.checkpoint.level)
-    privileged = bool(wishes.get('privileged'))
-    groups = security.groups(wishes)
-    if can.ids is Ids.RANGE and 'fsGroup' in wishes:
+        context = security.without_relaxations(context, state.checkpoint.level)
+    privileged = bool(context.get('privileged'))
+    groups = security.groups(context)
+    if can.ids is Ids.RANGE and 'fsGroup' in context:
         groups.append(0)  # the agent cannot give volumes another group than its own
     root = replace(
         root,
-        user=security.image_user(state.pod, c, wishes, root.user),
-        merge_groups=wishes.get('supplementalGroupsPolicy') != 'Strict',
+        user=security.image_user(state.pod, c, context, root.user),
+        merge_groups=context.get('supplementalGroupsPolicy') != 'Strict',
     )
     spec = replace(
         spec,
         root=root,
         groups=groups,
-        capabilities=security.bounding(wishes, can),
+        capabilities=security.bounding(context, can),
         privileged=privileged,
-        seccomp=not privileged and (wishes.get('seccompProfile') or {}).get('type') == 'RuntimeDefault',
+        seccomp=not privileged and (context.get('seccompProfile') or {}).get('type') == 'RuntimeDefault',
         own_users=own_users,
-        unmasked=own_users and wishes.get('procMount') == 'Unmasked',
+        unmasked=own_users and context.get('procMount') == 'Unmasked',
     )
-    notes = [Note('SecurityNotEnforced', t) for t in security.announcements({**wishes, 'seccompProfile': None}, can)]
+    notes = [Note('SecurityNotEnforced', t) for t in security.announcements({**context, 'seccompProfile': None}, can)]
     if privileged and can.ids in {Ids.SINGLE, Ids.RANGE}:
         notes.append(ROOTLESS)
     if can.ids is Ids.SINGLE:

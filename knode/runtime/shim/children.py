@@ -13,7 +13,7 @@ from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container
 from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.namespaced import NamespaceSandbox
-from knode.runtime.shim.pids import EVERYBODY, KILL, Pids, keep_namespace, kill, kill_group
+from knode.runtime.shim.pids import ALL_PROCESSES, KILL, Pids, keep_namespace, kill, kill_group
 from knode.runtime.shim.sandbox import ShimSandbox, StartError
 from knode.runtime.shim.switches import Switches
 
@@ -150,7 +150,7 @@ class Children:
                 kill_group(pid, KILL)
         alive = [c for c in self._containers.values() if c.running]
         if self.pids.own and not alive:
-            kill(EVERYBODY, KILL)
+            kill(ALL_PROCESSES, KILL)
         elif not self.pids.own or any(not c.keeper for c in alive):
             self._sweep_orphans(alive)
 

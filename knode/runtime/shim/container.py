@@ -136,7 +136,7 @@ class Container:
                 return reader
         return None
 
-    def make_room(self) -> None:
+    def enlarge_pipes(self) -> None:
         """Enlarge the pipes of attached clients: the last output of an ended container cannot wait for them."""
         for reader in self._attached:
             with contextlib.suppress(OSError):  # an unprivileged user's budget for pipes may be spent

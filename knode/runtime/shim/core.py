@@ -49,7 +49,7 @@ class Shim:
         self._containers: dict[str, Container] = {}
         self._children = children(self._containers, self._loop, self._changed)
         self._ticks = host.start_ticks(self._children.pids.shim)
-        self._closing = self._unsaved = self._homeless = False
+        self._closing = self._unsaved = self._directory_gone = False
         self._adopt_state()
 
     # --- start and end
@@ -75,7 +75,7 @@ class Shim:
 
     def _end_without_directory(self) -> None:
         if not os.path.exists(SOCKET_FILE):
-            self._homeless = True
+            self._directory_gone = True
             self._close(0.0)
 
     def _adopt_state(self) -> None:
@@ -104,7 +104,7 @@ class Shim:
         }
 
     def _save(self, *, sync: bool) -> None:
-        if self._homeless:  # a new file would make the removal of the directory fail
+        if self._directory_gone:  # a new file would make the removal of the directory fail
             return
         try:
             self._state_log.write(self._state(), sync=sync)
@@ -143,7 +143,7 @@ class Shim:
         self._server.publish(c.record)
 
     def _finish(self, c: Container, code: int) -> None:
-        c.make_room()
+        c.enlarge_pipes()
         for fd in c.output_fds():
             self._outputs.read(c, fd, drain=True)
         c.record.update(

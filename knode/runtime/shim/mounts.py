@@ -132,7 +132,7 @@ def mount_all(
             there, missing = _find(target)
             if missing and os.stat(there).st_dev not in covers and not _is_in_writable_volume(there, mounted):
                 covers.add(cover(there, staging))
-            target = _make_room(there, missing, directory)
+            target = _make_mount_point(there, missing, directory)
         kernel.attach_tree(trees[n], target)
         os.close(trees[n])
         targets[n] = target
@@ -270,7 +270,7 @@ def separate_pod(volumes: Mapping[str, int], shared: Sequence[str], *, in_node: 
         kernel.mount('none', path, flags=MS_REC | kernel.MS_SHARED)
 
 
-def _make_room(there: str, missing: Sequence[str], directory: bool) -> str:
+def _make_mount_point(there: str, missing: Sequence[str], directory: bool) -> str:
     """Create the mount point `missing` below `there`, and return its path."""
     if not missing and stat.S_ISDIR(os.stat(there).st_mode) != directory:
         raise MountError(f'mount path "{there}" is {"a file" if directory else "a directory"} on this host')

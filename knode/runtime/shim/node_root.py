@@ -36,8 +36,8 @@ def run(errand: Mapping[str, Any], namespace: int) -> dict[str, Any]:
     An OSError becomes the answer's `errno` and `path`.
     """
     try:
-        if 'furniture' in errand:
-            failed = _furnish(errand['root'], errand['furniture'], namespace)
+        if 'contents' in errand:
+            failed = _populate(errand['root'], errand['contents'], namespace)
             return {'pid': os.getpid(), 'failed': failed}
         enter(namespace)
         _confine(errand['root'])
@@ -70,7 +70,7 @@ def _make(path: str, missing: str) -> str:
     return path
 
 
-def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> dict[str, str]:
+def _populate(root: str, contents: Mapping[str, Any], namespace: int) -> dict[str, str]:
     """Add what the root lacks. A new namespace is made if none is given, or if it belongs to another user namespace.
 
     A mount that fails leaves the others alone. Returns the reason for each such target.
@@ -81,7 +81,7 @@ def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> dict[st
         kernel.mount('none', '/', flags=MS_REC | MS_SLAVE)
     trees = []
     failed = {}
-    for source, target, read_only in furniture['mounts']:
+    for source, target, read_only in contents['mounts']:
         try:
             trees.append((kernel.copy_tree(source), target, read_only))
         except OSError as e:
@@ -90,7 +90,7 @@ def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> dict[st
         kernel.mount(root, root, flags=MS_BIND)
     _confine(root)
     if new:  # later these paths may lead into directories of the machine
-        _make_files(furniture)
+        _make_files(contents)
     for n, (tree, target, read_only) in enumerate(trees, 1):
         if not any(f'{target}/'.startswith(f'{later}/') for _, later, _ in trees[n:]):  # else that one covers it
             try:
@@ -101,15 +101,15 @@ def _furnish(root: str, furniture: Mapping[str, Any], namespace: int) -> dict[st
     return failed
 
 
-def _make_files(furniture: Mapping[str, Any]) -> None:
-    for path, target in furniture['links'].items():
+def _make_files(contents: Mapping[str, Any]) -> None:
+    for path, target in contents['links'].items():
         _make(os.path.dirname(path), 'directory')
         if not os.path.lexists(path):
             os.symlink(target, path)
     kernel.mount('tmpfs', _make('/run', 'directory'), 'tmpfs', MS_NOSUID | MS_NODEV, 'mode=755')
-    for path in furniture['directories']:
+    for path in contents['directories']:
         _make(path, 'directory')
-    for path, text in furniture['files'].items():
+    for path, text in contents['files'].items():
         if not os.path.lexists(path):
             host.replace_file(os.path.realpath(path), text.encode(), sync=False)
     os.chmod(_make('/tmp', 'directory'), 0o1777)  # noqa: S103, S108 — the node's own

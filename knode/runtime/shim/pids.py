@@ -17,7 +17,7 @@ from knode.node.linux import host
 from knode.runtime.shim import kernel
 
 KILL = int(signal.SIGKILL)
-EVERYBODY = -1
+ALL_PROCESSES = -1
 
 
 class Pids:
@@ -75,7 +75,7 @@ def keep_namespace() -> int:
     if pid == 0:
         os.closerange(0, 1 << 20)
         os.chdir('/')
-        host.reap_nobody()
+        host.leave_no_zombies()
         while True:
             signal.pause()
     return pid

@@ -31,12 +31,12 @@ async def content(volume: Volume) -> None:
     files = dict[str, File]()
     name = volume.spec['name']
     size = 0
-    room = POD_BYTES_MAX - sum(volume.sizes.values()) + volume.sizes.get(name, 0)
+    bytes_left = POD_BYTES_MAX - sum(volume.sizes.values()) + volume.sizes.get(name, 0)
     sources = (volume.source.get('sources') or ()) if volume.type == 'projected' else [volume.spec]
     for index, source in enumerate(sources):
         found = await _source(volume, source, index, mode)
         size += sum(max(len(file.content), FILE_BYTES_MIN) for file in found.values())
-        if size > room:
+        if size > bytes_left:
             raise VolumeError(f"the pod's ConfigMap, Secret and projected volumes exceed {POD_BYTES_MAX >> 20} MiB")
         files |= found
     volume.sizes[name] = size

@@ -20,11 +20,11 @@ async def apply_group(volume: Volume, path: str, opened: Opened | None = None) -
 
     Upstream skips a volume that another pod has mounted (pkg/volume/local); we do only if its root matches.
     """
-    wishes = get_path(volume.pod, 'spec.securityContext') or {}
-    if 'fsGroup' not in wishes or volume.source.get('readOnly'):
+    context = get_path(volume.pod, 'spec.securityContext') or {}
+    if 'fsGroup' not in context or volume.source.get('readOnly'):
         return
-    always = wishes.get('fsGroupChangePolicy') != 'OnRootMismatch' and not _is_mounted(volume, path)
-    call = 'give_to_group', opened.pinned if opened else path, wishes['fsGroup'], always
+    always = context.get('fsGroupChangePolicy') != 'OnRootMismatch' and not _is_mounted(volume, path)
+    call = 'give_to_group', opened.pinned if opened else path, context['fsGroup'], always
     (result,) = await perform(call, fds=[opened.fd] if opened else [])
     if 'error' in result:
         raise VolumeError(f'applyFSGroup failed: {result["error"]}')

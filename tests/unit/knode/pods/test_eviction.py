@@ -12,7 +12,7 @@ from knode.node.config import NodeConfig
 from knode.node.errors import ImageGcFailed
 from knode.node.thresholds import Amount, Level, Threshold, thresholds
 from knode.pods.eviction.manager import EvictionManager
-from knode.pods.eviction.plan import State, Used, message, over_own_limit, ranked, refusal, step
+from knode.pods.eviction.plan import EvictionState, Used, message, over_own_limit, ranked, refusal, step
 from knode.pods.stats.model import Snapshot, Use
 from knode.runtime import disk
 from tests.support.rig import VirtualNode
@@ -52,7 +52,7 @@ def test_a_mistake_in_a_threshold_is_refused(flags):
 
 
 def test_a_pressure_condition_lasts_five_minutes_after_the_shortage_ends():
-    one = step(State(), HARD, memory(99), 1000.0)
+    one = step(EvictionState(), HARD, memory(99), 1000.0)
     assert one.conditions == {'MemoryPressure'}
     assert one.due == HARD[0]
     two = step(one.state, HARD, memory(500), 1010.0)
@@ -64,7 +64,7 @@ def test_a_pressure_condition_lasts_five_minutes_after_the_shortage_ends():
 
 def test_a_soft_threshold_waits_for_its_grace_and_begins_anew_after_relief():
     soft = thresholds('', 'memory.available<300Mi', 'memory.available=30s', '')
-    state = State()
+    state = EvictionState()
     due = []
     for now, available in ((0, 200), (29, 200), (30, 200), (40, 400), (50, 200), (79, 200), (80, 200)):
         found = step(state, soft, memory(available), float(now))
@@ -75,8 +75,8 @@ def test_a_soft_threshold_waits_for_its_grace_and_begins_anew_after_relief():
 
 def test_a_threshold_is_left_only_with_the_minimum_reclaim():
     both = thresholds('memory.available<100Mi', '', '', 'memory.available=50Mi')
-    assert step(State(), both, memory(120), 0.0).due is None, 'not met yet'
-    state = step(State(), both, memory(90), 0.0).state
+    assert step(EvictionState(), both, memory(120), 0.0).due is None, 'not met yet'
+    state = step(EvictionState(), both, memory(90), 0.0).state
     assert step(state, both, memory(149), 1.0).due is not None
     assert step(state, both, memory(150), 1.0).due is None
 
@@ -84,9 +84,11 @@ def test_a_threshold_is_left_only_with_the_minimum_reclaim():
 def test_memory_is_handled_first_and_percentages_refer_to_the_capacity():
     both = thresholds('nodefs.available<10%,memory.available<100Mi', '', '', '')
     levels = memory(50) | {'nodefs.available': Level(9, 100)}
-    assert step(State(), both, levels, 0.0).due.signal == 'memory.available'
-    assert step(State(), both, levels | memory(500), 0.0).due.signal == 'nodefs.available'
-    assert step(State(), both, {'nodefs.available': Level(0, 0)}, 0.0).due is None, 'a file system that does not count'
+    assert step(EvictionState(), both, levels, 0.0).due.signal == 'memory.available'
+    assert step(EvictionState(), both, levels | memory(500), 0.0).due.signal == 'nodefs.available'
+    assert step(EvictionState(), both, {'nodefs.available': Level(0, 0)}, 0.0).due is None, (
+        'a file system that does not count'
+    )
 
 
 def pod(name, priority=0, asked=None, **more):

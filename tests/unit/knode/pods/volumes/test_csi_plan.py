@@ -9,19 +9,19 @@ import pytest
 
 from knode.node.errors import VolumeError
 from knode.pods.csi import protocol
-from knode.pods.csi.plan import Wish
+from knode.pods.csi.plan import CsiVolume
 from knode.pods.csi.protocol import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP, CsiError, encode
 
 POD = {'metadata': {'name': 'p', 'namespace': 'n', 'uid': 'u'}, 'spec': {'securityContext': {'fsGroup': 7}}}
 
 
-def wish(mode='ReadWriteOnce', settings=None, **source):
+def csi(mode='ReadWriteOnce', settings=None, **source):
     """A persistent volume with this access mode, or an inline one for None."""
     source = {'driver': 'd', 'volumeHandle': 'h', **source}
     if mode is None:
-        return Wish(POD, {'name': 'v', 'csi': source}, None, settings)
+        return CsiVolume(POD, {'name': 'v', 'csi': source}, None, settings)
     volume = {'metadata': {'name': 'pv'}, 'spec': {'csi': source, 'accessModes': [mode]}}
-    return Wish(POD, {'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}, volume, settings)
+    return CsiVolume(POD, {'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}, volume, settings)
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,7 @@ def wish(mode='ReadWriteOnce', settings=None, **source):
     ],
 )
 def test_the_capability_names_a_mount_with_the_access_mode_that_the_driver_knows(mode, of_driver, wire):
-    assert wish(mode).capability(of_driver) == bytes.fromhex(wire)
+    assert csi(mode).capability(of_driver) == bytes.fromhex(wire)
 
 
 @pytest.mark.parametrize(
@@ -54,18 +54,18 @@ def test_the_capability_names_a_mount_with_the_access_mode_that_the_driver_knows
     ],
 )
 def test_the_node_applies_fs_group_as_the_drivers_policy_says(policy, mode, source, of_driver, applied):
-    assert wish(mode, {'fsGroupPolicy': policy}, **source).gets_group(of_driver) is applied
+    assert csi(mode, {'fsGroupPolicy': policy}, **source).gets_group(of_driver) is applied
 
 
 @pytest.mark.parametrize(('mode', 'modes'), [(None, None), (None, ['Persistent']), ('ReadWriteOnce', ['Ephemeral'])])
 def test_a_volume_needs_a_driver_that_lists_its_lifecycle_mode(mode, modes):
     with pytest.raises(VolumeError, match='not supported by driver d'):
-        wish(mode, modes and {'volumeLifecycleModes': modes}).check()
+        csi(mode, modes and {'volumeLifecycleModes': modes}).check()
 
 
 def test_an_inline_volume_can_neither_pose_as_another_pod_nor_name_another_namespaces_secret():
     forged = {'csi.storage.k8s.io/pod.namespace': 'other'}
-    inline = wish(None, {'podInfoOnMount': True}, volumeAttributes=forged, ref={'name': 's', 'namespace': 'other'})
+    inline = csi(None, {'podInfoOnMount': True}, volumeAttributes=forged, ref={'name': 's', 'namespace': 'other'})
     assert inline.context()['csi.storage.k8s.io/pod.namespace'] == 'n'
     assert inline.secret('ref') == ('s', 'n')
 
