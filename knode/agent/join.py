@@ -38,7 +38,9 @@ ISSUED_WITHIN_S = 60.0
 """How long a joining node waits for its certificate before it exits with an error."""
 RENEW_AT = 0.7
 """Part of a certificate's life after which a new one is asked for; a random tenth is added."""
-LOOK_S, LOOK_S_MIN, LOOKS_LEFT = 600.0, 1.0, 0.05
+LOOK_S = 600.0
+LOOK_S_MIN = 1.0
+LOOKS_LEFT = 0.05
 """The share of a certificate's remaining life after which it is checked again, within `LOOK_S_MIN` and `LOOK_S`."""
 
 
@@ -201,5 +203,6 @@ async def _issued(client: Client, name: str) -> bytes:
                 return pem
         watch = client.watch(REQUESTS, field_selector=f'metadata.name={name}', resource_version=page.resource_version)
         async for event in watch:
-            if event.type == 'MODIFIED' and (pem := certificates.issued(event.object)) is not None:
+            pem = certificates.issued(event.object) if event.type == 'MODIFIED' else None
+            if pem is not None:
                 return pem

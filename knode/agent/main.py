@@ -165,7 +165,8 @@ def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) ->
     machine = describe(config, env)
     logs = LogDirectory(config.data_dir / 'log')
     root = None
-    if config.pod_network == 'private' and isinstance(driver := drivers[DEFAULT], ProcessDriver):
+    driver = drivers[DEFAULT]
+    if config.pod_network == 'private' and isinstance(driver, ProcessDriver):
         from knode.runtime.node_root import NodeRoot  # noqa: PLC0415 — only this mode needs it
         from knode.runtime.traced_root import TracedNodeRoot  # noqa: PLC0415
 
@@ -379,7 +380,8 @@ class Agent(AgentParts):
         try:
             for driver in self._drivers.values():
                 await driver.prepare()
-            if config.pod_network == 'private' and (why := self._drivers[DEFAULT].capabilities.refusals.get('network')):
+            why = self._drivers[DEFAULT].capabilities.refusals.get('network')
+            if config.pod_network == 'private' and why:
                 raise BadSetting(f'--pod-network private needs network namespaces and packet rules, but {why}')
             await self._images.prepare(self._drivers[DEFAULT].capabilities.refusals.get('images', ''))
             can = self._drivers[DEFAULT].capabilities

@@ -95,8 +95,10 @@ class NodeKeeper:
         self.informer.on_change(self._on_node)
         self.addressed = asyncio.Event()
         """Set once the node has a podCIDR."""
-        self.registered, self.leased = asyncio.Event(), asyncio.Event()
-        """Set once the API has this agent's own status, and a lease renewed by it."""
+        self.registered = asyncio.Event()
+        """Set once the API has a status that this agent wrote."""
+        self.leased = asyncio.Event()
+        """Set once the API has a lease that this agent renewed."""
         self.avoided = asyncio.Event()
         """Set while the scheduler sends no pods here because the node is not Ready."""
         self._closing = False
@@ -133,7 +135,8 @@ class NodeKeeper:
         if new is None:
             log.warning('node object was deleted; restart the agent to register it again')
             self._sent = None
-        elif cidr := new['spec'].get('podCIDR'):
+        elif new['spec'].get('podCIDR'):
+            cidr = new['spec']['podCIDR']
             if cidr != self._pool.cidr:
                 log.info('pod addresses given', cidr=cidr)
                 self._pool.set_cidr(cidr)

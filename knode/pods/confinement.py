@@ -107,7 +107,8 @@ class Confinement:
             can = self._host.default_driver.capabilities
             if can.is_traced:  # pip is not traced
                 can = replace(can, change_user=os.geteuid() == 0)
-            if can.change_user and (user := context.get('runAsUser')) not in {None, os.geteuid()}:
+            user = context.get('runAsUser')
+            if can.change_user and user not in {None, os.geteuid()}:
                 raise ImageError(
                     f'pip would run as root, but the container runs as user {user}; '
                     f'remove runAsUser, or have an administrator run `kctl image pull {reference}`'

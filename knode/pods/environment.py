@@ -99,7 +99,9 @@ def _definitions(
     for entry in container.get('env') or ():
         if not entry.get('valueFrom'):
             yield entry['name'], expand(entry.get('value') or '', known)
-        elif (value := _value_from(pod, container, entry['valueFrom'], facts, sources)) is not None:
+            continue
+        value = _value_from(pod, container, entry['valueFrom'], facts, sources)
+        if value is not None:
             yield entry['name'], value
 
 
@@ -225,7 +227,7 @@ def resource_value(pod: Obj, container: Obj, ref: Obj, facts: Downward) -> str:
         amount = facts.allocatable.get(resource, '0') if kind == 'limits' else '0'
     divisor = quantity.parse(ref.get('divisor') or '1') or Decimal(1)
     whole, rest = divmod(quantity.parse(amount), divisor)
-    return str(int(whole) + bool(rest))
+    return str(int(whole) + (1 if rest else 0))
 
 
 def service_variables(services: Iterable[Obj], namespace: str, *, links: bool) -> Iterator[tuple[str, str]]:

@@ -39,7 +39,8 @@ if TYPE_CHECKING:
     from knode.pods.csi.volumes import CsiVolumes
     from knode.runtime.node_root import NodeRoot
 
-STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5
+STARTS_AT_ONCE = 8
+START_PATIENCE_S = 0.5
 """How long a starting pod may hold one of the `STARTS_AT_ONCE` turns, which let a burst's first pods start soon."""
 
 

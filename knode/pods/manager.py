@@ -115,7 +115,8 @@ class PodManager:
         checkpoint = self._salvage.rebuild(pod)
         self._host.addresses.adopt(checkpoint.uid, checkpoint.address)
         worker = self._begin(checkpoint)
-        worker.state.unsaved, worker.state.reported = True, status_of(pod) or None
+        worker.state.unsaved = True
+        worker.state.reported = status_of(pod) or None
         self._old.append(worker)
 
     async def adopted(self) -> None:

@@ -131,7 +131,8 @@ class Pulls:
         say = request.say
         reference = request.source['image']
         policy = request.source.get('imagePullPolicy')
-        if request.is_volume and (damage := await self._host.images.verify(reference)):
+        damage = await self._host.images.verify(reference) if request.is_volume else ''
+        if damage:
             say('Warning', 'ImageDamaged', damage)
         now = self._host.env.clock.wall().timestamp()
         try:

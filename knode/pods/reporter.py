@@ -46,7 +46,8 @@ class Reporter:
         if self._seen_at is not None and now['phase'] != 'Pending':
             self._host.metrics.pod_runs(self._env.clock.monotonic() - self._seen_at)
             self._seen_at = None
-        if state.checkpoint.claims and (gates := self._host.gates).is_open('ResourceHealthStatus'):
+        gates = self._host.gates
+        if state.checkpoint.claims and gates.is_open('ResourceHealthStatus'):
             self._host.claims.add_health(state, now, messages=gates.is_open('ResourceHealthStatusMessage'))
         self._announce_backoff(now)
         self._announce_shortfalls(view)

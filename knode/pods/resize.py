@@ -87,7 +87,8 @@ class Resizer:
         wanted = self._state.wanted
         if self.pending is None:
             self._pending_since = self._host.env.clock.monotonic()
-        if self._announced != (mark := (pending.reason, generation_of(wanted))):
+        mark = (pending.reason, generation_of(wanted))
+        if self._announced != mark:
             self._announced = mark
             self._emit('Warning', pending.reason, wanted, mark[1], pending.message)
         if pending != self.pending:

@@ -20,7 +20,8 @@ SYSTEM_CRITICAL_PRIORITY = 2_000_000_000
 NO_CORE_DUMPS = {'RLIMIT_CORE': (0, 0)}
 IMAGE_RLIMITS = NO_CORE_DUMPS | {'RLIMIT_NOFILE': (1 << 20, 1 << 30)}
 """The rlimits of images, which expect more than a login shell's 1024 open files. The shim caps them at its own."""
-DATA_FACTOR, DATA_SPARE_BYTES = 2, 1 << 30
+DATA_FACTOR = 2
+DATA_SPARE_BYTES = 1 << 30
 """The bytes that `RLIMIT_DATA` allows beyond `DATA_FACTOR` times the container's memory limit."""
 
 
@@ -74,7 +75,9 @@ def qos_class(spec: Obj) -> str:
         limits, wants = (_positive(resources.get(k)) for k in ('limits', 'requests'))
         asked = asked or bool(limits or wants)
         guaranteed = guaranteed and all(r in limits and wants.get(r, limits[r]) == limits[r] for r in COMPUTE)
-    return 'BestEffort' if not asked else 'Guaranteed' if guaranteed else 'Burstable'
+    if not asked:
+        return 'BestEffort'
+    return 'Guaranteed' if guaranteed else 'Burstable'
 
 
 def _positive(given: Mapping[str, str] | None) -> dict[str, int]:

@@ -100,7 +100,8 @@ class Sandboxes:
         can = state.driver.capabilities
         meta = pod['metadata']
         own_network = isolation.wants_own_network(pod, self._host.pod_network)
-        if own_network and (why := can.refusals.get('network')):
+        why = can.refusals.get('network')
+        if own_network and why:
             self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
         sysctls = isolation.sysctls(pod)
         if can.is_traced:

@@ -56,7 +56,9 @@ def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
         return None  # an unprivileged process has none that could be dropped
     if security.get('privileged'):
         return None
-    kept = set() if 'ALL' in drop else set(NAMES) if 'ALL' in add else set(DEFAULT)
+    kept = set(NAMES) if 'ALL' in add else set(DEFAULT)
+    if 'ALL' in drop:
+        kept.clear()
     kept = (kept | (add - {'ALL'})) - (drop - {'ALL'})
     return tuple(sorted(NAMES.index(n) for n in kept))
 

@@ -353,6 +353,7 @@ def _ready(view: View, previous: Mapping[str, Obj], containers: tuple[bool, str,
         kind = gate['conditionType']
         if kind not in previous:
             problems.append(f'corresponding condition of pod readiness gate "{kind}" does not exist.')
-        elif (value := previous[kind].get('status')) != 'True':
+        elif previous[kind].get('status') != 'True':
+            value = previous[kind].get('status')
             problems.append(f'the status of pod readiness gate "{kind}" is not "True", but {value}')
     return not problems, 'ReadinessGatesNotReady' if problems else '', ', '.join(problems)

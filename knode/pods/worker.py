@@ -179,7 +179,9 @@ class PodWorker:
         """Run one iteration of the loop. Returns True when the worker is finished for good."""
         self._wake.clear()
         began = self._env.clock.monotonic()
-        kind = 'kill' if self.state.ending else 'sync' if self.state.handle else 'create'
+        kind = 'sync' if self.state.handle else 'create'
+        if self.state.ending:
+            kind = 'kill'
         try:
             decision = await self._sync()
             self._backoff.reset()

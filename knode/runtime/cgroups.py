@@ -236,7 +236,8 @@ class Cgroups:
                     _write(path, value)
 
     def _limit_pod(self, entries: Sequence[str], limits: Limits) -> None:
-        if limits.pod_memory_bytes and (path := _find(entries, MEMORY_LIMIT[self._unified])):
+        path = _find(entries, MEMORY_LIMIT[self._unified]) if limits.pod_memory_bytes else None
+        if path:
             _write(path, str(limits.pod_memory_bytes))
         if not limits.pod_cpu_milli:
             return
@@ -244,7 +245,9 @@ class Cgroups:
         path = _find(entries, 'cpu.max')
         if path:
             _write(path, f'{quota} {CPU_PERIOD_US}')
-        elif path := _find(entries, 'cpu.cfs_quota_us'):
+            return
+        path = _find(entries, 'cpu.cfs_quota_us')
+        if path:
             for group in _groups(path.parent):  # version 1 refuses a quota below that of a child
                 if int(_read(group / path.name)) > quota:
                     _write(group / path.name, str(quota))

@@ -74,8 +74,8 @@ async def share(env: Env, data_dir: Path) -> None:
     Otherwise each would move it out of the other's group.
     """
     await take(env, data_dir)
-    if applies() and (own := group_of()).name == LEAF:
-        os.environ[UNIT_VARIABLE] = str(own.parent)
+    if applies() and group_of().name == LEAF:
+        os.environ[UNIT_VARIABLE] = str(group_of().parent)
 
 
 def _move_all(source: Path, target: Path) -> None:

@@ -21,7 +21,8 @@ def usage(root: Path, *, skip: tuple[str, ...] = ()) -> tuple[int, int]:
     A tree in which a container has closed a directory to the agent's user is measured by a child process.
     """
     found = diskusage.measure(str(root), skip)
-    if found.closed and (ids := userns.available()) not in {None, userns.Ids.ROOT}:
+    ids = userns.available() if found.closed else None
+    if ids not in {None, userns.Ids.ROOT}:
         try:
             found = diskusage.Measured(*RootCall(ids, partial(diskusage.measure, str(root), skip)).run_blocking())
         except (OSError, ChildFailed) as e:

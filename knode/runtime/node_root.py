@@ -137,8 +137,8 @@ class NodeRoot:
 
     def inside(self, link: Path) -> str:
         """The path in the node to which a pod's volume leads; empty for other volumes."""
-        if link.is_symlink() and (target := link.readlink()).is_relative_to(self.directory):
-            return str('/' / target.relative_to(self.directory))
+        if link.is_symlink() and link.readlink().is_relative_to(self.directory):
+            return str('/' / link.readlink().relative_to(self.directory))
         return ''
 
     def container_mounts(self, mount: Mount, path: str) -> list[Mount]:

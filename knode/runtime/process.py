@@ -201,7 +201,8 @@ class ProcessDriver:
 
     def _hold(self, handle: Handle, changed: Callable[[], None], connection: ShimConnection, state: State) -> None:
         pod = _Pod(handle, changed, self._cgroups)
-        pod.connection, pod.protocol = connection, state.get('version', 1)
+        pod.connection = connection
+        pod.protocol = state.get('version', 1)
         for record in state['containers']:
             pod.take(record)
         self._pods[handle.uid] = pod
@@ -255,7 +256,9 @@ class ProcessDriver:
         Programs of the machine get the agent's.
         """
         if self._zygote.ids in {None, Ids.ROOT}:
-            return {'adopts': UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED} if spec.root else {}
+            if not spec.root:
+                return {}
+            return {'adopts': UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED}
         if spec.root and self._traced:
             return {}
         if spec.root:
@@ -273,7 +276,8 @@ class ProcessDriver:
 
     async def resize(self, handle: Handle, container_id: str, limits: Limits) -> None:
         record = self._pod(handle).records.get(container_id)
-        if record and (changes := self._limiter.resize(handle, record, limits)):
+        changes = self._limiter.resize(handle, record, limits) if record else {}
+        if changes:
             await self.annotate(handle, container_id, changes)
 
     async def annotate(self, handle: Handle, container_id: str, changes: Mapping[str, Any]) -> None:

@@ -69,7 +69,8 @@ class Attempt:
         spec = self.state.spec
         record = self.state.record
         loop = asyncio.get_running_loop()
-        if record.started_ns and (text := self.setting('logs')) and not os.path.exists(record.log):
+        text = self.setting('logs')
+        if record.started_ns and text and not os.path.exists(record.log):
             self._log(text, at_ns=record.started_ns)
         self.arm()
 
@@ -94,8 +95,10 @@ class Attempt:
         try:
             if inspect.iscoroutinefunction(function):
                 code = await function(container)
-            elif inspect.isawaitable(code := await asyncio.to_thread(function, container)):
-                code = await code
+            else:
+                code = await asyncio.to_thread(function, container)
+                if inspect.isawaitable(code):
+                    code = await code
         except SystemExit as e:
             code = 1 if isinstance(e.code, str) else e.code
         except asyncio.CancelledError:
@@ -108,8 +111,11 @@ class Attempt:
 
     def rescript(self, script: dict[str, Any] | None, own: dict[str, Any] | None = None) -> None:
         state = self.state
-        state.cpu_ns, state.counted_ns = self.stats().cpu_ns, self._now()
-        state.script, state.own = state.script if script is None else script, state.own | (own or {})
+        state.cpu_ns = self.stats().cpu_ns
+        state.counted_ns = self._now()
+        if script is not None:
+            state.script = script
+        state.own = state.own | (own or {})
         self.arm()
         self._report()
 
@@ -158,10 +164,11 @@ class Attempt:
         self._warm = self.setting('ready-after') <= max(age_s, 0)
         if not self._warm:
             self._timers.append(later(self.setting('ready-after') - age_s, self._warm_up))
+        lasting = self.setting('run-for', None)
         if self.state.end is not None:
             at, number = self.state.end
             self._timers.append(later((at - now) / NS, self.finish, 128 + number, number))
-        elif (lasting := self.setting('run-for', None)) is not None:
+        elif lasting is not None:
             self._timers.append(later(lasting - age_s, self.finish, self.setting('exit-code')))
 
     def _warm_up(self) -> None:

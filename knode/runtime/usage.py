@@ -47,7 +47,8 @@ def _roots(shim: int, running: Mapping[str, Record]) -> dict[str, list[int]]:
     families = {i: [r.pid, *(host.children(r.keeper) if r.keeper else ())] for i, r in running.items()}
     known = {pid for r in running.values() for pid in (r.pid, r.keeper)}
     for pid in host.children(shim):
-        if pid not in known and (container_id := _marked(pid, running)):
+        container_id = '' if pid in known else _marked(pid, running)
+        if container_id:
             families[container_id].append(pid)
     return families
 

@@ -75,7 +75,8 @@ class Zygote:
 
     async def errand(self, errand: dict[str, Any], namespace: int) -> tuple[ShimConnection, Any]:
         """Run `knode.runtime.shim.node_root.run` in a fork, which ends with the connection. Raises ShimError."""
-        return await self._request({'errand': errand, 'node_root': namespace >= 0}, [namespace] * (namespace >= 0))
+        descriptors = [namespace] if namespace >= 0 else []
+        return await self._request({'errand': errand, 'node_root': namespace >= 0}, descriptors)
 
     async def probe(self) -> dict[str, str]:
         """Try the kernel's container features, and return why each fails; see `shim.probe.look`. Raises ShimError."""

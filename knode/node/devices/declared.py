@@ -137,7 +137,7 @@ def load(entries: Iterable[str | Mapping[str, Any]], env: Env) -> list[Group]:
                 groups.append(Group.model_validate(given))
             except ValidationError as e:
                 error = e.errors()[0]
-                where = [entry] * isinstance(entry, str) + ['.'.join(map(str, error['loc'][:2]))]
+                where = [entry if isinstance(entry, str) else '', '.'.join(map(str, error['loc'][:2]))]
                 text = ': '.join((*map(str, filter(None, where)), error['msg'].removeprefix('Value error, ')))
                 raise BadSetting(f'--devices: {text}') from None
     return groups

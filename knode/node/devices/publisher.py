@@ -104,7 +104,8 @@ class Publisher:
         while True:
             name = await self._queue.get()
             try:
-                if (node := self._nodes.store.get(name)) is not None:  # the slices of a deleted Node are garbage
+                node = self._nodes.store.get(name)
+                if node is not None:  # the slices of a deleted Node are garbage
                     await self._publish(node)
                 self._queue.forget(name)
             except ClientError as e:

@@ -16,7 +16,8 @@ from knode.node.machine import short_hash
 
 DIGEST = 'kubeling.dev/pool-digest'
 """The annotation by which a slice is known to be current. Other changes of it, such as a taint, are left alone."""
-DEVICES_MAX, COUNTER_SETS_MAX = 64, 8
+DEVICES_MAX = 64
+COUNTER_SETS_MAX = 8
 """The most devices and counter sets of one slice. Slices with taints or counters may not have more."""
 _TYPES = {bool: 'bool', int: 'int', str: 'string'}
 
@@ -32,7 +33,7 @@ def wanted(node: Obj, devices: Iterable[Device], labels: Mapping[str, str], pres
         contents = list(_contents(members))
         digest = short_hash(orjson.dumps([owner, contents]).decode())
         generations = (
-            spec['pool']['generation'] + (annotations_of(part).get(DIGEST) != digest)
+            spec['pool']['generation'] + (0 if annotations_of(part).get(DIGEST) == digest else 1)
             for part in present
             if (spec := spec_of(part))['driver'] == driver and spec['pool']['name'] == pool
         )

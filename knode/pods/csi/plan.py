@@ -73,7 +73,9 @@ class CsiVolume:
     def secret(self, field: str) -> tuple[str, str] | None:
         """The name and namespace of a Secret of the source. An inline volume has only those of its pod's namespace."""
         ref = self.source.get(field)
-        return (ref['name'], ref['namespace'] if self.persistent else namespace_of(self.pod)) if ref else None
+        if not ref:
+            return None
+        return ref['name'], ref['namespace'] if self.persistent else namespace_of(self.pod)
 
     def context(self) -> dict[str, str]:
         """The volume's attributes for NodePublishVolume, without tokens."""

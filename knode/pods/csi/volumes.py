@@ -255,7 +255,7 @@ class CsiVolumes:
         bound = {'apiVersion': 'v1', 'kind': 'Pod', 'name': name_of(pod), 'uid': uid_of(pod)}
         for wanted in (csi.settings or {}).get('tokenRequests') or ():
             audience = wanted.get('audience', '')
-            spec = {'audiences': [audience] * bool(audience), 'expirationSeconds': wanted.get('expirationSeconds')}
+            spec = {'audiences': [audience] if audience else [], 'expirationSeconds': wanted.get('expirationSeconds')}
             request = {
                 'apiVersion': 'authentication.k8s.io/v1',
                 'kind': 'TokenRequest',

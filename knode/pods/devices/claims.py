@@ -118,7 +118,9 @@ class Claims:
 
     def _health(self, device: Given, messages: bool) -> Obj:
         fault = self.faults.get(device['id'])
-        health = 'Unknown' if device['id'] not in self.declared else 'Unhealthy' if fault else 'Healthy'
+        health = 'Unknown'
+        if device['id'] in self.declared:
+            health = 'Unhealthy' if fault else 'Healthy'
         return {'resourceID': device['id'], 'health': health} | ({'message': fault} if fault and messages else {})
 
 

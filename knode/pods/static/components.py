@@ -59,7 +59,8 @@ class ComponentPods:
         before = self._shown
         self._shown = {}
         for file in disk.listdir(self._path):
-            if file.endswith(SUFFIX) and (runs := Runs.load(disk, self._path / file)):
+            runs = Runs.load(disk, self._path / file) if file.endswith(SUFFIX) else None
+            if runs:
                 pod = static_pod(orjson.dumps(_manifest(runs)), file, self._node, self._env.clock.wall())
                 self._shown[name_of(pod)] = pod, runs
                 if name_of(pod) not in before or before[name_of(pod)][1] != runs:

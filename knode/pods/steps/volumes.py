@@ -57,19 +57,13 @@ class Mounts:
             env[variable] = str(state.paths.volumes / m['name'] / sub)
             mount = _mount(state, m, volume, sub)
             image = container.volume_images.get(m['name'])
-            if image is not None:
-                env[variable] = m['mountPath']  # nothing else leads to its files
-                mounts.append(replace(mount, layers=image.layers, read_only=True, propagation=''))
-                if can.simulated:
-                    _prepare(state, mount, m['name'], spec.name)
-            elif (root := self._host.node_root) is not None and (path := root.inside(Path(mount.source))):
-                own, *inner = root.container_mounts(mount, path)
-                mounts = [*inner, *mounts, own]
-            elif 'hostPath' in volume and (logs := self._logs(mount, f'{volume["hostPath"]["path"]}/{sub}')):
-                mounts[:0] = logs  # so that the container's own mounts at these paths cover them
-            else:
+            if image is None:
+                self._add(mounts, mount, volume, state, spec.name)
+                continue
+            env[variable] = m['mountPath']  # no other path has its files
+            mounts.append(replace(mount, layers=image.layers, read_only=True, propagation=''))
+            if can.simulated:
                 _prepare(state, mount, m['name'], spec.name)
-                mounts.append(mount)
         if spec.root is None:
             spec = replace(spec, env={**env, **spec.env})
         if can.is_traced:
@@ -78,6 +72,21 @@ class Mounts:
         if can.has_mounts or can.simulated:
             return replace(spec, mounts=(*spec.mounts, *mounts)), ()
         return spec, [NO_MOUNTS] if mounts else ()
+
+    def _add(self, mounts: list[Mount], mount: Mount, volume: Obj, state: PodState, container: str) -> None:
+        """Add the mounts for a volume. Those that the node adds come first, so that the container's own cover them."""
+        root = self._host.node_root
+        path = root.inside(Path(mount.source)) if root is not None else ''
+        if root is not None and path:
+            own, *inner = root.container_mounts(mount, path)
+            mounts[:] = [*inner, *mounts, own]
+            return
+        logs = self._logs(mount, f'{volume["hostPath"]["path"]}/{mount.sub_path}') if 'hostPath' in volume else []
+        if logs:
+            mounts[:0] = logs
+        else:
+            _prepare(state, mount, volume['name'], container)
+            mounts.append(mount)
 
     def _check(self, m: Obj, known: Mapping[str, Obj], can: Capabilities) -> None:
         name = m['name']

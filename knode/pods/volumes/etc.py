@@ -11,7 +11,8 @@ from kcore.contracts.clusterdns import DOMAIN
 from kcore.meta.objects import Obj
 
 HOSTNAME_CHARS_MAX = 63
-SERVERS_MAX, SEARCHES_MAX = 3, 32
+SERVERS_MAX = 3
+SEARCHES_MAX = 32
 """The most name servers and search domains that resolvers read. The rest is left out."""
 NDOTS = {'ndots': '5'}
 MANAGED = '# Kubernetes-managed hosts file'

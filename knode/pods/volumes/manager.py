@@ -209,7 +209,8 @@ class Volumes:
         """
         complete = True
         async with self._writing:
-            self._nested, republished = nesting.mount_points(pod['spec']), self._republished()
+            self._nested = nesting.mount_points(pod['spec'])
+            republished = self._republished()
             for volume in pod['spec'].get('volumes') or ():
                 if not any(k in volume for k in CONTENT_KINDS) and volume['name'] not in republished:
                     continue

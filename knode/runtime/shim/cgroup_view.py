@@ -48,7 +48,8 @@ def trees(view: View, variables: Iterable[str] = ()) -> Trees:
 def controller_list(view: View) -> Trees:
     """The mount over /proc/cgroups, if the agent has written that file. Raises OSError."""
     files = (view or {}).get('files')
-    if files and os.access(path := f'{files}/{CONTROLLER_LIST}', os.F_OK):
+    path = f'{files}/{CONTROLLER_LIST}'
+    if files and os.access(path, os.F_OK):
         yield _bound(path), '/proc/cgroups'
 
 

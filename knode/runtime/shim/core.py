@@ -161,10 +161,11 @@ class Shim:
 
     def _timeout_ms(self) -> float | None:
         deadlines = [c.deadline for c in self._containers.values() if c.deadline is not None]
-        if not deadlines:
-            # While closing, orphans of orphans may still be on their way to us: look again soon.
-            return 50 if self._closing else SAVE_AGAIN_S * 1000 if self._unsaved else None
-        return max(0.0, min(deadlines) - host.monotonic()) * 1000 + 1
+        if deadlines:
+            return max(0.0, min(deadlines) - host.monotonic()) * 1000 + 1
+        if self._closing:  # orphans of orphans may still be on their way to us
+            return 50
+        return SAVE_AGAIN_S * 1000 if self._unsaved else None
 
     def _kill_overdue(self) -> None:
         if self._closing:

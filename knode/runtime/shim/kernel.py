@@ -24,7 +24,10 @@ CLONE_NEWIPC = 0x08000000
 CLONE_NEWUSER = 0x10000000
 CLONE_NEWPID = 0x20000000
 CLONE_NEWNET = 0x40000000
-MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
+MS_RDONLY = 1
+MS_NOSUID = 2
+MS_NODEV = 4
+MS_NOEXEC = 8
 """Flags of mount(2). The MOUNT_ATTR flags have the same values."""
 MS_BIND = 4096
 MS_REC = 16384
@@ -251,7 +254,8 @@ def trace_set(request: int, tid: int, which: int, registers: bytearray) -> None:
 
 def read_memory(tid: int, address: int, size: int) -> bytes:
     """Read the memory of another process. Raises OSError."""
-    _transfer('process_vm_readv', tid, address, found := bytearray(size))
+    found = bytearray(size)
+    _transfer('process_vm_readv', tid, address, found)
     return bytes(found)
 
 

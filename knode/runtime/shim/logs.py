@@ -32,7 +32,8 @@ _SECOND_NS = 1_000_000_000
 
 def rotated(path: str, age: int) -> str:
     """The name of the file that was the live one `age` rotations ago."""
-    return f'{path}.{age}{BACKLOG_SUFFIX if age >= FILES_MAX else ""}' if age else path
+    suffix = BACKLOG_SUFFIX if age >= FILES_MAX else ''
+    return f'{path}.{age}{suffix}' if age else path
 
 
 def drop_backlog(path: str) -> None:

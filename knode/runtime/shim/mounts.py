@@ -38,10 +38,11 @@ def separate(mounts: Sequence[Mapping[str, Any]], namespaces: int = 0, shift: in
     kernel.unshare(kernel.CLONE_NEWNS | namespaces)
     trees = {n: _copy_source(m) for n, m in enumerate(mounts) if m.get('propagation')}
     kernel.mount('none', '/', flags=MS_REC | MS_PRIVATE)
-    return (
-        trees[n] if n in trees else _stack_image(m, shift) if m.get('layers') else _copy_source(m)
-        for n, m in enumerate(mounts)
-    )
+    return (trees[n] if n in trees else _detached(m, shift) for n, m in enumerate(mounts))
+
+
+def _detached(mount: Mapping[str, Any], shift: int) -> int:
+    return _stack_image(mount, shift) if mount.get('layers') else _copy_source(mount)
 
 
 def normal_target(path: str) -> str:
@@ -59,10 +60,11 @@ def _stack_image(mount: Mapping[str, Any], shift: int) -> int:
     """A detached, read-only overlay of an image's layers. The empty source is the lowest, since it takes two."""
     source = mount['source']
     sub = mount['sub_path']
-    (store, lower) = relative_layers(mount['layers'])
+    store, lower = relative_layers(mount['layers'])
     empty = os.open(source, os.O_PATH | os.O_CLOEXEC)
     if shift >= 0:  # an overlay's own ids cannot be shifted
-        kernel.attach_tree(kernel.shift_ids(kernel.copy_tree(store), shift), store := source)
+        kernel.attach_tree(kernel.shift_ids(kernel.copy_tree(store), shift), source)
+        store = source
     os.chdir(store)
     options = f'userxattr,index=off,lowerdir={lower}:/proc/self/fd/{empty}'
     kernel.mount('overlay', source, 'overlay', MS_RDONLY | MS_NODEV, options)
@@ -74,7 +76,7 @@ def _stack_image(mount: Mapping[str, Any], shift: int) -> int:
     tree = kernel.copy_tree(f'/proc/self/fd/{found}')
     for fd in (empty, found):
         os.close(fd)
-    for _ in range(1 + (shift >= 0)):  # the container may mount the volume again
+    for _ in range(2 if shift >= 0 else 1):  # the container may mount the volume again
         kernel.detach(source)
     return tree
 
@@ -308,8 +310,8 @@ def cover(ancestor: str, staging: str) -> int:
         elif entry.is_file():
             os.mknod(name, 0o644)
             kernel.mount(under, name, flags=MS_BIND)
-        elif name in devices.USUAL and devices.is_node(node := os.stat(under)):  # some programs follow no link
-            if not devices.make_node(name, node):
+        elif name in devices.USUAL and devices.is_node(os.stat(under)):  # some programs follow no link
+            if not devices.make_node(name, os.stat(under)):
                 os.mknod(name, 0o644)
                 kernel.attach_tree(devices.protect(kernel.copy_tree(under)), name)
         elif not _is_console(name):

@@ -22,7 +22,8 @@ from knode.runtime.shim.mounts import MountError
 from knode.runtime.shim.users import READ, Users
 
 COUNT = 1 << 16
-FIRST, PODS_MAX = 1 << 30, 4096
+FIRST = 1 << 30
+PODS_MAX = 4096
 """The most pods with ids of their own. From `FIRST` on, ids lie above useradd's, where systemd expects containers."""
 LOCKS = '/run/kubeling-user-ids.lock'
 """The file in which a shim locks one byte for its range of ids, so that all clusters of the machine keep apart."""
@@ -43,7 +44,9 @@ def make(users: Users, *, reserve: bool = True) -> OwnIds:
     maps = {name: _extents(name) for name in ('uid_map', 'gid_map')}
     if maps['uid_map'] == [(0, 1)]:
         raise OSError(0, 'it has one user id for each container; the package uidmap gives it a range')
-    first = (_reserve() if reserve else FIRST) if userns.has_all_ids() else 0
+    first = 0
+    if userns.has_all_ids():
+        first = _reserve() if reserve else FIRST
     proc = f'/proc/self/fd/{users.proc()}'
     pid = kernel.fork_into(kernel.CLONE_NEWUSER)
     if pid == 0:

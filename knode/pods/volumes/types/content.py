@@ -22,7 +22,8 @@ from knode.pods.volumes.types.volume import Volume
 
 DEFAULT_MODE = 0o644
 CONTENT_KINDS = ('configMap', 'secret', 'downwardAPI', 'projected')
-POD_BYTES_MAX, FILE_BYTES_MIN = 64 << 20, 4096
+POD_BYTES_MAX = 64 << 20
+FILE_BYTES_MIN = 4096
 """The least size that a file counts toward `POD_BYTES_MAX`, the limit of all of a pod's volumes of API objects."""
 
 

@@ -50,9 +50,9 @@ async def mount(volume: Volume, source: Obj) -> None:
         target = await _of_node(host.node_root, path, kind)
     elif host.root is not None:  # a simulated machine has every path
         target = of_machine(host.root / path.lstrip('/'), '')
-    elif host.log_directory is not None and (rest := below_logs(path)):
-        target = host.log_directory.root / rest
-        _check(path, kind or 'Directory' * (not target.exists()), _mode(target))
+    elif host.log_directory is not None and below_logs(path):
+        target = host.log_directory.root / below_logs(path)
+        _check(path, kind or ('' if target.exists() else 'Directory'), _mode(target))
     else:
         try:
             target = of_machine(Path(path), kind)
