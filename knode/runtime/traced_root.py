@@ -54,6 +54,9 @@ class TracedNodeRoot(NodeRoot):
             for m in (self._locate(top), *inner)
         ]
 
+    def mount_points(self) -> list[Path]:
+        return [*super().mount_points(), *(Path(source) for source, _, _ in self._contents()['mounts'])]
+
     @cached_property
     def _table(self) -> dict[Path, Mount]:
         """The node's mounts, by their paths in the node. `_populate` adds all but the root itself."""
