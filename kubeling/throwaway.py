@@ -15,7 +15,7 @@ import socket
 import sys
 import tempfile
 import traceback
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -34,10 +34,12 @@ from knode.node.errors import os_text
 from kubeling.cluster import release
 from kubeling.cluster.directory import clusters, lock
 from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import cluster, environment, launch
 from kubeling.cluster.reports import status
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings.layout import TEST_PORT_BASE, ClusterError, Layout
+from kubeling.cluster.settings.layout import TEST_PORT_BASE, Layout
+from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.cluster.supervisor.pods import kill_pods
 
 MARK = 'KUBELING_RUN_DIR'
@@ -48,11 +50,9 @@ GRACE_S = 5.0
 @dataclass
 class Throwaway:
     simulated: bool
-    shape: Mapping[str, Any]
-    """Arguments of `cluster.shape`."""
+    given: Overrides
     logs: Path | None
     """The directory that gets a copy of the components' logs at the end."""
-    wish: Wish = field(default_factory=Wish)
     source: Path | None = None
     """The saved cluster that this one is a copy of."""
     trust: bool = False
@@ -84,7 +84,7 @@ class Throwaway:
             raise ClusterError(detail or 'the cluster ended during its start.')
         own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder)}
         layout = Layout.load(self._folder, self._env)
-        if layout and layout.registry:
+        if layout and layout.settings.registry:
             own['KUBELING_REGISTRY'] = layout.registry_host
         return environment.variables(Path(detail)) | own
 
@@ -122,8 +122,7 @@ class Throwaway:
 
     @contextmanager
     def _started(self) -> Iterator[Path]:
-        shape = self.shape
-        wish = self.wish
+        given = override(stores=1, port_base=TEST_PORT_BASE) | self.given
         origin = None
         progress = Progress(self._env, quiet=True)
         with ExitStack() as stack:
@@ -134,8 +133,9 @@ class Throwaway:
 
                     saved = stack.enter_context(file.opened(self.source))
                     origin = start.Origin(saved, self.trust, self._folder, durable=False)
-                    shape, wish = origin.options(shape, wish, progress)
-                layout = cluster.shape(self._folder, self._env, port_base=TEST_PORT_BASE, **shape)
+                    given = origin.settings(given, progress)
+                wish = given.release
+                layout = cluster.layout_for(self._folder, given, self._env)
                 release.leave(layout, wish, self._env, new=True)
                 kubeconfig = stack.enter_context(
                     _simulated(layout, wish, self.source, self.trust)
@@ -184,7 +184,7 @@ def _processes(
         launched(layout, env, held, progress.say, owner=owner, movable=True) as (placed, reports),
     ):
         launch.wait_until_up(placed, reports, env, progress)
-    if 'registry' in placed.image_sources:
+    if 'registry' in placed.settings.image_sources:
         for table in asyncio.run(status.capabilities(placed, env)):
             if NO_IMAGES in table:
                 print(f'kubeling: this cluster runs no images of registries.\n{table}', file=sys.stderr)
@@ -203,14 +203,23 @@ def _simulated(layout: Layout, wish: Wish, source: Path | None, trust: bool) -> 
     )
     api: dict[str, Any] = {'feature_gates': wish.feature_gates or (), 'runtime_config': wish.runtime_config or ()}
     settings = {'api': api}
-    if layout.is_private:
-        api['service_cidr'] = layout.service_range
-        settings['manager'] = {'cluster_cidr': layout.pod_range}
-    shape: dict[str, Any] = {'nodes': layout.nodes, 'stores': layout.stores, 'kubernetes': wish.release or ''}
-    shape |= {'from_file': source, 'trust': trust, 'pod_network': layout.pod_network} if source else {}
+    if layout.settings.is_private:
+        api['service_cidr'] = layout.settings.service_range
+        settings['manager'] = {'cluster_cidr': layout.settings.pod_range}
     with ExitStack() as stack:
         try:
-            running = stack.enter_context(Cluster(time='real', settings=settings, devices=layout.devices, **shape))
+            made = Cluster(
+                time='real',
+                settings=settings,
+                devices=layout.settings.devices,
+                nodes=layout.settings.nodes,
+                stores=layout.settings.stores,
+                kubernetes=wish.release or '',
+                pod_network=layout.settings.pod_network if source else None,
+                from_file=source,
+                trust=trust,
+            )
+            running = stack.enter_context(made)
         except UsageError as e:
             raise ClusterError(str(e)) from e
         yield running.kubeconfig

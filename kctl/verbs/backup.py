@@ -6,7 +6,6 @@ import asyncio
 import shlex
 import sys
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -15,7 +14,9 @@ from kcore.env import Env
 from kctl.verbs.lib.clusters import DATA_DIR, NOT_EMPTY, data_dir_option, loaded, one_line_errors
 from kctl.verbs.lib.machines import machine_in, require_usable
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
-from kubeling.cluster.settings.layout import NODES_MAX, ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import NODES_MAX
 
 
 @click.command()
@@ -40,8 +41,8 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
         layout = machine_in(data_dir, env, server=True)
     path = Path(file, default_name(layout, env)) if Path(file).is_dir() else Path(file)
     saved = save(layout, path, passphrase(passphrase_file, env, new=True), env, volumes=volumes)
-    holds = f'{"all objects and keys" if layout.stores else "the keys"}, and {_counted(saved.volumes)}'
-    rest = '' if layout.stores else '; back up the external store too'
+    holds = f'{"all objects and keys" if layout.settings.stores else "the keys"}, and {_counted(saved.volumes)}'
+    rest = '' if layout.settings.stores else '; back up the external store too'
     print(f'{path} ({path.stat().st_size / 1e6:.1f} MB) holds {holds}{rest}.', *saved.notes, sep='\n')
     if saved.missing:
         raise ClusterError('\n'.join(['the backup is incomplete.', *saved.missing]))
@@ -78,7 +79,17 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
 @click.option('--force', is_flag=True, help='Replace the stopped cluster in the data directory.')
 @one_line_errors
 def restore(
-    file: Path, data_dir: Path, passphrase_file: Path | None, *, check: bool, force: bool, **given: Any
+    file: Path,
+    data_dir: Path,
+    passphrase_file: Path | None,
+    *,
+    check: bool,
+    force: bool,
+    name: str | None,
+    address: str | None,
+    nodes: int | None,
+    leave: tuple[str, ...],
+    volumes: bool,
 ) -> None:
     """Recreate a cluster from a backup, with this machine as its only server."""
     with imports.quickly():
@@ -92,13 +103,13 @@ def restore(
     data = data_dir.resolve()
     if check:
         return print(*restoring.describe(file, passphrase(passphrase_file, env, new=False)), sep='\n')
-    wishes = restoring.Wishes(**given | {'leave': frozenset(given['leave'])})
+    options = restoring.RestoreOptions(name=name, address=address, nodes=nodes, volumes=volumes, leave=frozenset(leave))
     with exclusive(Layout(data), env):
         launch.require_stopped(data, env)
         if not force and (env.disk.exists(data / 'cluster.json') or intact.remains(data)):
             raise ClusterError(f'{data} holds a cluster; add --force to replace it, or name another --data-dir.')
         configfile.export(data, env)  # it may name the directory of volumes
-        done = asyncio.run(restoring.restore(file, passphrase(passphrase_file, env, new=False), data, wishes, env))
+        done = asyncio.run(restoring.restore(file, passphrase(passphrase_file, env, new=False), data, options, env))
     start = f'Start it with: kctl {done.layout.command} --data-dir {shlex.quote(str(data_dir))}'
     return print(*done.notes, f'The cluster is restored, with {_counted(len(done.volumes))}. {start}', sep='\n')
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import os
+import json
 from collections.abc import Callable
 from functools import partial, wraps
 from pathlib import Path
@@ -16,30 +16,24 @@ from kcore.env import Env
 from kctl.verbs import cluster_end, cluster_run, volume
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
-    COMPONENT_PODS,
     DATA_DIR,
-    DEVICES,
     NOT_EMPTY,
     PLAIN_DATA_DIR,
     SHOWN_DATA_DIR,
-    SINGLE_PROCESS,
     Verbs,
-    configurable,
     from_options,
     loaded,
     one_line_errors,
-    programs_option,
     require_outside,
 )
 from kctl.verbs.lib.machines import operations_in
-from kubeling.cluster import release
-from kubeling.cluster.settings import backups
-from kubeling.cluster.settings.images import image_options, registry_options
-from kubeling.cluster.settings.layout import ClusterError, Layout
-from kubeling.cluster.settings.network import network_options
+from kctl.verbs.lib.settings import completed, configurable, file_options, key_of, settings_options
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.declaration import Command
+from kubeling.cluster.settings.overrides import Overrides
 
 if TYPE_CHECKING:
-    from kubeling.cluster.archives.saved.start import Origin
+    from kubeling.cluster.lifecycle.start import Template
 
 
 @click.group('cluster', cls=Verbs)
@@ -54,30 +48,6 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_r
 
 
 START_OPTIONS: Callable[[Any], Any] = flags.together(
-    click.option('--name', help='Name in kubeconfigs: the context is kubeling-NAME. Default: the directory.'),
-    release.release_options,
-    click.option('--stores', type=int, help='Store members (odd; 3 unless the data directory says otherwise).'),
-    click.option('--storage', metavar='URL', help='Keep the objects in an existing etcd: etcd://a,b,c.'),
-    click.option('--nodes', type=int, help='Node agents (2).'),
-    click.option('--simulated-nodes', type=int, help='Nodes whose pods have no processes; thousands fit (0).'),
-    click.option('--api-processes', type=int, help='API servers that share the port, to use several cores (1).'),
-    SINGLE_PROCESS,
-    click.option(
-        '--without', metavar='PARTS', help="Leave out controllers, scheduler or both, to run others; '' runs all."
-    ),
-    click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).'),
-    click.option(
-        '--user-ids',
-        type=click.Choice(['single', 'range']),
-        help='Without root: convert the volumes for one user id in each container, or for a range (uidmap).',
-    ),
-    network_options,
-    image_options,
-    registry_options,
-    programs_option('allow'),
-    COMPONENT_PODS,
-    DEVICES,
-    backups.backup_options,
     click.option('--example', help='Run an example, such as hello, and wait until it is Available.'),
     click.option('--with-parent', is_flag=True, help='The cluster ends with the process that runs this command.'),
     click.option(
@@ -92,17 +62,30 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
 @START_OPTIONS
 @one_line_errors
 @configurable
-def up(data_dir: Path, source: Path | None, *, trust: bool, **options: Any) -> None:
+@settings_options(Command.UP)
+def up(
+    data_dir: Path,
+    given: Overrides,
+    *,
+    source: Path | None,
+    trust: bool,
+    example: str | None,
+    with_parent: bool,
+    merge_kubeconfig: bool,
+) -> None:
     """Start the cluster and wait until it serves; does nothing when it already runs."""
+    if trust and source is None:
+        raise click.UsageError('--trust needs --from.')
+    given = completed(given, data_dir, is_copy=source is not None)
+    start = partial(_start, data_dir, given, example=example, with_parent=with_parent, merge=merge_kubeconfig)
     if source is None:
-        if trust:
-            raise click.UsageError('--trust needs --from.')
-        return _start(data_dir, restart=False, **options)
+        return start()
     with imports.quickly():
-        from kubeling.cluster.archives.saved import file, start  # noqa: PLC0415
+        from kubeling.cluster.archives.saved import file  # noqa: PLC0415
+        from kubeling.cluster.archives.saved.start import Origin  # noqa: PLC0415
 
     with file.opened(source) as saved:
-        return _start(data_dir, restart=False, origin=start.Origin(saved, trust, data_dir.resolve()), **options)
+        return start(template=Origin(saved, trust, data_dir.resolve()))
 
 
 @command.command()
@@ -128,7 +111,7 @@ def _restartable(start: Callable[..., None]) -> Callable[..., None]:
     """Refuse a cluster that another terminal or systemd runs, before its configuration file is read as that of `up`."""
 
     @wraps(start)
-    def checked(*, data_dir: Path, **options: Any) -> None:
+    def checked(*, data_dir: Path, **options: object) -> None:
         from kubeling.cluster.directory import clusters, hints  # noqa: PLC0415
 
         layout = loaded(data_dir, env := Env.real())
@@ -150,61 +133,35 @@ def _restartable(start: Callable[..., None]) -> Callable[..., None]:
 @one_line_errors
 @_restartable
 @configurable
-def restart(data_dir: Path, **options: Any) -> None:
+@settings_options(Command.UP)
+def restart(
+    data_dir: Path, given: Overrides, *, example: str | None, with_parent: bool, merge_kubeconfig: bool
+) -> None:
     """Stop the cluster and its pods, and start it again. It takes the options of `up`."""
-    _start(data_dir, restart=True, **options)
+    _start(data_dir, given, example=example, with_parent=with_parent, merge=merge_kubeconfig, restart=True)
 
 
 def _start(
     data_dir: Path,
+    given: Overrides,
     *,
-    restart: bool,
     example: str | None,
     with_parent: bool,
-    merge_kubeconfig: bool,
-    origin: Origin | None = None,
-    **wishes: Any,
+    merge: bool,
+    restart: bool = False,
+    template: Template | None = None,
 ) -> None:
     with imports.quickly():
-        from kcore import linux  # noqa: PLC0415
-        from kubeling.cluster.directory import clusters, hints, lock  # noqa: PLC0415
-        from kubeling.cluster.lifecycle import cluster, down, launch, merging  # noqa: PLC0415
+        from kubeling.cluster.directory import hints  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import merging  # noqa: PLC0415
+        from kubeling.cluster.lifecycle.start import start_cluster  # noqa: PLC0415
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
 
     env = Env.real()
     progress = Progress(env)
-    user_ids = wishes.pop('user_ids')
-    if user_ids:
-        cluster.ask_for_user_ids(user_ids)
-    down.finish_stop(data_dir.resolve(), env, progress.say)
-    wish = release.take_wish(wishes)
-    if origin:
-        wishes, wish = origin.options(wishes, wish, progress)
-    layout = cluster.shape(data_dir.resolve(), env, **wishes)
-    release.checked(layout, wish, env, new=Layout.load(layout.data, env) is None)
-    if restart:  # only now, so that a wrong option leaves the cluster running
-        down.down(layout, env, progress.say)
-    owner = linux.open_process(os.getppid()) if with_parent else None
-    with lock.exclusive(layout, env, progress.say) as held:
-        layout = cluster.shape(layout.data, env, **wishes)  # the holder of the lock may have changed it
-        running = clusters.of(layout, env).get(clusters.SUPERVISOR)
-        if running is None:
-            new = Layout.load(layout.data, env) is None
-            if any(name.startswith('backup_') and value is not None for name, value in wishes.items()):
-                backups.check(layout, env)
-            cluster.check_storage(layout, env, new=new)
-            release.leave(layout, wish, env, new=new)
-            movable = new and wishes['port_base'] is None
-            launched = origin.launched if origin else launch.launched
-            with launched(layout, env, held, progress.say, owner=owner, movable=movable) as (layout, reports):
-                launch.wait_until_up(layout, reports, env, progress)
-            if new and layout.nodes and wishes['pod_network'] is None:
-                progress.say(hints.FOR_CHARTS)
-        elif with_parent or user_ids or layout != Layout.load(layout.data, env):
-            how = f'`{hints.cluster(layout, "restart")}` with these options changes them'
-            raise ClusterError(f'the cluster in {layout.data} already runs with other settings; {how}.')
-        else:
-            release.require_served(layout, wish, env)
+    layout, found_pid = start_cluster(
+        data_dir.resolve(), given, env, progress, restart=restart, with_parent=with_parent, template=template
+    )
     if example:
         from kubeling.cluster.lifecycle.example import run_example  # noqa: PLC0415
 
@@ -216,34 +173,39 @@ def _start(
     hint = volume.hint_at_start(layout.kubeconfig)
     if hint:
         progress.say(f'! {hint}')
-    if merge_kubeconfig:
+    if merge:
         progress.say(merging.merge(layout, env))
-    if running is None:
+    if found_pid is None:
         progress.say(f'The cluster is up after {progress.elapsed_s:.1f} s. Try:')
     else:
-        progress.say(f'The cluster in {layout.data} already runs (process {running.pid}). Try:')
+        progress.say(f'The cluster in {layout.data} already runs (process {found_pid}). Try:')
     progress.say(hints.what_to_try(layout, hello=example == 'hello'))
 
 
 @command.command()
 @click.argument('machine', type=click.IntRange(1, 3))
 @PLAIN_DATA_DIR
-@click.option('--port-base', type=int, help='First port (6440).')
-@release.release_options
-@network_options
-@image_options
 @one_line_errors
 @configurable
-def server(machine: int, data_dir: Path, port_base: int | None, **more: Any) -> None:
+@settings_options(Command.TERMINAL)
+def server(machine: int, data_dir: Path, given: Overrides) -> None:
     """Run a third of a cluster on this machine in this terminal. For separate machines, see `kctl server`."""
     with imports.quickly():
-        from kubeling.cluster.lifecycle import cluster, launch  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import launch  # noqa: PLC0415
 
-    env = Env.real()
-    wish = release.take_wish(more)
-    data = data_dir.resolve()
-    shape = partial(cluster.shape, data, env, stores=3, nodes=None, port_base=port_base, machines=3, **more)
-    launch.supervise(shape, wish, machine, env)
+    launch.supervise(data_dir.resolve(), completed(given, data_dir), machine, Env.real())
+
+
+@command.command()
+def schema() -> None:
+    """Print the JSON Schema of kubeling.yaml, for editors."""
+    from kctl.verbs import agent  # noqa: PLC0415
+    from kctl.verbs import server as machine  # noqa: PLC0415
+    from kubeling.cluster.settings.schema import schema as schema_of  # noqa: PLC0415
+
+    readers = (up, machine.command, agent.command)
+    keys = [key_of(name, option) for one in readers for name, option in file_options(one.params).items()]
+    print(json.dumps(schema_of(keys), indent=2))
 
 
 @command.command()

@@ -11,7 +11,8 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.verbs.lib.clusters import DATA_DIR, elsewhere, one_line_errors
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout, MachineLayout
 
 
 def _say(text: str) -> None:
@@ -92,9 +93,11 @@ def delete(data_dir: Path, *, yes: bool) -> None:
         click.confirm(f'Delete {what} and its data in {layout.data}, volumes included?', abort=True, err=True)
     stop(layout, env, _say)
     merging.remove(layout, env)
-    if layout.storage:
-        _say(f'The objects stay in {layout.storage.partition("?")[0]}; delete them there to use it again.')
-    kept = removal.remove(layout.data, env, tuple(filter(None, (layout.backup_dir, layout.backup_copy_dir))))
+    if layout.settings.storage:
+        _say(f'The objects stay in {layout.settings.storage.partition("?")[0]}; delete them there to use it again.')
+    kept = removal.remove(
+        layout.data, env, tuple(filter(None, (layout.settings.backup_dir, layout.settings.backup_copy_dir)))
+    )
     if kept:
         _say(f'The cluster is deleted. {layout.data} has other files, so these stay: {", ".join(kept)}')
     else:

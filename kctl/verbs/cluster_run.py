@@ -6,16 +6,16 @@ import os
 import shutil
 import sys
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import NoReturn
 
 import click
 
 from kcore import imports
-from kctl.verbs.lib.clusters import COMPONENT_PODS, DEVICES, SINGLE_PROCESS, from_options
-from kubeling.cluster.release import release_options, take_wish
-from kubeling.cluster.settings.images import image_options, registry_options
-from kubeling.cluster.settings.layout import ClusterError
-from kubeling.cluster.settings.network import network_options
+from kctl.verbs.lib.clusters import from_options
+from kctl.verbs.lib.settings import settings_options, user_defaults
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.declaration import Command
+from kubeling.cluster.settings.overrides import Overrides, with_user_defaults
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
@@ -23,8 +23,6 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
 
 
 @click.command(context_settings={'allow_interspersed_args': False})
-@click.option('--nodes', type=int, default=2, show_default=True, help='Number of nodes.')
-@click.option('--stores', type=int, default=1, show_default=True, help='Number of store members.')
 @click.option(
     '--pods',
     type=click.Choice(['process', 'simulated']),
@@ -33,16 +31,12 @@ NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
     help='Simulated pods become ready without an image or a process.',
 )
 @click.option('--logs', type=click.Path(file_okay=False, path_type=Path), help="Save the components' logs here.")
-@SINGLE_PROCESS
 @from_options
-@release_options
-@network_options
-@image_options
-@registry_options
-@COMPONENT_PODS
-@DEVICES
 @click.argument('command', nargs=-1, required=True)
-def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) -> int:
+@settings_options(Command.RUN)
+def run(
+    command: tuple[str, ...], pods: str, logs: Path | None, given: Overrides, *, source: Path | None, trust: bool
+) -> int:
     """Run COMMAND against a new cluster, then delete the cluster.
 
     COMMAND gets KUBECONFIG and USE_EXISTING_CLUSTER=true. Its exit code is passed on; 125 means that the cluster did
@@ -50,32 +44,24 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
     """
     if pods == 'process' and not LINUX:
         fail(NO_CLUSTER, '--pods process needs Linux.')
-    if pods == 'simulated' and shape['component_pods']:
+    if pods == 'simulated' and given.values.component_pods:
         fail(NO_CLUSTER, '--component-pods needs --pods process.')
-    if pods == 'simulated' and (shape['registry'] or shape['registry_port']):
+    if pods == 'simulated' and (given.values.registry or given.values.registry_port):
         fail(NO_CLUSTER, '--registry needs --pods process.')
-    if shape['trust'] and not shape['source']:
+    if trust and not source:
         fail(NO_CLUSTER, '--trust needs --from.')
     if shutil.which(command[0], os.F_OK) is None:
         fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():
-        from kcore.env import Env  # noqa: PLC0415
         from kubeling import throwaway  # noqa: PLC0415
         from kubeling.cluster.lifecycle import foreground  # noqa: PLC0415
-        from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
     foreground.exit_on_signals()
     try:
-        ctx = click.get_current_context()
-        shape |= configfile.user_defaults(ctx, shape, Env.real())
-        source = shape.pop('source')
-        trust = shape.pop('trust')
-        if source and ctx.get_parameter_source('nodes') is click.core.ParameterSource.DEFAULT:
-            shape['nodes'] = None
+        given = with_user_defaults(given, user_defaults(), is_copy=source is not None)
         if logs:
             logs.mkdir(parents=True, exist_ok=True)
-        wish = take_wish(shape)
-        with throwaway.Throwaway(pods == 'simulated', shape, logs, wish, source, trust) as cluster:
+        with throwaway.Throwaway(pods == 'simulated', given, logs, source, trust) as cluster:
             environment = cluster.wait_until_ready()
             try:
                 return foreground.run(command, environment, cluster.adopt)

@@ -22,13 +22,16 @@ from kctl.verbs import image_nodes
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
 from kctl.verbs.lib.session import Flags, Session, Verb, say
+from kctl.verbs.lib.settings import settings_options, user_defaults
 from kctl.verbs.lib.suggestions import Commands
 from knode.node.errors import ImageError
 from kubeling import files
 from kubeling.cluster.compat import launchers, nearest
 from kubeling.cluster.compat.kind import clusters, images, kubeconfig
-from kubeling.cluster.settings.images import image_options, registry_options
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.declaration import Command
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import Overrides
 from kubeling.text import durations
 
 VERSION = '0.33.0'
@@ -142,9 +145,8 @@ def version() -> None:
 @click.option('--retain', is_flag=True, help='Keep the data and logs of a cluster that fails to start.')
 @click.option('--wait', metavar='DURATION', default='0s', help='No effect: the command always waits for Ready nodes.')
 @KUBECONFIG
-@image_options
-@registry_options
-def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, retain: bool, **given: Any) -> None:
+@settings_options(Command.KIND)
+def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, retain: bool, given: Overrides) -> None:
     """Create a cluster with private addresses, and select its context."""
     with imports.quickly():
         from kubeling.cluster.compat.kind import config, plan  # noqa: PLC0415 — the other commands start sooner without these
@@ -162,29 +164,20 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     name = name or os.environ.get(NAME_VARIABLE) or read.name or DEFAULT_NAME
     data = clusters.data_of(name)
     target = kubeconfig.target(file)
-    defaults = _user_defaults(env)
+    defaults = user_defaults()
     kubeconfig.check(target, data, env)
     planned = plan.plan(read, name, image, _warn)
     gates = [f'{gate}={str(state).lower()}' for gate, state in read.feature_gates.items()]
     apis = [f'{api}={state}' for api, state in read.runtime_config.items()]
-    wish = in_a_fork(partial(nearest.wish, planned.release or defaults['kubernetes_version'], gates, apis, _warn))
-    options = {key: defaults.get(key) if value is None else value for key, value in given.items()}
-    options |= creation.options_of(planned, _warn)
+    wish = in_a_fork(partial(nearest.wish, planned.release or defaults.release.release, gates, apis, _warn))
+    given = defaults.where(lambda setting: Command.KIND in setting.commands) | given
+    given |= creation.settings_of(planned, _warn)
     _remark(f'Creating cluster "{name}" ...')
     progress = Progress(env, quiet=_is_quiet())
-    layout = creation.create(data, planned, options, wish, env, progress=progress, retain=retain)
+    layout = creation.create(data, planned, given, wish, env, progress=progress, retain=retain)
     _select(target, layout, env)
     where = f' --kubeconfig {shlex.quote(file)}' if file else ''
     _remark(f'You can now use your cluster with:\n\nkubectl cluster-info --context {kubeconfig.context(data)}{where}')
-
-
-def _user_defaults(env: Env) -> dict[str, Any]:
-    """The options of `kctl cluster up` after the user's own defaults, such as a registry mirror."""
-    from kctl.verbs.cluster import up  # noqa: PLC0415
-    from kubeling.cluster.settings import configfile  # noqa: PLC0415
-
-    ctx = up.make_context('up', [])
-    return ctx.params | configfile.user_defaults(ctx, ctx.params, env)
 
 
 def _select(path: Path, layout: Layout, env: Env) -> None:
@@ -218,7 +211,7 @@ def delete_clusters(names: Sequence[str], file: str, *, all_: bool) -> None:
 def _delete(name: str, file: str, env: Env) -> None:
     require_outside()
     data = clusters.data_of(name)
-    nodes = Layout.load_or_default(data, env).node_names
+    nodes = Layout.load_or_default(data, env).settings.node_names
     clusters.delete(data, env)
     if nodes:
         _remark(f'Deleted nodes: {_quoted(nodes)}')
@@ -249,7 +242,7 @@ def get_nodes(name: str, *, all_clusters: bool) -> None:
     """Print the names of a cluster's nodes."""
     env = Env.real()
     layouts = [Layout.load(clusters.data_of(one), env) for one in (clusters.names(env) if all_clusters else [name])]
-    nodes = [layout.node_name(n + 1) for layout in layouts if layout for n in range(layout.nodes)]
+    nodes = [layout.node_name(n + 1) for layout in layouts if layout for n in range(layout.settings.nodes)]
     if nodes:
         say('\n'.join(nodes))
     else:

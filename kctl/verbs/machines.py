@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -13,8 +11,10 @@ from kcore import imports
 from kcore.env import Env
 from kctl.verbs.lib.clusters import DATA_DIR, PLAIN_DATA_DIR, meant_data, one_line_errors
 from kctl.verbs.lib.machines import machine_in, operations_in, options_follow_subcommand
+from kctl.verbs.lib.settings import settings_options
 from kctl.verbs.lib.suggestions import Commands
-from kubeling.cluster.release import release_options, take_wish
+from kubeling.cluster.settings.declaration import Command
+from kubeling.cluster.settings.overrides import Overrides
 from kubeling.text.durations import seconds
 
 
@@ -55,10 +55,10 @@ def remove(name: str, data_dir: Path, timeout: str, *, force: bool) -> None:
 
 @click.command()
 @DATA_DIR
-@partial(release_options, release='With --check: by default the newest.')
 @click.option('--check', is_flag=True, help='Only show what is possible now, and what would be deprecated or refused.')
 @click.option('--force', is_flag=True, help='Skip that check.')
 @one_line_errors
-def upgrade(data_dir: Path, *, check: bool, force: bool, **options: Any) -> None:
+@settings_options(Command.UPGRADE)
+def upgrade(data_dir: Path, given: Overrides, *, check: bool, force: bool) -> None:
     """Move this machine to the release of this kctl, or the cluster to another Kubernetes. Pods keep running."""
-    operations_in(data_dir).upgrade(take_wish(options), check=check, force=force)
+    operations_in(data_dir).upgrade(given.release, check=check, force=force)

@@ -12,7 +12,8 @@ from kcore import imports
 from kcore.env import Env
 from kctl.verbs.lib.clusters import DATA_DIR, SHOWN_DATA_DIR, loaded, one_line_errors
 from kctl.verbs.lib.suggestions import Commands
-from kubeling.cluster.settings.layout import ClusterError, join
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import join
 
 BUILTIN = 'builtin'
 
@@ -34,9 +35,9 @@ def status(data_dir: Path) -> None:
     env = Env.real()
     layout = loaded(data_dir, env)
     require_server(layout)
-    print(f'The cluster uses {external_store.shown(layout.storage)}.')
-    if layout.storage.startswith(external_store.SCHEME):
-        print(asyncio.run(external_store.describe(layout.storage, env)))
+    print(f'The cluster uses {external_store.shown(layout.settings.storage)}.')
+    if layout.settings.storage.startswith(external_store.SCHEME):
+        print(asyncio.run(external_store.describe(layout.settings.storage, env)))
 
 
 @command.command('env')
@@ -52,9 +53,9 @@ def variables(data_dir: Path, member: int) -> None:
     env = Env.real()
     layout = loaded(data_dir, env)
     require_server(layout)
-    if layout.storage:
-        raise ClusterError(f'The cluster uses {external_store.shown(layout.storage)}, not the built-in store.')
-    if member > layout.stores:
+    if layout.settings.storage:
+        raise ClusterError(f'The cluster uses {external_store.shown(layout.settings.storage)}, not the built-in store.')
+    if member > layout.settings.stores:
         raise ClusterError(f'This machine has no store-{member}.')
     ca, cert, key = plan_of(layout, env).store_credentials()
     endpoint = f'https://{join(layout.address("store", member))}'
@@ -81,7 +82,7 @@ def move(data_dir: Path, to: str) -> None:
     with exclusive(loaded(data_dir, env), env, click.echo):
         old = loaded(data_dir, env)
         require_server(old)
-        if old.storage == url:
+        if old.settings.storage == url:
             click.echo(f'The cluster already uses {external_store.shown(url)}.')
             return
         new = destination(old, url, env)
@@ -89,4 +90,4 @@ def move(data_dir: Path, to: str) -> None:
             asyncio.run(Move(old, new, env, click.echo).run())
         finally:
             if loaded(data_dir, env) == old:
-                click.echo(f'The cluster still uses {external_store.shown(old.storage)}.')
+                click.echo(f'The cluster still uses {external_store.shown(old.settings.storage)}.')

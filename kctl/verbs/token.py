@@ -89,8 +89,8 @@ def join_command(session: Session, token: str) -> str:
 
     found = f'kctl agent --server {",".join(session.config.servers)} --token {token}'
     data = data_of(session.flags.files(), session.flags.context, env := Env.real())
-    if data and (layout := Layout.load_or_default(data, env)).is_private:
-        found += f' --pod-network private --cluster-cidr {layout.pod_range} --service-cidr {layout.service_range}'
+    if data and (layout := Layout.load_or_default(data, env)).settings.is_private:
+        found += f' --pod-network private --cluster-cidr {layout.cluster_cidr} --service-cidr {layout.service_cidr}'
     services = session.http.get(
         f'/api/v1/namespaces/{NAMESPACE}/services', {'fieldSelector': f'metadata.name={SERVICE}'}
     )

@@ -15,7 +15,7 @@ from kapi.storage.etcd.driver import EtcdStorage
 from kapi.storage.etcd.members import EtcdMembers
 from kcore.env import Env
 from kcore.network.tls import BadCertificate
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 from kubeling.text.columns import aligned
 
 SCHEME = 'etcd://'

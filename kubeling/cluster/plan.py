@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import cached_property
@@ -18,11 +18,11 @@ from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.network.tls import Identity
 from kubeling.cluster.directory import intact
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
-from kubeling.cluster.settings import network
 from kubeling.cluster.settings.components import Component, everyone, name_of
-from kubeling.cluster.settings.images import node_flags
-from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, Role, join
+from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, Layout, Role, join
+from kubeling.cluster.settings.model import PRIVATE, ClusterSettings
 
 if TYPE_CHECKING:
     from kubeling.cluster.pki.certificates import Authority
@@ -51,7 +51,7 @@ def _sharing_flags(layout: Layout, n: int) -> dict[str, str]:
     """
     if layout.in_terminals:
         return {'common-listen': join(layout.common_api)}
-    if not layout.shared_api_port:
+    if not layout.settings.shared_api_port:
         return {}
     flags = {'permit-port-sharing': ''}
     audit_log = os.environ.get('KAPI_AUDIT_LOG_PATH')
@@ -62,21 +62,49 @@ def _sharing_flags(layout: Layout, n: int) -> dict[str, str]:
 
 def _programs_flag(layout: Layout) -> dict[str, str]:
     """The flag for `--machine-programs`. `allow` is the default and is left out, so that it overrides no variable."""
-    return {'machine-programs': 'refuse'} if layout.machine_programs != 'allow' else {}
+    return {'machine-programs': 'refuse'} if layout.settings.machine_programs != 'allow' else {}
 
 
-def _devices_flag(layout: Layout) -> dict[str, str]:
-    return {'devices': ','.join(layout.devices)} if layout.devices else {}
+def node_flags(settings: ClusterSettings) -> dict[str, str]:
+    """The flags of a node agent that follow from the settings alone."""
+    mirrors: dict[str, list[str]] = {}
+    for mirror in settings.registry_mirrors:
+        registry, _, url = mirror.rpartition('=')
+        mirrors.setdefault(registry or 'docker.io', []).append(url)
+    lists = {
+        'image-sources': settings.image_sources,
+        'registry-mirrors': [f'{registry}={" ".join(urls)}' for registry, urls in mirrors.items()],
+        'insecure-registries': settings.insecure_registries,
+        'publish': settings.published,
+        'node-mounts': settings.mounts,
+    }
+    flags = {name: ','.join(items) for name, items in lists.items() if items}
+    if settings.is_private:
+        flags |= {'pod-network': PRIVATE, 'cluster-cidr': settings.pod_range, 'service-cidr': settings.service_range}
+    return flags | _devices_flag(settings)
+
+
+def arguments(flags: Mapping[str, str]) -> tuple[str, ...]:
+    """Flags as the words of a command line. A flag with an empty value is a switch."""
+    return tuple(part for flag, value in flags.items() for part in (f'--{flag}', value) if part)
+
+
+def _devices_flag(settings: ClusterSettings) -> dict[str, str]:
+    return {'devices': ','.join(settings.devices)} if settings.devices else {}
 
 
 def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
     host, port = layout.address('api', n)
-    private = layout.is_private and host == LOCALHOST
-    return {'advertise': f'{api_address(IPv4Network(layout.pod_range))}:{port}'} if private else {}
+    private = layout.settings.is_private and host == LOCALHOST
+    return {'advertise': f'{api_address(IPv4Network(layout.settings.pod_range))}:{port}'} if private else {}
 
 
 def _private_flag(layout: Layout) -> dict[str, str]:
-    return {'private-ranges': f'{layout.pod_range},{layout.service_range}'} if layout.is_private else {}
+    return (
+        {'private-ranges': f'{layout.settings.pod_range},{layout.settings.service_range}'}
+        if layout.settings.is_private
+        else {}
+    )
 
 
 def _listeners(layout: Layout) -> Iterator[tuple[str, int]]:
@@ -93,11 +121,19 @@ def _listeners(layout: Layout) -> Iterator[tuple[str, int]]:
 def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
     return {
         'kubeconfig': str(lay.pki / f'{SIMULATOR.name}.kubeconfig'),
-        'nodes': str(lay.simulated_nodes),
+        'nodes': str(lay.settings.simulated_nodes),
         'number': str(n),
-        **({'taint': ''} if lay.nodes else {}),
-        **_devices_flag(lay),
+        **({'taint': ''} if lay.settings.nodes else {}),
+        **_devices_flag(lay.settings),
     }
+
+
+def _node_leaf(lay: Layout, n: int) -> Leaf:
+    """The certificate of a node. A private one is certified for the first address of every possible podCIDR."""
+    name = lay.node_name(n)
+    subnets = IPv4Network(lay.cluster_cidr).subnets(new_prefix=24) if lay.settings.is_private else ()
+    inside = [str(subnet[1]) for subnet in subnets]
+    return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
 
 
 def _open_authority(folder: Path, env: Env, **names: str) -> Authority:
@@ -147,10 +183,10 @@ class Plan:
         """Write all files that the components will read."""
         for folder in ('logs', 'run'):
             self._env.disk.mkdir(self._layout.data / folder)
-        for n in range(1, self._layout.nodes + 1):
+        for n in range(1, self._layout.settings.nodes + 1):
             self._env.disk.mkdir(self._layout.manifests(n))
         if not self._env.disk.exists(self._layout.data / 'cluster.json'):
-            for n in range(1, self._layout.stores + 1):
+            for n in range(1, self._layout.settings.stores + 1):
                 intact.mark_new(self._layout, n, self._env)
         for authority, leaf in self._leaves():
             authority.ensure(leaf, anew=self._anew)
@@ -163,15 +199,16 @@ class Plan:
     def _clients(self) -> tuple[Leaf, ...]:
         """Components that are clients of the API."""
         simulator = (SIMULATOR,) if self._layout.simulators else ()
-        return MANAGER, SCHEDULER, INGRESS, *simulator, *(self._node(n) for n in range(1, self._layout.nodes + 1))
+        nodes = (_node_leaf(self._layout, n) for n in range(1, self._layout.settings.nodes + 1))
+        return MANAGER, SCHEDULER, INGRESS, *simulator, *nodes
 
     def _leaves(self) -> Iterator[tuple[Authority, Leaf]]:
         for leaf in (ADMIN, *self._clients(), KUBELET_CLIENT):
             yield self._authority, leaf
-        for n in range(1, self._layout.apis + 1):
+        for n in range(1, self._layout.settings.apis + 1):
             yield self._authority, self._api(n)
         yield self._front_proxy, FRONT_PROXY
-        for leaf in (STORE_CLIENT, *(self._store(n) for n in range(1, self._layout.stores + 1))):
+        for leaf in (STORE_CLIENT, *(self._store(n) for n in range(1, self._layout.settings.stores + 1))):
             yield self._store_authority, leaf
 
     def certified(self) -> tuple[datetime, datetime]:
@@ -245,7 +282,7 @@ class Plan:
                 flags = {'data-dir': str(self._layout.data)}
             case 'registry':
                 flags = {'port': str(self._layout.address(role, n)[1]), 'image-dir': str(self._layout.data / 'images')}
-        return tuple(part for flag, value in flags.items() for part in (f'--{flag}', value) if part)
+        return arguments(flags)
 
     def _store_flags(self, n: int) -> dict[str, str]:
         lay = self._layout
@@ -269,7 +306,8 @@ class Plan:
 
     def members(self) -> dict[int, tuple[str, int]]:
         """The address of each member of the built-in store, by its Raft id."""
-        return {self._layout.member(n): self._layout.address('store', n) for n in range(1, self._layout.stores + 1)}
+        lay = self._layout
+        return {lay.member(n): lay.address('store', n) for n in range(1, lay.settings.stores + 1)}
 
     def store_credentials(self) -> tuple[Path, Path, Path]:
         """The files of the store's authority, and of its clients' certificate and key."""
@@ -283,10 +321,10 @@ class Plan:
 
     def _storage_url(self) -> str:
         """The API servers' storage URL. Only `kctl` may initialise etcd: serving an emptied one would end every pod."""
-        url = urlsplit(self._layout.storage)
+        url = urlsplit(self._layout.settings.storage)
         if url.scheme == 'etcd':
             return url._replace(query=f'{url.query}&create=false'.lstrip('&')).geturl()
-        return self._layout.storage or self.store_url()
+        return self._layout.settings.storage or self.store_url()
 
     def _api_flags(self, n: int) -> dict[str, str]:
         lay = self._layout
@@ -329,8 +367,8 @@ class Plan:
             'cluster-signing-cert-file': self._ca,
             'cluster-signing-key-file': str(lay.pki / 'ca.key'),
             **_private_flag(lay),
-            **({'controllers': '[]'} if 'controllers' in lay.without else {}),
-            **({'no-scheduler': ''} if 'scheduler' in lay.without else {}),
+            **({'controllers': '[]'} if 'controllers' in lay.settings.without else {}),
+            **({'no-scheduler': ''} if 'scheduler' in lay.settings.without else {}),
         }
 
     def _node_flags(self, n: int) -> dict[str, str]:
@@ -347,37 +385,29 @@ class Plan:
             'authorization-mode': 'Webhook',
             'healthz-listen': join((lay.node_address(n), lay.agent_port(HEALTHZ_PORT))),
             'pod-manifest-path': str(lay.manifests(n)),
-            **({'components-dir': str(lay.runs(n))} if lay.component_pods else {}),
+            **({'components-dir': str(lay.runs(n))} if lay.settings.component_pods else {}),
             'cluster-dns': lay.cluster_dns,
             'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
-            **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
-            **network.node_flags(lay),
-            **_devices_flag(lay),
+            **node_flags(lay.settings),
             **_programs_flag(lay),
             'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),
-            **({'registry-port': str(lay.address('registry', 1)[1])} if lay.registry else {}),
+            **({'registry-port': str(lay.address('registry', 1)[1])} if lay.settings.registry else {}),
             'volume-dir': str(lay.volumes),
         }
 
     def _node_pair(self, n: int) -> tuple[Path, Path]:
-        return self._authority.ensure(self._node(n))
+        return self._authority.ensure(_node_leaf(self._layout, n))
 
     def _api(self, n: int) -> Leaf:
         names = ('localhost', LOCALHOST, 'kubernetes', 'kubernetes.default', 'kubernetes.default.svc')
         lay = self._layout
         cluster = ('kubernetes.default.svc.cluster.local', lay.kubernetes_service_ip)
-        inside = [api_address(IPv4Network(lay.pod_range))] if lay.is_private else []
+        inside = [api_address(IPv4Network(lay.settings.pod_range))] if lay.settings.is_private else []
         return Leaf(name_of('api', n), 'kube-apiserver', serves=(*names, *cluster, *inside))
 
     def _store(self, n: int) -> Leaf:
         return Leaf(name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0]))
-
-    def _node(self, n: int) -> Leaf:
-        """A private node has the first address of its podCIDR, which is assigned later. So it is certified for all."""
-        lay, name = self._layout, self._layout.node_name(n)
-        inside = [str(one[1]) for one in IPv4Network(lay.pod_range).subnets(new_prefix=24)] if lay.is_private else []
-        return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
 
     def _admin_urls(self) -> list[str]:
         return self._layout.user_urls()

@@ -7,56 +7,16 @@ undo a later change.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import asdict
 from functools import partial
-from typing import Any
-
-import click
 
 from kcore.env import Env
 from kcore.features.choice import INHERITED, Choice, Wish, load, wish_file
-from kcore.features.gates import DEFAULT, parse_setting
+from kcore.features.gates import parse_setting
 from kcore.statefile import write_state
 from kcore.tasks import BadSetting
-from kubeling.cluster.settings.images import Command
-from kubeling.cluster.settings.layout import ClusterError, Layout
-
-
-def release_options(command: Command, release: str = f'A new cluster: {DEFAULT.release}.') -> Command:
-    """Adds the three options. `take_wish` collects them."""
-    options = (
-        click.option(
-            '--runtime-config',
-            metavar='API=BOOL,...',
-            multiple=True,
-            callback=_items,
-            help="APIs to turn on or off: api/all, GROUP/VERSION or GROUP/VERSION/RESOURCE; '' clears the list.",
-        ),
-        click.option(
-            '--feature-gates',
-            metavar='NAME=BOOL,...',
-            multiple=True,
-            callback=_items,
-            help="Gates that differ from the release's defaults; '' clears the list.",
-        ),
-        click.option('--kubernetes-version', metavar='1.NN', help=f'The release of Kubernetes to serve. {release}'),
-    )
-    for option in options:
-        command = option(command)
-    return command
-
-
-def _items(_ctx: click.Context, _option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
-    return tuple(item.strip() for value in values for item in value.split(',') if item.strip()) if values else None
-
-
-def take_wish(options: dict[str, Any]) -> Wish:
-    """Remove the three options from a command's parameters. Raises ClusterError."""
-    wish = Wish(options.pop('kubernetes_version'), options.pop('feature_gates'), options.pop('runtime_config'))
-    if wish.release == '':
-        raise ClusterError('--kubernetes-version is empty.')
-    return wish
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
 
 
 def known(layout: Layout, env: Env) -> Choice | None:

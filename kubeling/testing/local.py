@@ -17,7 +17,7 @@ from pathlib import Path
 from kcore.features.gates import DEFAULT
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
-from kubeling.cluster.settings.layout import LOOPBACK
+from kubeling.cluster.settings.model import LOOPBACK
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import CommandFailed
 

@@ -18,8 +18,8 @@ from kubeling.cluster.archives.saved import consent, file
 from kubeling.cluster.archives.saved.adaptation import Copy, Place
 from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes
 from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.settings.layout import ClusterError
 from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.shape import Shape, Source
 from kubeling.testing.world import World

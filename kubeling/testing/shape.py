@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any, Literal
 
 from kcore.features.choice import Choice, Wish
-from kubeling.cluster.settings.layout import NODES_MAX, STORES_MAX
+from kubeling.cluster.settings.declaration import Setting
+from kubeling.cluster.settings.model import SETTINGS, ClusterSettings, PodNetwork
+from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.testing.errors import UsageError, as_usage
 
 
@@ -25,7 +27,7 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    nodes: int = 2
+    nodes: int = ClusterSettings().nodes
     stores: int = 1
     time: Literal['virtual', 'real'] | None = None
     pods: Literal['simulated', 'process'] = 'simulated'
@@ -34,18 +36,17 @@ class Shape:
     skip_idle: bool = True
     settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     patch_time: bool = False
-    pod_network: Literal['loopback', 'private'] = 'loopback'
+    pod_network: PodNetwork = ClusterSettings().pod_network
     kubernetes: str = ''
     devices: str | Sequence[str | Mapping[str, Any]] = ()
     from_file: Source | None = None
 
     def __post_init__(self) -> None:
+        for name, value in self.overrides.by_name.items():
+            _check(SETTINGS[name], value)
         problems = {
-            f'nodes must be from 0 to {NODES_MAX}, not {self.nodes!r}': self.nodes not in range(NODES_MAX + 1),
-            f'stores must be from 1 to {STORES_MAX}, not {self.stores!r}': self.stores not in range(1, STORES_MAX + 1),
             f'time must be "virtual" or "real", not {self.time!r}': self.time not in {None, 'virtual', 'real'},
             f'pods must be "simulated" or "process", not {self.pods!r}': self.pods not in {'simulated', 'process'},
-            'pod_network must be "loopback" or "private"': self.pod_network not in {'loopback', 'private'},
             'pods="process" needs real time': self.pods == 'process' and (self.time == 'virtual' or self.start),
             f'kubernetes must be a text such as "1.35", not {self.kubernetes!r}': not isinstance(self.kubernetes, str),
             'start needs a time zone': self.start and self.start.tzinfo is None,
@@ -65,5 +66,19 @@ class Shape:
         return replace(self, kubernetes=release or self.kubernetes)
 
     @property
+    def overrides(self) -> Overrides:
+        """The options that are settings of every cluster."""
+        return override(nodes=self.nodes, stores=self.stores, pod_network=self.pod_network)
+
+    @property
     def node_names(self) -> list[str]:
         return [f'node-{n}' for n in range(1, self.nodes + 1)]
+
+
+def _check(setting: Setting, value: object) -> None:
+    """Refuse a wrong value, in the words of a keyword argument. Raises UsageError."""
+    allowed = setting.between
+    if type(setting.default) is int and value not in allowed:
+        raise UsageError(f'{setting.name} must be from {allowed[0]} to {allowed[-1]}, not {value!r}')
+    if setting.choices and value not in setting.choices:
+        raise UsageError(f'{setting.name} must be ' + ' or '.join(f'"{choice}"' for choice in setting.choices))

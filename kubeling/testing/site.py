@@ -29,9 +29,12 @@ from knode.agent import simulated_machine
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
 from knode.node.config import NodeConfig
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
-from kubeling.cluster.settings.layout import LOCALHOST, PRIVATE, TEST_PORT_BASE, ClusterError, Layout
+from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
+from kubeling.cluster.settings.model import PRIVATE
+from kubeling.cluster.settings.overrides import override
 from kubeling.testing import deadlock
 from kubeling.testing.errors import UsageError
 from kubeling.testing.shape import Shape
@@ -169,11 +172,10 @@ class Site:
             raise UsageError('pods="process" needs Linux')
         env = Env.real()
         nodes = self._shape.nodes
-        layout = Layout(
-            self.folder, stores=1, nodes=nodes, managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)
-        )
+        given = override(managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)) | self._shape.overrides
+        layout = Layout(self.folder).changed(given | override(stores=1))  # the store runs in this process
         try:
-            layout = network.chosen(layout, self._shape.pod_network, None, None)
+            layout = network.chosen(layout, given)
             network.require_namespaces(layout)
         except ClusterError as e:
             raise UsageError(str(e)) from None

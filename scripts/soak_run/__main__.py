@@ -30,8 +30,9 @@ from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore import log, tasks
 from kcore.env import Env
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.status import kill_component
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 from scripts.lab import guard, localcluster, progress
 from scripts.soak_run.churn import Churn, Ledger
 from scripts.soak_run.memory import ALLOWED_MB, JUDGED_S_MIN, SHORT_WINDOWS, peaks, trend_mb

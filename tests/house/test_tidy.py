@@ -139,6 +139,12 @@ def layer_breaks(m: Module) -> Iterator[str]:
             yield f'{m.name} imports {target}'
 
 
+def command_lines(m: Module) -> Iterator[str]:
+    """Find imports of click in the library. Only `kctl` parses its command line."""
+    if m.package == 'kubeling' and any(target.partition('.')[0] == 'click' for target in imports(m)):
+        yield f'{m.name} imports click'
+
+
 def old_paths(m: Module) -> Iterator[str]:
     """Find imports by a released module path, which would hide an arrow from the other rules."""
     return (f'{m.name} imports {target}, which has moved' for target in imports(m) if target in MOVED)
@@ -229,6 +235,7 @@ def undescribed(m: Module) -> Iterator[str]:
     [
         layer_breaks,
         stratum_breaks,
+        command_lines,
         old_paths,
         ambient_calls,
         impure,
@@ -308,6 +315,7 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
     ('kapi.x', 'from kcore.meta import users', old_paths),
     ('kapi.x', 'from ipaddress import IPv4Address', raw_addresses),
     ('kapi.x', 'socket.socket(socket.AF_INET)', raw_addresses),
+    ('kubeling.x', 'from click import option', command_lines),
     ('kapi.unplaced', '', stratum_breaks),
     ('kapi.x', '', undescribed),
     ('kapi.x', 'class C:\n' + '    x = 1\n' * CLASS_LINES_MAX, long_classes),

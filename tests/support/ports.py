@@ -16,6 +16,7 @@ from pathlib import Path
 from kcore.env import Env
 from kubeling.cluster.directory.claims import claims
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 
 BATCH = 50
 BATCHES = (*range(11_000, 14_000, BATCH), *range(15_100, 18_000, BATCH))
@@ -71,7 +72,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def _has_no_cluster(base: int) -> bool:
-    layout = Layout(Path(), port_base=base)
+    layout = Layout(Path(), ClusterSettings(port_base=base))
     if layout.block in {claim.block for claim in claims(Env.real())}:
         return False
     return all(_is_unused(layout.address(owner, 1)) for owner in ('api', 'store', 'node'))

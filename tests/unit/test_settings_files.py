@@ -13,8 +13,9 @@ from kcore.tasks import BadSetting
 from knode.node.devices import declared
 from kstore.standalone import sources
 from kubeling.cluster.compat.kind import config
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import configfile
-from kubeling.cluster.settings.layout import CONFIG_FILE, ClusterError
+from kubeling.cluster.settings.layout import CONFIG_FILE
 
 ENV = Env.real()
 READERS = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
 from typing import Any
@@ -14,11 +14,12 @@ import click
 
 from kcore import imports, log
 from kcore.env import Env
-from kcore.tasks import BadSetting, causes
+from kcore.tasks import causes
+from kctl.verbs.lib.flags import F
 from kctl.verbs.lib.session import Flags
 from kctl.verbs.lib.suggestions import Commands
-from kubeling.cluster.settings.images import Command
-from kubeling.cluster.settings.layout import CONFIG_FILE, SHELL_VARIABLE, ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
 
 AGENT_DATA = Path('.kubeling-agent')
 _ADVICE = 'kctl.advice'
@@ -40,44 +41,10 @@ class _NotEmpty(click.ParamType):  # type: ignore[type-arg]  # generic only in r
 
 NOT_EMPTY = _NotEmpty(click.STRING)
 DIRECTORY = _NotEmpty(click.Path(file_okay=False, path_type=Path))
+EXISTING_FILE = _NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path))
 
 
-COMPONENT_PODS = click.option(
-    '--component-pods/--no-component-pods',
-    default=None,
-    help='Show the components as mirror pods in kube-system, with their logs. A new cluster does not.',
-)
-SINGLE_PROCESS = click.option(
-    '--single-process/--no-single-process',
-    default=None,
-    help='Run all components in one process, which takes less memory and only one core. A new cluster does not.',
-)
-
-
-def _devices(_: click.Context, _option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
-    if not values:
-        return None
-    from knode.node.devices.declared import is_path, load  # noqa: PLC0415 — few commands have devices
-
-    given = filter(None, ','.join(values).split(','))  # an empty value clears a saved list
-    entries = tuple(os.path.abspath(os.path.expanduser(one)) if is_path(one) else one for one in given)
-    try:
-        load(entries, Env.real())
-    except BadSetting as e:
-        raise click.BadParameter(str(e).removeprefix('--devices: ')) from None
-    return entries
-
-
-DEVICES = click.option(
-    '--devices',
-    metavar='NAME=COUNT|FILE',
-    multiple=True,
-    callback=_devices,
-    help="Devices of each node for ResourceClaims, such as gpu=2; may be repeated. '' removes them.",
-)
-
-
-def from_options(command: Command) -> Command:
+def from_options(command: F) -> F:
     """Adds `source` and `trust`."""
     trust = click.option(
         '--trust', is_flag=True, help='With --from: let the file have pods that reach this machine, and any size.'
@@ -86,46 +53,13 @@ def from_options(command: Command) -> Command:
         '--from',
         'source',
         metavar='FILE',
-        type=_NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path)),
+        type=EXISTING_FILE,
         help='Make the new cluster a copy of one that `kctl cluster save` has written.',
     )
     return source(trust(command))
 
 
-def programs_option(default: str) -> Callable[[Command], Command]:
-    return click.option(
-        '--machine-programs',
-        type=click.Choice(['allow', 'refuse']),
-        help=f"Whether pods may run a machine's own programs, such as host: images. A new cluster: {default}.",
-    )
-
-
-def configurable(command: Callable[..., None]) -> Callable[..., None]:
-    """Adds `--config`. The command gets the file's options where the command line has none."""
-
-    @click.option(
-        '--config',
-        type=_NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path)),
-        help=f'File with options and settings, read at this and every later start. Default: DATA_DIR/{CONFIG_FILE}.',
-    )
-    @wraps(command)
-    def configured(*args: Any, config: Path | None, **kwargs: Any) -> None:
-        ctx = click.get_current_context()
-        if not ctx.invoked_subcommand:
-            with imports.quickly():
-                from kubeling.cluster.settings import configfile  # noqa: PLC0415
-
-            data = kwargs['data_dir'].resolve()
-            env = Env.real()
-            kwargs |= configfile.apply(ctx, data, config, env)
-            if not (env.disk.exists(data / 'cluster.json') or kwargs.get('join') or kwargs.get('servers')):
-                kwargs |= configfile.user_defaults(ctx, kwargs, env)
-        command(*args, **kwargs)
-
-    return configured
-
-
-def data_dir_option(default: Path | Callable[[], Path], also: str = '', **more: Any) -> Callable[[Command], Command]:
+def data_dir_option(default: Path | Callable[[], Path], also: str = '', **more: Any) -> Callable[[F], F]:
     text = f"The cluster's data, certificates and logs. Default: .kubeling{also}."
     return click.option('--data-dir', type=DIRECTORY, default=default, help=text, **more)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,40 +11,13 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore import imports
-from kcore.contracts.machines import TAINT_EFFECTS, taint_of
 from kcore.env import Env
-from kcore.meta import names
 from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors, require_outside
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout, MachineLayout
 
 if TYPE_CHECKING:
     from kubeling.cluster.lifecycle.operations import Operations
-
-
-def _taints(_: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
-    """Parse the option's taints; None if it is not given. An empty value clears a saved list."""
-    given = tuple(text for value in values for text in value.split(',') if text)
-    for text in given:
-        taint = taint_of(text)
-        if taint['effect'] not in TAINT_EFFECTS:
-            raise click.BadParameter(
-                f'{text!r} must end with :{", :".join(TAINT_EFFECTS[:-1])} or :{TAINT_EFFECTS[-1]}'
-            )
-        for part, complaint in names.labels({taint['key']: taint.get('value', '')}):
-            raise click.BadParameter(f'{part!r}: {complaint}')
-    if len({(taint['key'], taint['effect']) for taint in map(taint_of, given)}) < len(given):
-        raise click.BadParameter('two taints have the same key and effect')
-    return given if values else None
-
-
-NODE_TAINT = click.option(
-    '--node-taint',
-    'taints',
-    metavar='KEY[=VALUE]:EFFECT',
-    multiple=True,
-    callback=_taints,
-    help='A taint that the node has from its first moment; may be repeated.',
-)
 
 
 def secret_from(file: Path, option: str, what: str, env: Env) -> str:

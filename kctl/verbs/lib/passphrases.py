@@ -10,7 +10,7 @@ import click
 
 from kcore.env import Env
 from kctl.verbs.lib.machines import secret_from
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 VARIABLE = 'KUBELING_BACKUP_PASSPHRASE'
 PASSPHRASE_FILE = click.option(

@@ -19,7 +19,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from kcore.env import Env
-from kubeling.cluster.settings.layout import ADDRESS_BLOCKS, PORT_BASE_MAX, ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import ADDRESS_BLOCKS, Layout
+from kubeling.cluster.settings.model import PORT_BASE_MAX, ClusterSettings
 
 SOCKETS = Path('/proc/net/unix')
 PREFIX, WITHOUT_ADDRESSES = 'kubeling-addresses-', 'kubeling-cluster-'
@@ -57,7 +59,7 @@ class Claim:
 
 def claim_of(layout: Layout) -> Claim:
     digest = hashlib.sha256(os.fsencode(layout.data)).hexdigest()[:8]
-    return Claim(layout.block, layout.port_base, digest, os.getpid(), str(layout.data), bool(layout.nodes))
+    return Claim(layout.block, layout.port_base, digest, os.getpid(), str(layout.data), bool(layout.settings.nodes))
 
 
 def claims(env: Env) -> list[Claim]:
@@ -94,7 +96,10 @@ def _free(layout: Layout, taken: set[int]) -> int:
     """The next port base with an unclaimed address block."""
     bases = (layout.port_base + 100 * step for step in range(1, ADDRESS_BLOCKS))
     below = (base if base <= PORT_BASE_MAX else base - 100 * ADDRESS_BLOCKS for base in bases)
-    return next((base for base in below if Layout(layout.data, port_base=base).block not in taken), layout.port_base)
+    return next(
+        (base for base in below if Layout(layout.data, ClusterSettings(port_base=base)).block not in taken),
+        layout.port_base,
+    )
 
 
 @contextlib.contextmanager

@@ -10,7 +10,7 @@ import itertools
 import os
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
@@ -19,6 +19,7 @@ from kcore.env import Env
 from kubeling.cluster.directory.claims import Claim, claim_of, claims
 from kubeling.cluster.directory.processes import STOPPING, identity, running
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import override
 
 SUPERVISOR = 'supervisor'
 _POST = re.compile(r'(?P<data>.*)/run/(?P<name>supervisor|server-\d+)\.pid(?P<gone> \(deleted\))?')
@@ -40,7 +41,7 @@ class Running:
 
     def layout(self, env: Env) -> Layout:
         """The cluster's layout from its directory, or as much of it as the claim tells."""
-        return replace(Layout.load_or_default(self.data, env), port_base=self.claim.port_base)
+        return Layout.load_or_default(self.data, env).changed(override(port_base=self.claim.port_base))
 
     def is_ending(self, env: Env) -> bool:
         """Whether it stops, or will stop as soon as it notices that its directory is no longer in its place."""

@@ -47,7 +47,7 @@ def _where(layout: Layout) -> str:
 def what_to_try(layout: Layout, *, hello: bool) -> str:
     kubectl = 'kubectl' if shutil.which('kubectl') else kctl()
     more = HELLO.format(kubectl=kubectl) if hello else f'  {cluster(layout, "up --example hello")}\n'
-    if layout.is_private and layout.nodes:
+    if layout.settings.is_private and layout.settings.nodes:
         inside = '-- curl http://hello' if hello else "   # a shell in the cluster's network"
         more += f'  {kctl()} shell{_where(layout)} {inside}\n'
     elif hello:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from kcore.env import Disk, Env
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
 
 RESTORE = 'restore a backup with `kctl restore FILE --force`, which loses the writes after it'
 REMAINS = (
@@ -73,8 +74,8 @@ def is_lost(layout: Layout, n: int, env: Env) -> bool:
 
 def require_majority(layout: Layout, env: Env) -> None:
     """Raise ClusterError if the majority of this directory's store members have lost their data."""
-    lost = [layout.store_data(n).name for n in range(1, layout.stores + 1) if is_lost(layout, n, env)]
-    if lost and layout.stores - len(lost) <= layout.stores // 2:
+    lost = [layout.store_data(n).name for n in range(1, layout.settings.stores + 1) if is_lost(layout, n, env)]
+    if lost and layout.settings.stores - len(lost) <= layout.settings.stores // 2:
         raise ClusterError(
             f'{layout.data} has lost the data of {", ".join(lost)}; put them back, or {RESTORE}. '
             '`kctl cluster delete` gives the cluster up.'
@@ -83,6 +84,6 @@ def require_majority(layout: Layout, env: Env) -> None:
 
 def remedy(layout: Layout, n: int) -> str:
     """The advice for a store member whose data are damaged."""
-    if layout.stores == 1 and not layout.has_peers:
+    if layout.settings.stores == 1 and not layout.has_peers:
         return f'To repair it, {RESTORE}'
     return f'Run `kctl cluster replace store-{n}` while a majority of the members works; otherwise {RESTORE}'

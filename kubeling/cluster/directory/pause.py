@@ -14,8 +14,9 @@ from collections.abc import AsyncIterator
 from kcore.env import Env
 from kubeling.cluster.directory import clusters
 from kubeling.cluster.directory.processes import running
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.layout import ClusterError, Layout, Role
+from kubeling.cluster.settings.layout import Layout, Role
 
 FILE = 'run/pause'
 ROLES: tuple[Role, ...] = ('coordinator', 'api')

@@ -18,7 +18,8 @@ import psutil
 
 from kcore.env import Env
 from knode.node.linux.host import read_file, start_ticks
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
 
 T = TypeVar('T')
 PR_SET_PDEATHSIG = 1

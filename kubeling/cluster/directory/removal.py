@@ -7,7 +7,8 @@ from pathlib import Path
 
 from kcore import gitignore
 from kcore.env import Env, is_full
-from kubeling.cluster.settings.layout import CONFIG_FILE, ClusterError
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import CONFIG_FILE
 
 LAYOUT_FILE = 'cluster.json'
 EARLIER_FILE = '.not-kubeling'

@@ -36,7 +36,7 @@ class Recorder:
         self._layout = layout
         self._env = env
         self._failed = failed
-        nodes = [c.number for c in components if c.role == 'node' and layout.component_pods]
+        nodes = [c.number for c in components if c.role == 'node' and layout.settings.component_pods]
         self._first = min(nodes, default=0)
         wanted = {self._path(c) for c in components}
         for folder in map(layout.runs, nodes):

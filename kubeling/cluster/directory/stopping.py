@@ -10,7 +10,8 @@ import psutil
 
 from kcore.env import Env
 from kubeling.cluster.directory.processes import running, survivors
-from kubeling.cluster.settings.layout import ClusterError, Layout, Role
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout, Role
 
 STOP_GRACE_S: Mapping[Role, float] = {
     'manager': 10.0,

@@ -1,169 +1,116 @@
-"""What a local cluster needs before it starts: its shape, free addresses, certificates."""
+"""What a local cluster needs before it starts: its settings, free addresses, certificates."""
 
 from __future__ import annotations
 
 import contextlib
 import errno
 import os
-import re
 import socket
 from collections.abc import Iterable
-from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import psutil
 
-from kcore.contracts import simulation
 from kcore.env import Env
 from knode.node.linux import userns
 from kubeling.cluster.directory import claims, clusters, hints, intact
 from kubeling.cluster.directory.clusters import SUPERVISOR
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.directory.stopping import stop_leftovers
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings import configfile, network
 from kubeling.cluster.settings.components import Component, everyone
-from kubeling.cluster.settings.images import parse_sources
-from kubeling.cluster.settings.layout import (
-    API_PROCESSES_MAX,
-    APIS_MAX,
-    DNS_PORT,
-    HEALTHZ_PORT,
-    NODES_MAX,
-    OPTIONAL,
-    PORT_BASE_MAX,
-    STORES_MAX,
-    ClusterError,
-    Layout,
-    join,
-)
+from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, Layout, join
+from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 
-NAME = re.compile(r'[a-z](?:[-a-z0-9]{0,48}[a-z0-9])?')
-"""The pattern of a cluster's name."""
-NUMBERS = {
-    'stores': range(1, STORES_MAX + 1),
-    'nodes': range(NODES_MAX + 1),
-    'simulated_nodes': range(simulation.NODES_MAX + 1),
-    'api_processes': range(1, API_PROCESSES_MAX + 1),
-    'port_base': range(1024, PORT_BASE_MAX + 1),
-}
+TERMINALS = 3
+"""The number of terminals in which `kctl cluster server` runs one cluster."""
 
 
-def shape(
-    data: Path,
-    env: Env,
-    *,
-    stores: int | None,
-    nodes: int | None,
-    port_base: int | None,
-    machines: int | None = None,
-    api_processes: int | None = None,
-    simulated_nodes: int | None = None,
-    name: str | None = None,
-    storage: str | None = None,
-    image_sources: str | None = None,
-    without: str | None = None,
-    pod_network: str | None = None,
-    pod_range: str | None = None,
-    service_range: str | None = None,
-    **saved: Any,
-) -> Layout:
-    """The layout to start: what the flags say, else what ran here before, else the defaults.
+def layout_for(data: Path, given: Overrides, env: Env, *, in_terminals: bool = False) -> Layout:
+    """The layout to start: the given settings, else those that ran here before, else the defaults.
 
-    The number of members, the ports and the network are part of the data (a store's membership, addresses), so a
-    directory keeps them; the number of nodes may change. Raises ClusterError.
-
-    saved: further fields of the layout, which may change at each start; None: not given.
+    Raises ClusterError.
     """
-    before = Layout.load(data, env)
+    before = _existing(data, env)
     if before is None:
+        base = network.chosen(Layout(data), given)
+    else:
+        network.require_same(before, given)
+        base = before
+    given = with_implied(given).without(*network.NAMES)
+    if in_terminals and not base.settings.storage:
+        given |= override(stores=TERMINALS)
+    given.validate()
+    for option, present, asked in given.conflicts(before.settings) if before else ():
+        raise ClusterError(
+            f'{data} holds a cluster with {option} {present}; '
+            f'to have one with {option} {asked}, name another --data-dir.'
+        )
+    if 'storage' in given:
+        given |= _external_store(given, before)
+    wanted = base.changed(given)
+    wanted = wanted.changed(_in_terminals() if in_terminals else _in_background(wanted.settings, given))
+    network.check(wanted)
+    _check_registry(wanted, before)
+    network.require_published_ports(wanted, holder_of, but=base.settings.published)  # before `restart` stops anything
+    return wanted
+
+
+def _existing(data: Path, env: Env) -> Layout | None:
+    """The local cluster of a directory; None if a new one may be created there. Raises ClusterError."""
+    found = Layout.load(data, env)
+    if found is None:
         if env.disk.exists(data / 'roster.json'):
             raise ClusterError(intact.lost_layout(data, 'roster.json'))
         why = intact.obstacle(data, env)
         if why:
             raise ClusterError(why)
-    elif before.has_peers:
-        raise ClusterError(f'{data} belongs to a cluster of several machines; start it with `kctl {before.command}`.')
-    else:
-        network.require_same(before, pod_network=pod_network, pod_range=pod_range, service_range=service_range)
-    base = before or network.chosen(Layout(data), pod_network, pod_range, service_range)
-    if machines is not None and base.storage:
-        stores = None
-    _check_numbers(
-        stores=stores, nodes=nodes, simulated_nodes=simulated_nodes, api_processes=api_processes, port_base=port_base
-    )
-    if name is not None and not NAME.fullmatch(name):
-        raise ClusterError(f'--name: {name!r} is no name: small letters, digits and hyphens, beginning with a letter.')
-    for flag, value, have in (('--stores', stores, base.stores), ('--port-base', port_base, base.port_base)):
-        if before is not None and value not in (None, have):
-            raise ClusterError(
-                f'{data} holds a cluster with {flag} {have}; to have one with {flag} {value}, name another --data-dir.'
-            )
-    if saved.get('registry_port') and saved.get('registry') is None:
-        saved['registry'] = True
-    wanted = replace(
-        base,
-        stores=stores or base.stores,
-        port_base=port_base or base.port_base,
-        name=name or base.name,
-        simulated_nodes=base.simulated_nodes if simulated_nodes is None else simulated_nodes,
-        image_sources=base.image_sources if image_sources is None else parse_sources(image_sources),
-        without=base.without if without is None else _optional_parts(without),
-        **{field: value for field, value in saved.items() if value is not None},
-    )
-    if storage is not None:
-        if stores is not None:
-            raise ClusterError('--stores counts members of the built-in store; leave it out with --storage.')
-        if before is not None and before.stores:
-            raise has_own_store(before)
-        from kubeling.cluster.external_store import normalized  # noqa: PLC0415 — loads the etcd driver
-
-        wanted = replace(wanted, stores=0, storage=normalized(storage))
-    if machines is not None:
-        wanted = replace(wanted, nodes=machines, apis=min(machines, APIS_MAX), shared_api_port=False, managers=machines)
-        wanted = replace(wanted, single_process=False)
-    else:
-        wanted = _on_one_machine(wanted, nodes, api_processes)
-    network.check(wanted)
-    _check_registry(wanted, before)
-    network.require_published_ports(wanted, holder_of, but=base.published)  # before `restart` stops anything
-    return wanted
+    elif found.has_peers:
+        raise ClusterError(f'{data} belongs to a cluster of several machines; start it with `kctl {found.command}`.')
+    return found
 
 
-def _on_one_machine(layout: Layout, nodes: int | None, api_processes: int | None) -> Layout:
-    apis = api_processes or (layout.apis if layout.shared_api_port else 1)
-    if layout.single_process and apis > 1:
+def _external_store(given: Overrides, before: Layout | None) -> Overrides:
+    from kubeling.cluster.external_store import normalized  # noqa: PLC0415 — loads the etcd driver
+
+    if 'stores' in given:
+        raise ClusterError('--stores counts members of the built-in store; leave it out with --storage.')
+    if before is not None and before.settings.stores:
+        raise has_own_store(before)
+    return override(stores=0, storage=normalized(given.values.storage))
+
+
+def _in_terminals() -> Overrides:
+    """The components of `kctl cluster server`: one of each role in each terminal."""
+    return override(nodes=TERMINALS, apis=TERMINALS, managers=TERMINALS, shared_api_port=False, single_process=False)
+
+
+def _in_background(settings: ClusterSettings, given: Overrides) -> Overrides:
+    """The API servers and managers of `kctl cluster up`. The cluster may have run in terminals before."""
+    apis = settings.apis if 'apis' in given or settings.shared_api_port else 1
+    if settings.single_process and apis > 1:
         raise ClusterError(
             f'{apis} API processes do not fit into one; add either --api-processes 1 or --no-single-process.'
         )
-    managers = 1 if layout.single_process else 2  # a standby would end together with its leader
-    nodes = layout.nodes if nodes is None else nodes
-    return replace(layout, nodes=nodes, apis=apis, shared_api_port=apis > 1, managers=managers)
-
-
-def _check_numbers(**given: int | None) -> None:
-    for name, value in given.items():
-        if value is not None and value not in (allowed := NUMBERS[name]):
-            flag = f'--{name.replace("_", "-")}'
-            raise ClusterError(f'{flag} must be between {allowed[0]} and {allowed[-1]}, not {value}.')
+    managers = 1 if settings.single_process else 2  # a standby would end together with its leader
+    return override(apis=apis, shared_api_port=apis > 1, managers=managers)
 
 
 def _check_registry(wanted: Layout, before: Layout | None) -> None:
     """Refuse a port that the registry cannot have, before `restart` stops anything."""
-    if not wanted.registry or (before and before.registry and before.registry_host == wanted.registry_host):
+    if not wanted.settings.registry or (
+        before and before.settings.registry and before.registry_host == wanted.registry_host
+    ):
         return
-    if replace(wanted, registry=False).owner(*wanted.address('registry', 1)) not in {'', 'registry'}:
-        raise ClusterError(f'--registry-port: {wanted.registry_port} is reserved for the components of this cluster.')
-    if before or wanted.registry_port:  # else the whole cluster may still move to free ports
+    if wanted.changed(override(registry=False)).owner(*wanted.address('registry', 1)) not in {'', 'registry'}:
+        raise ClusterError(
+            f'--registry-port: {wanted.settings.registry_port} is reserved for the components of this cluster.'
+        )
+    if before or wanted.settings.registry_port:  # else the whole cluster may still move to free ports
         check_ports(wanted, (c for c in everyone(wanted) if c.role == 'registry'))
-
-
-def _optional_parts(text: str) -> tuple[str, ...]:
-    named = {part.strip() for part in text.split(',')} - {''}
-    if not named <= set(OPTIONAL):
-        raise ClusterError(f'--without must be controllers, scheduler or both with a comma between, not {text!r}.')
-    return tuple(sorted(named))
 
 
 def ask_for_user_ids(kind: str) -> None:
@@ -181,10 +128,10 @@ def has_own_store(layout: Layout) -> ClusterError:
 
 def check_storage(layout: Layout, env: Env, *, new: bool) -> None:
     """Raises ClusterError if the layout names an etcd that the cluster cannot use."""
-    if layout.storage.startswith('etcd:'):
+    if layout.settings.storage.startswith('etcd:'):
         from kubeling.cluster.external_store import check  # noqa: PLC0415 — loads the etcd driver
 
-        check(layout.storage, env, new=new)
+        check(layout.settings.storage, env, new=new)
 
 
 def check_ports(layout: Layout, components: Iterable[Component]) -> None:

@@ -14,22 +14,24 @@ import select
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 from kcore import imports
 from kcore.env import Env
-from kcore.features.choice import Wish
 from knode.node.linux.host import close_all_but
 from kubeling.cluster import release
 from kubeling.cluster.directory import claims, clusters
 from kubeling.cluster.directory.clusters import SUPERVISOR
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import call_oneself, redirect
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import places
-from kubeling.cluster.lifecycle.cluster import prepare
+from kubeling.cluster.lifecycle.cluster import layout_for, prepare
 from kubeling.cluster.lifecycle.down import finish_stop
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.components import Component
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import Overrides
 from kubeling.cluster.supervisor import terminal_supervisor
 from kubeling.cluster.supervisor.core import Supervisor
 from kubeling.cluster.supervisor.single_supervisor import SingleSupervisor
@@ -39,18 +41,16 @@ KEPT = b'.'
 """The message with which the launcher lets the cluster go on without it."""
 
 
-def supervise(shape: Callable[[], Layout], wish: Wish, machine: int, env: Env) -> None:
-    """Supervise one machine of three in this terminal until a stop signal arrives. Raises ClusterError.
-
-    shape: gives the layout, from the command line and from what the data directory holds at that moment.
-    """
+def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
+    """Supervise one machine of three in this terminal until a stop signal arrives. Raises ClusterError."""
+    wish = given.release
     say = partial(terminal_supervisor.say, env)
-    layout = shape()
+    layout = layout_for(data, given, env, in_terminals=True)
     release.checked(layout, wish, env, new=Layout.load(layout.data, env) is None)
     finish_stop(layout.data, env, say)
     with contextlib.ExitStack() as locked:
         locked.enter_context(exclusive(layout, env, say))
-        layout = shape()  # another terminal may have created the cluster meanwhile
+        layout = layout_for(data, given, env, in_terminals=True)  # another terminal may have created it
         if wish:  # else the wish of another terminal stands
             release.leave(layout, wish, env, new=Layout.load(layout.data, env) is None)
         locked.enter_context(claims.turn())
@@ -83,7 +83,7 @@ def _supervise(
 def _kind_of_supervisor(layout: Layout) -> type[Supervisor]:
     if layout.in_terminals:
         return terminal_supervisor.TerminalSupervisor
-    return SingleSupervisor if layout.single_process else Supervisor
+    return SingleSupervisor if layout.settings.single_process else Supervisor
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +122,7 @@ def launched(
 
     Yields the layout with the ports that were free, and a descriptor with a report a line.
     """
-    if not layout.single_process:  # the components need most of it too; a single child would copy those pages
+    if not layout.settings.single_process:  # the components need most of it too; a single child would copy those pages
         with imports.quickly():
             importlib.import_module('kubeling.cluster.lifecycle.up')
     reports, feed = os.pipe2(os.O_CLOEXEC)

@@ -17,9 +17,10 @@ from kclient.kubefile import SECTIONS
 from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import ALIAS
 from kubeling.cluster.plan import ADMIN
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 
 CA_FILE = 'ca.crt'
 _SHORT = re.compile(rf'{ALIAS}(-\d+)?')

@@ -17,7 +17,8 @@ from kcore.env import Env
 from kcore.features.choice import CHECK_PATH, PATH, Choice, Wish, parse
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, condition_is, get_path, name_of
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
 from kubeling.text.columns import aligned
 
 CHECK_S = 120.0

@@ -14,11 +14,12 @@ from kcore.env import Env
 from kcore.features.choice import Wish
 from kcore.features.gates import DEFAULT
 from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import moving, repair, rotation
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports import status
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 
 
 class Operations(Protocol):

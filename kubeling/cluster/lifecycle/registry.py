@@ -20,9 +20,9 @@ async def announce(layout: Layout, client: Client, env: Env, say: Callable[[str]
 
     A failure is only reported: a webhook whose pod has not started yet may refuse the write.
     """
-    if layout.registry or env.disk.exists(layout.data / 'images' / FOLDER):
+    if layout.settings.registry or env.disk.exists(layout.data / 'images' / FOLDER):
         try:
-            await _update(client, {KEY: f'host: "{layout.registry_host}"\n'} if layout.registry else None)
+            await _update(client, {KEY: f'host: "{layout.registry_host}"\n'} if layout.settings.registry else None)
         except ClientError as e:
             say(f'! The ConfigMap {NAMESPACE}/{NAME} was not updated: {e}')
 

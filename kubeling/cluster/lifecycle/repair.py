@@ -21,10 +21,11 @@ from kstore.errors import Refused, StoreError
 from kubeling.cluster.directory import clusters, intact
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import running
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.components import name_of
-from kubeling.cluster.settings.layout import ClusterError, Layout, join
+from kubeling.cluster.settings.layout import Layout, join
 
 ASK_TIMEOUT_S = 10.0
 CATCH_UP_TIMEOUT_S = 300.0
@@ -37,7 +38,7 @@ async def replace_member(layout: Layout, who: str, env: Env, progress: Progress)
     number = _number(layout, who)
     if not clusters.of(layout, env):
         raise ClusterError('the cluster does not run; start it first: the other members bring the new one up to date.')
-    others = [layout.address('store', n) for n in range(1, layout.stores + 1) if n != number]
+    others = [layout.address('store', n) for n in range(1, layout.settings.stores + 1) if n != number]
     tls = Plan(layout, env).store_identity().client
     async with StoreClient(others, env, tls=tls, deadline_s=ASK_TIMEOUT_S) as client:
         try:
@@ -55,14 +56,14 @@ async def replace_member(layout: Layout, who: str, env: Env, progress: Progress)
 
 
 def _number(layout: Layout, who: str) -> int:
-    if layout.storage:
+    if layout.settings.storage:
         raise ClusterError('this cluster uses an external store; manage its members with its own tools.')
     found = re.fullmatch(r'store-(\d+)', who)
     number = int(found[1]) if found else 0
-    if not 1 <= number <= layout.stores:
-        names = ', '.join(name_of('store', n) for n in range(1, layout.stores + 1))
+    if not 1 <= number <= layout.settings.stores:
+        names = ', '.join(name_of('store', n) for n in range(1, layout.settings.stores + 1))
         raise ClusterError(f'{who} is no member of the store; there are {names}.')
-    if layout.stores == 1:
+    if layout.settings.stores == 1:
         raise ClusterError(f'a store of one member has nobody to copy from; {intact.RESTORE}.')
     return number
 
@@ -75,7 +76,7 @@ async def _exchange(client: StoreClient, layout: Layout, number: int, env: Env) 
     mine = layout.member(number)
     if mine in voters or mine == number:  # else an earlier replacement was interrupted, and goes on
         with exclusive(layout, env):
-            layout = layout.with_member(number, 1 + max(*voters, *learners, *layout.members, layout.stores))
+            layout = layout.with_member(number, 1 + max(*voters, *learners, *layout.members, layout.settings.stores))
             intact.mark_new(layout, number, env)
             layout.save(env)
     address = join(layout.address('store', number))

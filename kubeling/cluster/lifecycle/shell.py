@@ -19,8 +19,9 @@ from knode.node.linux import host, userns
 from knode.node.machine import short_hash
 from knode.runtime.shim import kernel
 from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import merging
-from kubeling.cluster.settings.layout import SHELL_VARIABLE, ClusterError, Layout
+from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
 
 SEARCH = f'default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}'
 RESOLV_CONF = Path('/etc/resolv.conf')
@@ -29,8 +30,8 @@ NSSWITCH_CONF = Path('/etc/nsswitch.conf')
 
 def enter(layout: Layout, node: str | None, env: Env) -> None:
     """Enter the network of a node, by default the first. The process must have one thread. Raises ClusterError."""
-    names = [layout.node_name(n) for n in range(1, layout.nodes + 1)]
-    if not layout.is_private:
+    names = [layout.node_name(n) for n in range(1, layout.settings.nodes + 1)]
+    if not layout.settings.is_private:
         raise ClusterError(
             f'this machine reaches the pods and Services of {layout.data} directly. '
             '`kctl shell` is for a cluster that was created with --pod-network private.'
@@ -93,7 +94,11 @@ def environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[st
     if layout.is_server:
         found['KUBECONFIG'] = str(_kubeconfig(layout, env))
     if any(name.lower() in ('http_proxy', 'https_proxy', 'all_proxy') for name in outside):
-        direct = outside.get('no_proxy') or outside.get('NO_PROXY'), layout.pod_range, layout.service_range
+        direct = (
+            outside.get('no_proxy') or outside.get('NO_PROXY'),
+            layout.settings.pod_range,
+            layout.settings.service_range,
+        )
         found['no_proxy'] = found['NO_PROXY'] = ','.join(filter(None, (*direct, '.svc', f'.{DOMAIN}')))
     return found
 

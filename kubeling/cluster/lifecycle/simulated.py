@@ -10,8 +10,8 @@ from kclient.errors import ClientError, NotFound
 from kcore.contracts.simulation import SIMULATOR, node_number, simulator_of
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import name_of
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings.layout import ClusterError
 
 
 async def delete_surplus(client: Client, wanted: int, progress: Progress) -> None:

@@ -15,13 +15,14 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES
 from kcore.tasks import start
 from kubeling.cluster.directory.intact import RESTORE
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.registry import announce
 from kubeling.cluster.lifecycle.simulated import delete_surplus
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, STORE_START_S, Watcher, holds
 from kubeling.cluster.settings.components import name_of
-from kubeling.cluster.settings.layout import ClusterError, Layout, Role
+from kubeling.cluster.settings.layout import Layout, Role
 
 
 class Reports:
@@ -91,11 +92,11 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
         reading = start(group, 'reports', reports.read())
         await _components(layout, reports, progress)
         async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
-            await delete_surplus(client, layout.simulated_nodes, progress)
+            await delete_surplus(client, layout.settings.simulated_nodes, progress)
             await announce(layout, client, env, progress.say)
-            if 'controllers' in layout.without:
+            if 'controllers' in layout.settings.without:
                 progress.say(f'Nodes become Ready when a controller gives them a podCIDR in {layout.cluster_cidr}.')
-            elif layout.nodes:
+            elif layout.settings.nodes:
                 await _real_nodes(layout, client, progress)
         for line in reports.warnings():
             progress.say(line)
@@ -103,31 +104,41 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
 
 
 async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> None:
-    names = {layout.node_name(n) for n in range(1, layout.nodes + 1)}
+    names = {layout.node_name(n) for n in range(1, layout.settings.nodes + 1)}
     await Watcher(client, progress).until(
-        f'{layout.nodes} node{"s" * (layout.nodes != 1)} Ready',
+        f'{layout.settings.nodes} node{"s" * (layout.settings.nodes != 1)} Ready',
         NODES,
         lambda nodes: names <= {n['metadata']['name'] for n in nodes if holds(n, 'Ready')},
         hint=f'see {layout.log("node-1")}',
     )
     for table in tables((await client.list(NODES, label_selector=REAL_NODES)).items):
         progress.say(f'\n{table}\n')
-    if layout.simulated_nodes:
+    if layout.settings.simulated_nodes:
         progress.say(f'Only pods that tolerate the taint {SIMULATED} go to the simulated nodes.')
 
 
 async def _components(layout: Layout, reports: Reports, progress: Progress) -> None:
-    majority = layout.stores // 2 + 1
-    simulated = layout.simulated_nodes
-    managers = f'manager without {" and ".join(layout.without)}' if layout.without else ''
+    majority = layout.settings.stores // 2 + 1
+    simulated = layout.settings.simulated_nodes
+    managers = f'manager without {" and ".join(layout.settings.without)}' if layout.settings.without else ''
     parts: tuple[tuple[Role, int, int, str], ...] = (
-        ('store', layout.stores, majority, f'store: {majority} of {layout.stores} members, one leads'),
-        ('api', layout.apis, layout.apis, 'API server at ' + layout.api_urls()[0]),
+        (
+            'store',
+            layout.settings.stores,
+            majority,
+            f'store: {majority} of {layout.settings.stores} members, one leads',
+        ),
+        ('api', layout.settings.apis, layout.settings.apis, 'API server at ' + layout.api_urls()[0]),
         # An agent is ready once its Node and pods are as they are now, not as an earlier life left them in the store.
-        ('node', layout.nodes, layout.nodes, f'{layout.nodes} node agent{"s" * (layout.nodes != 1)}'),
-        ('manager', layout.managers, 1, managers or 'controller manager and scheduler'),
+        (
+            'node',
+            layout.settings.nodes,
+            layout.settings.nodes,
+            f'{layout.settings.nodes} node agent{"s" * (layout.settings.nodes != 1)}',
+        ),
+        ('manager', layout.settings.managers, 1, managers or 'controller manager and scheduler'),
         ('simulator', layout.simulators, layout.simulators, f'{simulated} simulated node{"s" * (simulated != 1)}'),
-        ('registry', layout.registry, 1, f'registry at {layout.registry_host}'),
+        ('registry', layout.settings.registry, 1, f'registry at {layout.registry_host}'),
     )
     for role, count, need, what in (part for part in parts if part[1]):
         timeout_s = STORE_START_S if role == 'store' else START_TIMEOUT_S * (count if role == 'simulator' else 1)

@@ -30,12 +30,13 @@ from kcore.process import Ready
 from kcore.tasks import start_essential, start_restarting
 from knode.agent.discovery import JoinError
 from kstore.errors import StoreError
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import programs, retirement, split
 from kubeling.cluster.machines.balancer import Balancer
 from kubeling.cluster.machines.duties import AgentDuties, ServerDuties
 from kubeling.cluster.machines.plan import api_client, load_machine
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, NAME, NAMESPACE, Roster, Survey, newest, verified
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+from kubeling.cluster.settings.layout import MachineLayout
 
 log = structlog.get_logger('kctl.coordinator')
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import date
 
 from kubeling.cluster.machines.retirement import REMOVED
 from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.overrides import override
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -142,7 +143,7 @@ def decide(found: Found, asked: Asked) -> Decision:
 
 def _for_machine(found: Machine, asked: Asked) -> Decision:
     layout = found.layout
-    join = Join(replace(layout, storage='', network=''))  # those two were the settings of the earlier cluster
+    join = Join(layout.changed(override(storage='', network='')))  # those two were the settings of the earlier cluster
     if layout.is_server != asked.server and not found.retired:
         return Refuse(f'{layout.data} belongs to `kctl {layout.command}`; use that, or name another --data-dir.')
     if asked.recover and found.retired != REMOVED:

@@ -12,13 +12,14 @@ from kclient.api import Client
 from kclient.blocking.grants import ROSTER_READERS
 from kclient.errors import AlreadyExists
 from kcore.meta.gvk import SECRETS
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys, members, programs
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.plan import ServerPlan, credentials, entry
 from kubeling.cluster.machines.roster import Roster, change
 from kubeling.cluster.machines.sealing import Unreadable
 from kubeling.cluster.reports.status import kill_component
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+from kubeling.cluster.settings.layout import MachineLayout
 
 log = structlog.get_logger('kctl.coordinator')
 
@@ -72,11 +73,11 @@ class ServerDuties:
             await self._install(roster.keys)
         if not published or self._amend(roster.model_copy(deep=True)) != roster:
             await change(self._client, lay, self._amend)
-        elif roster.machine_programs == lay.machine_programs:
+        elif roster.machine_programs == lay.settings.machine_programs:
             programs.announced(lay, self._env)
         if lay.machine in roster.signals:
             await self._signal()
-        if lay.stores and len(roster.servers) >= 3:
+        if lay.settings.stores and len(roster.servers) >= 3:
             await self._promote()
         return True
 
@@ -95,7 +96,7 @@ class ServerDuties:
         if listed.uid == lay.uid and lay.uid not in roster.removed:
             roster.servers[lay.machine] = listed.model_copy(update=own.model_dump())
         if programs.is_pending(lay, self._env):
-            roster.machine_programs = lay.machine_programs
+            roster.machine_programs = lay.settings.machine_programs
         authority = self._env.disk.read(lay.pki / 'ca.crt').decode()
         if roster.keys == self.generation and _end(authority) > _end(roster.authority):
             roster.authority = authority

@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import shutil
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +23,7 @@ from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.ops import backup
 from kubeling.cluster.directory import intact
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import check_ports, check_storage, has_own_store
 from kubeling.cluster.machines import overview, retirement, split
 from kubeling.cluster.machines.greeting import say
@@ -32,22 +32,22 @@ from kubeling.cluster.machines.members import store_client
 from kubeling.cluster.machines.plan import ServerPlan, entry
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster
-from kubeling.cluster.machines.settings import Options, how_to_move
+from kubeling.cluster.machines.settings import how_to_move, new_machine
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports.waiting import STORE_START_S
 from kubeling.cluster.settings import network
 from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.layout import PORT_BASE, ClusterError, Layout, MachineLayout, join
+from kubeling.cluster.settings.layout import Layout, MachineLayout, join
+from kubeling.cluster.settings.overrides import Overrides, machine_defaults, override
 
 REVISION_BUMP = 1_000_000_000
 """Keeps resource versions from going backwards, and makes watching clients list again."""
 
 
-def new_cluster(data: Path, options: Options, env: Env) -> MachineLayout:
-    base = Layout(data, port_base=options.port_base or PORT_BASE)
-    base = network.chosen(base, options.pod_network, options.pod_range, options.service_range)
-    layout = options.new_machine(base, env, server=True)
-    layout = replace(layout, name=layout.machine, machine_programs=options.machine_programs or 'refuse')
+def new_cluster(data: Path, given: Overrides, env: Env) -> MachineLayout:
+    base = Layout(data, machine_defaults()).changed(given.where(lambda setting: setting.fixed))
+    layout = new_machine(network.chosen(base, given), given, env, server=True)
+    layout = layout.changed(override(name=layout.machine))
     check_storage(layout, env, new=True)
     if env.disk.exists(data / ROSTER_FILE) and env.disk.exists(layout.pki):
         remove_tree(layout.pki)  # a failed join has left the keys of another cluster
@@ -67,8 +67,8 @@ def begin_epoch(layout: MachineLayout, env: Env, before: Roster | None = None) -
         port_base=layout.port_base,
         authority=keys.files['ca.crt'],
         keys=keys.generation,
-        machine_programs=layout.machine_programs,
-        **{name: getattr(layout, name) for name in network.FIXED},
+        machine_programs=layout.settings.machine_programs,
+        **{name: getattr(layout.settings, name) for name in network.NAMES},
         servers={layout.machine: entry(layout)},
         removed=before.removed if before else [],
     ).save(layout, env)
@@ -76,9 +76,9 @@ def begin_epoch(layout: MachineLayout, env: Env, before: Roster | None = None) -
     split.save(layout, env, ())
 
 
-async def recover(old: MachineLayout, options: Options, env: Env) -> MachineLayout:
+async def recover(old: MachineLayout, given: Overrides, env: Env) -> MachineLayout:
     """Continue alone, with everything that this server's store member has. Raises ClusterError."""
-    if not old.stores:
+    if not old.settings.stores:
         raise ClusterError('this server uses an external store; recover that with its own tools.')
     intact.require_majority(old, env)
     try:
@@ -87,8 +87,8 @@ async def recover(old: MachineLayout, options: Options, env: Env) -> MachineLayo
         roster = None
         say(f'! Without {ROSTER_FILE}, this server cannot ask whether other servers still work.')
     else:
-        _check_others(old, await overview.servers(old, env), moves=options.address not in (None, old.ip))
-    layout = replace(options, address=options.address or old.ip).new_machine(old, env, server=True)
+        _check_others(old, await overview.servers(old, env), moves=given.values.address not in ('', old.ip))
+    layout = new_machine(old, override(address=old.ip) | given, env, server=True)
     shutil.copytree(old.store_data(1), layout.store_data(1), ignore=shutil.ignore_patterns('wal.before-recover'))
     address = join(layout.address('store', 1))
     await backup.recover(layout.store_data(1), layout.member(1), address, env, bump=REVISION_BUMP)
@@ -116,15 +116,15 @@ def _check_others(old: MachineLayout, found: overview.Overview, *, moves: bool) 
         say('  If those servers are only cut off, they go on as a separate cluster, whose writes this one lacks.')
 
 
-async def take_over(old: Layout, options: Options, env: Env) -> MachineLayout:
+async def take_over(old: Layout, given: Overrides, env: Env) -> MachineLayout:
     """Merge the store members of a stopped local cluster into one, and its nodes too. Raises ClusterError."""
-    if old.storage:
+    if old.settings.storage:
         raise ClusterError(f'{old.data} uses etcd; run `kctl store move --to builtin` first, and move back afterwards.')
-    if options.storage:
+    if given.values.storage:
         raise has_own_store(old)
     intact.require_majority(old, env)
     check_ports(old, (c for c in everyone(old) if c.role == 'store'))
-    layout = replace(options, name=options.name or old.node_name(1)).new_machine(old, env, server=True)
+    layout = new_machine(old, override(machine=old.node_name(1)) | given, env, server=True)
     snapshot = old.data / 'run' / 'take-over.snapshot'
     env.disk.mkdir(snapshot.parent)
     env.disk.remove(snapshot)
@@ -135,9 +135,9 @@ async def take_over(old: Layout, options: Options, env: Env) -> MachineLayout:
     begin_epoch(layout, env)
     async with running_store(layout, ServerPlan(layout, env), env) as store:
         await _merge_nodes(
-            store, {old.node_name(n) for n in range(1, old.nodes + 1)} - {layout.machine}, layout.machine
+            store, {old.node_name(n) for n in range(1, old.settings.nodes + 1)} - {layout.machine}, layout.machine
         )
-    for n in range(2, old.nodes + 1):
+    for n in range(2, old.settings.nodes + 1):
         for file in env.disk.listdir(old.manifests(n)):
             if not file.startswith('.') and (old.manifests(n) / file).is_file():  # agents ignore the others
                 shutil.copy(old.manifests(n) / file, layout.manifests(1) / f'{old.node_name(n)}-{file}')

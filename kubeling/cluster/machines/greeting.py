@@ -16,10 +16,11 @@ from kcore.meta.times import parse_time
 from knode.node.keeper import LEASE_NAMESPACE
 from knode.node.linux.host import close_all_but
 from kubeling.cluster.directory import hints
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import overview, tokens
 from kubeling.cluster.machines.plan import api_client
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout, join
+from kubeling.cluster.settings.layout import MachineLayout, join
 from kubeling.cluster.supervisor.child import fork
 from kubeling.text.durations import seconds
 

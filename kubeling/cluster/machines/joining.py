@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from kclient.api import Client
 from kclient.errors import Forbidden, NotFound
 from kcore import __version__
@@ -11,31 +9,32 @@ from kcore.contracts.private import machine_address
 from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
 from knode.agent.discovery import Discovery
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import check_storage
 from kubeling.cluster.machines import keys, members, retirement, split
 from kubeling.cluster.machines.duties import GENERATION_FILE
 from kubeling.cluster.machines.plan import credentials
 from kubeling.cluster.machines.roster import Roster, verified
 from kubeling.cluster.machines.sealing import Unreadable
-from kubeling.cluster.machines.settings import Options
+from kubeling.cluster.machines.settings import new_machine
 from kubeling.cluster.machines.versions import Release, obstacle
 from kubeling.cluster.settings import network
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.overrides import Overrides, override
 
 NEW_TOKEN = '`kctl token create --role server` on a server prints a new one'  # noqa: S105 — a hint
 
 
-async def join(base: Layout, options: Options, found: Discovery, env: Env, *, server: bool) -> MachineLayout:
+async def join(base: Layout, given: Overrides, found: Discovery, env: Env, *, server: bool) -> MachineLayout:
     """Join this machine to a cluster. Raises ClusterError, JoinError, ClientError."""
     roster = verified(found.data, found.authority.decode())
     if roster is None:
         raise ClusterError('that cluster was not started by `kctl server`, so no server can join it.')
-    base = replace(base, name=roster.name, port_base=roster.port_base, machine_programs=roster.machine_programs)
-    base = replace(base, **{name: getattr(roster, name) for name in network.FIXED})
-    have = network.conflict(base, **{name: getattr(options, name) for name in network.FIXED})
+    base = base.changed(roster.settings)
+    have = network.conflict(base, given)
     if have:
         raise ClusterError(f'that cluster has {have}; join it without the option.')
-    if options.machine_programs not in (None, roster.machine_programs):
+    if 'machine_programs' in given and given.values.machine_programs != roster.machine_programs:
         raise ClusterError(
             f'that cluster has --machine-programs {roster.machine_programs}; join it without the option.'
         )
@@ -44,10 +43,11 @@ async def join(base: Layout, options: Options, found: Discovery, env: Env, *, se
         if shared is not None:
             if bool(shared.storage) == any(other.member for other in roster.servers.values()):
                 raise ClusterError(f'the store has moved since this token was made; {NEW_TOKEN}.')
-            if options.storage and not shared.storage:
+            if given.values.storage and not shared.storage:
                 raise ClusterError('that cluster has its own store; join it without --storage.')
-            options = replace(options, storage=options.storage or shared.storage or None)
-        layout = options.new_machine(base, env, server=server, peer=roster.api(next(iter(roster.servers.values()))))
+            if shared.storage and not given.values.storage:
+                given |= override(storage=shared.storage)
+        layout = new_machine(base, given, env, server=server, peer=roster.api(next(iter(roster.servers.values()))))
         check_version(layout, roster)
         await _check_name(client, layout, roster)
     check_storage(layout, env, new=False)
@@ -57,7 +57,7 @@ async def join(base: Layout, options: Options, found: Discovery, env: Env, *, se
         env.disk.replace(layout.pki / GENERATION_FILE, roster.keys.encode())
     else:
         shared.install(layout.pki, env)
-        if layout.stores:
+        if layout.settings.stores:
             layout = await members.enrol(layout, env)
     layout.save(env)
     env.disk.remove(layout.data / retirement.FILE)

@@ -6,17 +6,17 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from kcore.env import Env
-from kcore.features.choice import Wish
 from knode.agent.discovery import Invitation, JoinError, authority_of, cluster_info, discover, fingerprints
 from kubeling.cluster import release
 from kubeling.cluster.directory import claims, clusters, hints, intact
 from kubeling.cluster.directory.clusters import SUPERVISOR
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.stopping import stop_leftovers
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import check_storage
 from kubeling.cluster.machines import founding, greeting, joining, members, programs, retirement, split
 from kubeling.cluster.machines.coordinator import listen
@@ -41,12 +41,19 @@ from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.plan import credentials, load_machine, plan_of
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster, survey
-from kubeling.cluster.machines.settings import Options, check_addresses, how_to_move, own_addresses, source_address
+from kubeling.cluster.machines.settings import (
+    applied,
+    check_addresses,
+    how_to_move,
+    own_addresses,
+    source_address,
+)
 from kubeling.cluster.machines.supervisor import LISTENER_VARIABLE, MachineSupervisor
 from kubeling.cluster.machines.upkeep import MachineUpkeep
-from kubeling.cluster.settings import configfile
+from kubeling.cluster.settings import backups, configfile
 from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.overrides import Overrides, machine_defaults
 from kubeling.cluster.supervisor.pods import stop_pods
 
 
@@ -55,14 +62,15 @@ class Start(Asked):
     """A command line of `kctl server` or `kctl agent`."""
 
     data: Path
-    options: Options
+    given: Overrides
     token: Callable[[], str] = str
     """Returns the join token. It is called only if the machine has to join."""
-    wish: Wish = field(default_factory=Wish)
 
 
 def run(start: Start, env: Env) -> None:
     """Start the machine and supervise it. Raises ClusterError."""
+    start.given.validate()
+    wish = start.given.release
     with contextlib.ExitStack() as locked:
         inherited = os.environ.pop(LISTENER_VARIABLE, '')
         if inherited:
@@ -72,10 +80,10 @@ def run(start: Start, env: Env) -> None:
             require_stopped(start.data, env)
             is_new = Layout.load(start.data, env) is None and not start.urls
             if not start.urls:
-                release.checked(Layout(start.data), start.wish, env, new=is_new)
+                release.checked(Layout(start.data), wish, env, new=is_new)
             layout = _prepare(start, env)
             if layout.is_server:
-                release.leave(layout, start.wish, env, new=is_new)
+                release.leave(layout, wish, env, new=is_new)
         plan = plan_of(layout, env)
         plan.prepare()
         if not inherited:
@@ -116,23 +124,23 @@ def _look(data: Path, env: Env, heard: Heard | None) -> Found:
         case Layout() as layout:
             return LocalCluster(layout)
     was_machine = bool(intact.remains(data)) and env.disk.exists(data / ROSTER_FILE)
-    return NoLayout(Layout(data), intact.obstacle(data, env), was_machine)
+    return NoLayout(Layout(data, machine_defaults()), intact.obstacle(data, env), was_machine)
 
 
 def _prepare(start: Start, env: Env, heard: Heard | None = None) -> MachineLayout:
     """Carry out the decision. Each branch saves the layout last, so an interrupted start can be repeated."""
     match decide(_look(start.data, env, heard), start):
         case Create():
-            return founding.new_cluster(start.data, start.options, env)
+            return founding.new_cluster(start.data, start.given, env)
         case Join() as join:
             return asyncio.run(_join(join, start, env))
         case TakeOver(old):
             stop_pods(old.data, (c.name for c in everyone(old) if c.role == 'node'), env)
-            layout = asyncio.run(founding.take_over(old, start.options, env))
+            layout = asyncio.run(founding.take_over(old, start.given, env))
             say(f'✓ took over the cluster in {old.data}; its pods and volumes are now on the node {layout.machine}')
             return layout
         case Recover(old):
-            layout = asyncio.run(founding.recover(old, start.options, env))
+            layout = asyncio.run(founding.recover(old, start.given, env))
             say(f'✓ this is the only server now; the store as it was is kept in {old.store_data(1)}')
             return layout
         case AskServers(layout):
@@ -149,7 +157,7 @@ async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
     if join.only_its_own:
         await _check_authority(join.defaults, Roster.load(join.defaults, env), start.urls, env)
     found = await discover(Invitation(start.urls, start.token()), env)
-    layout = await joining.join(join.defaults, start.options, found, env, server=start.server)
+    layout = await joining.join(join.defaults, start.given, found, env, server=start.server)
     release.forget(layout, env)
     say(f'✓ joined the cluster at {start.urls[0]}')
     return layout
@@ -157,36 +165,36 @@ async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
 
 async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) -> MachineLayout:
     roster = Roster.load(layout, env)
-    storage = layout.storage
-    layout = _updated(layout, start.options, heard)
-    if layout.storage != storage:  # otherwise a server also starts while etcd is down
+    storage = layout.settings.storage
+    layout = _updated(layout, start.given, heard)
+    if layout.settings.storage != storage:  # otherwise a server also starts while etcd is down
         check_storage(layout, env, new=False)
     check_addresses(layout)
-    start.options.check_backups(layout, env)
+    backups.check_if_given(layout, start.given, env)
     joining.check_version(layout, roster)
-    if layout.stores and intact.is_lost(layout, 1, env):
+    if layout.settings.stores and intact.is_lost(layout, 1, env):
         layout = await members.enrol(layout, env)  # under its old id, an empty member could vote twice
-    layout = programs.at_start(layout, roster, env, given=start.options.machine_programs is not None)
+    layout = programs.at_start(layout, roster, env, given='machine_programs' in start.given)
     layout.save(env)
     return layout
 
 
-def _updated(saved: MachineLayout, options: Options, heard: Heard) -> MachineLayout:
+def _updated(saved: MachineLayout, given: Overrides, heard: Heard) -> MachineLayout:
     """The saved layout with the new options.
 
     An agent that has lost its address takes the one that reaches a server. Raises ClusterError.
     """
-    layout = options.applied(saved)
+    layout = applied(saved, given)
     if layout.ip not in own_addresses():
         if layout.is_server:
             raise ClusterError(
                 f'this server does not have its address {layout.ip}; restore that, or {how_to_move(layout)}'
             )
-        if options.address is None and heard.server is not None:
+        if 'address' not in given and heard.server is not None:
             layout = replace(layout, ip=source_address(heard.server))
     if layout.ip != saved.ip:
         say(f'✓ {layout.machine} moves from {saved.ip} to {layout.ip}')
-    if layout.taints != saved.taints and not layout.is_server:
+    if layout.settings.taints != saved.settings.taints and not layout.is_server:
         raise ClusterError("an agent's --node-taint applies when it joins; `kubectl taint` changes its taints later.")
     return layout
 

@@ -12,10 +12,11 @@ from knode.agent.discovery import unreachable
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kubeling.cluster.directory import intact
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.repair import ASK_TIMEOUT_S, POLL_S, agreed
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout, join
+from kubeling.cluster.settings.layout import Layout, MachineLayout, join
 
 VOTERS_MAX = 5
 """The members of further servers stay learners."""

@@ -9,13 +9,14 @@ from kcore.env import Env
 from kcore.features.choice import Wish
 from kubeling.cluster.directory import clusters
 from kubeling.cluster.directory.lock import exclusive
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.repair import CATCH_UP_TIMEOUT_S, restart
 from kubeling.cluster.machines import members, overview, report, rotation, upgrade
 from kubeling.cluster.machines.plan import api_client, plan_of, require_server
 from kubeling.cluster.machines.roster import change
 from kubeling.cluster.reports import status
 from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+from kubeling.cluster.settings.layout import MachineLayout
 from kubeling.text.columns import aligned
 
 
@@ -100,7 +101,7 @@ async def _target(layout: MachineLayout, who: str, env: Env) -> tuple[str, str]:
 
 async def _replace_member(layout: MachineLayout, who: str, env: Env) -> str:
     """Replace this machine's damaged store member. Raises ClusterError."""
-    if who not in ('store-1', layout.machine) or not layout.stores:
+    if who not in ('store-1', layout.machine) or not layout.settings.stores:
         raise ClusterError('run `kctl cluster replace store-1` on the server whose store member is damaged.')
     if not clusters.of(layout, env):
         raise ClusterError('this server does not run; start it first with `kctl server`.')

@@ -85,7 +85,7 @@ class Overview:
 
     def settled(self, layout: MachineLayout) -> bool:
         """Whether this server's API answers, the leader replicates to its member, and no promotion is due."""
-        if layout.machine not in self.apis or not layout.stores:
+        if layout.machine not in self.apis or not layout.settings.stores:
             return layout.machine in self.apis
         leader = self.stores.get(self.leader or '')
         member = layout.member(1)
@@ -162,7 +162,7 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
         damaged = damage(layout.store_data(1), env.disk) if name == layout.machine else ''
         found.silent[name] = Contact(damaged.rstrip('.')) if damaged else await probe(address, env)
 
-    members = asyncio.gather(*map(ask, known.servers if layout.stores else ()))
+    members = asyncio.gather(*map(ask, known.servers if layout.settings.stores else ()))
     answers, _ = await asyncio.gather(survey(known.urls(), known.authority, env), members)
     found.roster = roster = newest(known, *(r for r in answers.values() if r and r.epoch == known.epoch))
     found.rivals = split.rivals(roster, answers, split.load(layout, env))

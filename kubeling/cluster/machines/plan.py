@@ -14,17 +14,20 @@ from kcore.contracts.revocation import SERVER_GROUP
 from kcore.env import Env
 from knode.agent.join import Credentials
 from knode.node.linux import userns
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys
 from kubeling.cluster.machines.roster import UID_LABEL, Roster, Server
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, MachineLayout, join
+from kubeling.cluster.settings.layout import HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, join
 
 
 def entry(layout: MachineLayout) -> Server:
     """A server's line of the roster."""
-    return Server(uid=layout.uid, ip=layout.ip, member=layout.member(1) if layout.stores else 0, version=__version__)
+    return Server(
+        uid=layout.uid, ip=layout.ip, member=layout.member(1) if layout.settings.stores else 0, version=__version__
+    )
 
 
 def credentials(layout: MachineLayout, env: Env) -> Credentials:
@@ -67,17 +70,17 @@ class _MachinePlan(Plan):
             'healthz-listen': join((LOCALHOST, lay.agent_port(HEALTHZ_PORT))),
             'api-balancer': join(lay.address('coordinator', 1)),
             'take-over': '',
-            'labels': f'{lay.labels},{UID_LABEL}={lay.uid}',
+            'labels': f'{lay.settings.labels},{UID_LABEL}={lay.uid}',
         }
         taints = lay.node_taints
         if taints:
             flags['register-with-taints'] = ','.join(taints)
-        if lay.disable_agent:
+        if lay.settings.disable_agent:
             flags['pods'] = '0'
-        if lay.network:
-            flags['machine-network'] = lay.network
+        if lay.settings.network:
+            flags['machine-network'] = lay.settings.network
         # A pod that listened on 0.0.0.0 of the machine would answer for the pods of other machines.
-        if not lay.is_private and 'KNODE_POD_NETWORK' not in os.environ and userns.available():
+        if not lay.settings.is_private and 'KNODE_POD_NETWORK' not in os.environ and userns.available():
             flags['pod-network'] = 'own'
         return flags
 
@@ -138,4 +141,4 @@ class ServerPlan(_MachinePlan):
     def _api(self, n: int) -> Leaf:
         lay = self._layout
         leaf = super()._api(n)
-        return replace(leaf, serves=(*leaf.serves, lay.machine, lay.ip, *lay.tls_sans))
+        return replace(leaf, serves=(*leaf.serves, lay.machine, lay.ip, *lay.settings.tls_sans))

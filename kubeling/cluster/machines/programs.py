@@ -7,7 +7,6 @@ another value announces it in the roster. The other machines then restart the co
 from __future__ import annotations
 
 import contextlib
-from dataclasses import replace
 from pathlib import Path
 
 from kcore.env import Env
@@ -16,6 +15,7 @@ from kubeling.cluster.directory.processes import running
 from kubeling.cluster.machines.plan import load_machine
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.settings.layout import MachineLayout
+from kubeling.cluster.settings.overrides import override
 
 
 def _marker(layout: MachineLayout) -> Path:
@@ -36,15 +36,15 @@ def at_start(layout: MachineLayout, roster: Roster, env: Env, *, given: bool) ->
     if given:
         env.disk.mkdir(_marker(layout).parent)
         env.disk.replace(_marker(layout), b'')
-    return layout if is_pending(layout, env) else replace(layout, machine_programs=roster.machine_programs)
+    return layout if is_pending(layout, env) else layout.changed(override(machine_programs=roster.machine_programs))
 
 
 def follow(layout: MachineLayout, roster: Roster, env: Env) -> None:
     """Apply the roster's value in a running machine. Pods keep running."""
-    if is_pending(layout, env) or load_machine(layout.data, env).machine_programs == roster.machine_programs:
+    if is_pending(layout, env) or load_machine(layout.data, env).settings.machine_programs == roster.machine_programs:
         return
     with contextlib.suppress(BlockingIOError), exclusive(layout, env, wait=False):  # else at the next call
-        replace(load_machine(layout.data, env), machine_programs=roster.machine_programs).save(env)
+        load_machine(layout.data, env).changed(override(machine_programs=roster.machine_programs)).save(env)
         for name in ('api-1', 'node-1'):
             process = running(layout, name, env)
             if process:

@@ -29,11 +29,12 @@ from kcore.meta.objects import (
     namespace_of,
     uid_of,
 )
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import members, overview
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.report import agent_of
 from kubeling.cluster.machines.roster import REMOVED_MAX, UID_LABEL, Roster, change
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout, join
+from kubeling.cluster.settings.layout import MachineLayout, join
 
 POLL_S = 0.5
 STOP_S = 15.0

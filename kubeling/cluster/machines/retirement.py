@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from kcore.env import Env
 from knode.images.layers.removal import remove_tree
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines.roster import Roster
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.settings.layout import Layout, MachineLayout
 
 FILE = 'retired'
 REMOVED = 'this machine was removed from its cluster'
@@ -44,7 +45,7 @@ def finish(layout: MachineLayout, env: Env) -> str:
         remove_tree(layout.pki)
     again = 'server --join' if layout.is_server else 'agent --server'
     text = f'{why}; `kctl {again} URL` with a token joins it again.'
-    if why == REMOVED or not layout.stores:
+    if why == REMOVED or not layout.settings.stores:
         return text
     return (
         f'{text} {layout.store_data(1)} still holds the store as it was here, and may have writes that the running '

@@ -24,8 +24,11 @@ from kcore.contracts.jointoken import SIGNATURE, detached_signature
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.statefile import seal, unseal
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority, signed_by
-from kubeling.cluster.settings.layout import LOOPBACK, PORTS, ClusterError, Layout
+from kubeling.cluster.settings.layout import PORTS, Layout
+from kubeling.cluster.settings.model import LOOPBACK, REMEMBERED
+from kubeling.cluster.settings.overrides import Overrides
 
 NAMESPACE = 'kube-public'
 NAME = 'cluster-info'
@@ -73,6 +76,11 @@ class Roster(BaseModel, extra='allow'):
     def cluster(self) -> str:
         """The name of the store's cluster. Members and clients refuse those of another epoch."""
         return f'kubeling-{self.epoch}'
+
+    @property
+    def settings(self) -> Overrides:
+        """The settings that a machine gets from the cluster when it joins."""
+        return Overrides({name: getattr(self, name) for name in Roster.model_fields if name in REMEMBERED})
 
     @property
     def order(self) -> tuple[int, int]:

@@ -15,12 +15,14 @@ from kclient.api import Client
 from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
 from kcore.meta.objects import annotations_of, condition_is, name_of
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.keys import NAMESPACE, TRANSFER_KEY, SharedKeys, secret_name
 from kubeling.cluster.machines.plan import api_client
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, UID_LABEL, Roster, change
 from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.model import ClusterSettings
 
 CONFIRM_S = 120.0
 """A rotation fails if a machine takes longer to confirm a step. It can be repeated."""
@@ -34,7 +36,7 @@ def steps(
 ) -> Iterator[tuple[SharedKeys, str]]:
     """The generations to install after `old`, each with what it achieves."""
     with tempfile.TemporaryDirectory(dir=layout.pki) as folder:
-        scratch = Layout(Path(folder), stores=0, nodes=0)
+        scratch = Layout(Path(folder), ClusterSettings(stores=0, nodes=0))
         old.install(scratch.pki, env)
         if authorities or not forget_old:
             Plan(scratch, env).rotate(authorities=authorities)

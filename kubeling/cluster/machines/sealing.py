@@ -16,7 +16,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 MAGIC = b'kubeling-sealed-1\n'
 SALT_BYTES = 16

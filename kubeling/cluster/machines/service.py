@@ -18,8 +18,9 @@ from pathlib import Path
 from kcore.env import Env
 from knode.runtime import delegation
 from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import variables
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+from kubeling.cluster.settings.layout import MachineLayout
 
 NAME = 'kubeling.service'
 BOOTED = Path('/run/systemd/system')

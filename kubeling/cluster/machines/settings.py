@@ -5,128 +5,89 @@ from __future__ import annotations
 import ipaddress
 import re
 import socket
-from dataclasses import asdict, dataclass, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import psutil
 
 from kapi.storage.urls import DRIVERS
 from kcore.env import Env
-from kcore.meta import names
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import check_ports, has_own_store, holder_of
 from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.settings import backups, network
 from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.images import parse_sources
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 
 NAME = re.compile(r'[a-z0-9]([-a-z0-9.]{0,50}[a-z0-9])?')
 """The pattern of a machine's name. `system:node:NAME` must fit the 64 characters of a certificate's common name."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Options:
-    """The options of a machine's command line. None means that an option was not given."""
+def new_machine(
+    base: Layout, given: Overrides, env: Env, *, server: bool, peer: tuple[str, int] | None = None
+) -> MachineLayout:
+    """The layout of a new machine.
 
-    name: str | None = None
-    address: str | None = None
-    port_base: int | None = None
-    tls_sans: tuple[str, ...] | None = None
-    storage: str | None = None
-    network: str | None = None
-    pod_network: str | None = None
-    pod_range: str | None = None
-    service_range: str | None = None
-    published: tuple[str, ...] | None = None
-    mounts: tuple[str, ...] | None = None
-    labels: str | None = None
-    taints: tuple[str, ...] | None = None
-    disable_agent: bool | None = None
-    component_pods: bool | None = None
-    devices: tuple[str, ...] | None = None
-    machine_programs: str | None = None
-    image_sources: str | None = None
-    registry_mirrors: tuple[str, ...] | None = None
-    insecure_registries: tuple[str, ...] | None = None
-    backup_schedule: str | None = None
-    backup_dir: str | None = None
-    backup_keep: int | None = None
-    backup_passphrase_file: str | None = None
-    backup_copy_dir: str | None = None
-    backup_command: str | None = None
+    base: supplies the defaults. peer: a server of the cluster. Raises ClusterError.
+    """
+    earlier_name = base.machine if isinstance(base, MachineLayout) else ''
+    name = given.values.machine or earlier_name or host_name()
+    if not NAME.fullmatch(name):
+        raise ClusterError(
+            f'{name!r} cannot name a machine; give a --name of at most 52 small letters, digits and hyphens.'
+        )
+    stores = int(server and not (given.values.storage or base.settings.storage))
+    components = override(
+        stores=stores, apis=int(server), managers=int(server), nodes=1, shared_api_port=False, registry=False
+    )
+    layout = MachineLayout(
+        base.data,
+        components.applied_to(base.settings),
+        machine=name,
+        uid=f'{env.rng.getrandbits(64):016x}',
+        ip=given.values.address or _own_address(peer, env),
+        members=(new_id(env),) * stores,
+    )
+    layout = applied(layout, given)
+    backups.check_if_given(layout, given, env)
+    check_addresses(layout)
+    return layout
 
-    def new_machine(
-        self, base: Layout, env: Env, *, server: bool, peer: tuple[str, int] | None = None
-    ) -> MachineLayout:
-        """The layout of a new machine.
 
-        base: supplies the defaults. peer: a server of the cluster. Raises ClusterError.
-        """
-        known = asdict(base)
-        name = self.name or known.get('machine') or socket.gethostname().lower().partition('.')[0]
-        if not NAME.fullmatch(name):
-            raise ClusterError(
-                f'{name!r} cannot name a machine; give a --name of at most 52 small letters, digits and hyphens.'
-            )
-        stores = int(server and not (self.storage or known.get('storage')))
-        own = {
-            'machine': name,
-            'uid': f'{env.rng.getrandbits(64):016x}',
-            'ip': self.address or _own_address(peer, env),
-            'stores': stores,
-            'apis': int(server),
-            'managers': int(server),
-            'nodes': 1,
-            'agent_ports': 0,
-            'members': (new_id(env),) * stores,
-            'shared_api_port': False,
-            'registry': False,
-        }
-        layout = self.applied(MachineLayout(**known | own))
-        self.check_backups(layout, env)
-        check_addresses(layout)
-        return layout
+def applied(layout: MachineLayout, given: Overrides) -> MachineLayout:
+    """The layout with the settings that may change between starts. Raises ClusterError for the others."""
+    given.validate()
+    address = given.values.address or layout.ip
+    if address != layout.ip and layout.is_server:
+        raise ClusterError(f'the --address of this server, {layout.ip}, cannot be changed; {how_to_move(layout)}')
+    if given.values.machine not in ('', layout.machine):
+        raise ClusterError(f'the --name of this machine is {layout.machine}, and cannot be changed.')
+    network.require_same(layout, given)
+    given = with_implied(given).without(*network.NAMES)
+    for option, present, _ in given.conflicts(layout.settings):
+        raise ClusterError(f'the {option} of this machine is {present}, and cannot be changed.')
+    if 'storage' in given:
+        given |= override(storage=_storage_url(layout, given.values.storage))
+    return replace(layout, ip=address).changed(given)
 
-    def applied(self, layout: MachineLayout) -> MachineLayout:
-        """The layout with the options that may change between starts. Raises ClusterError for the others."""
-        self._check()
-        given: dict[str, Any] = {name: value for name, value in asdict(self).items() if value is not None}
-        address = given.pop('address', layout.ip)
-        if address != layout.ip and layout.is_server:
-            raise ClusterError(f'the --address of this server, {layout.ip}, cannot be changed; {how_to_move(layout)}')
-        for name, have in (('name', layout.machine), ('port_base', layout.port_base)):
-            if given.pop(name, have) != have:
-                raise ClusterError(f'the --{name.replace("_", "-")} of this machine is {have}, and cannot be changed.')
-        network.require_same(layout, **{name: given.pop(name, None) for name in network.FIXED})
-        if self.storage and layout.stores:
-            raise has_own_store(layout)
-        if self.storage and self.storage.startswith('etcd:'):
-            from kubeling.cluster.external_store import normalized  # noqa: PLC0415 — loads the etcd driver
 
-            given['storage'] = normalized(self.storage)
-        if self.image_sources is not None:
-            given['image_sources'] = parse_sources(self.image_sources)
-        return replace(layout, ip=address, **given)
+def _storage_url(layout: Layout, url: str) -> str:
+    """The URL of `--storage` as it is remembered. Raises ClusterError."""
+    schemes = tuple(f'{scheme}://' for scheme in DRIVERS if scheme != 'memory')
+    if not url.startswith(schemes):
+        raise ClusterError(f'--storage must begin with {" or ".join(schemes)}.')
+    if layout.settings.stores:
+        raise has_own_store(layout)
+    if not url.startswith('etcd:'):
+        return url
+    from kubeling.cluster.external_store import normalized  # noqa: PLC0415 — loads the etcd driver
 
-    def check_backups(self, layout: Layout, env: Env) -> None:
-        """Check the given backup options.
+    return normalized(url)
 
-        Saved ones never stop a start: their directory may be mounted later. Raises ClusterError.
-        """
-        if any(name.startswith('backup_') and value is not None for name, value in asdict(self).items()):
-            backups.check(layout, env)
 
-    def _check(self) -> None:
-        schemes = tuple(f'{scheme}://' for scheme in DRIVERS if scheme != 'memory')
-        if self.storage is not None and not self.storage.startswith(schemes):
-            raise ClusterError(f'--storage must begin with {" or ".join(schemes)}.')
-        pairs = (pair.partition('=') for pair in (self.labels or '').split(',') if pair)
-        for text, complaint in names.labels({key: value for key, _, value in pairs}):
-            raise ClusterError(f'--labels: {text!r}: {complaint}.')
-        for name in self.tls_sans or ():
-            if names.ip_address(name) and names.dns_subdomain(name.lower().removeprefix('*.')):
-                raise ClusterError(f'--tls-san: {name!r} is neither a host name nor an IP address.')
+def host_name() -> str:
+    return socket.gethostname().lower().partition('.')[0]
 
 
 def how_to_move(layout: MachineLayout) -> str:
@@ -147,7 +108,7 @@ def check_addresses(layout: MachineLayout) -> None:
         has = ', '.join(own) or 'none'
         raise ClusterError(f'{layout.ip} is not an IPv4 address at which other machines reach this one; it has {has}.')
     for name, cidr in (('pods', layout.cluster_cidr), ('Services', layout.service_cidr)):
-        if layout.is_private and ipaddress.IPv4Address(layout.ip) in ipaddress.IPv4Network(cidr):
+        if layout.settings.is_private and ipaddress.IPv4Address(layout.ip) in ipaddress.IPv4Network(cidr):
             raise ClusterError(f"{layout.ip} lies in {cidr}, the range of the cluster's {name}; use another --address.")
     network.check(layout)
     network.require_namespaces(layout)

@@ -14,9 +14,10 @@ from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import name_of, owner_ref
 from kcore.meta.times import parse_time
 from knode.agent.discovery import fingerprints
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys, roster, sealing
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
-from kubeling.cluster.settings.layout import ClusterError, Layout, MachineLayout
+from kubeling.cluster.settings.layout import Layout, MachineLayout
 
 
 async def create(client: Client, lasts_s: float, description: str, server: MachineLayout | None) -> JoinToken:
@@ -29,7 +30,7 @@ async def create(client: Client, lasts_s: float, description: str, server: Machi
     )
     owner = {'ownerReferences': [owner_ref(await client.create(SECRETS, secret), SECRETS)]}
     if server is not None:
-        copy = keys.SharedKeys.read(server.pki, client.env, server.storage).to_secret(token.id, token.key)
+        copy = keys.SharedKeys.read(server.pki, client.env, server.settings.storage).to_secret(token.id, token.key)
         name = name_of(copy)
         access = grant(name, f'User/system:bootstrap:{token.id}', 'secrets', f'{keys.NAMESPACE}/{name}')
         for resource, obj in ((SECRETS, copy), *access):

@@ -17,6 +17,7 @@ from kubeling.cluster import release
 from kubeling.cluster.directory import clusters
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import survivors
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import moving
 from kubeling.cluster.machines import overview, service
 from kubeling.cluster.machines.greeting import say
@@ -24,7 +25,7 @@ from kubeling.cluster.machines.plan import api_client
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.machines.supervisor import WAKE, progress_file, request_file
 from kubeling.cluster.machines.versions import Release, obstacle
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+from kubeling.cluster.settings.layout import MachineLayout
 from kubeling.text.columns import aligned
 
 STEP_S = 120.0

@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kcore.env import Env
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import retirement, split
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.plan import load_machine, plan_of
 from kubeling.cluster.settings.components import Component
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+from kubeling.cluster.settings.layout import MachineLayout
 from kubeling.cluster.supervisor.schedule import Scheduler
 from kubeling.cluster.supervisor.upkeep import Upkeep
 

@@ -24,8 +24,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kclient.certificates import alternative_names, key_pem, new_key, subject
 from kcore.env import Env
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf
-from kubeling.cluster.settings.layout import ClusterError
 
 AUTHORITY_YEARS = 10
 LEAF_DAYS = 365

@@ -31,7 +31,7 @@ SILENCE_S = 3.0
 
 async def narrate(layout: Layout, env: Env, say: Say) -> None:
     """Report the cluster's changes until cancelled."""
-    store = StoreStory(layout.stores, say)
+    store = StoreStory(layout.settings.stores, say)
     cluster = ClusterStory(say)
     async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client, asyncio.TaskGroup() as group:
         election = f'metadata.name={LEASE_OF["manager-leader"]}'
@@ -43,7 +43,7 @@ async def narrate(layout: Layout, env: Env, say: Say) -> None:
         for informer, handler in followed:
             informer.on_change(handler)
             start_restarting(group, informer.resource.plural, informer.run, env)
-        for n in range(1, layout.stores + 1):
+        for n in range(1, layout.settings.stores + 1):
             start_restarting(group, name_of('store', n), partial(_follow_member, layout, n, store, env), env)
         while True:
             await asyncio.sleep(LOOK_S)

@@ -25,12 +25,13 @@ from kubeling.cluster import release
 from kubeling.cluster.directory import clusters, hints
 from kubeling.cluster.directory.journal import Journal
 from kubeling.cluster.directory.processes import running
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.narration import holder_of
 from kubeling.cluster.settings.components import SHARED_PROCESS, Component, everyone, name_of
-from kubeling.cluster.settings.layout import ClusterError, Layout, join
+from kubeling.cluster.settings.layout import Layout, join
 from kubeling.text.columns import aligned
 
 COLUMNS = ('NAME', 'STATE', 'PID', 'AGE', 'RSS', 'ADDRESS')
@@ -42,7 +43,7 @@ LEASE_OF = {'manager-leader': 'kube-controller-manager', 'scheduler-leader': 'ku
 async def store_leader(layout: Layout, env: Env) -> str | None:
     """The name of the store's leader, such as `store-2`; None when no member knows of one."""
     tls = Plan(layout, env).store_identity().client
-    for n in range(1, layout.stores + 1):
+    for n in range(1, layout.settings.stores + 1):
         try:
             async with (
                 asyncio.timeout(ASK_TIMEOUT_S),
@@ -51,7 +52,7 @@ async def store_leader(layout: Layout, env: Env) -> str | None:
                 leader = (await client.status())['leader']
         except (StoreError, TimeoutError, OSError):
             continue
-        for number in range(1, layout.stores + 1):
+        for number in range(1, layout.settings.stores + 1):
             if leader == layout.member(number):
                 return name_of('store', number)
     return None
@@ -92,11 +93,11 @@ async def show(layout: Layout, env: Env) -> None:
     for holder, what in ((manager, 'leads controllers'), (scheduler, 'leads scheduler')):
         roles.setdefault(holder, []).append(what)
     for n in range(1, layout.simulators + 1):
-        numbers = nodes_of(n, layout.simulated_nodes)
+        numbers = nodes_of(n, layout.settings.simulated_nodes)
         roles[name_of('simulator', n)] = [f'{node_name(numbers[0])} to {node_name(numbers[-1])}']
     rows = [(*row(layout, component, env), ', '.join(roles.get(component.name, []))) for component in everyone(layout)]
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
-    if layout.single_process:
+    if layout.settings.single_process:
         print('The components share one process, and RSS is that of them all.')
     show_damage(layout, env)
     show_release(layout, env)
@@ -119,17 +120,17 @@ def show_release(layout: Layout, env: Env) -> None:
 
 
 def show_damage(layout: Layout, env: Env) -> None:
-    for n in range(1, layout.stores + 1):
+    for n in range(1, layout.settings.stores + 1):
         text = damage(layout.store_data(n), env.disk)
         if text:
             print(f'! {name_of("store", n)}: {text}')
 
 
 async def show_etcd(layout: Layout, env: Env) -> None:
-    if layout.storage.startswith('etcd:'):
+    if layout.settings.storage.startswith('etcd:'):
         from kubeling.cluster.external_store import describe  # noqa: PLC0415 — loads the etcd driver
 
-        print(f'\n{await describe(layout.storage, env)}')
+        print(f'\n{await describe(layout.settings.storage, env)}')
 
 
 def row(layout: Layout, component: Component, env: Env) -> tuple[str, str, str, str, str, str]:
@@ -155,9 +156,9 @@ async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
     """Send signal `name` to a component or to the present holder of a role. Raises ClusterError."""
     number = signal_named(name)
     target: str | None = who
-    if who.startswith('store-') and layout.storage:
+    if who.startswith('store-') and layout.settings.storage:
         raise ClusterError('this cluster uses an external store; manage its members with its own tools.')
-    if layout.single_process:
+    if layout.settings.single_process:
         return _kill_shared(layout, who, number, env)
     if who == 'store-leader':
         target = await store_leader(layout, env)

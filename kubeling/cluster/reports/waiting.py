@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from kclient.api import Client
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_condition
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings.layout import ClusterError
 
 STORE_START_S = 120.0
 """The time that a store member may take to start. It verifies all its tables before it serves."""

@@ -1,65 +1,47 @@
-"""The options of `kctl server` and `kctl cluster up` that schedule backups."""
+"""Checks the settings of scheduled backups, and reads their passphrase."""
 
 from __future__ import annotations
 
 import os
 from pathlib import Path
 
-import click
-
 from kcore import cron
 from kcore.env import Env
-from kubeling.cluster.settings.images import Command
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import Overrides
 
 BOM = '\ufeff'
 
 
-def backup_options(command: Command) -> Command:
-    """Adds the fields `backup_*` of `Layout`. Each is None if it is not given."""
-    options = (
-        click.option('--backup-schedule', metavar='CRON', help='When to back up, in UTC: "0 3 * * *", "@every 6h".'),
-        click.option('--backup-dir', metavar='DIR', callback=_absolute, help='Where scheduled backups are written.'),
-        click.option(
-            '--backup-passphrase-file',
-            metavar='FILE',
-            callback=_absolute,
-            help='File with the passphrase of scheduled backups.',
-        ),
-        click.option(
-            '--backup-keep', type=click.IntRange(1), metavar='N', help='How many scheduled backups are kept (7).'
-        ),
-        click.option(
-            '--backup-copy-dir', metavar='DIR', callback=_absolute, help='A second directory for scheduled backups.'
-        ),
-        click.option('--backup-command', metavar='COMMAND', help='Shell command that copies a complete backup, "$1".'),
-    )
-    for option in reversed(options):
-        command = option(command)
-    return command
+def check_if_given(layout: Layout, given: Overrides, env: Env) -> None:
+    """Check the schedule if the command changes it. Raises ClusterError.
 
-
-def _absolute(_context: click.Context, _option: click.Parameter, path: str | None) -> str | None:
-    return path and os.path.abspath(os.path.expanduser(path))
+    A remembered schedule never stops a start, because its directory may be mounted later.
+    """
+    if any(name.startswith('backup_') for name in given.by_name):
+        check(layout, env)
 
 
 def check(layout: Layout, env: Env) -> None:
     """Refuse a schedule that cannot work, and create its directories. Raises ClusterError."""
-    if not layout.backup_schedule:
+    if not layout.settings.backup_schedule:
         return
     try:
-        if cron.parse(layout.backup_schedule).next(env.clock.wall()) is None:
+        if cron.parse(layout.settings.backup_schedule).next(env.clock.wall()) is None:
             raise ValueError('that time never comes')
     except ValueError as e:
         raise ClusterError(f'--backup-schedule: {e}.') from None
-    if not (layout.backup_dir and layout.backup_passphrase_file):
+    if not (layout.settings.backup_dir and layout.settings.backup_passphrase_file):
         raise ClusterError('--backup-schedule needs --backup-dir and --backup-passphrase-file.')
-    if layout.backup_keep < 1:
+    if layout.settings.backup_keep < 1:
         raise ClusterError('--backup-keep must be at least 1.')
-    if layout.backup_copy_dir and os.path.realpath(layout.backup_copy_dir) == os.path.realpath(layout.backup_dir):
+    if layout.settings.backup_copy_dir and os.path.realpath(layout.settings.backup_copy_dir) == os.path.realpath(
+        layout.settings.backup_dir
+    ):
         raise ClusterError('--backup-copy-dir must differ from --backup-dir.')
     passphrase_of(layout, env)
-    for directory in filter(None, (layout.backup_dir, layout.backup_copy_dir)):
+    for directory in filter(None, (layout.settings.backup_dir, layout.settings.backup_copy_dir)):
         try:
             env.disk.mkdir(Path(directory))
         except OSError as e:
@@ -71,9 +53,9 @@ def check(layout: Layout, env: Env) -> None:
 def passphrase_of(layout: Layout, env: Env) -> str:
     """The passphrase of scheduled backups. Raises ClusterError."""
     try:
-        found = env.disk.read(Path(layout.backup_passphrase_file)).decode().removeprefix(BOM).strip()
+        found = env.disk.read(Path(layout.settings.backup_passphrase_file)).decode().removeprefix(BOM).strip()
     except (OSError, UnicodeDecodeError) as e:
         raise ClusterError(f'--backup-passphrase-file: {e}.') from None
     if not found:
-        raise ClusterError(f'--backup-passphrase-file: {layout.backup_passphrase_file} is empty.')
+        raise ClusterError(f'--backup-passphrase-file: {layout.settings.backup_passphrase_file} is empty.')
     return found

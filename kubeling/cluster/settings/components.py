@@ -82,12 +82,12 @@ def name_of(role: Role, n: int) -> str:
 def everyone(layout: Layout) -> list[Component]:
     """The components of a layout, without their flags."""
     shape: Iterable[tuple[Role, int]] = (
-        ('store', layout.stores),
-        ('api', layout.apis),
-        ('manager', layout.managers),
-        ('node', layout.nodes),
+        ('store', layout.settings.stores),
+        ('api', layout.settings.apis),
+        ('manager', layout.settings.managers),
+        ('node', layout.settings.nodes),
         ('simulator', layout.simulators),
         ('coordinator', int(layout.has_peers)),
-        ('registry', int(layout.registry)),
+        ('registry', int(layout.settings.registry)),
     )
     return [Component(name_of(role, n), role, n, ()) for role, count in shape for n in range(1, count + 1)]

@@ -10,58 +10,75 @@ Paths are relative to the file that has them.
 
 from __future__ import annotations
 
+import contextlib
 import difflib
 import importlib
 import os
-import re
 import sys
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, get_args, get_origin
 
-import click
 import orjson
 
 from kcore import goyaml
 from kcore.env import Env
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import configpaths
 from kubeling.cluster.settings.components import ENTRIES, Component
-from kubeling.cluster.settings.layout import CONFIG_FILE, PRIVATE, ClusterError, Role
+from kubeling.cluster.settings.layout import CONFIG_FILE, Role
 
 if TYPE_CHECKING:
     from kcore.config import Config
 
 SECTIONS: tuple[Role, ...] = ('store', 'api', 'manager', 'node')
-COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'from', 'recover', 'trust', 'user-ids'})
 PASSED_ON = frozenset({'volume-dir'})
 """Settings whose variable `kctl` turns into a flag."""
-USER_KEYS = (
-    'pod-network',
-    'cluster-cidr',
-    'service-cidr',
-    'image-sources',
-    'registry-mirror',
-    'insecure-registry',
-    'kubernetes-version',
-    'feature-gates',
-    'runtime-config',
-)
 _TEXT_SETTINGS = (str, Path, Path | None, tuple[str, ...], tuple[Path, ...], dict[str, str])
 
 
-class _File(NamedTuple):
+class Key(NamedTuple):
+    """An option of a command, as a key of the file."""
+
+    name: str
+    type: str
+    """The type of a value in JSON Schema's words: string, integer or boolean."""
+    is_list: bool
+    is_path: bool
+    choices: tuple[str, ...]
+    between: range | None
+    help: str
+
+
+class ConfigFile(NamedTuple):
     path: Path
     values: dict[str, Any]
     texts: dict[str, Any]
     """The same content, with numbers and booleans as they are written. A name `no` must not become `false`."""
 
+    @property
+    def options(self) -> list[str]:
+        """The keys that are no sections of components."""
+        return [key for key in self.texts if key not in SECTIONS]
 
-def apply(ctx: click.Context, data: Path, given: Path | None, env: Env) -> dict[str, Any]:
-    """Export the settings, and return the parameters that the file supplies. A given file is remembered by a link.
+    def argument(self, key: Key) -> str | list[str]:
+        """A key's value as the command line would have it, with absolute paths. Raises ClusterError."""
+        value = self.texts[key.name] if key.type == 'string' else self.values[key.name]
+        values = value if key.is_list and isinstance(value, list) else [value]
+        if not all(isinstance(one, str | int | float) and '\0' not in _text(one) for one in values):
+            raise ClusterError(f'{self.path}: {key.name} needs {"a list of values" if key.is_list else "one value"}.')
+        texts = [configpaths.anchored(key.name, _text(one), self.path, is_path=key.is_path) for one in values]
+        if key.is_list:
+            return texts or ['']  # an empty text clears a remembered list
+        return texts[0]
 
-    Raises ClusterError, OSError.
+
+@contextlib.contextmanager
+def adopted(data: Path, given: Path | None, options: Collection[str], env: Env) -> Iterator[ConfigFile]:
+    """Read the given file, or else that of the data directory. Raises ClusterError, OSError.
+
+    Unless the block raises, the settings of components are exported, and a given file is remembered by a link.
     """
-    _refuse_other_encodings(ctx)
     own = data / CONFIG_FILE
     if given is not None and given.resolve() == own.resolve():
         given = None
@@ -70,23 +87,13 @@ def apply(ctx: click.Context, data: Path, given: Path | None, env: Env) -> dict[
     if given is None:
         _mention_unused(own)
     file = _read(given or own, env)
-    _refuse_unknown(file.path, file.texts, (_options(ctx).keys() - COMMAND_LINE_ONLY) | set(SECTIONS))
-    found = _parameters(ctx, file)
+    _refuse_unknown(file.path, file.texts, {*options, *SECTIONS})
+    yield file
     _export(file)
     if given is not None:
         env.disk.mkdir(data)
         own.unlink(missing_ok=True)
         own.symlink_to(given.absolute())
-    return found
-
-
-def _refuse_other_encodings(ctx: click.Context) -> None:
-    """Refuse an option that is not UTF-8, since the data directory keeps the options as JSON."""
-    for option in ctx.command.params:
-        value = ctx.params.get(str(option.name))
-        for text in value if isinstance(value, tuple) else [value]:
-            if isinstance(text, str) and re.search(r'[\ud800-\udfff]', text):
-                raise ClusterError(f'{option.opts[0]} is not UTF-8.')
 
 
 def _mention_unused(own: Path) -> None:
@@ -104,36 +111,13 @@ def _user_file() -> Path:
     return Path(folder if os.path.isabs(folder) else os.path.expanduser('~/.config')) / 'kubeling' / CONFIG_FILE
 
 
-def user_defaults(ctx: click.Context, given: Mapping[str, Any], env: Env) -> dict[str, Any]:
-    """The parameters that the user's own file supplies for a new cluster. Raises ClusterError, OSError."""
+def of_user(options: Collection[str], env: Env) -> ConfigFile:
+    """Read the user's own file, which may have these options. Raises ClusterError, OSError."""
     file = _read(_user_file(), env)
-    unknown = file.texts.keys() - {*USER_KEYS}
+    unknown = file.texts.keys() - {*options}
     if unknown:
-        raise ClusterError(f'{file.path}: unknown key {min(unknown)}; it may have {", ".join(USER_KEYS)}.')
-    found = {name: value for name, value in _parameters(ctx, file).items() if given[name] is None}
-    if given.get('source'):  # the saved cluster has the others
-        return {name: value for name, value in found.items() if name in ('registry_mirrors', 'insecure_registries')}
-    if {**given, **found}['pod_network'] != PRIVATE:
-        return {name: value for name, value in found.items() if name not in ('pod_range', 'service_range')}
-    return found
-
-
-def _options(ctx: click.Context) -> dict[str, click.Parameter]:
-    return {name.removeprefix('--'): p for p in ctx.command.params for name in p.opts}
-
-
-def _parameters(ctx: click.Context, file: _File) -> dict[str, Any]:
-    """The values of the file's options, without those that the command line or the environment gives."""
-    options = _options(ctx)
-    found = {}
-    for key in file.texts:
-        if key in SECTIONS:
-            continue
-        name = str(options[key].name)
-        converted = _converted(ctx, options[key], key, file)
-        if ctx.get_parameter_source(name) is click.core.ParameterSource.DEFAULT:
-            found[name] = converted
-    return found
+        raise ClusterError(f'{file.path}: unknown key {min(unknown)}; it may have {", ".join(options)}.')
+    return file
 
 
 def export(data: Path, env: Env) -> None:
@@ -149,13 +133,13 @@ def check(data: Path, components: Iterable[Component], env: Env) -> None:
             for key in section.keys() - PASSED_ON:
                 if f'--{key}' in component.flags:
                     raise ClusterError(f'{data / CONFIG_FILE}: {component.role}.{key} is set by kctl; see its options.')
-            _settings(component.role).load(component.flags, prog=f'{data / CONFIG_FILE}: {component.role}')
+            config_class(component.role).load(component.flags, prog=f'{data / CONFIG_FILE}: {component.role}')
 
 
-def _read(path: Path, env: Env) -> _File:
+def _read(path: Path, env: Env) -> ConfigFile:
     """Read the configuration file. A dangling link is an error: the cluster would start without its settings."""
     if not os.path.lexists(path):
-        return _File(path, {}, {})
+        return ConfigFile(path, {}, {})
     text = env.disk.read(path)
     try:
         values = goyaml.load_settings(text)
@@ -164,7 +148,7 @@ def _read(path: Path, env: Env) -> _File:
         raise ClusterError(f'{goyaml.complaint(e, path)}.') from None
     if not isinstance(values, dict | None):
         raise ClusterError(f'{path} must hold one map of options.')
-    return _File(path, values or {}, texts or {})
+    return ConfigFile(path, values or {}, texts or {})
 
 
 def _refuse_unknown(file: Path, keys: Iterable[object], known: Collection[str], within: str = '') -> None:
@@ -174,28 +158,14 @@ def _refuse_unknown(file: Path, keys: Iterable[object], known: Collection[str], 
             raise ClusterError(f'{file}: unknown key {within}{key}{close or "."}')
 
 
-def _converted(ctx: click.Context, option: click.Parameter, key: str, file: _File) -> Any:
-    is_text = not isinstance(option.type, click.types.IntParamType | click.types.BoolParamType)
-    value = file.texts[key] if is_text else file.values[key]
-    values = value if option.multiple and isinstance(value, list) else [value]
-    if not all(isinstance(one, str | int | float) and '\0' not in _text(one) for one in values):
-        raise ClusterError(f'{file.path}: {key} needs {"a list of values" if option.multiple else "one value"}.')
-    is_path = option.metavar in ('DIR', 'FILE') or isinstance(option.type, click.Path)
-    texts = [configpaths.anchored(key, _text(one), file.path, is_path=is_path) for one in values]
-    try:
-        return option.process_value(ctx, (texts or ['']) if option.multiple else texts[0])  # '' clears a saved list
-    except click.BadParameter as e:
-        raise ClusterError(f'{file.path}: {key}: {e.message}') from None
-
-
-def _export(file: _File) -> None:
+def _export(file: ConfigFile) -> None:
     for role in SECTIONS:
         section = file.texts.get(role)
         if section is None:
             continue
         if not isinstance(section, dict):
             raise ClusterError(f'{file.path}: {role} needs a map of settings.')
-        settings = _settings(role)
+        settings = config_class(role)
         types = {name.replace('_', '-'): field.annotation for name, field in settings.model_fields.items()}
         _refuse_unknown(file.path, section, types, f'{role}.')
         for key in section:
@@ -226,7 +196,7 @@ def _text(value: Any) -> str:
     return value if isinstance(value, str) else orjson.dumps(value).decode()
 
 
-def _settings(role: Role) -> type[Config]:
+def config_class(role: Role) -> type[Config]:
     module, _, name = ENTRIES[role].config.partition(':')
     settings: type[Config] = getattr(importlib.import_module(module), name)
     return settings

@@ -28,10 +28,10 @@ from __future__ import annotations
 
 import os
 import re
-from dataclasses import MISSING, asdict, dataclass, fields, replace
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
-from typing import Any, ClassVar, Literal, Self
+from typing import ClassVar, Literal, Self
 
 import orjson
 
@@ -39,22 +39,19 @@ from kcore.contracts.machines import NO_PODS_TAINT
 from kcore.contracts.simulation import simulator_of
 from kcore.env import Env
 from kcore.statefile import seal, unseal
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings import stored
+from kubeling.cluster.settings.model import REMEMBERED, ClusterSettings
+from kubeling.cluster.settings.overrides import Overrides
 
-PORT_BASE = 6440
-"""The default port base. API server 1 then listens on 6443, the conventional port."""
 TEST_PORT_BASE = 26_440
 """Test clusters search for free ports from here on, away from those of `kctl cluster up`."""
-PORT_BASE_MAX = 65535 - 100
 KUBELET_PORT = 10250
 HEALTHZ_PORT = 10248
 DNS_PORT = 10053
 """The port of each node's name server, which pods reach at port 53 of the Service."""
 AGENT_PORTS = (KUBELET_PORT, HEALTHZ_PORT, DNS_PORT)
 ADDRESS_BLOCKS = 32
-STORES_MAX = 9
-NODES_MAX = 200
-APIS_MAX = 9
-API_PROCESSES_MAX = 64
 LOCALHOST = '127.0.0.1'
 CONFIG_FILE = 'kubeling.yaml'
 SHELL_VARIABLE = 'KUBELING_SHELL'
@@ -71,75 +68,33 @@ PORTS = {
 }
 """Owner → ports of LOCALHOST above the cluster's port base."""
 
-NEW_SOURCES = ('registry', 'catalogue')
-"""Where the images of a new cluster come from."""
-OLD_SOURCES = ('catalogue', 'registry')
-"""The image sources of a cluster whose file names none, as commit 7cb9d41 wrote it."""
-
-OPTIONAL = ('controllers', 'scheduler')
-LOOPBACK, PRIVATE = 'loopback', 'private'
-"""The values of `--pod-network`."""
+_OWN_KEYS = {'members': list, 'agent_ports': int, 'machine': str, 'uid': str, 'ip': str}
+"""The keys of cluster.json that are fields of a layout and no settings, with their types."""
 
 Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator', 'registry']
 
 
-class ClusterError(Exception):
-    """A cluster command failed. The message is one sentence for the user."""
-
-    exit_code = 1
-
-
 @dataclass(frozen=True, slots=True)
 class Layout:
+    """The paths, ports and addresses that follow from a data directory and its settings."""
+
     data: Path
-    stores: int = 3
-    nodes: int = 2
-    apis: int = 1
-    managers: int = 2
-    port_base: int = PORT_BASE
+    settings: ClusterSettings = field(default_factory=ClusterSettings)
     members: tuple[int, ...] = ()
     """The Raft ids of the store's members in order; empty while each is the original one, with its number as id."""
-    name: str = ''
-    """The cluster's name, as `up --name` gave it."""
-    image_sources: tuple[str, ...] = NEW_SOURCES
-    registry_mirrors: tuple[str, ...] = ()
-    insecure_registries: tuple[str, ...] = ()
     agent_ports: int = 0
     """The first of the ports that agents have instead of AGENT_PORTS, where those are taken."""
-    storage: str = ''
-    """URL of an external store."""
-    shared_api_port: bool = False
-    """Whether all API servers listen on the port of the first."""
-    simulated_nodes: int = 0
-    machine_programs: str = 'allow'
-    """Whether pods may run programs of the machine: allow or refuse."""
-    backup_schedule: str = ''
-    backup_dir: str = ''
-    backup_keep: int = 7
-    backup_passphrase_file: str = ''
-    backup_copy_dir: str = ''
-    backup_command: str = ''
-    without: tuple[str, ...] = ()
-    """The OPTIONAL parts that the managers do not run, because the user runs others."""
-    pod_network: str = LOOPBACK
-    pod_range: str = ''
-    service_range: str = ''
-    """The ranges of a private cluster. Those of another follow from its port base."""
-    published: tuple[str, ...] = ()
-    mounts: tuple[str, ...] = ()
-    component_pods: bool = False
-    devices: tuple[str, ...] = ()
-    """The devices of the nodes: `NAME=COUNT`, or absolute paths of files."""
-    registry: bool = False
-    registry_port: int = 0
-    """The port of the cluster's own registry; 0 for the one in PORTS."""
-    node_names: tuple[str, ...] = ()
-    """The names of the first Nodes, where they are not node-1, node-2 and so on."""
-    single_process: bool = False
-    """Whether all components share one process."""
 
     has_peers: ClassVar[bool] = False
     """Whether the cluster may have other machines. They share its roster, its ports and its keys."""
+
+    def changed(self, given: Overrides) -> Self:
+        """This layout with other values for some settings. Nothing is checked."""
+        return replace(self, settings=given.applied_to(self.settings))
+
+    @property
+    def port_base(self) -> int:
+        return self.settings.port_base
 
     @property
     def command(self) -> str:
@@ -148,12 +103,12 @@ class Layout:
 
     @property
     def is_server(self) -> bool:
-        return self.apis > 0
+        return self.settings.apis > 0
 
     @property
     def in_terminals(self) -> bool:
         """Whether `kctl cluster server` runs it. Each API server then listens at its own port and at `common_api`."""
-        return self.apis > 1 and not self.shared_api_port
+        return self.settings.apis > 1 and not self.settings.shared_api_port
 
     @property
     def common_api(self) -> tuple[str, int]:
@@ -161,12 +116,8 @@ class Layout:
         return self._port('api', 1)
 
     @property
-    def is_private(self) -> bool:
-        return self.pod_network == PRIVATE
-
-    @property
     def simulators(self) -> int:
-        return simulator_of(self.simulated_nodes)
+        return simulator_of(self.settings.simulated_nodes)
 
     @property
     def registry_host(self) -> str:
@@ -177,7 +128,7 @@ class Layout:
     def context(self) -> str:
         """What the cluster is called in kubeconfigs: by its name, else by the directory that it belongs to."""
         folder = self.data.parent if self.data.name == '.kubeling' else self.data
-        name = self.name or re.sub(r'[^a-z0-9]+', '-', folder.name.lower()).strip('-') or str(self.port_base)
+        name = self.settings.name or re.sub(r'[^a-z0-9]+', '-', folder.name.lower()).strip('-') or str(self.port_base)
         # `kubeling-2` is the second API server of whichever cluster a kubeconfig is about.
         return f'kubeling-{name}' if not name.isdigit() else f'kubeling-dir-{name}'
 
@@ -192,11 +143,11 @@ class Layout:
 
     @property
     def cluster_cidr(self) -> str:
-        return self.pod_range or self.cidr('pods')
+        return self.settings.pod_range or self.cidr('pods')
 
     @property
     def service_cidr(self) -> str:
-        return self.service_range or self.cidr('services')
+        return self.settings.service_range or self.cidr('services')
 
     @property
     def kubernetes_service_ip(self) -> str:
@@ -212,7 +163,7 @@ class Layout:
         return str(IPv4Network(self.service_cidr)[10])
 
     def node_name(self, n: int) -> str:
-        return self.node_names[n - 1] if n <= len(self.node_names) else f'node-{n}'
+        return self.settings.node_names[n - 1] if n <= len(self.settings.node_names) else f'node-{n}'
 
     def node_address(self, n: int) -> str:
         """The address of a node's agent on the machine's network."""
@@ -220,7 +171,7 @@ class Layout:
 
     def owner(self, address: str, port: int) -> str:
         """The component of this cluster that may listen there; empty if none."""
-        if self.registry and (address, port) == self.address('registry', 1):
+        if self.settings.registry and (address, port) == self.address('registry', 1):
             return 'registry'
         if address == LOCALHOST:
             return next((owner for owner, ports in PORTS.items() if port - self.port_base in ports), '')
@@ -239,9 +190,9 @@ class Layout:
         """Where member `n` (from 1) of a role serves its clients."""
         match role:
             case 'api' if n == 1 and self.in_terminals:  # the first port is the common one
-                return self._port('api', self.apis + 1)
+                return self._port('api', self.settings.apis + 1)
             case 'api' | 'coordinator':
-                return self._port('api', 1 if self.shared_api_port else n)
+                return self._port('api', 1 if self.settings.shared_api_port else n)
             case 'store':
                 return self._port('store', n)
             case 'manager':
@@ -249,7 +200,11 @@ class Layout:
             case 'node':
                 return self.node_address(n), self.agent_port(KUBELET_PORT)
             case 'registry':
-                return (LOCALHOST, self.registry_port) if self.registry_port else self._port('registry', n)
+                return (
+                    (LOCALHOST, self.settings.registry_port)
+                    if self.settings.registry_port
+                    else self._port('registry', n)
+                )
             case 'simulator':
                 raise ValueError('a simulator listens nowhere')
 
@@ -272,7 +227,7 @@ class Layout:
         return self.data / (f'store-{n}' if self.member(n) == n else f'store-{n}.{self.member(n)}')
 
     def with_member(self, n: int, member: int) -> Self:
-        ids = [self.member(i) for i in range(1, self.stores + 1)]
+        ids = [self.member(i) for i in range(1, self.settings.stores + 1)]
         ids[n - 1] = member
         return replace(self, members=tuple(ids))
 
@@ -290,7 +245,7 @@ class Layout:
 
     def api_urls(self) -> list[str]:
         """The URL of each API server, then the one that they have in common, if that is another."""
-        addresses = [self.address('api', n) for n in range(1, self.apis + 1)]
+        addresses = [self.address('api', n) for n in range(1, self.settings.apis + 1)]
         if self.in_terminals:
             addresses.append(self.common_api)
         return [f'https://{join(address)}' for address in dict.fromkeys(addresses)]
@@ -324,8 +279,9 @@ class Layout:
         return self.data / 'run' / f'{component}.pid'
 
     def save(self, env: Env) -> None:
-        shape = {name: value for name, value in asdict(self).items() if name != 'data'}
-        env.disk.replace(self.data / 'cluster.json', seal(orjson.dumps(shape, option=orjson.OPT_INDENT_2)))
+        own = {name: getattr(self, name) for name in _OWN_KEYS if hasattr(self, name)}
+        content = stored.to_json(self.settings, is_machine=self.has_peers) | own
+        env.disk.replace(self.data / 'cluster.json', seal(orjson.dumps(content, option=orjson.OPT_INDENT_2)))
 
     @staticmethod
     def load(data: Path, env: Env) -> Layout | None:
@@ -353,17 +309,17 @@ class Layout:
     @staticmethod
     def parse(data: Path, text: bytes) -> Layout:
         """Parse the text of cluster.json. Raises ValueError or TypeError, and ClusterError for unknown keys."""
-        shape: dict[str, Any] = {'image_sources': OLD_SOURCES} | unseal(text)
-        shape |= {name: tuple(value) for name, value in shape.items() if isinstance(value, list)}
-        unknown = ', '.join(sorted(shape.keys() - {field.name for field in fields(MachineLayout)}))
+        content = unseal(text)
+        unknown = ', '.join(sorted(content.keys() - REMEMBERED.keys() - _OWN_KEYS.keys()))
         if unknown:
             raise ClusterError(f'cluster.json was written by a newer release (unknown keys: {unknown}); use that one.')
-        for field in fields(MachineLayout):
-            if field.default is not MISSING and not isinstance(
-                shape.get(field.name, field.default), type(field.default)
-            ):
-                raise ValueError(f'{field.name} cannot be {shape[field.name]!r}')
-        return (MachineLayout if 'machine' in shape else Layout)(data, **shape)
+        own = {name: content[name] for name in _OWN_KEYS if name in content}
+        for name, value in own.items():
+            if not isinstance(value, _OWN_KEYS[name]):
+                raise ValueError(f'{name} cannot be {value!r}')
+        own['members'] = tuple(own.get('members', ()))
+        kind = MachineLayout if 'machine' in own else Layout
+        return kind(data, stored.from_json(content), **own)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -375,12 +331,6 @@ class MachineLayout(Layout):
     uid: str
     """Distinguishes the machine from earlier and later ones of the same name."""
     ip: str
-    tls_sans: tuple[str, ...] = ()
-    network: str = ''
-    labels: str = ''
-    taints: tuple[str, ...] = ()
-    disable_agent: bool = False
-    """Its node takes no pods. The node agent still runs, because API server and ingress reach pods through it."""
 
     has_peers: ClassVar[bool] = True
 
@@ -390,7 +340,7 @@ class MachineLayout(Layout):
 
     @property
     def node_taints(self) -> tuple[str, ...]:
-        return (*self.taints, NO_PODS_TAINT) if self.disable_agent else self.taints
+        return (*self.settings.taints, NO_PODS_TAINT) if self.settings.disable_agent else self.settings.taints
 
     def node_name(self, n: int) -> str:
         return self.machine

@@ -1,4 +1,4 @@
-"""The options for a cluster's network and for what its nodes share with the machine, and their checks."""
+"""Chooses a cluster's address ranges, and checks its network, published ports and mounts against the machine."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from dataclasses import replace
 from ipaddress import IPv4Network
 from typing import TypeVar
 
-import click
-
 from kcore.contracts import nodemounts
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
-from kubeling.cluster.settings.images import Command
-from kubeling.cluster.settings.layout import LOOPBACK, PRIVATE, ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import PRIVATE
+from kubeling.cluster.settings.overrides import Overrides, override
 
 L = TypeVar('L', bound=Layout)
-FIXED = {'pod_network': '--pod-network', 'pod_range': '--cluster-cidr', 'service_range': '--service-cidr'}
-"""The fields of a layout that are chosen when the cluster is created, with their options."""
+NAMES = ('pod_network', 'pod_range', 'service_range')
+"""The settings that `chosen` decides. All machines of a cluster have the same."""
 PRIVATE_RANGES = tuple(map(IPv4Network, ('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10')))
 """The ranges of RFC 1918 and RFC 6598."""
 USUAL_RANGES = ((CLUSTER_CIDR, SERVICE_CIDR), ('10.42.0.0/16', '10.43.0.0/16'), ('172.28.0.0/16', '172.29.0.0/16'))
@@ -27,84 +27,16 @@ USUAL_RANGES = ((CLUSTER_CIDR, SERVICE_CIDR), ('10.42.0.0/16', '10.43.0.0/16'), 
 SERVICE_PREFIXES = range(12, 28)
 
 
-def network_options(command: Command) -> Command:
-    """Adds the fields in FIXED, `published` and `mounts`. Each is None if it is not given."""
-    options = (
-        click.option(
-            '--mount',
-            'mounts',
-            metavar='PATH:NODE_PATH[:ro]',
-            multiple=True,
-            callback=_each(_mount),
-            help="With --pod-network private: put a path of this machine into the nodes' files; may be repeated.",
-        ),
-        click.option(
-            '--publish',
-            'published',
-            metavar='[IP:]PORT:PORT[/udp]',
-            multiple=True,
-            callback=_each(_published),
-            help='Map a port of localhost to the ingress, a load balancer, a node port or a host port; repeatable.',
-        ),
-        click.option(
-            '--service-cidr',
-            'service_range',
-            metavar='CIDR',
-            help=f'With --pod-network private: the addresses of Services ({SERVICE_CIDR}).',
-        ),
-        click.option(
-            '--cluster-cidr',
-            'pod_range',
-            metavar='CIDR',
-            help=f'With --pod-network private: the addresses of pods and nodes ({CLUSTER_CIDR}).',
-        ),
-        click.option(
-            '--pod-network',
-            type=click.Choice([LOOPBACK, PRIVATE]),
-            help='For a new cluster. loopback (default): this machine reaches every pod. '
-            'private: each node has a network and files of its own, as public charts expect.',
-        ),
-    )
-    for option in options:
-        command = option(command)
-    return command
-
-
-def _each(parse: Callable[[str], str]) -> Callable[[click.Context, click.Parameter, Sequence[str]], object]:
-    def check(_: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
-        try:
-            given = tuple(dict.fromkeys(map(parse, filter(None, values))))  # an empty value clears a saved list
-        except ValueError as e:
-            raise click.BadParameter(str(e)) from None
-        return given if values else None
-
-    return check
-
-
-def _published(text: str) -> str:
-    Published.parse(text := text.removesuffix('@loadbalancer'))  # k3d's form
-    return text
-
-
-def _mount(text: str) -> str:
-    machine, colon, rest = text.partition(':')
-    if machine and colon:
-        text = f'{os.path.abspath(os.path.expanduser(machine))}:{rest}'
-    nodemounts.parse(text)
-    if ',' in text:
-        raise ValueError(f'{text!r} has a comma; repeat the option for each path')
-    return text
-
-
-def chosen(layout: L, pod_network: str | None, pod_range: str | None, service_range: str | None) -> L:
+def chosen(layout: L, given: Overrides) -> L:
     """The layout of a new cluster with the network that the options ask for. Raises ClusterError."""
-    if pod_network != PRIVATE:
-        if pod_range is not None or service_range is not None:
+    asked = given.values
+    if not asked.is_private:
+        if 'pod_range' in given or 'service_range' in given:
             raise ClusterError('--cluster-cidr and --service-cidr need --pod-network private.')
         return layout
     taken = machine_networks()
-    pods = None if pod_range is None else _range('--cluster-cidr', pod_range, taken)
-    services = None if service_range is None else _range('--service-cidr', service_range, taken)
+    pods = _range('--cluster-cidr', asked.pod_range, taken) if 'pod_range' in given else None
+    services = _range('--service-cidr', asked.service_range, taken) if 'service_range' in given else None
     pods = pods or _first_free((usual for usual, _ in USUAL_RANGES), [*taken, services], '--cluster-cidr')
     services = services or _first_free((usual for _, usual in USUAL_RANGES), [*taken, pods], '--service-cidr')
     try:
@@ -113,7 +45,7 @@ def chosen(layout: L, pod_network: str | None, pod_range: str | None, service_ra
         raise ClusterError(f'--cluster-cidr, --service-cidr: {e}.') from None
     if services.prefixlen not in SERVICE_PREFIXES:
         raise ClusterError(f'--service-cidr must be a /{SERVICE_PREFIXES[0]} to a /{SERVICE_PREFIXES[-1]}.')
-    return replace(layout, pod_network=PRIVATE, pod_range=str(pods), service_range=str(services))
+    return layout.changed(override(pod_network=PRIVATE, pod_range=str(pods), service_range=str(services)))
 
 
 def _range(option: str, text: str, taken: dict[IPv4Network, str]) -> IPv4Network:
@@ -147,15 +79,15 @@ def machine_networks() -> dict[IPv4Network, str]:
     }
 
 
-def conflict(layout: Layout, **wished: str | None) -> str:
-    """The option of an existing cluster that differs from the wished field of FIXED; empty if all agree."""
-    have = {'pod_network': layout.pod_network, 'pod_range': layout.cluster_cidr, 'service_range': layout.service_cidr}
-    return next((f'{FIXED[name]} {value}' for name, value in have.items() if wished[name] not in (None, value)), '')
+def conflict(layout: Layout, given: Overrides) -> str:
+    """The network option of an existing cluster, with its value, that differs from the given one; else empty."""
+    in_use = replace(layout.settings, pod_range=layout.cluster_cidr, service_range=layout.service_cidr)
+    return next((f'{option} {present}' for option, present, _ in given.only(*NAMES).conflicts(in_use)), '')
 
 
-def require_same(layout: Layout, **wished: str | None) -> None:
+def require_same(layout: Layout, given: Overrides) -> None:
     """Raise ClusterError if the options ask an existing cluster for another network."""
-    have = conflict(layout, **wished)
+    have = conflict(layout, given)
     if have:
         raise ClusterError(
             f'{layout.data} holds a cluster with {have}. That cannot change, because its nodes and Services keep their '
@@ -165,21 +97,23 @@ def require_same(layout: Layout, **wished: str | None) -> None:
 
 def check(layout: Layout) -> None:
     """Raise ClusterError if the layout's nodes cannot have what it asks for."""
-    if layout.is_private and layout.nodes > (most := IPv4Network(layout.pod_range).num_addresses // 256):
-        raise ClusterError(f'each node needs a /24, so {layout.pod_range} is too small for more than {most}.')
-    if layout.mounts and not layout.is_private:
+    if layout.settings.is_private and layout.settings.nodes > (
+        most := IPv4Network(layout.settings.pod_range).num_addresses // 256
+    ):
+        raise ClusterError(f'each node needs a /24, so {layout.settings.pod_range} is too small for more than {most}.')
+    if layout.settings.mounts and not layout.settings.is_private:
         raise ClusterError("--mount needs --pod-network private; without it a hostPath is the machine's own path.")
-    for mount in map(nodemounts.parse, layout.mounts):
+    for mount in map(nodemounts.parse, layout.settings.mounts):
         if not os.path.exists(mount.machine):
             raise ClusterError(f"--mount: {mount.machine} does not exist; create it, or drop all with --mount ''.")
-    if layout.mounts:
+    if layout.settings.mounts:
         from knode.runtime.node_root import misfit  # noqa: PLC0415 — slow to import, and few clusters have mounts
 
-        why = misfit([nodemounts.parse(text) for text in layout.mounts])
+        why = misfit([nodemounts.parse(text) for text in layout.settings.mounts])
         if why:
             raise ClusterError(f'--mount: {why}.')
     targets: dict[tuple[str, int, str], int] = {}
-    for ip, port, target, protocol in map(Published.parse, layout.published):
+    for ip, port, target, protocol in map(Published.parse, layout.settings.published):
         if targets.setdefault((ip, port, protocol), target) != target:
             raise ClusterError(f'--publish names the port {port} twice.')
 
@@ -188,7 +122,7 @@ def require_namespaces(layout: Layout) -> None:
     """Raise ClusterError if the layout is private and the kernel cannot give its nodes networks."""
     from knode.node.linux import userns  # noqa: PLC0415 — Linux only
 
-    if layout.is_private and layout.nodes and userns.available() is None:
+    if layout.settings.is_private and layout.settings.nodes and userns.available() is None:
         raise ClusterError(
             '--pod-network private needs user namespaces, which this machine refuses; `kctl help install` shows how to '
             'allow them. A cluster with --pod-network loopback runs without.'
@@ -198,7 +132,7 @@ def require_namespaces(layout: Layout) -> None:
 def require_published_ports(layout: Layout, holder_of: Callable[[int], str], but: Iterable[str] = ()) -> None:
     """Raise ClusterError if the agents could not listen at a published port. but: those that they may have now."""
     held = {(one.port, one.protocol) for one in map(Published.parse, but)}
-    for ip, port, _, protocol in map(Published.parse, layout.published):
+    for ip, port, _, protocol in map(Published.parse, layout.settings.published):
         if (port, protocol) in held:
             continue
         with socket.socket(type=socket.SOCK_DGRAM if protocol == 'UDP' else socket.SOCK_STREAM) as probe:
@@ -214,10 +148,3 @@ def require_published_ports(layout: Layout, holder_of: Callable[[int], str], but
                 raise ClusterError(f'--publish: {ip}:{port} {why}.') from e
         if layout.owner(ip, port) or layout.owner('127.0.0.1', port):
             raise ClusterError(f'--publish: {ip}:{port} is reserved for the components of this cluster.')
-
-
-def node_flags(layout: Layout) -> dict[str, str]:
-    """These options as flags of a node agent."""
-    lists = {'publish': layout.published, 'node-mounts': layout.mounts}
-    private = {'pod-network': PRIVATE, 'cluster-cidr': layout.pod_range, 'service-cidr': layout.service_range}
-    return {name: ','.join(values) for name, values in lists.items() if values} | (private if layout.is_private else {})

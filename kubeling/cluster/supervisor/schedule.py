@@ -25,7 +25,7 @@ class Scheduler:
         self._layout = layout
         self._env = env
         self._report = report
-        self._schedule = cron.parse(layout.backup_schedule) if layout.backup_schedule else None
+        self._schedule = cron.parse(layout.settings.backup_schedule) if layout.settings.backup_schedule else None
         self._child: subprocess.Popen[bytes] | None = None
         self._before = Journal.load(layout, env) if self._schedule else Journal()
         """The journal before the last attempt."""

@@ -101,8 +101,8 @@ async def _tell(layout: Layout, env: Env) -> None:
 
 def _lacks_majority(layout: Layout, env: Env) -> bool:
     """Whether too few members of the built-in store run. An external store is taken to serve."""
-    alive = [n for n in range(1, layout.stores + 1) if running(layout, name_of('store', n), env)]
-    return layout.stores > 0 and len(alive) <= layout.stores // 2
+    alive = [n for n in range(1, layout.settings.stores + 1) if running(layout, name_of('store', n), env)]
+    return layout.settings.stores > 0 and len(alive) <= layout.settings.stores // 2
 
 
 def _end_orphans(layout: Layout, components: list[Component], env: Env) -> None:

@@ -12,9 +12,10 @@ from pathlib import Path
 from kcore.env import Env
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import in_a_fork
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.components import Component
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor.schedule import Scheduler
 
 Report = Callable[[str, str, str], None]
@@ -74,7 +75,7 @@ class LocalUpkeep(Upkeep):
         try:
             if self._fresh is None:  # with a single child, nothing else makes this process keep `cryptography`
                 read = Plan(self._layout, self._env).fresh
-                self._fresh = in_a_fork(read) if self._layout.single_process else read()
+                self._fresh = in_a_fork(read) if self._layout.settings.single_process else read()
         except (ClusterError, FileNotFoundError, ValueError):
             return False
         return self._fresh[0] <= self._env.clock.wall() < self._fresh[1]
@@ -88,7 +89,9 @@ class LocalUpkeep(Upkeep):
     def replan(self, component: Component) -> Component:
         try:
             now = Layout.load(self._layout.data, self._env)
-            return Plan(now, self._env).again(component) if now and component.number <= now.stores else component
+            return (
+                Plan(now, self._env).again(component) if now and component.number <= now.settings.stores else component
+            )
         except (ClusterError, OSError):
             return component
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from kcore import imports, process
 from kubeling.cluster.settings.components import ENTRIES, Component
-from kubeling.cluster.settings.layout import PRIVATE
+from kubeling.cluster.settings.model import PRIVATE
 
 if TYPE_CHECKING:
     from kcore.config import Config

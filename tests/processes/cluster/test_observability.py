@@ -19,7 +19,7 @@ import aiohttp
 import pytest
 
 from kcore.network.trust import foreign_client
-from kubeling.cluster.settings.layout import PORT_BASE
+from kubeling.cluster.settings.model import PORT_BASE
 from tests.support.clusters import LocalCluster
 from tests.support.paths import ROOT
 from tests.support.ports import free_ports

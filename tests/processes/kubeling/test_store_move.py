@@ -12,12 +12,14 @@ from kapi.storage.base import Compacted
 from kapi.storage.cache import MASTER_LEASES, REGISTRY
 from kcore.env import Env
 from kubeling.cluster import external_store
-from kubeling.cluster.archives.backup.restore import Wishes, restore
+from kubeling.cluster.archives.backup.restore import RestoreOptions, restore
 from kubeling.cluster.archives.backup.save import save
 from kubeling.cluster.archives.store import copying
 from kubeling.cluster.archives.store.move import Move, destination
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 from tests.support.etcd import running
 from tests.support.kapi.storage.drivers import setting
 
@@ -36,7 +38,7 @@ def etcd(tmp_path_factory):
 @pytest.fixture
 async def old(etcd, tmp_path, monkeypatch):
     monkeypatch.setattr(copying, 'PAGE_KEYS', 2)
-    layout = Layout(tmp_path, stores=0, storage=await filled(etcd.url(), KEYS))
+    layout = Layout(tmp_path, ClusterSettings(stores=0, storage=await filled(etcd.url(), KEYS)))
     Plan(layout, ENV).prepare()
     layout.save(ENV)
     return layout
@@ -65,11 +67,11 @@ async def test_a_move_retires_the_old_stores_keys_and_a_later_move_may_overwrite
     assert '"lease":' in etcd.ctl('get', '/moved' + KEYS[0], '-w', 'json')
     assert '"lease":' not in etcd.ctl('get', '/moved' + KEYS[1], '-w', 'json')
     with pytest.raises(ClusterError, match='have moved to another store'):
-        external_store.check(old.storage, ENV, new=False)
+        external_store.check(old.settings.storage, ENV, new=False)
     async with external_store.connected(url, ENV) as storage:
         last = await storage.delete(KEYS[-1])
-    await move(old.data, old.storage)
-    async with external_store.connected(old.storage, ENV) as storage:
+    await move(old.data, old.settings.storage)
+    async with external_store.connected(old.settings.storage, ENV) as storage:
         assert [(i.key, i.rv > last.rv) for i in (await storage.list(REGISTRY)).items] == [(k, True) for k in KEYS[:-1]]
         with pytest.raises(Compacted):
             await anext(storage.watch(REGISTRY, from_rv=last.rv))
@@ -98,11 +100,11 @@ async def test_a_difference_cancels_the_move_and_it_can_be_repeated(etcd, old, m
     with pytest.raises(ClusterError, match=complaint):
         await move(old.data, url)
     assert Layout.load(old.data, ENV) == old
-    external_store.check(old.storage, ENV, new=False)
+    external_store.check(old.settings.storage, ENV, new=False)
     with pytest.raises(ClusterError, match='unfinished copy'):
         external_store.check(url, ENV, new=False)
     await move(old.data, url)
-    assert await content(url) == await content(old.storage)
+    assert await content(url) == await content(old.settings.storage)
 
 
 async def test_keys_in_use_are_never_overwritten(etcd, old):
@@ -112,12 +114,12 @@ async def test_keys_in_use_are_never_overwritten(etcd, old):
     with pytest.raises(ClusterError, match='objects of another cluster'):
         external_store.check(other, ENV, new=True)
     with pytest.raises(ClusterError, match='already uses these keys'):
-        await move(old.data, old.storage + '&compact=never')
-    assert (list(await content(other)), list(await content(old.storage))) == (KEYS[:2], KEYS)
+        await move(old.data, old.settings.storage + '&compact=never')
+    assert (list(await content(other)), list(await content(old.settings.storage))) == (KEYS[:2], KEYS)
 
 
 async def test_another_api_server_prevents_the_move(etcd, old):
-    await filled(old.storage, [MASTER_LEASES + 'other:6443'])
+    await filled(old.settings.storage, [MASTER_LEASES + 'other:6443'])
     with pytest.raises(ClusterError, match='API server at other:6443'):
         await move(old.data, etcd.url())
 
@@ -143,8 +145,8 @@ async def test_a_move_from_a_stale_store_does_not_erase_the_current_objects(etcd
 
 
 async def test_an_api_server_does_not_start_on_an_emptied_etcd(etcd, tmp_path):
-    layout = Layout(tmp_path, stores=0, nodes=0, storage=etcd.url('/emptied'))
-    external_store.check(layout.storage, ENV, new=True)
+    layout = Layout(tmp_path, ClusterSettings(stores=0, nodes=0, storage=etcd.url('/emptied')))
+    external_store.check(layout.settings.storage, ENV, new=True)
     flags = next(c.flags for c in Plan(layout, ENV).components() if c.role == 'api')
     url = await filled(flags[flags.index('--storage') + 1], KEYS)
     etcd.ctl('del', '--prefix', '/emptied/')
@@ -156,5 +158,5 @@ async def test_a_backup_of_an_etcd_that_the_cluster_has_left_does_not_replace_it
     await asyncio.to_thread(save, old, file := old.data / 'backup', 'secret', ENV, volumes=False)
     await move(old.data, url := etcd.url())
     with pytest.raises(ClusterError, match='have moved to another store'):
-        await restore(file, 'secret', old.data, Wishes(), ENV)
-    assert Layout.load(old.data, ENV).storage == url
+        await restore(file, 'secret', old.data, RestoreOptions(), ENV)
+    assert Layout.load(old.data, ENV).settings.storage == url

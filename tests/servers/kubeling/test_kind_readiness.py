@@ -11,8 +11,9 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES, SERVICEACCOUNTS
 from kubeling.cluster.compat.kind import create
 from kubeling.cluster.compat.kind.plan import NodePlan, Plan
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 from kubeling.testing import Cluster
 
 PLAN = Plan([NodePlan('node-1', {'disk': 'ssd'}, is_tainted=True)], None, {})

@@ -9,6 +9,7 @@ from kctl.main import main
 from kubeling.cluster.compat.kind import clusters
 from kubeling.cluster.pki import credentials
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 
 ENV = Env.real()
 HEAD = 'kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n'
@@ -21,7 +22,7 @@ def kind(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv('HOME', str(tmp_path))
     for name in ('KUBECONFIG', 'XDG_DATA_HOME', 'XDG_CONFIG_HOME', 'KIND_CLUSTER_NAME'):
         monkeypatch.delenv(name, raising=False)
-    layout = Layout(clusters.data_of('one'), node_names=('one-control-plane', 'one-worker'))
+    layout = Layout(clusters.data_of('one'), ClusterSettings(node_names=('one-control-plane', 'one-worker')))
     layout.data.mkdir(parents=True)
     layout.save(ENV)
     layout.kubeconfig.write_bytes(credentials.kubeconfig(['https://127.0.0.1:2'], b'ca', b'crt', b'key', 'admin'))

@@ -11,7 +11,7 @@ import pytest
 from kcore import goyaml
 from kubeling.cluster.compat.kind import clusters, config, create, kubeconfig
 from kubeling.cluster.compat.kind.plan import NO_BALANCERS, ROLE, plan
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 from tests.support.kubeling.kind import ENV, HEAD, kind
 
 __all__ = ['kind']
@@ -53,12 +53,11 @@ def test_a_configuration_becomes_nodes_and_options():
         ('k-worker2', {'a': 'b', 'c': 'd'}, False),
     ]
     assert found.release == '1.35'
-    assert found.options == {
+    assert found.settings.by_name == {
         'published': ('127.0.0.1:8080:80/tcp', '127.0.0.1:5353:53/udp'),
         'mounts': ('/a:/b:ro',),
         'port_base': 7440,
         'pod_range': '10.9.0.0/16',
-        'service_range': None,
     }
 
 
@@ -148,7 +147,7 @@ def test_a_mount_may_begin_at_home_and_a_missing_source_is_named(tmp_path, monke
     Path('data').mkdir()
     mounts = '[{hostPath: ~/data, containerPath: /a}, {hostPath: "${HOME}/data", containerPath: /b}]'
     found, warnings = planned(f'nodes: [{{extraMounts: {mounts}}}]')
-    assert create.options_of(found, warnings.append)['mounts'][0] == f'{tmp_path}/data:/a'
+    assert create.settings_of(found, warnings.append).values.mounts[0] == f'{tmp_path}/data:/a'
     [warning] = warnings
     assert f'{tmp_path}/${{HOME}}/data does not exist' in warning
     assert 'variables are not expanded' in warning
@@ -157,11 +156,11 @@ def test_a_mount_may_begin_at_home_and_a_missing_source_is_named(tmp_path, monke
 def test_without_user_namespaces_the_cluster_has_loopback_addresses(monkeypatch):
     monkeypatch.setattr(create.userns, 'available', lambda: None)
     warnings: list[str] = []
-    options = create.options_of(planned('networking: {podSubnet: 10.9.0.0/16}')[0], warnings.append)
-    assert (options['pod_network'], options['pod_range'], len(warnings)) == ('loopback', None, 1)
+    options = create.settings_of(planned('networking: {podSubnet: 10.9.0.0/16}')[0], warnings.append).by_name
+    assert (options['pod_network'], options.get('pod_range'), len(warnings)) == ('loopback', None, 1)
     mounting, _ = planned('nodes: [{extraMounts: [{hostPath: a, containerPath: /b}]}]')
     with pytest.raises(ClusterError, match='extraMounts need user namespaces'):
-        create.options_of(mounting, warnings.append)
+        create.settings_of(mounting, warnings.append)
 
 
 def test_names_go_to_standard_output_and_remarks_do_not(kind, monkeypatch):

@@ -24,9 +24,9 @@ from kcore import __version__
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.directory.journal import locked
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import sealing
 from kubeling.cluster.settings.backups import BOM
-from kubeling.cluster.settings.layout import ClusterError
 
 FORMAT = 2
 BEGIN = b'B'

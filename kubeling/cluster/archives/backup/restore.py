@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Iterator
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from kcore.env import Env
@@ -20,6 +20,7 @@ from kubeling.cluster import release
 from kubeling.cluster.archives.backup.file import Part, contents, reading
 from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.archives.backup.volumes import Volume, disowned
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import check_storage
 from kubeling.cluster.machines import founding
 from kubeling.cluster.machines.keys import SharedKeys
@@ -27,19 +28,16 @@ from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.machines.sealing import Unreadable
-from kubeling.cluster.machines.settings import Options
+from kubeling.cluster.machines.settings import new_machine
 from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.layout import NODES_MAX, STORES_MAX, ClusterError, Layout, MachineLayout
+from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.model import NODES_MAX, STORES_MAX, ClusterSettings
+from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.cluster.supervisor.pods import stop_pods
-
-SCHEDULE = [f.name for f in fields(Layout) if f.name.startswith('backup_')]
-"""The backup settings, which are not restored: a rehearsal must not run the original's command that copies backups."""
-SHARED = ('published', 'mounts', 'devices')
-"""The ports, paths and devices of the machine, which are not restored either: the original may still use them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wishes:
+class RestoreOptions:
     name: str | None = None
     address: str | None = None
     nodes: int | None = None
@@ -55,7 +53,7 @@ class Restored:
     notes: list[str] = field(default_factory=list)
 
 
-async def restore(file: Path, passphrase: str, data: Path, wishes: Wishes, env: Env) -> Restored:
+async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptions, env: Env) -> Restored:
     """Restore a backup. Nothing changes unless the whole file can be read, and all that is replaced is kept.
 
     Raises ClusterError, StoreError, OSError.
@@ -63,10 +61,10 @@ async def restore(file: Path, passphrase: str, data: Path, wishes: Wishes, env: 
     here = None
     with contextlib.suppress(ClusterError):  # it is damaged, which is one reason for a restore
         here = Layout.load(data, env)
-    with contextlib.closing(_Unpacked(data, wishes, env)) as unpacked:
+    with contextlib.closing(_Unpacked(data, options, env)) as unpacked:
         with reading(file, passphrase) as (head, parts):
             saved, keys, roster = _parse(head, data)
-            layout = _layout(saved, here, wishes, env)
+            layout = _layout(saved, here, options, env)
             await unpacked.take(parts)
         if here is not None:  # a new directory can get another --storage at its first start
             check_storage(layout, env, new=False)
@@ -82,15 +80,19 @@ async def restore(file: Path, passphrase: str, data: Path, wishes: Wishes, env: 
     if isinstance(layout, MachineLayout):
         founding.begin_epoch(layout, env, roster)
     layout.save(env)
-    if saved.backup_schedule and not layout.backup_schedule:
+    if saved.settings.backup_schedule and not layout.settings.backup_schedule:
         done.notes.append('The original made scheduled backups. Give this cluster its own --backup-schedule.')
-    lost = [*(f'--publish {p}' for p in saved.published), *(f'--mount {m}' for m in saved.mounts)]
-    lost += (f'--devices {entry}' for entry in saved.devices)
-    if lost and not (layout.published or layout.mounts or layout.devices):
+    lost = _shared_with_machine(saved)
+    if lost and not _shared_with_machine(layout):
         done.notes.append(f'The original had {" ".join(lost)}. Give these options again if you need them.')
     if roster is not None and (others := sorted(roster.servers.keys() - relocation.nodes)):
         done.notes.append(f'Once it runs, `kctl machines remove NAME --force` frees the pods of {", ".join(others)}.')
     return done
+
+
+def _shared_with_machine(layout: Layout) -> list[str]:
+    """The options for the machine's ports, paths and devices. The original of a backup may still use those."""
+    return Overrides.of(layout.settings).only('published', 'mounts', 'devices').list_options()
 
 
 def describe(file: Path, passphrase: str) -> list[str]:
@@ -109,8 +111,8 @@ def describe(file: Path, passphrase: str) -> list[str]:
 class _Unpacked:
     """The parts of a backup, beside the places that they will take."""
 
-    def __init__(self, data: Path, wishes: Wishes, env: Env) -> None:
-        self._wishes = wishes
+    def __init__(self, data: Path, options: RestoreOptions, env: Env) -> None:
+        self._options = options
         self._env = env
         self._store = Store(Layout(data).volumes)
         self._waiting = Store(self._store.root / '.restoring')
@@ -129,7 +131,7 @@ class _Unpacked:
                 self._store.root.rmdir()
 
     async def take(self, parts: Iterable[Part]) -> None:
-        unknown = set(self._wishes.leave)
+        unknown = set(self._options.leave)
         for part in parts:
             if part.about.get('kind') == 'store':
                 self._env.disk.remove(self.snapshot)  # an attempt that the store has abandoned
@@ -137,7 +139,7 @@ class _Unpacked:
             elif part.about.get('kind') == 'volume':
                 volume = Volume.of(part)
                 unknown -= (names := {volume.name, volume.owner, *volume.nodes})
-                if self._wishes.volumes and not names & self._wishes.leave:
+                if self._options.volumes and not names & self._options.leave:
                     await self._unpack(volume, part)
             else:
                 self.notes.append(str(part.about.get('text')))
@@ -161,11 +163,11 @@ class _Unpacked:
     def destination(self, saved: Layout, done: Restored) -> Relocation:
         """Decide which volumes come here. A new store takes the id that a node of the same name had."""
         layout = done.layout
-        nodes = [layout.node_name(n) for n in range(1, max(layout.nodes, 1) + 1)]
+        nodes = [layout.node_name(n) for n in range(1, max(layout.settings.nodes, 1) + 1)]
         known = (volume.store for volume in self._volumes.values() if not {*nodes}.isdisjoint(volume.nodes))
         store = self._store.id() or next(known, self._env.new_uid()[-12:])
         for volume in self._volumes.values():
-            if layout.stores or volume.store == store:
+            if layout.settings.stores or volume.store == store:
                 done.volumes.append(volume)
             else:
                 done.notes.append(f'Volume {volume} is not restored: the external store binds it to its machine.')
@@ -175,7 +177,7 @@ class _Unpacked:
                 f'The volumes of {", ".join(others)} are on this machine now, as of the backup. If such a machine '
                 'still has its newer data, restore again with --force --leave NAME before you start the cluster.'
             )
-        gone = {saved.node_name(n) for n in range(layout.nodes + 1, saved.nodes + 1)}
+        gone = {saved.node_name(n) for n in range(layout.settings.nodes + 1, saved.settings.nodes + 1)}
         return Relocation({volume.name for volume in done.volumes}, store, nodes, gone)
 
     def put_in_place(self, done: Restored, store: str) -> None:
@@ -197,33 +199,33 @@ def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None]:
         if head.get('kind') == 'volume':
             raise Unreadable('holds one volume and no cluster; `kctl volume restore` reads it') from e
         raise Unreadable('does not describe a cluster') from e
-    if 'ca.crt' not in keys.files or not (0 <= layout.stores <= STORES_MAX and 0 <= layout.nodes <= NODES_MAX):
+    if 'ca.crt' not in keys.files or not (
+        0 <= layout.settings.stores <= STORES_MAX and 0 <= layout.settings.nodes <= NODES_MAX
+    ):
         raise Unreadable('does not describe a cluster')
     return layout, keys, roster
 
 
-def _layout(saved: Layout, here: Layout | None, wishes: Wishes, env: Env) -> Layout:
+def _layout(saved: Layout, here: Layout | None, options: RestoreOptions, env: Env) -> Layout:
     """The cluster's settings come from the backup, the machine's name and address from this machine."""
-    saved = replace(saved, **{name: getattr(here or Layout(saved.data), name) for name in (*SCHEDULE, *SHARED)})
-    if wishes.nodes and (saved.has_peers or not saved.stores):
+    own = Overrides.of(here.settings if here else ClusterSettings())
+    saved = saved.changed(own.where(lambda setting: not setting.restored))
+    if options.nodes and (saved.has_peers or not saved.settings.stores):
         raise ClusterError('--nodes is for a cluster of `kctl cluster up` with the built-in store.')
     if not isinstance(saved, MachineLayout):
-        return replace(
-            saved, nodes=wishes.nodes or saved.nodes, members=tuple(new_id(env) for _ in range(saved.stores))
+        return replace(saved, members=tuple(new_id(env) for _ in range(saved.settings.stores))).changed(
+            override(nodes=options.nodes or saved.settings.nodes)
         )
-    options = Options(name=wishes.name, address=wishes.address)
+    given = override(machine=options.name or '', address=options.address or '')
     if isinstance(here, MachineLayout):
-        options = Options(name=wishes.name or here.machine, address=wishes.address or here.ip)
-        saved = replace(saved, taints=here.taints, disable_agent=here.disable_agent)
-    else:  # the volumes come here, so their pods must be able to
-        saved = replace(saved, taints=(), disable_agent=False)
-    return options.new_machine(replace(saved, machine=''), env, server=True)
+        given = override(machine=options.name or here.machine, address=options.address or here.ip)
+    return new_machine(replace(saved, machine=''), given, env, server=True)
 
 
 async def _make_members(layout: Layout, snapshot: Path, relocation: Relocation, env: Env) -> None:
     """Create the store members from the snapshot. Each gets a new directory, because its id is new."""
     with contextlib.ExitStack() as undo:
-        for member in map(layout.store_data, range(1, layout.stores + 1)):
+        for member in map(layout.store_data, range(1, layout.settings.stores + 1)):
             if not env.disk.exists(member):
                 undo.callback(remove_tree, member)
             await backup.restore(snapshot, member, layout.members, env, bump=founding.REVISION_BUMP)
@@ -240,7 +242,7 @@ def _set_aside(layout: Layout, here: Layout | None, env: Env) -> list[str]:
         if env.disk.exists(layout.data / name):
             env.disk.mkdir(kept)
             env.disk.replace(kept / name, env.disk.read(layout.data / name))
-    stores = [here.store_data(n).name for n in range(1, here.stores + 1)] if here else []
+    stores = [here.store_data(n).name for n in range(1, here.settings.stores + 1)] if here else []
     return [f'What was replaced stays in {layout.data}: {", ".join([kept.name, *stores])}.'] * env.disk.exists(kept)
 
 

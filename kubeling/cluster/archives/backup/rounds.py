@@ -19,8 +19,9 @@ from kubeling.cluster.archives.backup.file import drafted, identity
 from kubeling.cluster.archives.backup.save import default_name, save
 from kubeling.cluster.directory import journal
 from kubeling.cluster.directory.journal import Journal, Made
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.backups import passphrase_of
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 
 log = structlog.get_logger('kctl.backup')
 
@@ -59,33 +60,35 @@ def _noting(errors: list[str]) -> Iterator[None]:
 
 def _back_up(layout: Layout, env: Env, errors: list[str]) -> None:
     passphrase = passphrase_of(layout, env)
-    file = Path(layout.backup_dir, default_name(layout, env))
+    file = Path(layout.settings.backup_dir, default_name(layout, env))
     saved = save(layout, file, passphrase, env)
     log.info('backup written', file=str(file), volumes=saved.volumes, notes=saved.notes)
     errors += saved.missing
     with _noting(errors):
         _rotate(layout, file, env, complete=not saved.missing)
-    if layout.backup_copy_dir:
+    if layout.settings.backup_copy_dir:
         with _noting(errors):
-            copy = Path(layout.backup_copy_dir, file.name)
+            copy = Path(layout.settings.backup_copy_dir, file.name)
             with file.open('rb') as source, drafted(copy, passphrase, env) as target:
                 shutil.copyfileobj(source, target)
             _rotate(layout, copy, env, complete=not saved.missing)
-    if layout.backup_command and saved.missing:  # the command may overwrite or rotate its copies of complete backups
+    if (
+        layout.settings.backup_command and saved.missing
+    ):  # the command may overwrite or rotate its copies of complete backups
         errors[0] = f'it is incomplete, so --backup-command was not run. {errors[0]}'
-    elif layout.backup_command:
-        _run_command(layout.backup_command, file)
+    elif layout.settings.backup_command:
+        _run_command(layout.settings.backup_command, file)
 
 
 def _rotate(layout: Layout, file: Path, env: Env, *, complete: bool) -> None:
     """Record a verified backup, and delete those of its directory that it makes superfluous."""
     with journal.changed(layout, env) as entries:
         entries.made.append(Made(path=str(file), id=identity(file), complete=complete))
-        if complete and file.parent == Path(layout.backup_dir):
+        if complete and file.parent == Path(layout.settings.backup_dir):
             entries.succeed(file, env)
     beside = [made for made in Journal.load(layout, env).made if Path(made['path']).parent == file.parent]
     present = [made for made in beside if _is_present(made)]
-    for made in (old := superfluous(present, layout.backup_keep)):
+    for made in (old := superfluous(present, layout.settings.backup_keep)):
         env.disk.remove(Path(made['path']))
         log.info('old backup deleted', file=made['path'])
     forgotten = {(made['path'], made['id']) for made in (*old, *(m for m in beside if m not in present))}

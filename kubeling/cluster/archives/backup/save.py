@@ -14,12 +14,13 @@ from kcore.env import Env
 from kstore.errors import StoreError
 from kubeling.cluster.archives.backup.file import Writer, writing
 from kubeling.cluster.archives.backup.volumes import Fleet, torn
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.members import store_client
 from kubeling.cluster.machines.plan import plan_of
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.plan import SECRET_KEYS, TOKEN_KEY
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 
 NOTE_CHARS_MAX = 2000
 STORE_ATTEMPTS = 5
@@ -52,7 +53,7 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
     if roster:
         head['roster'] = roster.model_dump_json()
     with writing(file, head, passphrase, env) as writer:
-        if layout.stores:
+        if layout.settings.stores:
             asyncio.run(_save_store(layout, writer, env))
         if SharedKeys.read(layout.pki, env) != keys:
             raise ClusterError('the keys were rotated during the backup; repeat it.')

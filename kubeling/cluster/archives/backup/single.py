@@ -12,7 +12,7 @@ from kcore.meta.objects import is_pod_finished, name_of
 from kubeling.cluster.archives.backup.file import contents, reading, writing
 from kubeling.cluster.archives.backup.relocation import claims_of
 from kubeling.cluster.archives.backup.volumes import Fleet, Volume, disowned, torn
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 
 def find(fleet: Fleet, name: str, namespace: str) -> Volume:

@@ -14,7 +14,7 @@ from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, Resource
 from kcore.meta.objects import Obj, condition_is, name_of, status_of
 from knode.localvolumes.handlers import BEAT_S, FRAME, NAME, RESULT, VOLUME
 from kubeling.cluster.archives.backup.file import Part, Writer
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 SILENCE_S = 12 * BEAT_S
 """The volumes of a node that is silent for this long are reported as missing."""

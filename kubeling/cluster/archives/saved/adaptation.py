@@ -32,8 +32,8 @@ from kubeling.cluster.archives.saved.credentials import Earlier
 from kubeling.cluster.archives.saved.file import SavedFile, refusing
 from kubeling.cluster.archives.saved.index import Ranges
 from kubeling.cluster.archives.saved.parts import Damaged
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.settings.layout import ClusterError
 
 RESERVED = 10
 """The first addresses of the Services' range. They include those of the API and of the name servers."""

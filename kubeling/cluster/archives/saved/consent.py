@@ -25,7 +25,7 @@ from knode.images.layers import limits
 from kubeling.cluster.archives.saved.file import SavedFile, shown
 from kubeling.cluster.archives.saved.index import NAME
 from kubeling.cluster.archives.saved.parts import Damaged
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 if TYPE_CHECKING:
     from kapi.registry.kind import Kind

@@ -29,7 +29,7 @@ from kcore.tasks import BadSetting
 from kubeling.cluster.archives.saved import parts
 from kubeling.cluster.archives.saved.index import Index
 from kubeling.cluster.archives.saved.parts import Damaged, Part
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 MAGIC = b'kubeling saved cluster '
 VERSION = 1

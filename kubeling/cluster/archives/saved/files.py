@@ -30,7 +30,7 @@ from kubeling.cluster.settings.layout import Layout
 
 
 def names_of_nodes(layout: Layout) -> list[str]:
-    return [layout.node_name(n) for n in range(1, layout.nodes + 1)]
+    return [layout.node_name(n) for n in range(1, layout.settings.nodes + 1)]
 
 
 def ids_of_new_nodes() -> Ids | None:
@@ -90,7 +90,7 @@ class Files:
             references = [parse(name) for name in (*image.tags, *image.digests)]
         except NodeError as e:
             raise Damaged(f'an image has a wrong name: {e}') from e
-        saved = Layout(Path(), nodes=self.file.index.settings.nodes, node_names=self.file.index.settings.node_names)
+        saved = Layout(Path(), self.file.index.settings)
         are_the_same = [*self.nodes] == names_of_nodes(saved)  # else pods move, and every node gets every image
         for node in self.nodes:
             if node in image.nodes or not are_the_same:

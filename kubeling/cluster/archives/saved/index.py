@@ -7,15 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from functools import partial
 from ipaddress import IPv4Network
-from typing import Annotated, Literal, Self
+from typing import Annotated, Any, Self
 
-from pydantic import AwareDatetime, BaseModel, Field, model_validator
+from pydantic import AwareDatetime, BaseModel, Field, PlainSerializer, PlainValidator, create_model, model_validator
 
-from kcore.contracts import simulation
 from kcore.features.choice import Choice
 from kubeling.cluster.archives.saved.parts import Part
-from kubeling.cluster.settings.layout import NODES_MAX, STORES_MAX, Layout
+from kubeling.cluster.settings import stored
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import REMEMBERED, ClusterSettings
+from kubeling.cluster.settings.overrides import Overrides
 
 NAME = '[a-z0-9][-a-z0-9.]{0,252}'
 """The name of a volume or a node."""
@@ -25,22 +28,25 @@ Line = Annotated[str, Field(pattern=r'^[^\p{Cc}]*$', max_length=4096)]
 Digest = Annotated[str, Field(pattern=r'^sha256:[0-9a-f]{64}$')]
 Count = Annotated[int, Field(ge=0, lt=1 << 60)]
 Texts = tuple[str, ...]
+_FIELDS: dict[str, Any] = {
+    name: (Annotated[object, PlainValidator(partial(stored.saved_value, setting))], setting.if_absent)
+    for name, setting in REMEMBERED.items()
+    if setting.travels
+}
+_Travelling = create_model('Settings', **_FIELDS)
 
 
-class Settings(BaseModel):
-    """The options of `kctl cluster up` that follow the file, named as in `Layout`."""
+def read_settings(content: object) -> ClusterSettings:
+    """Read the settings that travel, and ignore all other keys. Raises ValidationError."""
+    return Overrides(dict(_Travelling.model_validate(content))).applied_to(ClusterSettings())
 
-    stores: int = Field(ge=1, le=STORES_MAX)
-    nodes: int = Field(ge=0, le=NODES_MAX)
-    node_names: tuple[Annotated[str, Field(pattern=f'^{NAME}$')], ...] = Field((), max_length=NODES_MAX)
-    simulated_nodes: int = Field(ge=0, le=simulation.NODES_MAX)
-    pod_network: Literal['loopback', 'private']
-    image_sources: tuple[Literal['registry', 'catalogue'], ...] = Field(min_length=1, max_length=2)
-    without: tuple[Literal['controllers', 'scheduler'], ...]
-    devices: tuple[Annotated[str, Field(pattern=r'^[a-z0-9][-a-z0-9.]{0,62}=[0-9]{1,4}$')], ...] = Field(max_length=64)
-    machine_programs: Literal['allow', 'refuse']
-    component_pods: bool
-    registry: bool
+
+Settings = Annotated[
+    ClusterSettings,
+    PlainValidator(read_settings),
+    PlainSerializer(lambda settings: stored.travelling(settings).by_name),
+]
+"""The settings that travel. The others have their defaults."""
 
 
 class Ranges(BaseModel):

@@ -35,7 +35,9 @@ def create(
 
     store: the id and the directory of the volume store. Raises ClusterError, OSError.
     """
-    place = Place(Ranges.of(layout), names_of_nodes(layout), layout.simulated_nodes, *store, Authority(layout.pki, env))
+    place = Place(
+        Ranges.of(layout), names_of_nodes(layout), layout.settings.simulated_nodes, *store, Authority(layout.pki, env)
+    )
     copy = Copy(file, place, inspector, env)
     Plan(layout, env).prepare()
     sealer = KeyFile(layout.pki / SECRET_KEYS, env).sealer()
@@ -62,6 +64,6 @@ async def _make_members(
         fsm.publish()
     await backup.save(fsm.snapshot(), snapshot, env)
     fsm.close()
-    members = tuple(range(1, layout.stores + 1))
+    members = tuple(range(1, layout.settings.stores + 1))
     for n in members:
         await backup.restore(snapshot, folder / layout.store_data(n).name, members, env, bump=1)

@@ -12,7 +12,7 @@ from typing import NoReturn, TypeVar
 from kcore.env import Env
 from knode.localvolumes.pause import POLL_S, Pause, PauseFailed, resume_abandoned, users_of
 from kubeling.cluster.directory.processes import in_a_fork
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 T = TypeVar('T')
 WAKE_S = 0.2

@@ -41,16 +41,20 @@ from kubeling.cluster.archives.saved import file, hosted, objects, parts, pause,
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile
 from kubeling.cluster.archives.saved.files import names_of_nodes
-from kubeling.cluster.archives.saved.index import Ranges, Settings
+from kubeling.cluster.archives.saved.index import Ranges
 from kubeling.cluster.archives.saved.leaks import Found, Search
 from kubeling.cluster.archives.saved.start import contents, machine_options, served_by
 from kubeling.cluster.archives.saved.trees import Changed
 from kubeling.cluster.archives.store import builtin
 from kubeling.cluster.directory import clusters, intact, lock
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import places
 from kubeling.cluster.plan import SECRET_KEYS
 from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.layout import CONFIG_FILE, ClusterError, Layout
+from kubeling.cluster.settings.layout import CONFIG_FILE, Layout
+from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
+from kubeling.cluster.settings.stored import travelling
 from kubeling.files import git_warning
 
 ATTEMPTS = 3
@@ -127,15 +131,15 @@ class _Saving:
         volumes = self._write_volumes(ids)
         images = asyncio.run(self._write_images(ids))
         slices = (orjson.loads(value) for key, value in stored if key.startswith(SLICES))
-        settings = {name: getattr(layout, name) for name in Settings.model_fields}
-        settings |= {'stores': layout.stores or 3, 'devices': [one for one in layout.devices if '/' not in one]}
+        counted = tuple(entry for entry in layout.settings.devices if '/' not in entry)
+        settings = replace(layout.settings, stores=layout.settings.stores or ClusterSettings().stores, devices=counted)
         index = {
             'kubeling': __version__,
             'time': env.clock.wall(),
             'architecture': architecture(),
             'revision': revision,
             'choice': choice,
-            'settings': settings,
+            'settings': travelling(settings).by_name,
             'options': machine_options(layout),
             'ranges': Ranges.of(layout),
             'authority': self._authority(),
@@ -147,7 +151,7 @@ class _Saving:
             'serving': sorted({*map(served_by, slices)} - {''}),
         }
         file.finish(self.fd, index)
-        manifests = [n for n in range(1, layout.nodes + 1) if env.disk.listdir(layout.manifests(n))]
+        manifests = [n for n in range(1, layout.settings.nodes + 1) if env.disk.listdir(layout.manifests(n))]
         self.notes += (f'The static pods of {layout.manifests(n)} are not in the file.' for n in manifests)
         if env.disk.exists(layout.data / CONFIG_FILE):
             self.notes.append(f'The settings of components in {CONFIG_FILE} are not in the file; see --config.')
@@ -171,12 +175,12 @@ class _Saving:
         env = self.env
         running = bool(clusters.of(layout, env))
         async with contextlib.AsyncExitStack() as stack:
-            if layout.stores and not running:
+            if layout.settings.stores and not running:
                 intact.require_majority(layout, env)
                 layout = self._copy_of_store(stack.enter_context(self._scratch()))
             driver: Storage = await (
-                stack.enter_async_context(external_store.connected(layout.storage, env))
-                if layout.storage
+                stack.enter_async_context(external_store.connected(layout.settings.storage, env))
+                if layout.settings.storage
                 else stack.enter_async_context(builtin.opened(layout, env, running=running))
             )
             storage = encrypted(driver, layout.pki / SECRET_KEYS, env)
@@ -192,13 +196,13 @@ class _Saving:
     def _copy_of_store(self, folder: Path) -> Layout:
         """Copy what the members need. Their start converts files, which an earlier release then cannot read."""
         layout = self.layout
-        members = [layout.store_data(n) for n in range(1, layout.stores + 1)]
+        members = [layout.store_data(n) for n in range(1, layout.settings.stores + 1)]
         markers = layout.data.glob('run/member-*')
         self.env.disk.mkdir(folder / 'run')
         for path in (layout.data / 'cluster.json', layout.pki, *members, *markers):
             if path.exists():
                 copy(os.path.realpath(path), str(folder / path.relative_to(layout.data)))
-        alone = replace(layout, data=folder, nodes=0, apis=0, managers=0, registry=False)
+        alone = replace(layout, data=folder).changed(override(nodes=0, apis=0, managers=0, registry=False))
         return places.choose(alone, self.env, movable=True)
 
     def _kept(self, stored: list[tuple[str, bytes]]) -> Iterator[tuple[str, bytes]]:

@@ -9,16 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import gitignore, imports
 from kcore.env import Env
-from kcore.features.choice import Wish
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, Resource
 from kcore.meta.objects import Obj, get_path, is_pod_finished, is_pod_ready, key_of, labels_of, namespace_of
 from kcore.tasks import BadSetting
@@ -31,13 +29,15 @@ from kubeling.cluster.archives.saved.file import SavedFile, shown
 from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes, names_of_nodes
 from kubeling.cluster.directory import claims
 from kubeling.cluster.directory.processes import in_a_fork
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import launch, places
 from kubeling.cluster.lifecycle.cluster import check_ports
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
-from kubeling.cluster.settings import network
+from kubeling.cluster.settings import network, stored
 from kubeling.cluster.settings.components import everyone
-from kubeling.cluster.settings.layout import PRIVATE, ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import Overrides, override
 
 STAGE = '.unpacking'
 NAMED_MAX = 3
@@ -56,30 +56,34 @@ class Origin:
     _progress: Progress = field(init=False)
     _had_directory: bool = field(init=False)
 
-    def options(self, given: Mapping[str, Any], wish: Wish, progress: Progress) -> tuple[dict[str, Any], Wish]:
-        """The arguments of `cluster.shape`, and the release: the file's, where the user has given none."""
-        self._progress, self._had_directory = progress, self.env.disk.exists(self.data)
+    def settings(self, given: Overrides, progress: Progress) -> Overrides:
+        """The settings of the copy: the file's, where the user has given none."""
+        self._progress = progress
+        self._had_directory = self.env.disk.exists(self.data)
         index = self.file.index
         saved = self.file.index.settings
         _require_new(self.data, self.env)
-        if given.get('storage'):
+        if given.values.storage:
             raise ClusterError('--from fills the built-in store; `kctl store move` moves the objects afterwards.')
+        own = stored.travelling(saved)
         if not self.trust:
-            left = (getattr(saved, name) if given.get(name) is None else 0 for name in ('nodes', 'simulated_nodes'))
-            consent.require(self.file, [*consent.of_sizes(self.file), *consent.of_nodes(*left)])
-        own = saved.model_dump() | {'image_sources': ','.join(saved.image_sources), 'without': ','.join(saved.without)}
-        own['machine_programs'] = saved.machine_programs if self.trust else 'refuse'
-        options = {**given, **{name: value for name, value in own.items() if given.get(name) is None}}
-        if options['pod_network'] == saved.pod_network == PRIVATE:
-            ranges = given['pod_range'] or str(index.ranges.pods), given['service_range'] or str(index.ranges.services)
+            nodes = 0 if 'nodes' in given else saved.nodes
+            simulated = 0 if 'simulated_nodes' in given else saved.simulated_nodes
+            consent.require(self.file, [*consent.of_sizes(self.file), *consent.of_nodes(nodes, simulated)])
+            own |= override(machine_programs='refuse')
+        settings = own | given
+        if settings.values.is_private and saved.is_private:
+            ranges = override(pod_range=str(index.ranges.pods), service_range=str(index.ranges.services))
             with contextlib.suppress(ClusterError):  # this machine has such a network, so the cluster takes others
-                network.chosen(Layout(self.data), PRIVATE, *ranges)
-                options['pod_range'], options['service_range'] = ranges
+                network.chosen(Layout(self.data), ranges | settings)
+                settings = ranges | settings
         try:
-            choice = index.choice.after(wish)
+            choice = index.choice.after(given.release)
         except BadSetting as e:
             raise ClusterError(f'{e}.') from None
-        return options, Wish(choice.release, choice.feature_gates, choice.runtime_config)
+        return settings | override(
+            kubernetes_version=choice.release, feature_gates=choice.feature_gates, runtime_config=choice.runtime_config
+        )
 
     @contextlib.contextmanager
     def launched(
@@ -109,7 +113,7 @@ class Origin:
         env = self.env
         stage = layout.data / 'run' / STAGE
         store = Store(layout.volumes)
-        members = [layout.store_data(n) for n in range(1, layout.stores + 1)]
+        members = [layout.store_data(n) for n in range(1, layout.settings.stores + 1)]
         moves = {stage / path.name: path for path in (layout.data / 'images', *members)}
         moves |= {store.root / STAGE / name: store.root / name for name in file.index.volumes}
         for path in moves.values():
@@ -128,7 +132,7 @@ class Origin:
 
         with _emptied(stage, env), _emptied(store.root / STAGE, env):
             env.disk.mkdir(stage / 'images')
-            consent.require_room(file, (stage, file.index.objects.room * (layout.stores + 1)))
+            consent.require_room(file, (stage, file.index.objects.room * (layout.settings.stores + 1)))
             with Files(file, store.root / STAGE, stage / 'images', nodes, env).unpacking(sync=self.durable):
                 ready = in_a_fork(fill)
             if store_id:
@@ -140,7 +144,9 @@ class Origin:
 
     async def _await_workloads(self, layout: Layout, ready: set[str]) -> None:
         """Wait until pods and Services are as ready as they were. The cluster is usable without, so this only warns."""
-        services = set(self.file.index.serving if layout.nodes and 'controllers' not in layout.without else ())
+        services = set(
+            self.file.index.serving if layout.settings.nodes and 'controllers' not in layout.settings.without else ()
+        )
 
         def pods_left(pods: list[Obj]) -> set[str]:
             return {key_of(pod) for pod in pods if not (is_pod_ready(pod) or is_pod_finished(pod))} & ready
@@ -183,8 +189,8 @@ def inspector_of(file: SavedFile, layout: Layout) -> consent.Inspector:
     return consent.Inspector(
         file.index.choice,
         has_processes=True,
-        is_private=layout.is_private,
-        allows_programs=layout.machine_programs == 'allow',
+        is_private=layout.settings.is_private,
+        allows_programs=layout.settings.machine_programs == 'allow',
         has_namespaces=ids_of_new_nodes() is not None,
     )
 
@@ -201,14 +207,10 @@ def served_by(endpoint_slice: Obj) -> str:
 
 def machine_options(layout: Layout) -> list[str]:
     """The options that name a port, a path or a server. They do not follow a file."""
-    values = {
-        'publish': layout.published,
-        'mount': layout.mounts,
-        'devices': [d for d in layout.devices if '/' in d],
-        'registry-mirror': layout.registry_mirrors,
-        'insecure-registry': layout.insecure_registries,
-    }
-    return [f'--{option} {shown(value)}' for option, given in values.items() for value in given]
+    files = tuple(entry for entry in layout.settings.devices if '/' in entry)
+    own = Overrides.of(layout.settings) | override(devices=files)
+    left = own.only('published', 'mounts', 'devices', 'registry_mirrors', 'insecure_registries')
+    return [shown(option) for option in left.list_options()]
 
 
 def contents(file: SavedFile) -> str:

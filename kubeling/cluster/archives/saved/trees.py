@@ -14,7 +14,7 @@ from kubeling.cluster.archives.saved import copier
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile, refusing, shown
 from kubeling.cluster.archives.saved.parts import Damaged, Part
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 COPIERS_MAX = 4
 

@@ -16,6 +16,7 @@ from kubeling.cluster.machines.founding import running_store
 from kubeling.cluster.machines.plan import plan_of
 from kubeling.cluster.settings.components import everyone
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 
 DEADLINE_S = 20
 
@@ -37,8 +38,10 @@ async def opened(layout: Layout, env: Env, *, running: bool) -> AsyncIterator[Ks
 async def create(layout: Layout, above: int, env: Env) -> None:
     """Make the directories of an empty store whose revision is greater than `above`."""
     with tempfile.TemporaryDirectory(dir=layout.data / 'run') as folder:
-        scratch = Layout(Path(folder), stores=1, apis=0, managers=0, nodes=0, port_base=layout.port_base)
+        scratch = Layout(
+            Path(folder), ClusterSettings(stores=1, apis=0, managers=0, nodes=0, port_base=layout.port_base)
+        )
         async with opened(scratch, env, running=False) as empty:
             await backup.save(empty.client.snapshot(), scratch.data / 'snapshot', env)
-        for n in range(1, layout.stores + 1):
+        for n in range(1, layout.settings.stores + 1):
             await backup.restore(scratch.data / 'snapshot', layout.store_data(n), layout.members, env, bump=above)

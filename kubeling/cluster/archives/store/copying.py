@@ -10,7 +10,7 @@ from kapi.history.records import NOTES
 from kapi.storage.base import Storage, StorageError, Versioned
 from kapi.storage.cache import MASTER_LEASES, REGISTRY
 from kcore import tasks
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 EVENTS = '/registry/events/'
 PAGE_KEYS = 250

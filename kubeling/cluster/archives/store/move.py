@@ -29,26 +29,30 @@ from knode.images.layers.removal import remove_tree
 from kubeling.cluster import external_store
 from kubeling.cluster.archives.store import builtin, copying
 from kubeling.cluster.directory import clusters, pause
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.external_store import shown
 from kubeling.cluster.machines.launch import require_stopped
 from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S
-from kubeling.cluster.settings.layout import ClusterError, Layout, join
+from kubeling.cluster.settings.layout import Layout, join
+from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
 
 
 def destination(old: Layout, url: str, env: Env) -> Layout:
     """The layout after a move to `url`, which is empty for the built-in store. Raises ClusterError."""
-    if old.storage and not old.storage.startswith(external_store.SCHEME):
-        raise ClusterError(f'only the built-in store and etcd can be moved, not {shown(old.storage)}.')
+    if old.settings.storage and not old.settings.storage.startswith(external_store.SCHEME):
+        raise ClusterError(f'only the built-in store and etcd can be moved, not {shown(old.settings.storage)}.')
     roster = Roster.of(old, env)
     if roster and (others := roster.servers.keys() - {old.node_name(1)}):
         raise ClusterError(
             f'a move needs a cluster with one server; remove {", ".join(sorted(others))} with `kctl machines remove`, '
             'and join again after the move.'
         )
-    stores = 0 if url else 1 if old.has_peers else Layout(old.data).stores
-    return replace(old, storage=url, stores=stores, members=tuple(new_id(env) for _ in range(stores)))
+    usual = 1 if old.has_peers else ClusterSettings().stores
+    stores = 0 if url else usual
+    return replace(old, members=tuple(new_id(env) for _ in range(stores))).changed(override(storage=url, stores=stores))
 
 
 @dataclass(frozen=True)
@@ -70,10 +74,10 @@ class Move:
             require_stopped(old.data, env)
         async with contextlib.AsyncExitStack() as stack:
             enter = stack.enter_async_context
-            etcd = await enter(external_store.connected(new.storage, env)) if new.storage else None
+            etcd = await enter(external_store.connected(new.settings.storage, env)) if new.settings.storage else None
             source: Storage = await (
-                enter(external_store.connected(old.storage, env))
-                if old.storage
+                enter(external_store.connected(old.settings.storage, env))
+                if old.settings.storage
                 else enter(builtin.opened(old, env, running=running))
             )
             await self._check(source, etcd)
@@ -84,7 +88,7 @@ class Move:
             rv = (await source.list(REGISTRY, limit=1)).rv
             await (self._to_etcd(source, etcd, rv) if etcd else self._to_builtin(source, rv))
             new.save(env)
-            self.say(f'✓ the cluster uses {shown(new.storage)}')
+            self.say(f'✓ the cluster uses {shown(new.settings.storage)}')
             await self._settle(etcd)
             await self._leave(source)
         if running:
@@ -92,8 +96,8 @@ class Move:
 
     async def _check(self, source: Storage, target: EtcdStorage | None) -> None:
         own = source.keyspace.state if isinstance(source, EtcdStorage) else None
-        if self.old.storage and (own is None or own.phase != 'ready'):
-            raise ClusterError(f'{shown(self.old.storage)} does not have the objects of this cluster.')
+        if self.old.settings.storage and (own is None or own.phase != 'ready'):
+            raise ClusterError(f'{shown(self.old.settings.storage)} does not have the objects of this cluster.')
         await self._require_unused(source, self.old)
         if target is None or (state := target.keyspace.state) is None:
             return
@@ -102,12 +106,12 @@ class Move:
         # A move that was killed after its switch leaves its mark on keys that the cluster then writes to.
         used = state.phase == 'ready' and await target.keyspace.head() > target.keyspace.floor
         if (used or state.mover != self._identity()) and await target.keyspace.objects():
-            raise external_store.occupied(self.new.storage)
+            raise external_store.occupied(self.new.settings.storage)
         await self._require_unused(target, self.new)
 
     async def _require_unused(self, storage: Storage, layout: Layout) -> None:
-        own = [join(layout.address('api', n)) for n in range(1, layout.apis + 1)]
-        await copying.require_unused(storage, shown(layout.storage), own)
+        own = [join(layout.address('api', n)) for n in range(1, layout.settings.apis + 1)]
+        await copying.require_unused(storage, shown(layout.settings.storage), own)
 
     def _identity(self) -> str:
         """An id of this data directory, which marks the keys that a later move may overwrite.
@@ -142,7 +146,7 @@ class Move:
             async with builtin.opened(new, self.env, running=False) as target:
                 await self._transfer(source, target, rv)
         except BaseException:
-            for n in range(1, new.stores + 1):
+            for n in range(1, new.settings.stores + 1):
                 remove_tree(new.store_data(n))
             raise
 
@@ -160,8 +164,8 @@ class Move:
             self.say(f'! the move was not marked as complete in etcd: {e}')
 
     async def _leave(self, source: Storage) -> None:
-        folders = ', '.join(str(self.old.store_data(n)) for n in range(1, self.old.stores + 1))
-        self.say(f'  the old copy stays in {folders or shown(self.old.storage)} until you delete it')
+        folders = ', '.join(str(self.old.store_data(n)) for n in range(1, self.old.settings.stores + 1))
+        self.say(f'  the old copy stays in {folders or shown(self.old.settings.storage)} until you delete it')
         try:
             await self._mark(source, phase='left', mover=self._identity())
         except StorageError as e:

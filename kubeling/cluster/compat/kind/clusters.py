@@ -11,8 +11,9 @@ from pathlib import Path
 
 from kcore.env import Env
 from kubeling.cluster.directory import clusters, hints, removal
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.down import down
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 from kubeling.files import user_folder
 
 NAME = re.compile(r'[a-z0-9]([-.a-z0-9]{0,47}[a-z0-9])?')
@@ -66,7 +67,7 @@ def delete(data: Path, env: Env) -> None:
 def export_logs(layout: Layout, folder: Path) -> None:
     """Copy the logs of the components, and for each node those of its pods. Raises OSError."""
     sources = {folder / 'components': layout.data / 'logs'}
-    for n in range(1, layout.nodes + 1):
+    for n in range(1, layout.settings.nodes + 1):
         sources[folder / layout.node_name(n) / 'pods'] = layout.data / f'node-{n}' / 'log' / 'pods'
     for target, source in sources.items():
         target.mkdir(parents=True, exist_ok=True)

@@ -8,7 +8,8 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationEr
 from pydantic.alias_generators import to_camel
 
 from kcore import goyaml
-from kubeling.cluster.settings.layout import NODES_MAX, ClusterError
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.model import NODES_MAX
 
 BYTES_MAX = goyaml.SETTINGS_BYTES_MAX
 CONTROL_PLANE = 'control-plane'

@@ -6,9 +6,8 @@ import asyncio
 import contextlib
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from kclient.api import Client
 from kclient.errors import Conflict
@@ -23,11 +22,14 @@ from kubeling.cluster.compat.kind import clusters, mounts
 from kubeling.cluster.compat.kind.plan import ROLE, NodePlan, Plan
 from kubeling.cluster.compat.nearest import Warn
 from kubeling.cluster.directory import lock, removal
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import cluster, launch
 from kubeling.cluster.lifecycle.up import up
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import Watcher
-from kubeling.cluster.settings.layout import LOOPBACK, PRIVATE, ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import LOOPBACK, PRIVATE
+from kubeling.cluster.settings.overrides import Overrides, override
 
 TAINT = {'key': ROLE, 'effect': 'NoSchedule'}
 FIELDS = {
@@ -40,22 +42,22 @@ FIELDS = {
 """The fields of kind's configuration, by the options of `kctl cluster up` that errors name."""
 
 
-def options_of(plan: Plan, warn: Warn) -> dict[str, Any]:
-    """The options of the cluster on this machine, which may be unable to give it private addresses."""
-    options = plan.options | {'stores': 1, 'nodes': len(plan.nodes), 'node_names': tuple(n.name for n in plan.nodes)}
+def settings_of(plan: Plan, warn: Warn) -> Overrides:
+    """The settings of the cluster on this machine, which may be unable to give it private addresses."""
+    given = plan.settings | override(stores=1, nodes=len(plan.nodes), node_names=tuple(n.name for n in plan.nodes))
     if userns.available() is not None:
-        for source in mounts.missing_sources(options['mounts']):
+        for source in mounts.missing_sources(given.values.mounts):
             trap = '; variables are not expanded' if '$' in source else ''
             warn(f'extraMounts: {source} does not exist, and is created as an empty directory{trap}')
-        return options | {'pod_network': PRIVATE}
-    if options['mounts']:
+        return given | override(pod_network=PRIVATE)
+    if given.values.mounts:
         raise ClusterError('extraMounts need user namespaces, which this machine refuses; see `kctl help install`.')
     warn('this machine refuses user namespaces, so pods get loopback addresses; see `kctl help install`')
-    return options | {'pod_network': LOOPBACK, 'pod_range': None, 'service_range': None}
+    return given.without('pod_range', 'service_range') | override(pod_network=LOOPBACK)
 
 
 def create(
-    data: Path, plan: Plan, options: Mapping[str, Any], wish: Wish, env: Env, *, progress: Progress, retain: bool
+    data: Path, plan: Plan, given: Overrides, wish: Wish, env: Env, *, progress: Progress, retain: bool
 ) -> Layout:
     """Create a cluster and wait until it takes pods. One that fails is deleted, unless it is to be retained.
 
@@ -67,11 +69,11 @@ def create(
         if not retain:
             cleanup.callback(removal.remove, data, env)
         with _in_kinds_words(retain=retain):
-            for source in mounts.missing_sources(options['mounts']):
+            for source in mounts.missing_sources(given.values.mounts):
                 os.makedirs(source, exist_ok=True)
-            layout = cluster.shape(data, env, **options)
+            layout = cluster.layout_for(data, given, env)
             release.leave(layout, wish, env, new=True)
-            movable = options['port_base'] is None
+            movable = 'port_base' not in given
             with launch.launched(layout, env, held, progress.say, owner=None, movable=movable) as (layout, reports):
                 asyncio.run(_finish(layout, plan, reports, env, progress))
         cleanup.pop_all()

@@ -10,8 +10,9 @@ from kclient.kubefile import SECTIONS
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.compat.kind import clusters
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import merging
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 from kubeling.files import git_warning
 
 MARK = 'kubeling.dev/kind'

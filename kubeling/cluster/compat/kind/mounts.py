@@ -9,7 +9,7 @@ from pathlib import PurePosixPath
 from kcore.contracts import nodemounts
 from kubeling.cluster.compat.kind.config import Mount, Node
 from kubeling.cluster.compat.nearest import Warn
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 _REGISTRIES = 'for registries, see --registry, --registry-mirror and --insecure-registry'
 _AUTHORITIES = "pulls trust this machine's certificate authorities, or those in SSL_CERT_FILE and SSL_CERT_DIR"

@@ -15,8 +15,10 @@ from kubeling.cluster.compat import nearest
 from kubeling.cluster.compat.kind import mounts
 from kubeling.cluster.compat.kind.config import CONTROL_PLANE, Config, Networking, Node
 from kubeling.cluster.compat.nearest import Warn
-from kubeling.cluster.lifecycle.cluster import NUMBERS
-from kubeling.cluster.settings.layout import LOCALHOST, PORTS, ClusterError
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import LOCALHOST, PORTS
+from kubeling.cluster.settings.model import SETTINGS
+from kubeling.cluster.settings.overrides import Overrides, override
 
 ROLE = f'node-role.kubernetes.io/{CONTROL_PLANE}'
 NO_BALANCERS = 'node.kubernetes.io/exclude-from-external-load-balancers'
@@ -34,8 +36,7 @@ class NodePlan:
 class Plan:
     nodes: list[NodePlan]
     release: str | None
-    options: dict[str, Any]
-    """Arguments of `kubeling.cluster.lifecycle.cluster.shape`."""
+    settings: Overrides
 
 
 def plan(config: Config, name: str, image: str, warn: Warn) -> Plan:
@@ -47,10 +48,10 @@ def plan(config: Config, name: str, image: str, warn: Warn) -> Plan:
         warn('containerdConfigPatches are ignored; see --registry, --registry-mirror and --insecure-registry')
     if config.kubeadm_json_patches or any(node.kubeadm_json_patches for node in nodes):
         warn('kubeadmConfigPatchesJSON6902 are ignored: there is no kubeadm')
-    options: dict[str, Any] = {'published': _published(nodes, warn), 'mounts': mounts.plan(nodes, warn)}
-    options |= _network(config.networking, warn)
+    settings = override(published=_published(nodes, warn), mounts=mounts.plan(nodes, warn))
+    settings |= _network(config.networking, warn)
     release = _release([image] if image else [node.image for node in nodes], warn)
-    return Plan(list(_nodes(config, nodes, name, warn)), release, options)
+    return Plan(list(_nodes(config, nodes, name, warn)), release, settings)
 
 
 def _nodes(config: Config, nodes: Sequence[Node], cluster: str, warn: Warn) -> Iterator[NodePlan]:
@@ -139,7 +140,7 @@ def _published(nodes: Sequence[Node], warn: Warn) -> tuple[str, ...]:
     return tuple(dict.fromkeys(found))
 
 
-def _network(given: Networking, warn: Warn) -> dict[str, Any]:
+def _network(given: Networking, warn: Warn) -> Overrides:
     if given.ip_family == 'ipv6':
         raise ClusterError('networking.ipFamily: pods have IPv4 addresses only.')
     ignored = {
@@ -153,14 +154,17 @@ def _network(given: Networking, warn: Warn) -> dict[str, Any]:
         if is_set:
             warn(f'networking.{field} is ignored: {why}')
     offset = PORTS['api'][0]
-    bases = NUMBERS['port_base']
+    bases = SETTINGS['port_base'].between
     if given.api_server_port > 0 and given.api_server_port - offset not in bases:
         raise ClusterError(f'networking.apiServerPort must be between {bases[0] + offset} and {bases[-1] + offset}.')
-    return {
-        'port_base': given.api_server_port - offset if given.api_server_port > 0 else None,
-        'pod_range': _ipv4(given.pod_subnet),
-        'service_range': _ipv4(given.service_subnet),
-    }
+    settings = override(port_base=given.api_server_port - offset) if given.api_server_port > 0 else Overrides()
+    pods = _ipv4(given.pod_subnet)
+    if pods is not None:
+        settings |= override(pod_range=pods)
+    services = _ipv4(given.service_subnet)
+    if services is not None:
+        settings |= override(service_range=services)
+    return settings
 
 
 def _ipv4(subnets: str) -> str | None:

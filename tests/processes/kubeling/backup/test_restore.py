@@ -20,14 +20,16 @@ from kstore.state.fsm import StoreFsm
 from kubeling.cluster import release
 from kubeling.cluster.archives.backup.file import contents, writing
 from kubeling.cluster.archives.backup.relocation import HOSTNAME, Relocation
-from kubeling.cluster.archives.backup.restore import Wishes, restore
+from kubeling.cluster.archives.backup.restore import RestoreOptions, restore
 from kubeling.cluster.archives.backup.save import save
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import places
 from kubeling.cluster.machines import founding, settings
 from kubeling.cluster.machines.keys import SharedKeys
-from kubeling.cluster.machines.settings import Options
 from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
 from tests.support.paths import TESTS
 
 STORE = 'storage.kubeling.dev/store'
@@ -66,10 +68,14 @@ def value(layout):
 async def test_a_restore_keeps_the_data_that_it_replaces_and_skips_the_volumes_that_it_is_told_to(layout, env, value):
     failed = {'name': 'w', 'owner': '', 'cut': 9, 'outcome': {'error': 'silent'}}
     file = write(layout.data.parent / 'backup', layout, env, failed, {})
-    for wishes in (Wishes(leave=frozenset({'node-1'})), Wishes(leave=frozenset({'a/b'})), Wishes(volumes=False)):
-        assert not (await restore(file, 'secret', layout.data, wishes, Env.real())).volumes
+    for options in (
+        RestoreOptions(leave=frozenset({'node-1'})),
+        RestoreOptions(leave=frozenset({'a/b'})),
+        RestoreOptions(volumes=False),
+    ):
+        assert not (await restore(file, 'secret', layout.data, options, Env.real())).volumes
         assert value.read_text() == 'newer'
-    done = await restore(file, 'secret', layout.data, Wishes(), env)
+    done = await restore(file, 'secret', layout.data, RestoreOptions(), env)
     [kept] = layout.data.glob('persistent-volumes/.replaced/*')
     assert (value.read_text(), (kept / 'data/value').read_text()) == ('saved', 'newer')
     assert f'The earlier data of v (a/b) are kept in {kept}.' in done.notes
@@ -92,7 +98,7 @@ async def test_a_hostile_backup_changes_nothing(layout, env, value, tmp_path, *,
     file = write(tmp_path / 'backup', layout, env, {}, volume, **head)
     before = files(tmp_path)
     with pytest.raises(ClusterError, match=why):
-        await restore(file, 'secret', layout.data, Wishes(), env)
+        await restore(file, 'secret', layout.data, RestoreOptions(), env)
     assert files(tmp_path) == before
 
 
@@ -109,7 +115,7 @@ async def test_a_damaged_file_a_wrong_passphrase_and_a_misspelt_name_change_noth
     ):
         file.write_bytes(content)
         with pytest.raises(ClusterError, match=why):
-            await restore(file, passphrase, layout.data, Wishes(leave=frozenset(leave)), env)
+            await restore(file, passphrase, layout.data, RestoreOptions(leave=frozenset(leave)), env)
         assert files(layout.data) == before
 
 
@@ -128,16 +134,16 @@ def test_a_damaged_or_missing_layout_is_replaced_but_only_by_force(layout, env, 
 
 async def test_a_restore_keeps_the_earlier_layout_and_roster(env, tmp_path, monkeypatch, quick_keys):
     monkeypatch.setattr(settings, 'check_addresses', lambda layout: None)
-    old = founding.new_cluster(tmp_path, Options(name='km1', address='10.99.0.1', storage='kstore://a:1'), env)
+    old = founding.new_cluster(tmp_path, override(machine='km1', address='10.99.0.1', storage='kstore://a:1'), env)
     before = {name: (old.data / name).read_text() for name in ('cluster.json', 'roster.json')}
     save(old, tmp_path / 'backup', 'secret', env, volumes=False)
-    await restore(tmp_path / 'backup', 'secret', old.data, Wishes(), env)
+    await restore(tmp_path / 'backup', 'secret', old.data, RestoreOptions(), env)
     assert {file.name: file.read_text() for file in old.data.glob('pki.*/*.json')} == before
 
 
 async def test_a_backup_of_the_previous_release_is_restored(tmp_path):
     """Release 0.2.0 wrote this backup, with a passphrase from a file that began with a byte order mark."""
-    done = await restore(TESTS / 'golden' / 'format-1.backup', 'secret', tmp_path, Wishes(), Env.real())
+    done = await restore(TESTS / 'golden' / 'format-1.backup', 'secret', tmp_path, RestoreOptions(), Env.real())
     engine = Engine(LmdbBackend(done.layout.store_data(1) / 'state'))
     assert b'saved' in StoreFsm(engine).store.current(b'key')
     engine.close()
@@ -157,7 +163,7 @@ async def test_an_abandoned_backup_begins_again_and_restores_all_members(tmp_pat
             raise BadRequest('no backup is under way on this connection: begin again')
 
     monkeypatch.setattr(StoreClient, 'snapshot', abandoned_once)
-    old = places.choose(Layout(tmp_path / 'old', nodes=0, port_base=base), env, movable=False)
+    old = places.choose(Layout(tmp_path / 'old', ClusterSettings(nodes=0, port_base=base)), env, movable=False)
     Plan(old, env).prepare()
     old.save(env)
     async with founding.running_store(old, Plan(old, env), env) as store:
@@ -166,7 +172,7 @@ async def test_an_abandoned_backup_begins_again_and_restores_all_members(tmp_pat
         saved = await asyncio.to_thread(save, old, file, 'secret', env)
         later = await store.put(b'key', b'lost')
     assert 'No volume is in the backup' in saved.missing[0] == contents(file, 'secret')[1][2].about['text']
-    new = (await restore(file, 'secret', tmp_path / 'new', Wishes(), env)).layout
+    new = (await restore(file, 'secret', tmp_path / 'new', RestoreOptions(), env)).layout
     async with founding.running_store(new, Plan(new, env), env) as store:
         found = await store.get(b'key')
         assert (found.kv.value, len((await store.status())['voters'])) == (b'saved', 3)
@@ -209,5 +215,5 @@ def test_only_restored_volumes_and_their_pods_are_relocated():
 
 async def test_a_restore_forgets_the_release_of_the_store_that_it_replaces(layout, env):
     release.leave(layout, Wish('1.36'), env, new=True)
-    await restore(write(layout.data.parent / 'backup', layout, env), 'secret', layout.data, Wishes(), env)
+    await restore(write(layout.data.parent / 'backup', layout, env), 'secret', layout.data, RestoreOptions(), env)
     assert not [*layout.release_file.parent.glob('release.*')]

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
 import socket
 import subprocess
 
+import jsonschema_rs
 import pytest
 from cryptography import x509
 
+from kcore import goyaml
 from kcore.features.choice import Choice, wish_file
 from knode.node.linux import userns
 from kubeling.cluster import release
 from kubeling.cluster.lifecycle import down
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import SETTINGS
 from tests.support.kubeling.local.directories import ENV, PRIVATE, STARTS, data, kctl, machine, touch
 from tests.support.ports import free_port
 
@@ -112,7 +116,7 @@ def test_the_configuration_file_is_read_at_every_start_and_yields_to_flags(kctl,
     file = tmp_path / 'my.yaml'
     file.write_bytes(b'\xef\xbb\xbfimage-sources: registry\r\ninsecure-registry: r.test\r\nnode: {pods: 250}\r\n')
     assert kctl(start, '--config', 'my.yaml').variables['KNODE_PODS'] == '250'
-    assert (Layout.load(data, ENV).image_sources, Layout.load(data, ENV).insecure_registries) == (
+    assert (Layout.load(data, ENV).settings.image_sources, Layout.load(data, ENV).settings.insecure_registries) == (
         ('registry',),
         ('r.test',),
     )
@@ -120,7 +124,10 @@ def test_the_configuration_file_is_read_at_every_start_and_yields_to_flags(kctl,
     monkeypatch.setenv('KNODE_PODS', '7')
     variables = kctl(start, '--image-sources=catalogue').variables
     assert (variables['KNODE_PODS'], variables['KNODE_SERIALIZE_IMAGE_PULLS']) == ('7', 'false')
-    assert (Layout.load(data, ENV).image_sources, Layout.load(data, ENV).insecure_registries) == (('catalogue',), ())
+    assert (Layout.load(data, ENV).settings.image_sources, Layout.load(data, ENV).settings.insecure_registries) == (
+        ('catalogue',),
+        (),
+    )
     file.unlink()
     assert 'kubeling.yaml: No such file' in kctl(start).err
 
@@ -137,8 +144,11 @@ def test_paths_in_the_configuration_file_are_relative_to_it(kctl, tmp_path, data
     monkeypatch.setenv('HOME', '/home/ada')
     done = kctl('cluster up --data-dir ../.kubeling')
     layout = Layout.load(data, ENV)
-    assert (layout.mounts, layout.devices) == ((f'{tmp_path}/src:/src',), ('a=1', f'{tmp_path}/gpus.yaml')), done.err
-    assert layout.backup_dir == f'{tmp_path}/saved'
+    assert (layout.settings.mounts, layout.settings.devices) == (
+        (f'{tmp_path}/src:/src',),
+        ('a=1', f'{tmp_path}/gpus.yaml'),
+    ), done.err
+    assert layout.settings.backup_dir == f'{tmp_path}/saved'
     assert f'--volume-dir {tmp_path}/volumes' in done.flags['node-1']
     assert done.variables['KAPI_AUDIT_LOG_PATH'] == f'{tmp_path}/audit.log'
     assert done.variables['KAPI_TOKEN_AUTH_FILE'] == '/home/ada/tokens'
@@ -156,7 +166,7 @@ def test_a_text_in_the_configuration_file_stays_as_it_is_written(kctl, tmp_path,
     (tmp_path / 'my.yaml').write_text('name: no\nnodes: 1.0\nnode: {pods: 1e2, labels: {ssd: yes, v: 1.10}}')
     done = kctl('cluster up --config my.yaml')
     assert done.flags, done.err
-    assert (Layout.load(data, ENV).name, Layout.load(data, ENV).nodes) == ('no', 1)
+    assert (Layout.load(data, ENV).settings.name, Layout.load(data, ENV).settings.nodes) == ('no', 1)
     assert (done.variables['KNODE_PODS'], done.variables['KNODE_LABELS']) == ('100', '{"ssd":"yes","v":"1.10"}')
 
 
@@ -311,3 +321,20 @@ def test_restart_with_an_impossible_release_stops_nothing(kctl, monkeypatch, opt
     assert kctl('cluster up --stores 1').flags
     assert why in kctl(f'cluster restart {option}').err
     assert stops == []
+
+
+def test_the_schema_agrees_with_what_a_start_takes(kctl, data):
+    schema = json.loads(kctl('cluster schema').out)
+    assert {one.option for one in SETTINGS.values() if one.commands} - schema['properties'].keys() == {'user-ids'}
+    validator = jsonschema_rs.validator_for(schema)
+    touch(data, 'kubeling.yaml')
+    right = (
+        '{nodes: 1, stores: 1, kubernetes-version: 1.35, component-pods: true, devices: gpu=1, without: scheduler, '
+        'registry-mirror: ["http://a.test"], node: {pods: 250, labels: {a: 1}}, manager: {controllers: "*,-job"}}'
+    )
+    wrong = ('nodes: 201', 'nodes: [1]', 'nodse: 1', 'pod-network: other', 'from: a', 'node: {pod: 1}', 'node: 3')
+    for text in (*wrong, right):
+        (data / 'kubeling.yaml').write_text(text)
+        done = kctl('cluster up')
+        errors = [error.message for error in validator.iter_errors(goyaml.load_settings(text))]
+        assert bool(errors) == bool(done.code) == (text in wrong), (text, errors, done.err)

@@ -9,8 +9,10 @@ import pytest
 
 from kcore.env import Env
 from kubeling.cluster.directory import claims
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import prepare
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 
 ENV = Env.real()
 
@@ -21,8 +23,8 @@ def test_a_cluster_with_the_addresses_of_a_running_one_is_refused_and_both_are_n
 ) -> None:
     mine = base
     base = base + further
-    one = Layout(tmp_path / 'one', port_base=mine)
-    two = Layout(tmp_path / 'two', port_base=base)
+    one = Layout(tmp_path / 'one', ClusterSettings(port_base=mine))
+    two = Layout(tmp_path / 'two', ClusterSettings(port_base=base))
     assert one.node_address(1) == two.node_address(1)
     with claims.held(one, ENV):
         with pytest.raises(ClusterError) as refused:

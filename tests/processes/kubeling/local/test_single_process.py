@@ -23,6 +23,7 @@ from kubeling.cluster.directory import logs
 from kubeling.cluster.directory.processes import survivors
 from kubeling.cluster.settings.components import ENTRIES, Entry, everyone
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.supervisor.single_supervisor import SingleSupervisor
 from tests.support.paths import ROOT
 
@@ -50,7 +51,7 @@ async def run(config: Settings, env: Env, ready) -> None:
 
 def supervise() -> None:
     ENTRIES.update(dict.fromkeys(ENTRIES, Entry('', __name__, f'{__name__}:Settings')))
-    layout = Layout(Path.cwd(), stores=2, nodes=0, managers=1, single_process=True)
+    layout = Layout(Path.cwd(), ClusterSettings(stores=2, nodes=0, managers=1, single_process=True))
     upkeep = SimpleNamespace(look=str, replan=lambda component: component, place=Path.cwd)
     components = [replace(component, flags=('--id', str(component.number))) for component in everyone(layout)]
     SingleSupervisor(layout, components, Env.real(), lambda *words: print(*words, sep='|'), upkeep).run()

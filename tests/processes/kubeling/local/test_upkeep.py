@@ -8,7 +8,7 @@ import signal
 import pytest
 
 from kubeling.cluster.directory.processes import in_a_fork
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 
 
 def test_work_in_a_fork_returns_its_result_or_its_error_and_leaves_nothing_behind():

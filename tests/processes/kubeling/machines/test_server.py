@@ -7,9 +7,10 @@ import pytest
 from kcore.env import Env
 from kubeling.cluster.lifecycle import places
 from kubeling.cluster.machines import founding, service, settings
-from kubeling.cluster.machines.settings import Options
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.machines.server import env, layout
 
 __all__ = ['env', 'layout']
@@ -27,10 +28,10 @@ def test_systemd_accepts_the_unit(layout, tmp_path):
 async def test_taking_over_a_local_cluster_copies_only_the_static_pod_manifests_that_ran(tmp_path, monkeypatch, base):
     monkeypatch.setattr(settings, 'check_addresses', lambda layout: None)
     env = Env.real()
-    old = places.choose(Layout(tmp_path, stores=1, port_base=base), env, movable=False)
+    old = places.choose(Layout(tmp_path, ClusterSettings(stores=1, port_base=base)), env, movable=False)
     Plan(old, env).prepare()
     (old.manifests(2) / 'drafts').mkdir()
     for name in ('web.yaml', '.off.yaml'):
         (old.manifests(2) / name).touch()
-    new = await founding.take_over(old, Options(address='127.0.0.1'), env)
+    new = await founding.take_over(old, override(address='127.0.0.1'), env)
     assert env.disk.listdir(new.manifests(1)) == ['node-2-web.yaml']

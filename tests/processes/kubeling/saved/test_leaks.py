@@ -15,8 +15,10 @@ from kubeling.build.registry.storage import Storage
 from kubeling.cluster.archives.saved import save
 from kubeling.cluster.archives.saved.file import SavedFile
 from kubeling.cluster.archives.store import builtin
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 from tests.support.ports import port_base
 
 ENV = Env.real()
@@ -26,7 +28,7 @@ ENV = Env.real()
 def layout(tmp_path):
     """A stopped cluster."""
     with port_base() as base:
-        made = Layout(tmp_path / 'data', stores=1, nodes=1, port_base=base)
+        made = Layout(tmp_path / 'data', ClusterSettings(stores=1, nodes=1, port_base=base))
         plan = Plan(made, ENV)
         plan.prepare()
         plan.store_credentials()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -19,7 +18,10 @@ from kubeling.cluster.archives.saved import file, objects, save, trees
 from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes
 from kubeling.cluster.archives.saved.start import Origin
 from kubeling.cluster.archives.store import builtin
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.saved.craft import Craft
 
 pytestmark = pytest.mark.needs('userns')
@@ -29,7 +31,7 @@ ENV = Env.real()
 @pytest.fixture
 def layout(tmp_path, base):
     """A stopped cluster with the content of `first.kubeling`."""
-    layout = Layout(tmp_path / 'cluster', stores=1, nodes=2, port_base=base, registry=True)
+    layout = Layout(tmp_path / 'cluster', ClusterSettings(stores=1, nodes=2, port_base=base, registry=True))
     with file.opened(Craft().write(tmp_path / 'first.kubeling')) as saved:
         Origin(saved, trust=True, data=layout.data, durable=False)._create(layout)
     yield layout
@@ -55,7 +57,7 @@ def unpack(saved: file.SavedFile, folder: Path) -> None:
 
 
 def test_the_second_file_has_the_objects_volumes_and_images_of_the_first(layout, tmp_path):
-    save.save(replace(layout, devices=('gpu=2', '/devices.yaml')), tmp_path / 'second.kubeling', ENV, print)
+    save.save(layout.changed(override(devices=('gpu=2', '/devices.yaml'))), tmp_path / 'second.kubeling', ENV, print)
     with file.opened(tmp_path / 'first.kubeling') as first, file.opened(tmp_path / 'second.kubeling') as second:
         assert second.index.images == first.index.images
         assert second.index.choice == first.index.choice
@@ -85,7 +87,12 @@ def test_a_cluster_on_etcd_is_read_from_there(tmp_path, monkeypatch):
 
     monkeypatch.setattr(external_store, 'connected', refuse)
     with pytest.raises(ClusterError, match='etcd://localhost:1 does not answer'):
-        save.save(Layout(tmp_path, stores=0, storage='etcd://localhost:1'), tmp_path / 'x.kubeling', ENV, print)
+        save.save(
+            Layout(tmp_path, ClusterSettings(stores=0, storage='etcd://localhost:1')),
+            tmp_path / 'x.kubeling',
+            ENV,
+            print,
+        )
 
 
 def test_the_record_of_a_layer_lists_those_below_it_from_the_top(tmp_path):

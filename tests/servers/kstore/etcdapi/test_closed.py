@@ -11,6 +11,7 @@ import pytest
 from kstore.errors import Unreachable
 from kubeling.cluster.plan import ADMIN, STORE_CLIENT, Plan
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 
 
 async def native(store, tls, deadline_s: float = 60) -> int:
@@ -36,7 +37,7 @@ async def json_over_http2(store, tls) -> int:
 
 
 async def test_only_the_stores_own_authority_opens_a_clusters_store(stores, env, tmp_path):
-    layout = Layout(tmp_path / 'cluster', stores=1, nodes=1)
+    layout = Layout(tmp_path / 'cluster', ClusterSettings(stores=1, nodes=1))
     plan = Plan(layout, env)
     plan.prepare()
     member = next(component for component in plan.components() if component.role == 'store')

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from kcore.contracts.registry import KEY, NAME, NAMESPACE
@@ -11,12 +9,13 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
 from kubeling.cluster.lifecycle.registry import announce
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import override
 
 
 @pytest.mark.kubeling
 async def test_the_announcement_follows_the_options_and_leaves_the_users_own_alone(cluster, tmp_path):
     async def announced(**options):
-        await announce(replace(Layout(tmp_path), **options), cluster.client, Env.real(), said.append)
+        await announce(Layout(tmp_path).changed(override(**options)), cluster.client, Env.real(), said.append)
         found = (await cluster.client.list(CONFIGMAPS, NAMESPACE)).items
         return [one['data'][KEY] for one in found if one['metadata']['name'] == NAME]
 

@@ -12,8 +12,9 @@ from kcore.env import Env
 from kcore.features.choice import Wish
 from kubeling.cluster.archives.saved import file
 from kubeling.cluster.archives.saved.start import Origin
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.settings.overrides import override
 from kubeling.testing import Cluster, UsageError
 from tests.support.kubeling.saved.craft import EXAMPLE, Craft
 
@@ -52,19 +53,18 @@ def test_the_fixture_names_a_file_that_it_cannot_use(tmp_path):
         Cluster(from_file=EXAMPLE, kubernetes='1.34')
 
 
-def options(path, data, wish=None, *, trust=False, **given):
+def options(path, data, *, trust=False, **given):
     with file.opened(path) as saved:
-        given = {'pod_range': None, 'service_range': None, **given}
-        return Origin(saved, trust, data).options(given, wish or Wish(), Progress(Env.real()))
+        return Origin(saved, trust, data).settings(override(**given), Progress(Env.real()))
 
 
 def test_options_follow_the_file_unless_they_are_given(tmp_path):
-    found, wish = options(EXAMPLE, tmp_path, nodes=None, stores=3)
-    assert (found['nodes'], found['stores'], found['registry'], found['machine_programs']) == (2, 3, True, 'refuse')
+    found = options(EXAMPLE, tmp_path, stores=3)
+    assert found.by_name.items() >= {'nodes': 2, 'stores': 3, 'registry': True, 'machine_programs': 'refuse'}.items()
     assert 'published' not in found
-    assert wish == Wish('1.35', ('ImageVolume=false',), ())
-    found, wish = options(EXAMPLE, tmp_path, Wish('1.36', ()), trust=True)
-    assert (found['machine_programs'], wish) == ('allow', Wish('1.36', (), ()))
+    assert found.release == Wish('1.35', ('ImageVolume=false',), ())
+    found = options(EXAMPLE, tmp_path, kubernetes_version='1.36', feature_gates=(), trust=True)
+    assert (found.by_name['machine_programs'], found.release) == ('allow', Wish('1.36', (), ()))
 
 
 def test_a_private_cluster_keeps_its_ranges_unless_the_machine_has_such_a_network(tmp_path, monkeypatch):
@@ -73,14 +73,14 @@ def test_a_private_cluster_keeps_its_ranges_unless_the_machine_has_such_a_networ
     path = craft.write(tmp_path / 'x.kubeling')
     for taken, expected in (({}, '10.8.0.0/16'), ({IPv4Network('10.8.1.0/24'): 'eth0'}, None)):
         monkeypatch.setattr('kubeling.cluster.settings.network.machine_networks', lambda taken=taken: taken)
-        assert options(path, tmp_path)[0]['service_range'] == expected
+        assert options(path, tmp_path).by_name.get('service_range') == expected
 
 
 def test_many_nodes_need_consent_and_an_existing_cluster_is_kept(tmp_path):
     (craft := Craft()).index['settings']['nodes'] = 200
     with pytest.raises(ClusterError, match='it has 200 nodes'):
         options(path := craft.write(tmp_path / 'x.kubeling'), tmp_path)
-    assert options(path, tmp_path, nodes=200)[0]['nodes'] == 200
+    assert options(path, tmp_path, nodes=200).values.nodes == 200
     (tmp_path / 'cluster.json').touch()
     with pytest.raises(ClusterError, match='--from makes a new cluster'):
         options(EXAMPLE, tmp_path)

@@ -8,6 +8,7 @@ from kcore.env import Env
 from kubeling.cluster.machines import sealing
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 from tests.support.kubeling.local.clock import Clock
 
 
@@ -24,7 +25,7 @@ def quick_keys(monkeypatch):
 
 @pytest.fixture
 def layout(tmp_path, env, quick_keys):
-    made = Layout(tmp_path / 'data', stores=0, storage='kstore://127.0.0.1:1', nodes=1)
+    made = Layout(tmp_path / 'data', ClusterSettings(stores=0, storage='kstore://127.0.0.1:1', nodes=1))
     Plan(made, env).prepare()
     made.save(env)
     return made

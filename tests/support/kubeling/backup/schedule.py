@@ -1,6 +1,5 @@
 """A cluster's directory with a schedule of backups."""
 
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -9,6 +8,7 @@ import pytest
 from kubeling.cluster.archives.backup import rounds, save
 from kubeling.cluster.directory.journal import Journal
 from kubeling.cluster.settings import backups as options
+from kubeling.cluster.settings.overrides import override
 
 
 @pytest.fixture
@@ -22,12 +22,13 @@ def missing(monkeypatch):
 @pytest.fixture
 def layout(layout, env, tmp_path, missing):
     (tmp_path / 'passphrase').write_bytes(b'\xef\xbb\xbfsecret\r\n')
-    scheduled = replace(
-        layout,
-        backup_schedule='@every 24h',
-        backup_dir=f'{tmp_path}/backups',
-        backup_keep=2,
-        backup_passphrase_file=f'{tmp_path}/passphrase',
+    scheduled = layout.changed(
+        override(
+            backup_schedule='@every 24h',
+            backup_dir=f'{tmp_path}/backups',
+            backup_keep=2,
+            backup_passphrase_file=f'{tmp_path}/passphrase',
+        )
     )
     options.check(scheduled, env)
     return scheduled
@@ -37,7 +38,7 @@ def back_up(layout, env, after=timedelta(days=1)):
     """Advance the clock, make a scheduled backup, and return its file."""
     env.clock.now += after
     rounds.run(layout, env, Journal.load(layout, env).attempted)
-    return Path(layout.backup_dir, save.default_name(layout, env))
+    return Path(layout.settings.backup_dir, save.default_name(layout, env))
 
 
 def listed(directory):

@@ -7,10 +7,10 @@ import pytest
 from kcore.env import Env
 from kubeling.cluster.machines import founding, settings
 from kubeling.cluster.machines.plan import ServerPlan
-from kubeling.cluster.machines.settings import Options
+from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.local.clock import Clock
 
-OPTIONS = Options(name='km1', address='10.99.0.1', storage='kstore://a:1,b:1')
+OPTIONS = override(machine='km1', address='10.99.0.1', storage='kstore://a:1,b:1')
 
 
 @pytest.fixture

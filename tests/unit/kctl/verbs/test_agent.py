@@ -8,7 +8,8 @@ import pytest
 
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
-from kctl.verbs.agent import join_token, names
+from kctl.verbs.agent import join_token
+from kubeling.cluster.machines.lone_node import dns_flags
 
 
 def test_a_join_token_comes_from_a_flag_or_from_a_file_and_never_from_both(tmp_path: Path) -> None:
@@ -24,10 +25,5 @@ def test_a_join_token_comes_from_a_flag_or_from_a_file_and_never_from_both(tmp_p
 
 
 def test_an_agent_with_a_cluster_dns_address_runs_a_name_server() -> None:
-    assert names('', '127.160.0.1:10250') == []
-    assert names('127.96.0.10', '127.160.0.1:10250') == [
-        '--cluster-dns',
-        '127.96.0.10',
-        '--dns-listen',
-        '127.160.0.1:10053',
-    ]
+    assert dns_flags('', '127.160.0.1') == {}
+    assert dns_flags('127.96.0.10', '127.160.0.1') == {'cluster-dns': '127.96.0.10', 'dns-listen': '127.160.0.1:10053'}

@@ -4,7 +4,6 @@ import errno
 import fcntl
 import json
 import os
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,8 +18,9 @@ from kubeling.cluster.archives.backup import file, save, single
 from kubeling.cluster.archives.backup.volumes import Fleet
 from kubeling.cluster.directory import journal
 from kubeling.cluster.directory.journal import Journal
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import backups as options
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.settings.overrides import override
 from kubeling.cluster.supervisor.schedule import CATCH_UP_S, RETRY_S, Scheduler
 from tests.support.kubeling.backup.schedule import back_up, layout, listed, missing
 
@@ -33,7 +33,7 @@ SAVE_VOLUMES = save._save_volumes
 @pytest.mark.parametrize('jump', [10 * YEAR, -10 * YEAR])
 def test_the_latest_backups_stay_whatever_the_clock_said(layout, env, jump):
     made = [back_up(layout, env, after) for after in (YEAR, jump, YEAR - jump, YEAR)]
-    assert listed(layout.backup_dir) == set(made[-2:])
+    assert listed(layout.settings.backup_dir) == set(made[-2:])
     assert file.contents(made[-1], 'secret')
 
 
@@ -43,17 +43,17 @@ def test_retention_deletes_only_what_the_schedule_made(layout, env):
     env.clock.now += YEAR
     save.save(layout, by_hand := replaced.with_name(save.default_name(layout, env)), 'secret', env)
     made = [back_up(layout, env) for _ in range(3)]
-    assert listed(layout.backup_dir) == {replaced, by_hand, *made[1:]}
+    assert listed(layout.settings.backup_dir) == {replaced, by_hand, *made[1:]}
     (layout.data / journal.FILE).write_text('{"made": [')
     assert 'is damaged' in Journal.load(layout, env).error
-    assert listed(layout.backup_dir) | {back_up(layout, env)} == listed(layout.backup_dir)
+    assert listed(layout.settings.backup_dir) | {back_up(layout, env)} == listed(layout.settings.backup_dir)
 
 
 def test_incomplete_backups_are_reported_and_displace_no_complete_one(layout, env, missing):
     complete = [back_up(layout, env) for _ in range(2)]
     missing.append('Volume v is not in the backup')
     incomplete = [back_up(layout, env) for _ in range(3)]
-    assert listed(layout.backup_dir) == {*complete, *incomplete[1:]}
+    assert listed(layout.settings.backup_dir) == {*complete, *incomplete[1:]}
     assert Journal.load(layout, env).summary(env.clock.now) == (
         f'The last complete backup is 72.0 hours old: {complete[1]}. '
         'The last scheduled backup failed: Volume v is not in the backup.'
@@ -91,7 +91,7 @@ def test_torn_backups_are_reported_and_displace_no_whole_one(layout, env, monkey
     whole = back_up(layout, env)
     node.torn = True
     torn = [back_up(layout, env) for _ in range(3)]
-    assert listed(layout.backup_dir) == {whole, *torn[1:]}
+    assert listed(layout.settings.backup_dir) == {whole, *torn[1:]}
     summary = Journal.load(layout, env).summary(env.clock.now)
     assert f'72.0 hours old: {whole}. The last scheduled backup failed: Volume v changed while it was read' in summary
 
@@ -117,13 +117,13 @@ def test_a_backup_that_fails_or_reads_back_wrong_leaves_nothing_and_deletes_noth
 
     if not unnamed:
         monkeypatch.setattr(os, 'open', like_nfs)
-    Path(layout.backup_dir, f'{file.DRAFT}of-a-killed-process').touch()
+    Path(layout.settings.backup_dir, f'{file.DRAFT}of-a-killed-process').touch()
     good = {back_up(layout, env) for _ in range(2)}
     for close, why in ((full, 'No space left'), (lambda writer: writer.write(b'no end'), 'read back from the disk')):
         monkeypatch.setattr(file.Writer, 'close', close)
         back_up(layout, env)
         assert why in Journal.load(layout, env).error
-        assert listed(layout.backup_dir) == good
+        assert listed(layout.settings.backup_dir) == good
 
 
 def test_a_backup_without_the_key_of_secrets_displaces_no_good_one(layout, env):
@@ -131,7 +131,7 @@ def test_a_backup_without_the_key_of_secrets_displaces_no_good_one(layout, env):
     (layout.pki / 'encryption.keys').write_text('')
     back_up(layout, env)
     assert 'encryption.keys is missing or empty' in Journal.load(layout, env).error
-    assert listed(layout.backup_dir) == good
+    assert listed(layout.settings.backup_dir) == good
 
 
 def test_a_backup_whose_process_has_died_is_reported(layout, env):
@@ -196,4 +196,4 @@ def test_a_backup_that_cannot_begin_is_reported_and_tried_again(layout, env, mon
 )
 def test_a_schedule_that_cannot_work_is_refused(layout, env, given, why):
     with pytest.raises(ClusterError, match=why):
-        options.check(replace(layout, **given), env)
+        options.check(layout.changed(override(**given)), env)

@@ -12,6 +12,7 @@ from kclient.kubeconfig import load
 from kubeling.cluster.machines import settings
 from kubeling.cluster.settings import network
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.local.directories import ENV, PRIVATE, STARTS, data, kctl, machine, touch
 
 __all__ = ['data', 'kctl', 'machine']
@@ -143,7 +144,7 @@ def test_a_command_that_changes_a_cluster_follows_the_kubeconfig_only_by_a_flag(
 
 def test_the_default_ranges_avoid_the_networks_of_the_machine(tmp_path, machine):
     machine[IPv4Network('10.244.3.7/32')] = 'eth1'
-    layout = network.chosen(Layout(tmp_path), 'private', None, None)
+    layout = network.chosen(Layout(tmp_path), override(pod_network='private'))
     assert (layout.cluster_cidr, layout.service_cidr) == ('10.42.0.0/16', '10.96.0.0/16')
 
 

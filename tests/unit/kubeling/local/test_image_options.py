@@ -5,9 +5,10 @@ from __future__ import annotations
 import click
 import pytest
 
-from kubeling.cluster.settings.images import image_options
+from kctl.verbs.lib.settings import settings_options
+from kubeling.cluster.settings.declaration import Command
 
-COMMAND = image_options(click.Command('up'))
+COMMAND = click.command('up')(settings_options(Command.UP)(lambda given: None))
 
 
 def insecure_registries(*values):

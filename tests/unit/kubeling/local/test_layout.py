@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import socket
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -13,23 +13,26 @@ import pytest
 
 from kcontrol.config import ControlConfig
 from kcore.env import Env
-from kctl.verbs.agent import image_flags
+from kcore.statefile import read_state
 from knode.network.proxy.gate import may_reach
 from kubeling.cluster.directory import claims
-from kubeling.cluster.lifecycle.cluster import check_ports, shape
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.lifecycle.cluster import check_ports, layout_for
 from kubeling.cluster.lifecycle.places import choose
-from kubeling.cluster.plan import Plan
+from kubeling.cluster.machines.lone_node import image_sources
+from kubeling.cluster.plan import Plan, node_flags
 from kubeling.cluster.settings.components import Component
-from kubeling.cluster.settings.images import node_flags
-from kubeling.cluster.settings.layout import ADDRESSES, PORTS, ClusterError, Layout
+from kubeling.cluster.settings.layout import ADDRESSES, PORTS, Layout
+from kubeling.cluster.settings.model import SETTINGS, ClusterSettings
+from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.values import comma_list, comma_set
 from tests.support.ports import free_port
 
 ENV = Env.real()
 
 
-def start(data: Path, **flags: int | str | None) -> Layout:
-    wanted = {'stores': None, 'nodes': None, 'port_base': None, **flags}
-    return shape(data, ENV, **wanted)  # type: ignore[arg-type]
+def start(data: Path, *, in_terminals: bool = False, **given: object) -> Layout:
+    return layout_for(data, override(**given), ENV, in_terminals=in_terminals)
 
 
 def test_the_first_api_server_listens_on_6443(tmp_path: Path) -> None:
@@ -68,8 +71,8 @@ def test_loopback_addresses_reserved_for_the_user_belong_to_no_cluster(tmp_path:
 
 
 def test_clusters_a_hundred_ports_apart_share_no_pod_service_or_node_address(tmp_path: Path) -> None:
-    one = Layout(tmp_path, port_base=6400)
-    two = Layout(tmp_path, port_base=6500)
+    one = Layout(tmp_path, ClusterSettings(port_base=6400))
+    two = Layout(tmp_path, ClusterSettings(port_base=6500))
     assert one.cluster_cidr != two.cluster_cidr
     assert one.service_cidr != two.service_cidr
     assert one.node_address(1) != two.node_address(1)
@@ -83,33 +86,33 @@ def test_a_data_directory_remembers_its_layout(tmp_path: Path) -> None:
 
 def test_the_number_of_nodes_may_change(tmp_path: Path) -> None:
     start(tmp_path).save(ENV)
-    assert start(tmp_path, nodes=5).nodes == 5
+    assert start(tmp_path, nodes=5).settings.nodes == 5
 
 
 def test_api_processes_share_one_port_until_their_number_is_changed(tmp_path: Path) -> None:
-    start(tmp_path, api_processes=16).save(ENV)
+    start(tmp_path, apis=16).save(ENV)
     kept = start(tmp_path)
-    assert (kept.apis, kept.api_urls()) == (16, ['https://127.0.0.1:6443'])
-    assert start(tmp_path, api_processes=1) == Layout(tmp_path)
-    ports = [url.rpartition(':')[2] for url in start(tmp_path, machines=3).api_urls()]
+    assert (kept.settings.apis, kept.api_urls()) == (16, ['https://127.0.0.1:6443'])
+    assert start(tmp_path, apis=1) == Layout(tmp_path)
+    ports = [url.rpartition(':')[2] for url in start(tmp_path, in_terminals=True).api_urls()]
     assert ports == ['6446', '6444', '6445', '6443']
 
 
 def test_api_processes_have_separate_audit_logs(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv('KAPI_AUDIT_LOG_PATH', 'audit')
-    first, second = (c.command for c in Plan(start(tmp_path, api_processes=2), ENV).components() if c.role == 'api')
+    first, second = (c.command for c in Plan(start(tmp_path, apis=2), ENV).components() if c.role == 'api')
     assert '--audit-log-path' not in first
     assert '--audit-log-path audit-2' in second
 
 
 def test_api_processes_keep_standard_output_as_their_audit_log(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv('KAPI_AUDIT_LOG_PATH', '-')
-    _, second = (c.command for c in Plan(start(tmp_path, api_processes=2), ENV).components() if c.role == 'api')
+    _, second = (c.command for c in Plan(start(tmp_path, apis=2), ENV).components() if c.role == 'api')
     assert '--audit-log-path' not in second
 
 
 def test_omitted_controllers_and_scheduler_stay_omitted_until_the_option_changes(tmp_path: Path) -> None:
-    def runs(**flags: str) -> tuple[bool, bool]:
+    def runs(**flags: tuple[str, ...]) -> tuple[bool, bool]:
         layout = start(tmp_path, **flags)
         manager = next(c for c in Plan(layout, ENV).components() if c.role == 'manager')
         Plan(layout, ENV).prepare()
@@ -117,46 +120,45 @@ def test_omitted_controllers_and_scheduler_stay_omitted_until_the_option_changes
         config = ControlConfig.load(manager.flags, prog='manager')
         return config.wants('deployment'), config.scheduler
 
-    assert runs(without='scheduler, controllers') == runs() == (False, False)
-    assert runs(without='scheduler') == (True, False)
-    assert runs(without='') == (True, True)
+    assert runs(without=comma_set('scheduler, controllers')) == runs() == (False, False)
+    assert runs(without=comma_set('scheduler')) == (True, False)
+    assert runs(without=comma_set('')) == (True, True)
     with pytest.raises(ClusterError, match='--without must be'):
-        runs(without='nodes')
+        runs(without=comma_set('nodes'))
 
 
 def test_the_sources_of_images_are_kept_and_may_change(tmp_path: Path) -> None:
-    start(tmp_path, image_sources='registry, catalogue').save(ENV)
-    assert start(tmp_path).image_sources == ('registry', 'catalogue')
-    assert start(tmp_path, image_sources='catalogue').image_sources == ('catalogue',)
+    start(tmp_path, image_sources=comma_list('registry, catalogue')).save(ENV)
+    assert start(tmp_path).settings.image_sources == ('registry', 'catalogue')
+    assert start(tmp_path, image_sources=comma_list('catalogue')).settings.image_sources == ('catalogue',)
     with pytest.raises(ClusterError, match='--image-sources'):
-        start(tmp_path, image_sources='registry,registry')
+        start(tmp_path, image_sources=comma_list('registry,registry'))
 
 
 def test_a_directory_written_by_7cb9d41_keeps_its_meaning_of_image_names(tmp_path: Path) -> None:
     shape = '{"stores": 3, "nodes": 2, "apis": 1, "managers": 2, "port_base": 6440, "members": []}'
     (tmp_path / 'cluster.json').write_text(shape)
-    assert start(tmp_path).image_sources == ('catalogue', 'registry')
-    assert start(tmp_path / 'new').image_sources == ('registry', 'catalogue')
+    assert start(tmp_path).settings.image_sources == ('catalogue', 'registry')
+    assert start(tmp_path / 'new').settings.image_sources == ('registry', 'catalogue')
 
 
 def test_mirrors_and_plain_registries_are_kept_until_they_are_cleared(tmp_path: Path) -> None:
     mirrors = ('http://a.test', 'r.test=https://b.test/r', 'https://c.test')
     start(tmp_path, registry_mirrors=mirrors, insecure_registries=('d.test:5000',)).save(ENV)
     kept = start(tmp_path)
-    assert node_flags((), kept.registry_mirrors, kept.insecure_registries) == {
+    assert node_flags(replace(kept.settings, image_sources=())) == {
         'registry-mirrors': 'docker.io=http://a.test https://c.test,r.test=https://b.test/r',
         'insecure-registries': 'd.test:5000',
     }
-    assert start(tmp_path, registry_mirrors=()).registry_mirrors == ()
+    assert start(tmp_path, registry_mirrors=()).settings.registry_mirrors == ()
 
 
 def test_a_joined_node_keeps_the_image_sources_of_its_first_start(tmp_path: Path) -> None:
-    unset = dict.fromkeys(('image_sources', 'registry_mirrors', 'insecure_registries'))
     for _ in range(2):
-        assert image_flags(tmp_path, ENV, **unset) == ['--image-sources=registry,catalogue']
+        assert image_sources(tmp_path, Overrides(), ENV) == ('registry', 'catalogue')
         (tmp_path / 'pods').mkdir(exist_ok=True)
     (tmp_path / 'image-sources').unlink()
-    assert image_flags(tmp_path, ENV, **unset) == ['--image-sources=catalogue,registry']
+    assert image_sources(tmp_path, Overrides(), ENV) == ('catalogue', 'registry')
 
 
 @pytest.mark.parametrize(('flag', 'value'), [('stores', 5), ('port_base', 9000)])
@@ -173,12 +175,12 @@ def test_settings_that_the_stored_data_depend_on_cannot_change(tmp_path: Path, f
         ('stores', 10),
         ('nodes', -1),
         ('simulated_nodes', 20_001),
-        ('api_processes', 0),
+        ('apis', 0),
         ('port_base', 80),
     ],
 )
 def test_an_invalid_number_is_refused_with_the_name_of_its_flag(tmp_path: Path, flag: str, value: int) -> None:
-    with pytest.raises(ClusterError, match='--' + flag.replace('_', '-')):
+    with pytest.raises(ClusterError, match='--' + SETTINGS[flag].option):
         start(tmp_path, **{flag: value})
 
 
@@ -198,13 +200,13 @@ def test_a_socket_name_that_only_looks_like_an_address_claim_is_ignored() -> Non
 def test_a_data_directory_with_a_long_name_claims_its_addresses_too(tmp_path: Path, base: int) -> None:
     deep = tmp_path / ('x y' * 60) / 'end'
     refused = pytest.raises(ClusterError, match=rf'x y/end \(--port-base {base}')
-    with claims.held(Layout(deep, port_base=base), ENV), refused:
-        claims.check(Layout(tmp_path, port_base=base + 3200), ENV)
+    with claims.held(Layout(deep, ClusterSettings(port_base=base)), ENV), refused:
+        claims.check(Layout(tmp_path, ClusterSettings(port_base=base + 3200)), ENV)
 
 
 def test_a_new_cluster_takes_the_next_ports_that_are_free(tmp_path: Path, base: int) -> None:
-    with claims.held(Layout(tmp_path / 'one', port_base=base), ENV):
-        second = Layout(tmp_path / 'two', port_base=base)
+    with claims.held(Layout(tmp_path / 'one', ClusterSettings(port_base=base)), ENV):
+        second = Layout(tmp_path / 'two', ClusterSettings(port_base=base))
         chosen = choose(second, ENV, movable=True)
         assert chosen.port_base > base
         assert chosen.block != second.block
@@ -212,7 +214,7 @@ def test_a_new_cluster_takes_the_next_ports_that_are_free(tmp_path: Path, base: 
 
 
 def test_agents_take_other_ports_if_the_usual_ones_are_bound_on_all_addresses(tmp_path: Path, base: int) -> None:
-    layout = Layout(tmp_path, port_base=base)
+    layout = Layout(tmp_path, ClusterSettings(port_base=base))
     with socket.socket() as kubelet:
         kubelet.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         kubelet.bind((layout.spare_address, 10248))  # stands for 0.0.0.0, which would be in other clusters' way
@@ -232,7 +234,7 @@ def test_a_taken_port_is_reported_with_a_remedy(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(('127.0.0.1', 0))
         taken.listen()
-        layout = Layout(tmp_path, port_base=taken.getsockname()[1] - 3)
+        layout = Layout(tmp_path, ClusterSettings(port_base=taken.getsockname()[1] - 3))
         with pytest.raises(
             ClusterError, match=f'api-1 needs 127.0.0.1:{layout.port_base + 3}, which is taken.*port-base'
         ):
@@ -242,7 +244,7 @@ def test_a_taken_port_is_reported_with_a_remedy(tmp_path: Path) -> None:
 @pytest.mark.parametrize('sign', ['mover-id', 'roster.json', 'pki.20260101', 'store-1.77'])
 def test_an_outdated_store_is_not_started_when_the_cluster_file_is_lost(tmp_path: Path, sign: str) -> None:
     (tmp_path / 'store-1').mkdir()
-    assert start(tmp_path).stores == 3
+    assert start(tmp_path).settings.stores == 3
     (tmp_path / sign).touch()
     with pytest.raises(ClusterError, match=f'has {sign}, but no cluster'):
         start(tmp_path)
@@ -263,7 +265,7 @@ def test_unknown_keys_are_reported_as_those_of_a_newer_release(tmp_path: Path) -
 
 
 def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
-    """A new key needs an entry here, and one in the table of formats in docs/upgrade.md."""
+    """These are the versions up to release 0.2.1. The last is written back with the same keys."""
     written: dict[str, object] = {}
     for added in (
         {'stores': 1, 'nodes': 1, 'apis': 1, 'managers': 1, 'port_base': 7440, 'members': (9,)},
@@ -285,17 +287,19 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
+        read |= read.pop('settings')
         assert read.items() >= written.items()
-    assert read == written | {'data': tmp_path}
+    Layout.parse(tmp_path, json.dumps(written).encode()).save(ENV)
+    assert read_state(ENV.disk, tmp_path / 'cluster.json') == json.loads(json.dumps(written))
 
 
 def test_a_single_process_has_one_manager_and_one_api_server_until_the_option_changes(tmp_path: Path) -> None:
     start(tmp_path, single_process=True).save(ENV)
-    assert (start(tmp_path).single_process, start(tmp_path).managers) == (True, 1)
+    assert (start(tmp_path).settings.single_process, start(tmp_path).settings.managers) == (True, 1)
     with pytest.raises(ClusterError, match='2 API processes do not fit into one'):
-        start(tmp_path, api_processes=2)
-    assert start(tmp_path, single_process=False, api_processes=2).managers == 2
-    assert not start(tmp_path, machines=3).single_process
+        start(tmp_path, apis=2)
+    assert start(tmp_path, single_process=False, apis=2).settings.managers == 2
+    assert not start(tmp_path, in_terminals=True).settings.single_process
 
 
 def test_a_registry_and_its_port_are_kept_until_the_options_change(tmp_path: Path) -> None:

@@ -11,9 +11,11 @@ import yaml
 
 from kclient.kubeconfig import load
 from kcore.env import Env
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.merging import merge, remove
 from kubeling.cluster.plan import Plan
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 
 ENV = Env.real()
 OWN = {
@@ -34,7 +36,7 @@ def own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def made(folder: Path, **more: object) -> Layout:
-    layout = Layout(folder, nodes=0, **more)  # type: ignore[arg-type]
+    layout = Layout(folder, ClusterSettings(nodes=0, **more))  # type: ignore[arg-type]
     Plan(layout, ENV).prepare()
     return layout
 

@@ -16,9 +16,9 @@ from cryptography.x509.oid import NameOID
 from kapi.storage.encryption import load_keys
 from kclient.kubeconfig import load as load_config
 from kcore.env import Env
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import LEAF_DAYS, Authority
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
-from kubeling.cluster.settings.layout import ClusterError
 from tests.support.damage import flip_bit
 
 NODE = Leaf('node-1', 'system:node:node-1', ('system:nodes',), ('node-1', '127.128.0.1'))

@@ -10,6 +10,7 @@ import pytest
 from kcore.env import Env
 from kubeling.cluster.settings.components import ENTRIES, START_STAGES, Component, everyone
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.supervisor import core as supervisor
 from kubeling.cluster.supervisor.warm import Warm
 
@@ -48,7 +49,7 @@ class Scripted(supervisor.Supervisor):
 @pytest.mark.parametrize(('serving', 'wait_s'), [(['api-1', 'node-1'], 600), ([], 0.01)])
 def test_managers_wait_for_the_api_server_and_the_nodes_but_not_for_ever(tmp_path, monkeypatch, serving, wait_s):
     monkeypatch.setattr(supervisor, 'MANAGERS_WAIT_S', wait_s)
-    layout = Layout(tmp_path, stores=1, nodes=1, managers=1)
+    layout = Layout(tmp_path, ClusterSettings(stores=1, nodes=1, managers=1))
     scripted = Scripted(layout, everyone(layout), Env.real(), print, SimpleNamespace(look=str), serving=list(serving))
     scripted._start_all()
     assert scripted.events == ['store-1', 'api-1', 'node-1', *(f'{name} ready' for name in serving), 'manager-1']

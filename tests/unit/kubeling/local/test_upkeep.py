@@ -16,6 +16,7 @@ from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import identity, running
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.supervisor.upkeep import LocalUpkeep
 from tests.support.kubeling.local.clock import Clock
 
@@ -32,7 +33,7 @@ def env(clock: Clock) -> Env:
 
 @pytest.fixture
 def layout(tmp_path: Path, env: Env) -> Layout:
-    made = Layout(tmp_path / 'data', stores=1, nodes=1)
+    made = Layout(tmp_path / 'data', ClusterSettings(stores=1, nodes=1))
     Plan(made, env).prepare()
     made.save(env)
     return made

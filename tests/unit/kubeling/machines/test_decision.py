@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import date
 from pathlib import Path
 
@@ -11,10 +10,11 @@ import pytest
 from kubeling.cluster.machines import decision as d
 from kubeling.cluster.machines.retirement import REMOVED
 from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.overrides import override
 
 LOCAL = Layout(Path('/data'))
 SERVER = MachineLayout(Path('/data'), machine='a', uid='1', ip='10.0.0.1')
-AGENT = replace(SERVER, apis=0, stores=0)
+AGENT = SERVER.changed(override(apis=0, stores=0))
 HEARD = d.Heard(('10.0.0.2', 6443))
 DAY = date(2030, 1, 2)
 LEFT_BEHIND = 'the cluster was recovered'
@@ -55,7 +55,11 @@ COMMANDS = {
         (d.Machine(AGENT, REMOVED, DAY, HEARD), 'agent', d.StayRetired(AGENT)),
         (d.Machine(SERVER, REMOVED), 'server --recover', d.StayRetired(SERVER)),
         (d.Machine(SERVER, REMOVED), 'agent --server', d.Join(SERVER)),
-        (d.Machine(replace(SERVER, storage='etcd://a', network='vxlan'), REMOVED), 'server --join', d.Join(SERVER)),
+        (
+            d.Machine(SERVER.changed(override(storage='etcd://a', network='vxlan')), REMOVED),
+            'server --join',
+            d.Join(SERVER),
+        ),
         (d.Machine(SERVER, LEFT_BEHIND), 'server', d.StayRetired(SERVER)),
         (d.Machine(SERVER, LEFT_BEHIND), 'server --recover', d.Recover(SERVER)),
     ],

@@ -11,15 +11,17 @@ from unittest.mock import AsyncMock
 import pytest
 
 from kclient.blocking.jointokens import ROSTER_ENTRY
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import rotation, sealing, service
 from kubeling.cluster.machines.duties import ServerDuties
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.plan import ServerPlan
 from kubeling.cluster.machines.roster import Roster, verified
-from kubeling.cluster.machines.settings import Options
+from kubeling.cluster.machines.settings import applied
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.settings.components import ENTRIES
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.machines.server import env, layout
 
 __all__ = ['env', 'layout']
@@ -35,7 +37,7 @@ def test_with_an_external_store_no_member_runs_and_the_api_server_gets_its_url(l
 @pytest.mark.parametrize(
     ('given', 'why'),
     [
-        ({'name': 'other'}, 'cannot be changed'),
+        ({'machine': 'other'}, 'cannot be changed'),
         ({'address': '10.99.0.2'}, 'cannot be changed'),
         ({'storage': 'mysql://x'}, '--storage'),
         ({'storage': 'memory://'}, '--storage'),
@@ -45,7 +47,7 @@ def test_with_an_external_store_no_member_runs_and_the_api_server_gets_its_url(l
 )
 def test_a_bad_option_is_refused_before_it_is_saved(layout, given, why):
     with pytest.raises(ClusterError, match=why):
-        Options(**given).applied(layout)
+        applied(layout, override(**given))
 
 
 @pytest.mark.parametrize('days', [340, 11 * 365])

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from kcore.env import Env
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import service
-from kubeling.cluster.settings.layout import ClusterError, MachineLayout
+from kubeling.cluster.settings.layout import MachineLayout
 from scripts.imports import ROOT
 
 SOURCES = (

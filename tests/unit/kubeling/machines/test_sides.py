@@ -9,6 +9,7 @@ import pytest
 
 from kcore.env import Env
 from kcore.network.tls import Identity
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import removal, split
 from kubeling.cluster.machines.overview import Overview
 from kubeling.cluster.machines.probe import Contact, probe
@@ -16,7 +17,7 @@ from kubeling.cluster.machines.report import Report
 from kubeling.cluster.machines.roster import Roster, Server
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
 from tests.support.kubeling.local.clock import Clock
 
 ELSEWHERE = 'https://new:6443'

@@ -13,7 +13,7 @@ from kcore.env import Env
 from kubeling.cluster.archives.saved import consent, file, parts
 from kubeling.cluster.archives.saved.files import Files
 from kubeling.cluster.archives.saved.index import Index
-from kubeling.cluster.settings.layout import ClusterError
+from kubeling.cluster.errors import ClusterError
 from tests.support.kubeling.saved.craft import EXAMPLE, Craft, entry
 from tests.support.kubeling.saved.unpacking import unpacked
 
@@ -94,7 +94,7 @@ def test_an_index_cannot_name_a_path_or_another_part(tmp_path, change, words):
 def test_settings_of_the_machine_in_an_index_are_not_read(tmp_path):
     more = {'mounts': ['/:/host'], 'published': ['0.0.0.0:80:80'], 'backup_command': 'true', 'storage': 'etcd://x'}
     index = read(Craft().write(tmp_path / 'x.kubeling', change=lambda index: index['settings'].update(more)))
-    assert index.settings.model_dump().keys().isdisjoint(more)
+    assert all(getattr(index.settings, name, None) != value for name, value in more.items()), index.settings
 
 
 @pytest.mark.parametrize(('rooms', 'asks'), [({}, False), ({'volume': 2 << 30}, True), ({'objects': 99 << 20}, True)])

@@ -17,14 +17,17 @@ from kubeling.cluster.archives.saved import file
 from kubeling.cluster.archives.saved.adaptation import Copy, Place
 from kubeling.cluster.archives.saved.consent import POOL, Inspector
 from kubeling.cluster.archives.saved.index import Ranges
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.saved.craft import Craft
 
 VOLUMES = 'storage.kubeling.dev/localvolumes'
 STRICT = Inspector(Choice('1.35'), has_processes=True, is_private=False, allows_programs=False, has_namespaces=True)
-LAYOUT = Layout(Path('/copy'), port_base=6440)
+LAYOUT = Layout(Path('/copy'), ClusterSettings(port_base=6440))
 
 
 def authority() -> Authority:
@@ -107,7 +110,7 @@ def test_pods_and_volumes_leave_a_node_that_the_copy_lacks(copied):
 
 
 def test_a_service_that_does_not_fit_into_a_smaller_range_gets_a_free_address(copied):
-    small = replace(LAYOUT, pod_range='10.1.0.0/24', service_range='10.2.0.0/27')
+    small = LAYOUT.changed(override(pod_range='10.1.0.0/24', service_range='10.2.0.0/27'))
     objects = copied(Craft(), ranges=Ranges.of(small))
     addresses = {
         key.rpartition('/')[2]: obj['spec']['clusterIP'] for key, obj in objects.items() if key[:9] == 'services/'

@@ -9,7 +9,8 @@ import pytest
 from kcore.env import Env
 from kubeling.cluster.archives.saved import file, save
 from kubeling.cluster.archives.saved.trees import Changed
-from kubeling.cluster.settings.layout import ClusterError, Layout
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
 from tests.support.kubeling.saved.craft import EXAMPLE
 
 

@@ -1,0 +1,85 @@
+"""`kctl cluster up` and `restart`: start a local cluster in the background, unless it runs already."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+from kcore import linux
+from kcore.env import Env
+from kubeling.cluster import release
+from kubeling.cluster.directory import clusters, hints, lock
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.lifecycle import cluster, down, launch
+from kubeling.cluster.reports.progress import Progress
+from kubeling.cluster.settings import backups
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import Overrides
+
+
+class Template(Protocol):
+    """What a new cluster is a copy of. `kubeling.cluster.archives.saved.start.Origin` implements it."""
+
+    def settings(self, given: Overrides, progress: Progress) -> Overrides:
+        """The given settings, with the template's own for the others."""
+
+    def launched(
+        self, layout: Layout, env: Env, lock: int, say: Callable[[str], None], *, owner: int | None, movable: bool
+    ) -> AbstractContextManager[tuple[Layout, int]]:
+        """Fill the data directory, and do as `launch.launched`."""
+
+
+class Started(NamedTuple):
+    layout: Layout
+    found_pid: int | None
+    """The supervisor of a cluster that was running already."""
+
+
+def start_cluster(
+    data: Path,
+    given: Overrides,
+    env: Env,
+    progress: Progress,
+    *,
+    restart: bool = False,
+    with_parent: bool = False,
+    template: Template | None = None,
+) -> Started:
+    """Start the cluster of a directory, and wait until it serves. Raises ClusterError, OSError.
+
+    with_parent: the cluster ends with the parent of this process.
+    """
+    if 'user_ids' in given:
+        cluster.ask_for_user_ids(given.values.user_ids)
+    down.finish_stop(data, env, progress.say)
+    if template:
+        given = template.settings(given, progress)
+    layout = cluster.layout_for(data, given, env)
+    release.checked(layout, given.release, env, new=Layout.load(data, env) is None)
+    if restart:  # only now, so that a wrong option leaves the cluster running
+        down.down(layout, env, progress.say)
+    owner = linux.open_process(os.getppid()) if with_parent else None
+    with lock.exclusive(layout, env, progress.say) as held:
+        layout = cluster.layout_for(data, given, env)  # the holder of the lock may have changed it
+        before = Layout.load(data, env)
+        running = clusters.of(layout, env).get(clusters.SUPERVISOR)
+        if running is not None:
+            if with_parent or 'user_ids' in given or layout != before:
+                how = f'`{hints.cluster(layout, "restart")}` with these options changes them'
+                raise ClusterError(f'the cluster in {data} already runs with other settings; {how}.')
+            release.require_served(layout, given.release, env)
+            return Started(layout, running.pid)
+        new = before is None
+        backups.check_if_given(layout, given, env)
+        cluster.check_storage(layout, env, new=new)
+        release.leave(layout, given.release, env, new=new)
+        movable = new and 'port_base' not in given
+        launched = template.launched if template else launch.launched
+        with launched(layout, env, held, progress.say, owner=owner, movable=movable) as (layout, reports):
+            launch.wait_until_up(layout, reports, env, progress)
+        if new and layout.settings.nodes and 'pod_network' not in given:
+            progress.say(hints.FOR_CHARTS)
+    return Started(layout, None)

@@ -1,0 +1,112 @@
+"""A node agent without a supervisor: what `kctl agent` runs in a cluster that `kctl server` did not start."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import ipaddress
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from kclient.blocking.errors import CommandError
+from kcore import gitignore, process
+from kcore.env import Env
+from knode.agent import main as agent
+from knode.agent.discovery import Discovery
+from knode.agent.join import Credentials
+from knode.node.config import NodeConfig
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.machines.settings import host_name, source_address
+from kubeling.cluster.plan import arguments, node_flags
+from kubeling.cluster.settings import network, stored, values
+from kubeling.cluster.settings.layout import ADDRESSES, DNS_PORT, KUBELET_PORT, Layout
+from kubeling.cluster.settings.overrides import Overrides, machine_defaults, override
+
+JOINED_BLOCK = ipaddress.IPv4Network(f'127.{ADDRESSES["joined nodes"]}.0.0/11')
+"""Loopback addresses of nodes that join a cluster on this machine."""
+
+
+@dataclass(frozen=True, slots=True)
+class LoneNode:
+    data: Path
+    server: str
+    """The URL of an API server."""
+    given: Overrides
+    listen: str
+    """HOST[:PORT] of the kubelet API; empty for the address that reaches the server."""
+    cluster_dns: str
+
+    def run(self, found: Discovery | None, env: Env) -> int:
+        """Run the agent, and return its exit code. found: None if the node has its credentials.
+
+        Raises ClusterError, CommandError.
+        """
+        given = self.given
+        layout = network.chosen(Layout(self.data, machine_defaults()).changed(given | override(nodes=1)), given)
+        network.check(layout)
+        name = given.values.machine or host_name()
+        listen = self.listen or own_address(self.server, name)
+        if ':' not in listen:
+            listen = f'{listen}:{KUBELET_PORT}'
+        host = listen.rpartition(':')[0]
+        gitignore.make_directory(env.disk, self.data)
+        credentials = Credentials(env, self.data.absolute(), name, host.strip('[]'))
+        if found is not None:
+            asyncio.run(credentials.request(found))
+        print(f'node {name} at {listen}; Ctrl-C stops it, its pods go on', file=sys.stderr, flush=True)
+        settings = override(image_sources=image_sources(self.data, given, env)).applied_to(layout.settings)
+        certificate, key = credentials.pair('serving')
+        flags = {
+            'name': name,
+            'kubeconfig': str(credentials.kubeconfig),
+            'data-dir': str(self.data),
+            'listen': listen,
+            'tls-cert': str(certificate),
+            'tls-key': str(key),
+            'client-ca': str(credentials.authority),
+            'labels': settings.labels,
+            'register-with-taints': ','.join(settings.taints),
+            **dns_flags(self.cluster_dns, host),
+        }
+        words = [*(f'--{flag}={value}' for flag, value in flags.items()), *arguments(node_flags(settings))]
+        return process.main('knode', agent.joined(credentials), NodeConfig.load(words, prog='kctl agent'))
+
+
+def dns_flags(cluster_dns: str, host: str) -> dict[str, str]:
+    """The flags with which a node runs a name server, beside the others of its cluster."""
+    return {'cluster-dns': cluster_dns, 'dns-listen': f'{host}:{DNS_PORT}'} if cluster_dns else {}
+
+
+def image_sources(data: Path, given: Overrides, env: Env) -> tuple[str, ...]:
+    """The node's image sources, which are the only setting that it remembers. Raises CommandError."""
+    file = data / 'image-sources'
+    sources = given.values.image_sources
+    if 'image_sources' not in given or sources == ('',):
+        if env.disk.exists(file):
+            sources = values.comma_list(env.disk.read(file).decode())
+        elif env.disk.exists(data / 'pods'):  # release 0.1 has run here
+            sources = stored.from_json({}).image_sources
+        else:
+            sources = machine_defaults().image_sources
+    try:
+        values.check_image_sources(sources)
+    except ClusterError as e:
+        raise CommandError(str(e)) from None
+    env.disk.replace(file, ','.join(sources).encode())
+    return sources
+
+
+def own_address(server: str, name: str) -> str:
+    """The address by which this machine reaches the server. For a server on this machine, it is a free loopback one."""
+
+    parts = urlsplit(server)
+    try:
+        address = source_address((parts.hostname or '', parts.port or 443))
+    except OSError as e:
+        raise CommandError(f'{server} cannot be reached: {e}; name the own address with --listen') from None
+    if not ipaddress.ip_address(address).is_loopback:
+        return address
+    spread = int.from_bytes(hashlib.sha256(f'{server} {name}'.encode()).digest()[:4])
+    return str(JOINED_BLOCK[1 + spread % (JOINED_BLOCK.num_addresses - 2)])

@@ -1,0 +1,352 @@
+"""The settings of a cluster. Options, kubeling.yaml, cluster.json and saved clusters all derive from these fields.
+
+`declaration.Setting` explains the arguments of `setting`. A field's name is a key of stored files, so it must stay.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final, Literal
+
+from kcore.contracts import simulation
+from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
+from kcore.features.gates import DEFAULT
+from kubeling.cluster.settings import values
+from kubeling.cluster.settings.declaration import UNLIMITED, Command, declared, setting
+
+PORT_BASE = 6440
+"""The default port base. API server 1 then listens on 6443, the conventional port."""
+PORT_BASE_MAX = 65535 - 100
+STORES_MAX = 9
+NODES_MAX = 200
+API_PROCESSES_MAX = 64
+PodNetwork = Literal['loopback', 'private']
+LOOPBACK: Final = 'loopback'
+PRIVATE: Final = 'private'
+
+_LOCAL = Command.UP | Command.RUN
+_LASTING = Command.UP | Command.SERVER
+_IMAGES = Command.STARTS | Command.KIND
+_RELEASE = _LOCAL | Command.TERMINAL | Command.SERVER | Command.UPGRADE
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterSettings:
+    """The settings that a data directory remembers. In a cluster of several machines, each has its own."""
+
+    name: str = setting(
+        '', 'Name in kubeconfigs: the context is kubeling-NAME. Default: the directory.', check=values.check_name
+    )
+
+    # The components
+    stores: int = setting(
+        3,
+        'Store members, an odd number (3; 1 for `cluster run`).',
+        commands=_LOCAL,
+        fixed=True,
+        travels=True,
+        between=range(1, STORES_MAX + 1),
+    )
+    storage: str = setting(
+        '',
+        'Keep the objects in an existing etcd: etcd://a,b,c. No store member runs then.',
+        commands=_LASTING,
+        metavar='URL',
+    )
+    nodes: int = setting(2, 'Node agents (2).', commands=_LOCAL, travels=True, between=range(NODES_MAX + 1))
+    node_names: tuple[str, ...] = setting(
+        (),
+        'The names of the first Nodes, where they are not node-1, node-2 and so on.',
+        commands=Command.NONE,
+        travels=True,
+        saved_items_max=NODES_MAX,
+    )
+    simulated_nodes: int = setting(
+        0,
+        'Nodes whose pods have no processes; thousands fit (0).',
+        travels=True,
+        between=range(simulation.NODES_MAX + 1),
+    )
+    apis: int = setting(
+        1,
+        'API servers that share the port, to use several cores (1).',
+        option='api-processes',
+        between=range(1, API_PROCESSES_MAX + 1),
+    )
+    shared_api_port: bool = setting(False, 'All API servers listen on the port of the first.', commands=Command.NONE)
+    managers: int = setting(2, 'Managers, of which one leads.', commands=Command.NONE)
+    single_process: bool = setting(
+        False,
+        'Run all components in one process, which takes less memory and only one core. A new cluster does not.',
+        commands=_LOCAL,
+    )
+    without: tuple[str, ...] = setting(
+        (),
+        "Leave out controllers, scheduler or both, to run others; '' runs all.",
+        travels=True,
+        metavar='PARTS',
+        parse=values.comma_set,
+        check=values.check_without,
+    )
+    component_pods: bool = setting(
+        False,
+        'Show the components as mirror pods in kube-system, with their logs. A new cluster does not.',
+        commands=_LOCAL | Command.SERVER,
+        travels=True,
+    )
+
+    # The network
+    port_base: int = setting(
+        PORT_BASE,
+        f'First port of a new cluster; API servers listen on this port + 3 ({PORT_BASE}).',
+        commands=_LASTING | Command.TERMINAL,
+        fixed=True,
+        between=range(1024, PORT_BASE_MAX + 1),
+    )
+    pod_network: PodNetwork = setting(  # noqa: RUF009 — a text is immutable
+        LOOPBACK,
+        'For a new cluster. loopback (default): this machine reaches every pod. '
+        'private: each node has a network and files of its own, as public charts expect.',
+        commands=Command.STARTS,
+        fixed=True,
+        travels=True,
+        user_default=True,
+        choices=(LOOPBACK, PRIVATE),
+    )
+    pod_range: str = setting(
+        '',
+        f'With --pod-network private: the addresses of pods and nodes ({CLUSTER_CIDR}).',
+        commands=Command.STARTS,
+        fixed=True,
+        user_default=True,
+        option='cluster-cidr',
+        metavar='CIDR',
+    )
+    service_range: str = setting(
+        '',
+        f'With --pod-network private: the addresses of Services ({SERVICE_CIDR}).',
+        commands=Command.STARTS,
+        fixed=True,
+        user_default=True,
+        option='service-cidr',
+        metavar='CIDR',
+    )
+    published: tuple[str, ...] = setting(
+        (),
+        'Map a port of localhost to the ingress, a load balancer, a node port or a host port; repeatable.',
+        commands=Command.STARTS,
+        restored=False,
+        option='publish',
+        metavar='[IP:]PORT:PORT[/udp]',
+        parse_all=values.published_ports,
+    )
+    network: str = setting(
+        '',
+        'First server: how pods reach other machines. routes and vxlan need root. Default: carrier.',
+        commands=Command.SERVER,
+        choices=('carrier', 'routes', 'vxlan'),
+    )
+    tls_sans: tuple[str, ...] = setting(
+        (),
+        'Another name or address of the API server; may be repeated.',
+        commands=Command.SERVER,
+        option='tls-san',
+        check=values.check_tls_sans,
+    )
+
+    # The nodes
+    mounts: tuple[str, ...] = setting(
+        (),
+        "With --pod-network private: put a path of this machine into the nodes' files; may be repeated.",
+        commands=Command.STARTS,
+        restored=False,
+        option='mount',
+        metavar='PATH:NODE_PATH[:ro]',
+        parse_all=values.mounts,
+    )
+    devices: tuple[str, ...] = setting(
+        (),
+        "Devices of each node for ResourceClaims, such as gpu=2; may be repeated. '' removes them.",
+        commands=_LOCAL | Command.MACHINES,
+        travels=True,
+        restored=False,
+        metavar='NAME=COUNT|FILE',
+        parse_all=values.devices,
+        saved_pattern=r'[a-z0-9][-a-z0-9.]{0,62}=[0-9]{1,4}',
+    )
+    machine_programs: str = setting(
+        'allow',
+        "Whether pods may run a machine's own programs, such as host: images (allow; refuse for `kctl server`).",
+        commands=_LASTING,
+        travels=True,
+        on_machines='refuse',
+        choices=('allow', 'refuse'),
+    )
+    labels: str = setting('', 'Further node labels, a=b,c=d.', commands=Command.MACHINES, check=values.check_labels)
+    taints: tuple[str, ...] = setting(
+        (),
+        'A taint that the node has from its first moment; may be repeated.',
+        commands=Command.MACHINES,
+        restored=False,
+        option='node-taint',
+        metavar='KEY[=VALUE]:EFFECT',
+        parse_all=values.taints,
+    )
+    disable_agent: bool = setting(
+        False,
+        'Run no pods on this server. Default: run pods.',
+        commands=Command.SERVER,
+        restored=False,
+        opposite='enable-agent',
+    )
+    """The node agent still runs, because the API server and the ingress reach pods through it."""
+
+    # The images
+    image_sources: tuple[str, ...] = setting(
+        ('registry', 'catalogue'),
+        'Where images come from, in order: registry, catalogue (stand-ins). Default: registry,catalogue.',
+        commands=_IMAGES,
+        travels=True,
+        user_default=True,
+        earlier=('catalogue', 'registry'),
+        variable='KUBELING_IMAGE_SOURCES',
+        parse=values.comma_list,
+        check=values.check_image_sources,
+    )
+    registry_mirrors: tuple[str, ...] = setting(
+        (),
+        'A mirror to try before REGISTRY (docker.io); may be repeated.',
+        commands=_IMAGES,
+        user_default=True,
+        option='registry-mirror',
+        metavar=values.MIRROR_FORM,
+        parse_all=values.mirrors,
+    )
+    insecure_registries: tuple[str, ...] = setting(
+        (),
+        'A registry with any certificate or no TLS; may be repeated.',
+        commands=_IMAGES,
+        user_default=True,
+        option='insecure-registry',
+        metavar=values.INSECURE_FORM,
+        parse_all=values.insecure_registries,
+    )
+    registry: bool = setting(
+        False,
+        'Serve a registry on localhost for your own images. A new cluster does not.',
+        commands=_LOCAL | Command.KIND,
+        travels=True,
+    )
+    registry_port: int = setting(
+        0,
+        'Port of that registry (PORT_BASE+15); implies --registry.',
+        commands=_LOCAL | Command.KIND,
+        metavar='PORT',
+        between=range(1024, values.PORT_MAX + 1),
+    )
+
+    # Scheduled backups. They are not restored, or the rehearsal of a restore would overwrite the original's backups.
+    backup_schedule: str = setting(
+        '', 'When to back up, in UTC: "0 3 * * *", "@every 6h".', commands=_LASTING, restored=False, metavar='CRON'
+    )
+    backup_dir: str = setting(
+        '',
+        'Where scheduled backups are written.',
+        commands=_LASTING,
+        restored=False,
+        metavar='DIR',
+        parse=values.absolute,
+    )
+    backup_passphrase_file: str = setting(
+        '',
+        'File with the passphrase of scheduled backups.',
+        commands=_LASTING,
+        restored=False,
+        metavar='FILE',
+        parse=values.absolute,
+    )
+    backup_keep: int = setting(
+        7,
+        'How many scheduled backups are kept (7).',
+        commands=_LASTING,
+        restored=False,
+        metavar='N',
+        between=range(1, UNLIMITED),
+    )
+    backup_copy_dir: str = setting(
+        '',
+        'A second directory for scheduled backups.',
+        commands=_LASTING,
+        restored=False,
+        metavar='DIR',
+        parse=values.absolute,
+    )
+    backup_command: str = setting(
+        '', 'Shell command that copies a complete backup, "$1".', commands=_LASTING, restored=False, metavar='COMMAND'
+    )
+
+    @property
+    def is_private(self) -> bool:
+        return self.pod_network == PRIVATE
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StartSettings(ClusterSettings):
+    """All settings that a command can give. Those added here are remembered in other places."""
+
+    # The store keeps the release of Kubernetes; see `kubeling.cluster.release`.
+    kubernetes_version: str = setting(
+        '',
+        f'The release of Kubernetes to serve. A new cluster, and `upgrade --check`: {DEFAULT.release}.',
+        commands=_RELEASE,
+        travels=True,
+        user_default=True,
+        metavar='1.NN',
+    )
+    feature_gates: tuple[str, ...] = setting(
+        (),
+        "Gates that differ from the release's defaults; '' clears the list.",
+        commands=_RELEASE,
+        travels=True,
+        user_default=True,
+        metavar='NAME=BOOL,...',
+        parse_all=values.comma_lists,
+    )
+    runtime_config: tuple[str, ...] = setting(
+        (),
+        "APIs to turn on or off: api/all, GROUP/VERSION or GROUP/VERSION/RESOURCE; '' clears the list.",
+        commands=_RELEASE,
+        travels=True,
+        user_default=True,
+        metavar='API=BOOL,...',
+        parse_all=values.comma_lists,
+    )
+
+    # The directory of the volumes records its user ids.
+    user_ids: str = setting(
+        '',
+        'Without root: convert the volumes for one user id in each container, or for a range (uidmap).',
+        choices=('single', 'range'),
+    )
+
+    # `MachineLayout` has the name and the address of a machine.
+    machine: str = setting(
+        '',
+        'Name of the machine and its node. Default: the host name.',
+        commands=Command.MACHINES,
+        option='name',
+        parse=values.not_empty,
+    )
+    address: str = setting(
+        '',
+        'Where the other machines reach this one. Default: found by routing.',
+        commands=Command.SERVER,
+        metavar='IP',
+        parse=values.not_empty,
+    )
+
+
+SETTINGS = declared(StartSettings)
+"""The declarations of all settings, by name."""
+REMEMBERED = declared(ClusterSettings)
+"""The declarations of the settings in cluster.json."""

@@ -1,0 +1,57 @@
+"""All forms of a cluster's settings follow from one model."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from kubeling.cluster.archives.saved.index import read_settings
+from kubeling.cluster.settings import stored
+from kubeling.cluster.settings.model import REMEMBERED, ClusterSettings
+from kubeling.cluster.settings.overrides import Overrides, override
+
+
+def test_every_setting_survives_the_cluster_file():
+    other = {bool: lambda v: not v, int: lambda v: v + 1, str: lambda v: f'{v}x', tuple: lambda v: (*v, 'x')}
+    changed = ClusterSettings(**{name: other[type(one.default)](one.default) for name, one in REMEMBERED.items()})
+    for settings in (changed, ClusterSettings()):
+        assert stored.from_json(json.loads(json.dumps(stored.to_json(settings, is_machine=False)))) == settings
+
+
+def test_a_later_key_is_written_only_if_its_absence_would_mean_another_value(monkeypatch):
+    monkeypatch.setitem(REMEMBERED, 'network', replace(REMEMBERED['network'], earlier='routes'))
+    earlier = stored.from_json({})
+    assert earlier.network == 'routes'
+    assert 'network' not in stored.to_json(earlier, is_machine=False)
+    assert stored.to_json(ClusterSettings(), is_machine=False)['network'] == ''
+
+
+def test_a_saved_cluster_gives_only_the_settings_that_travel():
+    read = read_settings({'nodes': 5, 'backup_command': 'true', 'mounts': ['/:/host'], 'later': 1})
+    assert (read.nodes, read.backup_command, read.mounts) == (5, '', ())
+
+
+@pytest.mark.parametrize(
+    ('name', 'value'),
+    [
+        ('nodes', 201),
+        ('nodes', True),
+        ('pod_network', 'other'),
+        ('image_sources', []),
+        ('node_names', ['../a']),
+        ('devices', ['/etc/devices.yaml']),
+        ('devices', ['a=1'] * 65),
+    ],
+)
+def test_a_wrong_value_in_a_saved_cluster_is_refused(name, value):
+    with pytest.raises(ValueError, match=f'for Settings\n{name}\n'):
+        read_settings({name: value})
+
+
+def test_a_misspelt_setting_is_an_error():
+    with pytest.raises(TypeError, match='nodse'):
+        override(nodse=1)
+    with pytest.raises(KeyError, match='nodse'):
+        Overrides().without('nodse')
