@@ -149,8 +149,10 @@ CAUSES_MAX = 1_000
 
 Each appears twice in a Status, and a body of three megabytes may break a hundred thousand rules.
 """
-CAUSE_CHARS_MAX, NAME_CHARS_MAX = 4_096, 512
-"""The length limits of a cause, which quotes the client's value, and of a name or field path.
+CAUSE_CHARS_MAX = 4_096
+"""The length limit of an error's cause, which quotes the client's value."""
+NAME_CHARS_MAX = 512
+"""The length limit of a name or field path in an error.
 
 A 422 shows both ends of a longer one.
 """

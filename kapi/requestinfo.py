@@ -19,8 +19,10 @@ LONG_SUBRESOURCES = frozenset({'exec', 'attach', 'portforward', 'proxy', 'log'})
 LONG_PATHS = frozenset({'/debug/store/watch', LOG_TAIL, catchup.PATH})
 QUERY_FIELDS_MAX = 1_000
 """Query parameters of one request; more is 400."""
-KNOWN_TARGETS_MAX, KNOWN_TARGET_CHARS_MAX = 4_096, 512
-"""How many parsed request targets are cached, and the length of the longest that is."""
+KNOWN_TARGETS_MAX = 4_096
+"""How many parsed request targets are cached."""
+KNOWN_TARGET_CHARS_MAX = 512
+"""The length of the longest request target that is cached."""
 
 
 class RequestInfo(NamedTuple):

@@ -33,8 +33,10 @@ LINGER_S = 60.0
 """The proxy outlives the last object by this long: it cleans up, and the next object often follows soon."""
 STABLE_S = 10.0
 STOP_S = 4.0
-PING_S, SILENT_S = 5.0, 30.0
-"""The interval of pings to a proxy, and the silence after which it is killed.
+PING_S = 5.0
+"""The interval of pings to a proxy."""
+SILENT_S = 30.0
+"""A proxy that is silent for this long is killed.
 
 The kernel would keep giving a hung proxy a share of the connections.
 """

@@ -76,7 +76,8 @@ class Scope:
                 found = self.value(rule['messageExpression'])
             except CelError:
                 found = None
-            if isinstance(found, str) and 0 < len(text := found.strip()) <= MESSAGE_CHARS_MAX and '\n' not in text:
+            text = found.strip() if isinstance(found, str) else ''
+            if 0 < len(text) <= MESSAGE_CHARS_MAX and '\n' not in text:
                 return text
         return (rule.get('message') or '').strip() or f'failed expression: {rule["expression"].strip()}'
 

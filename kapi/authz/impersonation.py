@@ -123,8 +123,10 @@ async def _need(authz: Union, questions: Sequence[Attributes]) -> None:
 def _with_groups(wanted: User) -> User:
     """The user with the groups that such a user always has."""
     groups = wanted.groups
-    if not groups and (account := _account(wanted.name)):
-        groups = (ACCOUNTS, f'{ACCOUNTS}:{account[0]}')
+    if not groups:
+        account = _account(wanted.name)
+        if account:
+            groups = (ACCOUNTS, f'{ACCOUNTS}:{account[0]}')
     if wanted.name == ANONYMOUS.name:
         groups = tuple(dict.fromkeys((*groups, UNAUTHENTICATED)))
     elif not {AUTHENTICATED, UNAUTHENTICATED} & set(groups):

@@ -208,8 +208,10 @@ class Rbac:
     def _compiled(self, ref: Obj, namespace: str) -> list[Rule] | None:
         cluster = ref.get('kind') == 'ClusterRole'
         key = f'{CLUSTER_ROLES}{ref.get("name")}' if cluster else f'{ROLES}{namespace}/{ref.get("name")}'
-        if key not in self._rules and (entry := self._cache.peek(key)) is not None:
-            self._rules[key] = list(dict.fromkeys(map(rule_of, self._expanded(entry.obj, set()))))
+        if key not in self._rules:
+            entry = self._cache.peek(key)
+            if entry is not None:
+                self._rules[key] = list(dict.fromkeys(map(rule_of, self._expanded(entry.obj, set()))))
         return self._rules.get(key)
 
     def _expanded(self, role: Obj, seen: set[str]) -> Iterator[Obj]:

@@ -14,8 +14,10 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, status_of
 
 log = structlog.get_logger('kapi.authz.webhook')
-ALLOWED_S, OTHERS_S = 300.0, 30.0
-"""How long an answer is cached: one that allows, and any other."""
+ALLOWED_S = 300.0
+"""How long an answer that allows the request is cached."""
+OTHERS_S = 30.0
+"""How long an answer that does not allow the request is cached."""
 CACHED_MAX = 4_096
 """The most cached answers; the oldest is evicted first."""
 

@@ -25,8 +25,10 @@ from kcore.cel.types import OPTIONAL, Type
 ENDLESS = 2**64 - 1
 """The value at which sums and products of costs saturate."""
 _BASE = {'list': 10, 'map': 30}
-_TRAVERSE, _REGEX = 0.1, 0.25
-"""The cost per character of a string, and of a pattern."""
+_TRAVERSE = 0.1
+"""The estimated cost per character of a string."""
+_REGEX = 0.25
+"""The estimated cost per character of a regular expression."""
 _TEXTS = frozenset({'string', 'bytes'})
 _SCALARS = frozenset({'bool', 'double', 'duration', 'int', 'timestamp', 'uint'})
 _COMPARED_AT = {

@@ -12,8 +12,12 @@ from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
 from kcore.cel.names import escape, unescape
 
 REQUEST_BYTES = 3 * 1024 * 1024
-_DATE_BYTES, _MOMENT_BYTES, _SPAN_BYTES = 12, 32, 32
-"""The longest JSON of a date, a timestamp and a duration, including the quotes."""
+_DATE_BYTES = 12
+"""The longest JSON of a date, including the quotes."""
+_MOMENT_BYTES = 32
+"""The longest JSON of a timestamp, including the quotes."""
+_SPAN_BYTES = 32
+"""The longest JSON of a duration, including the quotes."""
 _BYTES_PER_CHAR = 4
 _NAME_CHARS = {'name': 253, 'generateName': 252}
 _LEAST = {'boolean': 4, 'integer': 1, 'number': 1, 'string': 2, 'date': 12, 'date-time': 21, 'duration': 3}

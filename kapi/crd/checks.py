@@ -30,8 +30,10 @@ _PLAIN_LEAF = frozenset({
     'description', 'enum', 'format', 'maxItems', 'maxLength', 'maximum', 'minItems', 'minLength', 'minimum', 'nullable',
     'required', 'title', 'type',
 })  # fmt: skip
-_PLAIN_STRUCT, _PLAIN_TYPES = _PLAIN_LEAF | {'properties'}, set(TYPES) - {'array'}
-"""Keywords and types that need no check. Most of a large schema is leaves and structs with only these."""
+_PLAIN_STRUCT = _PLAIN_LEAF | {'properties'}
+"""The keywords of a struct that need no check. Most of a large schema is leaves and structs with only these."""
+_PLAIN_TYPES = set(TYPES) - {'array'}
+"""The schema types that need no check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,10 +166,12 @@ def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates
     found = list(check_embedded(gates, props, value, MISSING, at)) or Judge(at, gates).errors(props, value)
     if found:
         yield from found
-    elif failure := rules.failures.get(at.removesuffix('.default')):
-        yield invalid(at, props.get('type', ''), f'rule compile error: {failure}')
-    elif not rules.failures:
-        yield from _default_rules(props, value, at, gates)
+    else:
+        failure = rules.failures.get(at.removesuffix('.default'))
+        if failure:
+            yield invalid(at, props.get('type', ''), f'rule compile error: {failure}')
+        elif not rules.failures:
+            yield from _default_rules(props, value, at, gates)
 
 
 def _default_rules(props: Props, value: Any, at: str, gates: Gates) -> list[Invalid]:

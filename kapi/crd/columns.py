@@ -46,7 +46,9 @@ def cell(path: Path, kind: str) -> CellOf:
         match kind:
             case 'integer' | 'number':
                 number = isinstance(value, int | float) and not isinstance(value, bool)
-                return (int(value) if kind == 'integer' else value) if number else None
+                if not number:
+                    return None
+                return int(value) if kind == 'integer' else value
             case 'boolean':
                 return value if isinstance(value, bool) else None
             case 'date':

@@ -161,6 +161,11 @@ class Compilation:
 
 def _over(field: str, what: str, cost: int, limit: int) -> Invalid:
     factor = cost / limit
-    shown = 'more than 100x' if factor > 100 else f'{factor:f}x' if factor < 1.5 else f'{factor:.1f}x'
+    if factor > 100:
+        shown = 'more than 100x'
+    elif factor < 1.5:
+        shown = f'{factor:f}x'
+    else:
+        shown = f'{factor:.1f}x'
     advice = 'try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, maps, and strings are declared'  # noqa: E501
     return forbidden(field, f'{what} exceeds budget by factor of {shown} ({advice})')

@@ -63,7 +63,8 @@ def _all(props: Props) -> Iterator[Props]:
     """The schemas with a format or a list type. A stack spares large schemas a chain of generators."""
     todo = [props]
     while todo:
-        if 'format' in (found := todo.pop()) or LIST_TYPE in found:
+        found = todo.pop()
+        if 'format' in found or LIST_TYPE in found:
             yield found
         below = [*children(found), *(part for word in ('allOf', 'anyOf', 'oneOf') for part in found.get(word) or ())]
         todo += reversed([*below, found['not']] if 'not' in found else below)

@@ -53,8 +53,10 @@ def check_root(props: Props, at: str, *, has_status: bool) -> Iterator[Invalid]:
     when = 'at the root of the schema if the status subresource is enabled'
     if has_status and props.get('type', 'object') != 'object':
         yield invalid(f'{at}.type', props['type'], f'only "object" is allowed as the type {when}')
-    elif has_status and (others := sorted(props.keys() - _BESIDE_STATUS.keys())):
-        yield invalid(at, others, f'only [{" ".join(_BESIDE_STATUS.values())}] fields are allowed {when}')
+    elif has_status:
+        others = sorted(props.keys() - _BESIDE_STATUS.keys())
+        if others:
+            yield invalid(at, others, f'only [{" ".join(_BESIDE_STATUS.values())}] fields are allowed {when}')
     if props.get('nullable'):
         yield forbidden(f'{at}.nullable', 'nullable cannot be true at the root')
 

@@ -118,7 +118,8 @@ class CustomStrategy(Strategy):
             yield Invalid(NO_FIELD, f'Invalid value: {printed_null(self.gates)}: {_NOT_CHECKED}')
             return
         evaluation = Evaluation(self.gates, ratchet=True, sound=old is not MISSING and _digest(old) in self._sound)
-        yield from (found := evaluation.run(self._rules, new, old))
+        found = evaluation.run(self._rules, new, old)
+        yield from found
         if not found and not evaluation.spared:
             if len(self._sound) >= SOUND_KEPT:
                 self._sound.clear()
@@ -128,7 +129,10 @@ class CustomStrategy(Strategy):
         """Validate the fields that the scale subresource exposes."""
         for word in words:
             path = self._scale.get(word)
-            if not path or (value := get_path(obj, path[1:])) is None:
+            if not path:
+                continue
+            value = get_path(obj, path[1:])
+            if value is None:
                 continue
             if word == 'labelSelectorPath':
                 if not isinstance(value, str):

@@ -79,8 +79,10 @@ def _towards_unique_lists(props: Props) -> Props | None:
     """The part of a schema that leads to its sets and keyed lists; None if it has none."""
     kept = {word: props[word] for word in (LIST_TYPE, LIST_KEYS) if word in props and _is_unique(props)}
     for word in ('additionalProperties', 'items'):
-        if isinstance(props.get(word), dict) and (below := _towards_unique_lists(props[word])):
-            kept[word] = below
+        if isinstance(props.get(word), dict):
+            below = _towards_unique_lists(props[word])
+            if below:
+                kept[word] = below
     named = {k: _towards_unique_lists(p) for k, p in (props.get('properties') or {}).items() if isinstance(p, dict)}
     return kept | {'properties': named} if kept or any(named.values()) else None
 
@@ -175,7 +177,9 @@ def _matches(pattern: str, text: str) -> bool:
 
 
 def _types(props: Props) -> list[str]:
-    return ['integer', 'string'] if props.get(INT_OR_STRING) else [props['type']] if props.get('type') else []
+    if props.get(INT_OR_STRING):
+        return ['integer', 'string']
+    return [props['type']] if props.get('type') else []
 
 
 def _is_whole(number: float) -> bool:
@@ -353,9 +357,13 @@ def unchanged(props: Props, new: Any, old: Any) -> bool:
     As upstream, the order of a keyed list does not count, and a field without a schema has always changed.
     """
     if isinstance(new, dict) and isinstance(old, dict):
-        return new.keys() == old.keys() and all(
-            (below := child(props, key)) is not None and unchanged(below, item, old[key]) for key, item in new.items()
-        )
+        if new.keys() != old.keys():
+            return False
+        for key, item in new.items():
+            below = child(props, key)
+            if below is None or not unchanged(below, item, old[key]):
+                return False
+        return True
     if isinstance(new, list) and isinstance(old, list) and props.get(LIST_TYPE) == 'map':
         return len(new) == len(old) and all(unchanged(props['items'], *pair) for pair in paired(props, new, old))
     return old is not MISSING and equal(old, new)
@@ -378,7 +386,9 @@ def paired(props: Props, new: list[Any], old: Any) -> list[tuple[Any, Any]]:
 
 def step(props: Props, at: str, key: str) -> str:
     """The path of a field, or of an entry of a map."""
-    return f'{at}[{key}]' if key not in (props.get('properties') or ()) else f'{at}.{key}' if at else key
+    if key not in (props.get('properties') or ()):
+        return f'{at}[{key}]'
+    return f'{at}.{key}' if at else key
 
 
 def places(props: Props, value: Any, at: str = '') -> Iterator[tuple[Props, Any, str]]:
@@ -386,8 +396,10 @@ def places(props: Props, value: Any, at: str = '') -> Iterator[tuple[Props, Any,
     yield props, value, at
     if isinstance(value, dict):
         for key, item in value.items():
-            if isinstance(item, dict | list) and (below := child(props, key)) is not None:
-                yield from places(below, item, step(props, at, key))
+            if isinstance(item, dict | list):
+                below = child(props, key)
+                if below is not None:
+                    yield from places(below, item, step(props, at, key))
     elif isinstance(value, list) and isinstance(props.get('items'), dict):
         for i, item in enumerate(value):
             if isinstance(item, dict | list):
@@ -398,10 +410,12 @@ def _repeated(root: Props, obj: Any) -> Iterator[Invalid]:
     for props, value, at in places(root, obj):
         if not isinstance(value, list) or not _is_unique(props):
             continue
-        if props[LIST_TYPE] == 'map' and (odd := [i for i, v in enumerate(value) if not isinstance(v, dict | None)]):
-            why = 'must be an object for an array of list-type map'
-            yield Invalid(f'{at}[{odd[0]}]', f'Invalid value: {printed(value[odd[0]])}: {why}')
-            continue
+        if props[LIST_TYPE] == 'map':
+            odd = [i for i, v in enumerate(value) if not isinstance(v, dict | None)]
+            if odd:
+                why = 'must be an object for an array of list-type map'
+                yield Invalid(f'{at}[{odd[0]}]', f'Invalid value: {printed(value[odd[0]])}: {why}')
+                continue
         seen = Counter[bytes]()
         for i, key in enumerate(map(partial(_key, props), value)):
             seen[key] += 1

@@ -52,7 +52,8 @@ class Demand:
         if took > 0:
             self.average = self._sum / took
             self.deviation = math.sqrt(max(0.0, self._squares / took - self.average**2))
-        self.high, self.highest = self.highest, self.now
+        self.high = self.highest
+        self.highest = self.now
         self._start = self._since
         self._sum = 0.0
         self._squares = 0.0

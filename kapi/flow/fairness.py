@@ -174,7 +174,8 @@ class Fairness:
     def _level(self, name: str, obj: Obj, total: int) -> Level:
         spec = obj['spec']
         level = self.levels.get(name) or Level(name, self.turns, Demand(self._monotonic))
-        level.uid, level.exempt = obj['metadata'].get('uid', ''), spec.get('type') == 'Exempt'
+        level.uid = obj['metadata'].get('uid', '')
+        level.exempt = spec.get('type') == 'Exempt'
         level.nominal = -(-self._seats * _share(obj, 'nominalConcurrencyShares') // total)
         level.lower = level.nominal - round(level.nominal * _share(obj, 'lendablePercent') / 100)
         borrowing = get_path(obj, 'spec.limited.borrowingLimitPercent')

@@ -220,7 +220,8 @@ class Level:
             if index not in queues:
                 return index, 0
         lengths = [len(queues[index]) for index in hand]
-        return hand[lengths.index(least := min(lengths))], least
+        least = min(lengths)
+        return hand[lengths.index(least)], least
 
     def requests(self) -> Iterator[tuple[int, int, Waiting]]:
         """Every waiting request, as (queue, position in the queue, request)."""

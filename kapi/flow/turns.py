@@ -24,16 +24,20 @@ from typing import Generic, Protocol, TypeVar
 
 from kapi.flow.deadlines import Deadlines
 
-PLACES, PLACES_BESIDE_WATCHERS = 1, 4
-"""Places of a normal turn, and of one that notified many watchers. A place is some tenths of a millisecond."""
+PLACES = 1
+"""How many units of work may start in a normal turn. Each takes some tenths of a millisecond."""
+PLACES_BESIDE_WATCHERS = 4
+"""How many units of work may start in a turn that has notified many watchers."""
 READS_OF_FLOW = 2
 """How many requests of one flow are parsed on arrival in a turn. This is more than usually start in a turn."""
 READS_HELD = 2
 """How many held requests, of all flows together, are also parsed in a turn."""
 MANY_WATCHERS = 50
 """Notifying this many watchers costs more than four ordinary requests."""
-PLACES_ALONE, COMPANY_TURNS = 8, 300
-"""The places of a turn once a flow is alone, and the turns (about 0.1 s) without another flow that make it so."""
+PLACES_ALONE = 8
+"""How many units of work may start in a turn while only one flow is active."""
+COMPANY_TURNS = 300
+"""A flow counts as alone after this many turns (about 0.1 s) without another flow."""
 READS_ALONE = 7
 """Replaces both limits on reads while a flow is alone. It is less than PLACES_ALONE, so that no request is queued."""
 NEWCOMERS = 1
@@ -100,13 +104,19 @@ class LoopBudget:
     def __init__(self, notified: Callable[[], int]) -> None:
         """`notified` returns the number of watcher notifications since the start."""
         self.deadlines = Deadlines()
-        self.refusals, self.arrivals, self.pieces = Line(self), Line(self), Line(self)
-        """The queues of refusals to send, connections to accept, and chunks of long responses."""
+        self.refusals = Line(self)
+        """The queue of refusals to send."""
+        self.arrivals = Line(self)
+        """The queue of connections to accept."""
+        self.pieces = Line(self)
+        """The queue of the chunks of long responses."""
         self.reads = Reads(self)
         self._notified = notified
         self._notified_before = notified()
-        self._flow, self._company = '', COMPANY_TURNS
-        """The flow of the last request, and the turns left until it counts as alone."""
+        self._flow = ''
+        """The flow of the last request."""
+        self._company = COMPANY_TURNS
+        """The turns that are left until the last request's flow counts as alone."""
         self._places = PLACES
         self._newcomers = NEWCOMERS
         self._line: Round[Standing] = Round()

@@ -159,7 +159,8 @@ class Reader:
         """The objects at a past time, by key. The caller has checked the rights to `refs`. Raises Expired."""
         scopes = [ref.key for ref in refs if await self.earliest(ref) <= at]
         found = await self.history.read(lambda: self.history.archive.state(scopes, at))
-        if at < (since := self.history.since):
+        since = self.history.since
+        if at < since:
             age = human_duration((self.now - since) / SECOND)
             raise Expired(f'the history reaches back only {age}, to {time_text(since)}')
         return found

@@ -16,8 +16,10 @@ FOREVER = 2**62
 NOTES = '/registry/historynotes/'
 LEASES = '/registry/coordination.k8s.io/leases/'
 UNRECORDED = ('/registry/events/', MASTER_LEASES, NOTES, RANGES, RELEASE)
-REMARK, MILESTONE = '!', '@'
-"""The prefixes before an object's key in the key of a remark about it, and of an item of the timeline."""
+REMARK = '!'
+"""The prefix that turns an object's key into the key of a remark about the object."""
+MILESTONE = '@'
+"""The prefix that turns an object's key into the key of an item of the timeline."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _HOLDER = re.compile(rb'"holderIdentity":"[^"]*"')
 

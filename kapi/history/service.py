@@ -56,7 +56,8 @@ class History:
         note = REQUEST.get()
         minute = now // (60 * SECOND)
         if minute != self._minute:
-            self._minute, self._remarks = minute, Counter()
+            self._minute = minute
+            self._remarks = Counter()
         self._remarks[note.user, kind] += 1
         if self.is_running and self._remarks[note.user, kind] <= REMARKS_MAX[kind]:
             self.recorder.remark(Record(REMARK + key, now, kind, self._cache.revision, value, note))
@@ -101,6 +102,8 @@ class History:
     def gaps(self, since: int, until: int) -> list[Gap]:
         found = self.archive.gaps()
         segments = self.archive.segments
-        if segments and (reason := self.recorder.failure or self.archive.failure):
-            found.append(Gap(segments[-1].span.end, self.recorder.now() + 1, reason))
+        if segments:
+            reason = self.recorder.failure or self.archive.failure
+            if reason:
+                found.append(Gap(segments[-1].span.end, self.recorder.now() + 1, reason))
         return [gap for gap in found if gap.start < until and since < gap.end]

@@ -58,7 +58,9 @@ class Writer:
                 continue
             key = item.key
             noted = notes.get(item.rv)
-            kind: Type = 'deleted' if item.deleted else 'created' if item.prev is None else 'updated'
+            kind: Type = 'created' if item.prev is None else 'updated'
+            if item.deleted:
+                kind = 'deleted'
             records.append(Record(key, at, kind, item.rv, self._stored(key, item.value), noted[1] if noted else None))
             for found in milestones.milestones(item) if key.startswith(milestones.PREFIXES) else ():
                 records.append(Record(MILESTONE + key, at, 'milestone', item.rv, orjson.dumps(found._asdict())))

@@ -51,7 +51,9 @@ class Field:
         items: list[Field] = []
         for value in self.value or ():
             item = _blank(Field)
-            item.value, item.parent, item.key = value, self, len(items)
+            item.value = value
+            item.parent = self
+            item.key = len(items)
             items.append(item)
         return iter(items)
 
@@ -246,7 +248,8 @@ class Field:
 
     def has_name(self, key: str, check: names.NameCheck) -> None:
         """Do `self[key].name(check)`. Like the other `has` methods, this makes a cursor only for an error."""
-        if not self.value or not (text := self.value.get(key)) or check(text):
+        text = self.value.get(key) if self.value else None
+        if not text or check(text):
             self[key].name(check)
 
     def has_choice(self, key: str, supported: Sequence[str]) -> None:

@@ -15,8 +15,10 @@ from kcore.ip import family_of, is_mapped, parse_cidr, parse_ip
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
-DECLARATIVE, MORE_DECLARATIVE = 'errors match declarative validation', 'more errors match declarative validation'
-"""The rules with which errors took the types and fields that upstream's generated validation reports."""
+DECLARATIVE = 'errors match declarative validation'
+"""The release rule with which errors took the types and fields that upstream's generated validation reports."""
+MORE_DECLARATIVE = 'more errors match declarative validation'
+"""A later release rule that extends DECLARATIVE to more errors."""
 STRICT_ADDRESSES = 'StrictIPCIDRValidation'
 PROTOCOLS = ('SCTP', 'TCP', 'UDP')
 CONDITION_STATES = ('False', 'True', 'Unknown')

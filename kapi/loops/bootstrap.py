@@ -35,8 +35,10 @@ log = structlog.get_logger('kapi.bootstrap')
 NAMESPACES = ('default', 'kube-system', 'kube-public', 'kube-node-lease')
 RESTORE_S = 10.0
 """A deleted default object is back within this time. As upstream, RBAC policy is restored only at a start."""
-CLAIM_TRIES, CLAIM_RETRY_S = 50, 0.1
-"""The attempts, and the pause between them, while another server holds the claim of the Service's address."""
+CLAIM_TRIES = 50
+"""The most attempts to create the Service while another server holds the claim of its address."""
+CLAIM_RETRY_S = 0.1
+"""The pause between two attempts to claim the Service's address."""
 API_PORT = 443
 LABELS = {'component': 'apiserver', 'provider': 'kubernetes'}
 RBAC_KINDS = {m.KIND.resource.kind: m.KIND for m in (clusterrole, clusterrolebinding, role, rolebinding)}

@@ -148,10 +148,12 @@ class FaultRules:
             current['status'] |= {'matched': matched, 'injected': injected, **observed}
 
         self._custom.sync()
-        if (any(new) or reason != loaded.announced) and (versions := self._custom.versions(FAULTRULES.qualified)):
-            await self._own.change_status(versions[0].kind, obj, edit)
-            loaded.reported = _sum(loaded.reported, new)
-            loaded.announced = reason
+        if any(new) or reason != loaded.announced:
+            versions = self._custom.versions(FAULTRULES.qualified)
+            if versions:
+                await self._own.change_status(versions[0].kind, obj, edit)
+                loaded.reported = _sum(loaded.reported, new)
+                loaded.announced = reason
 
 
 def _edition(obj: Obj) -> Edition:

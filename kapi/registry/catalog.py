@@ -39,7 +39,8 @@ class Catalog:
             self.add(kind)
 
     def add(self, kind: Kind) -> None:
-        kind, r = kind.under(self.gates), kind.resource
+        r = kind.resource
+        kind = kind.under(self.gates)
         self._kinds[r.group, r.version, r.plural] = kind
         self._stored.setdefault(key_prefix(kind.storage or r), {})[r.group, r.version] = kind
         self._named.clear()

@@ -56,12 +56,14 @@ def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj:
         _set_deadline(metadata, now + timedelta(seconds=waits), waits)
         if metadata.get('generation'):
             metadata['generation'] += 1
-    elif pending := metadata.get('deletionGracePeriodSeconds'):
-        if options.grace_period_s is None or options.grace_period_s >= pending:
+    else:
+        pending = metadata.get('deletionGracePeriodSeconds')
+        if pending:
+            if options.grace_period_s is None or options.grace_period_s >= pending:
+                return obj
+            _shorten(metadata, options.grace_period_s, now)
+        elif _is_namespace(kind) and spec_of(obj).get('finalizers'):
             return obj
-        _shorten(metadata, options.grace_period_s, now)
-    elif _is_namespace(kind) and spec_of(obj).get('finalizers'):
-        return obj
     _set_gc_finalizers(kind, metadata, options)
     return marked
 
@@ -93,13 +95,12 @@ def _set_gc_finalizers(kind: Kind, metadata: Obj, options: DeleteOptions) -> Non
     before = list(metadata.get('finalizers') or ())
     policy = 'Background' if kind.strategy.default_propagation == 'Unsupported' else options.propagation
     if not policy:
-        policy = (
-            'Foreground'
-            if FOREGROUND in before
-            else 'Orphan'
-            if ORPHAN in before
-            else kind.strategy.default_propagation
-        )
+        if FOREGROUND in before:
+            policy = 'Foreground'
+        elif ORPHAN in before:
+            policy = 'Orphan'
+        else:
+            policy = kind.strategy.default_propagation
     keep = [f for f in before if f not in {ORPHAN, FOREGROUND}]
     if policy == 'Orphan':
         keep.append(ORPHAN)

@@ -148,7 +148,10 @@ class EarlierObjects:
     def _moved(self, value: bytes) -> bytes:
         named = _CURRENT.match(value)
         kind = self._kinds.get((named[2], named[1])) if named else None
-        if kind is None or (schema := _schema_of(kind)) is None:
+        if kind is None:
+            return value
+        schema = _schema_of(kind)
+        if schema is None:
             return value
         obj = orjson.loads(value)
         schema.sift(obj)

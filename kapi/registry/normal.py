@@ -59,8 +59,10 @@ def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:
     """
     spec = new.get('spec')
     r = kind.resource
-    if spec != old.get('spec') and (schema := find(r.group, r.version, r.kind, kind.strategy.gates)):
-        _kept(schema.root.child('spec'), spec, old.get('spec'))
+    if spec != old.get('spec'):
+        schema = find(r.group, r.version, r.kind, kind.strategy.gates)
+        if schema:
+            _kept(schema.root.child('spec'), spec, old.get('spec'))
 
 
 def _kept(node: Node | None, new: Any, old: Any) -> Any:
@@ -69,7 +71,8 @@ def _kept(node: Node | None, new: Any, old: Any) -> Any:
         return new
     if type(new) is dict:
         for key, item in new.items():
-            if item != (before := old.get(key)):
+            before = old.get(key)
+            if item != before:
                 new[key] = _kept(node.child(key), item, before)
     elif type(new) is list:
         new[: len(old)] = [a if a == b else _kept(node.items, a, b) for a, b in zip(new, old, strict=False)]

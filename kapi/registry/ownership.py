@@ -63,15 +63,18 @@ class Ownership:
             old is None and kind.resource is PODS and 'name' not in metadata and 'managedFields' not in metadata
         )
         key = orjson.dumps(new).decode() if is_replica else ''  # orjson's bytes keep a larger buffer
-        if key and (owned := self._replicas.get(key)):
+        owned = self._replicas.get(key) if key else None
+        if owned:
             metadata['managedFields'] = [entry_of(who, format_time(now), orjson.loads(owned))]
-        elif entries := fields.record_update(old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint):
-            metadata['managedFields'] = entries
-            if key:
-                owned = orjson.dumps(entries[0]['fieldsV1']).decode()
-                self._replicas.keep(key, owned, value_bytes=len(owned))
         else:
-            metadata.pop('managedFields', None)
+            entries = fields.record_update(old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint)
+            if entries:
+                metadata['managedFields'] = entries
+                if key:
+                    owned = orjson.dumps(entries[0]['fieldsV1']).decode()
+                    self._replicas.keep(key, owned, value_bytes=len(owned))
+            else:
+                metadata.pop('managedFields', None)
 
     def apply(self, kind: Kind, old: Obj | None, config: Obj, write: Write) -> Obj:
         """Merge the applied `config` into `old`, which is None for a new object. Raises Conflict, BadRequest."""
@@ -112,8 +115,10 @@ class Ownership:
                 resets=kind.strategy.separates_status,
             )
             self._endpoints[key] = node, endpoint
-        elif ignored := kind.strategy.unowned.get(write.subresource):
-            endpoint = replace(endpoint, ignored=ignored)
+        else:
+            ignored = kind.strategy.unowned.get(write.subresource)
+            if ignored:
+                endpoint = replace(endpoint, ignored=ignored)
         return node, endpoint
 
     def _version(self, other: Kind, kind: Kind) -> fields.Version:

@@ -43,13 +43,15 @@ def scale_of(kind: Kind, scale: Scale, obj: Obj) -> Obj:
     meta = obj['metadata']
     kept = ('name', 'namespace', 'uid', 'resourceVersion', 'creationTimestamp')
     status: Obj = {'replicas': get_path(obj, scale.status_replicas) or 0}
-    if scale.selector and (text := _selector_text(get_path(obj, scale.selector))):
+    text = _selector_text(get_path(obj, scale.selector)) if scale.selector else None
+    if text:
         status['selector'] = text
+    replicas = get_path(obj, scale.replicas)
     return {
         'kind': 'Scale',
         'apiVersion': 'autoscaling/v1',
         'metadata': {k: meta[k] for k in kept if k in meta},
-        'spec': {'replicas': replicas} if (replicas := get_path(obj, scale.replicas)) else {},
+        'spec': {'replicas': replicas} if replicas else {},
         'status': status,
     }
 

@@ -103,17 +103,13 @@ class Registry:
         entry = self.cache.peek(self.key(kind, namespace, name))
         if entry is None:
             raise NotFound.of(kind.resource, name)
-        return await self._seen(kind, entry)
-
-    async def _seen(self, kind: Kind, entry: Entry) -> Entry:
-        """An entry in the version of `kind`."""
-        return entry if kind.conversion is None else (await kind.conversion.served([entry]))[0]
+        return await _converted(kind, entry)
 
     async def _decoded(self, kind: Kind, current: Versioned) -> Obj:
         """A stored value as an object in the version of `kind` that may be changed."""
         if kind.conversion is None:
             return decode(current.value, current.rv)
-        obj: Obj = orjson.loads((await self._seen(kind, self.cache.entry_of(current))).raw)
+        obj: Obj = orjson.loads((await _converted(kind, self.cache.entry_of(current))).raw)
         return obj
 
     # — create —
@@ -133,7 +129,8 @@ class Registry:
         await _mutate(self.admission, attributes, obj, write)
         if attributes.needs_defaults:
             kind.strategy.default(obj)
-        if obj['metadata'].get('name') or not (base := obj['metadata'].get('generateName')):
+        base = obj['metadata'].get('generateName')
+        if obj['metadata'].get('name') or not base:
             return await self._create_once(attributes, obj, write)
         for attempt, named in enumerate(copies(obj), 1):
             named['metadata']['name'] = metadata.generated_name(base, self.env.rng)
@@ -184,7 +181,7 @@ class Registry:
                 generated = bool(obj['metadata'].get('generateName'))
                 raise AlreadyExists.of(kind.resource, name, deleting=deleting, generated=generated) from e
             raise
-        return await self._seen(kind, self.cache.entry_of(stored))
+        return await _converted(kind, self.cache.entry_of(stored))
 
     # — update —
 
@@ -193,7 +190,8 @@ class Registry:
 
         Raises NotFound, Conflict, InvalidObject, and the errors of `transform` and admission.
         """
-        kind, key = kind.under(self.gates), self.key(kind, namespace, name)
+        key = self.key(kind, namespace, name)
+        kind = kind.under(self.gates)
         hooks = self.hooks.get(kind.resource.qualified) if not write.subresource else None
         while True:
             claims: list[str] = []
@@ -244,7 +242,7 @@ class Registry:
             return Entry(key, await change(current), current.rv)
         ttl_s = self.ttl_s.get(kind.resource.qualified, 0)
         stored = await self.cache.update(key, change, ttl_s=ttl_s)
-        return await self._seen(kind, self.cache.entry_of(stored))
+        return await _converted(kind, self.cache.entry_of(stored))
 
     async def _updated(
         self, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, write: Write
@@ -272,10 +270,10 @@ class Registry:
         if write.subresource:
             strategy.stamp_status(new, old, self.env.clock.wall)
         errors = write.in_view(rules.check(kind, new, old), new, old)
-        broken += (
-            await self._off_loop(errors) if not write.subresource and strategy.is_slow_to_validate(new) else errors
-        )
-        if write.empties and (emptied := dropped(new, write.empties)):
+        is_slow = not write.subresource and strategy.is_slow_to_validate(new)
+        broken += await self._off_loop(errors) if is_slow else errors
+        emptied = dropped(new, write.empties) if write.empties else None
+        if emptied:
             broken += strategy.note_empty(new, old, emptied)
         _refuse(kind, new, broken)
         if differ_only_in_time(new, old):
@@ -307,7 +305,8 @@ class Registry:
 
         Returns the object and whether it is gone. Raises NotFound, Conflict.
         """
-        kind, key = kind.under(self.gates), self.key(kind, namespace, name)
+        key = self.key(kind, namespace, name)
+        kind = kind.under(self.gates)
         entry = self.cache.peek(key)
         current = entry.versioned if entry is not None else None
         for _ in range(DELETE_ATTEMPTS_MAX):
@@ -333,7 +332,8 @@ class Registry:
         old = stored_obj if kind.conversion is None else await self._decoded(kind, current)
         deletion.check_preconditions(kind, old, options)
         meta = old['metadata']
-        if why := kind.strategy.deletion_refusal(old):
+        why = kind.strategy.deletion_refusal(old)
+        if why:
             raise Forbidden.on(kind.resource, meta['name'], why)
         if not write.admitted:
             attributes = _attributes('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
@@ -348,10 +348,10 @@ class Registry:
                 rv = (await self.cache.delete(key, check=_unmoved(rv), origin=current)).rv
                 await self._released(kind, old)
             last = encode(marked) if meta.get('deletionGracePeriodSeconds') else current.value
-            return await self._seen(kind, Entry(key, last, rv)), True
+            return await _converted(kind, Entry(key, last, rv)), True
         value = encode(marked)
         if options.dry_run or value == current.value:
-            return await self._seen(kind, Entry(key, value, current.rv)), gone
+            return await _converted(kind, Entry(key, value, current.rv)), gone
 
         async def change(now: Versioned) -> bytes:
             if now.rv != current.rv:
@@ -362,7 +362,7 @@ class Registry:
         if gone:
             with suppress(KeyMissing, _Moved):  # an update or a deletion in between has removed it
                 await self.cache.delete(key, check=_unmoved(stored.rv), origin=stored)
-        return await self._seen(kind, Entry(key, stored.value, stored.rv)), gone
+        return await _converted(kind, Entry(key, stored.value, stored.rv)), gone
 
     async def _released(self, kind: Kind, obj: Obj) -> None:
         hooks = self.hooks.get(kind.resource.qualified)
@@ -373,6 +373,11 @@ class Registry:
         """Run a lazy validation in a thread. Only one runs at a time: each competes with the loop for the GIL."""
         async with self._validating:
             return await self.env.disk.offload(list, errors)
+
+
+async def _converted(kind: Kind, entry: Entry) -> Entry:
+    """The entry converted to the version of `kind`."""
+    return entry if kind.conversion is None else (await kind.conversion.served([entry]))[0]
 
 
 async def _mutate(admission: Chain, attributes: Attributes, obj: Obj, write: Write) -> None:

@@ -74,7 +74,8 @@ def _without_annotations(obj: Obj, keys: tuple[str, ...]) -> Obj:
 
 def row(kind: Kind, obj: Obj, now: datetime, include: str, version: str = 'v1') -> Obj:
     found: Obj = {'cells': cells(kind, obj, now)}
-    if kind.row_conditions is not None and (conditions := kind.row_conditions(obj)):
+    conditions = kind.row_conditions(obj) if kind.row_conditions is not None else None
+    if conditions:
         found['conditions'] = conditions
     if include == 'Object':
         found['object'] = obj

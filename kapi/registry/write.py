@@ -110,7 +110,8 @@ class Part(Rules):
 
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         shaped = clone(old)
-        if managed := new['metadata'].get('managedFields'):  # an apply has updated them already
+        managed = new['metadata'].get('managedFields')
+        if managed:  # an apply has updated them already
             shaped['metadata']['managedFields'] = managed
         self.copy(new, shaped, *self._more(kind))
         return shaped

@@ -64,7 +64,9 @@ def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[Finding]
         warning = warnings.get(use.resource)
         what = f'{use.resource.api_version} {use.resource.kind}'
         if warning != '' and not use.user.startswith(_COMPONENT_USERS):
-            message = f'{warning or f"{what} is not served"} ({count} request{"s" * (count != 1)})'
+            problem = warning or f'{what} is not served'
+            noun = 'request' if count == 1 else 'requests'
+            message = f'{problem} ({count} {noun})'
             yield Finding('deprecated' if warning else 'refused', f'user {use.user}', [use.agent], message)
 
 
@@ -100,8 +102,10 @@ def _of_pods(obj: Obj, kind: Kind, target: Gates, cache: Cache) -> Iterator[tupl
         before, after = (enforced_violations(labels_of(namespace.obj), pod, gates) for gates in (now, target))
         yield from (('refused', f'violates {text}') for text in after if text not in before)
     is_static = r == PODS and MIRROR in annotations_of(obj)
-    if is_static and _opens('PreventStaticPodAPIReferences', now, target) and (what := api_reference(pod['spec'])):
-        yield 'refused', f'its node will stop this static pod, because it refers to {what}'
+    if is_static and _opens('PreventStaticPodAPIReferences', now, target):
+        what = api_reference(pod['spec'])
+        if what:
+            yield 'refused', f'its node will stop this static pod, because it refers to {what}'
 
 
 def _opens(gate: str, now: Gates, then: Gates) -> bool:

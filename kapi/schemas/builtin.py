@@ -60,8 +60,10 @@ class Definitions:
     def find(self, group: str, version: str, kind: str) -> Schema | None:
         """The schema of a built-in kind, or None."""
         found = self._found.get((group, version, kind))
-        if found is None and (name := self.kinds.get(f'{group}/{version}/{kind}')):
-            found = self._found[group, version, kind] = Schema(self.node(name), version, kind)
+        if found is None:
+            name = self.kinds.get(f'{group}/{version}/{kind}')
+            if name:
+                found = self._found[group, version, kind] = Schema(self.node(name), version, kind)
         return found
 
     @cached_property

@@ -79,16 +79,21 @@ class _Scanner:
                 hexadecimal = 'in \\u hexadecimal character escape'
                 raise self._error({None: 'in string literal', '\\': 'in string escape code'}.get(escape, hexadecimal))
             self._at += 1
-        elif word := _LITERALS.get(first):
+        elif first in _LITERALS:
+            word = _LITERALS[first]
             for letter in word:
                 if not self._text.startswith(letter, self._at):
                     raise self._error(f"in literal {word} (expecting '{letter}')")
                 self._at += 1
-        elif not (number := self._match(_NUMBER)[0]):
-            raise self._error('looking for beginning of value')
-        elif not number[-1].isdigit():
-            place = 'in' if number == '-' else 'after decimal point in' if number[-1] == '.' else 'in exponent of'
-            raise self._error(f'{place} numeric literal')
+        else:
+            number = self._match(_NUMBER)[0]
+            if not number:
+                raise self._error('looking for beginning of value')
+            if number == '-':
+                raise self._error('in numeric literal')
+            if not number[-1].isdigit():
+                place = 'after decimal point in' if number[-1] == '.' else 'in exponent of'
+                raise self._error(f'{place} numeric literal')
 
     def _match(self, pattern: re.Pattern[str]) -> re.Match[str]:
         found = pattern.match(self._text, self._at)

@@ -121,7 +121,12 @@ def _collection(container: type[Any], items: Node) -> Sieve:
             raise ValueError
         for at, item in value.items() if container is dict else enumerate(value):
             if type(item) is not exact:
-                value[at] = sieve(item) if item is not None else '' if items.type == 'bytes' else zero(items)
+                if item is not None:
+                    value[at] = sieve(item)
+                elif items.type == 'bytes':
+                    value[at] = ''
+                else:
+                    value[at] = zero(items)
         return value
 
     return sift
@@ -219,8 +224,10 @@ def _bytes(value: Any) -> str:
     text = value.replace('\n', '').replace('\r', '')
     if len(text) % 4 or text.removesuffix('=').removesuffix('=').encode('ascii').translate(None, _BASE64_LETTERS):
         raise ValueError
-    if text.endswith('=') and (end := base64.b64encode(base64.b64decode(text[-4:])).decode()) != text[-4:]:
-        return text[:-4] + end
+    if text.endswith('='):
+        end = base64.b64encode(base64.b64decode(text[-4:])).decode()
+        if end != text[-4:]:
+            return text[:-4] + end
     return text
 
 

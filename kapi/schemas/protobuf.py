@@ -129,8 +129,10 @@ def _message(known: Definitions, name: str, data: bytes, out: dict[str, Any] | N
                     out.setdefault(key, []).append(_message(known, inner, raw))
                 else:
                     _message(known, inner, raw, out.setdefault(key, {}) if key else out)
-            elif entry := entries.get(tag >> 3):
-                _store(known, entry, tag & 7, raw, out)
+            else:
+                entry = entries.get(tag >> 3)
+                if entry:
+                    _store(known, entry, tag & 7, raw, out)
     except ProtobufError:
         fields(data)  # if the message is cut off, that is the cause
         raise
@@ -146,8 +148,10 @@ def _store(known: Definitions, entry: tuple[str, str, str], wire: int, raw: Any,
         out.setdefault(json_name, []).extend(_repeated(known, shape, wire, raw))
     elif shape[0] == '@':
         _message(known, shape[1:], _as_bytes(raw), out.setdefault(json_name, {}) if json_name else out)
-    elif (value := _value(known, shape, wire, raw)) is not None and (flags or value not in (0, '', False)):
-        out[json_name] = value
+    else:
+        value = _value(known, shape, wire, raw)
+        if value is not None and (flags or value not in (0, '', False)):
+            out[json_name] = value
 
 
 def _map_entry(known: Definitions, shape: str, data: bytes) -> tuple[str, Any]:
@@ -179,7 +183,9 @@ def _value(known: Definitions, shape: str, wire: int, raw: Any) -> Any:
         case 'v' | 'b':
             if wire != VARINT:
                 raise ProtobufError('a number is not encoded as one')
-            return bool(raw) if shape == 'b' else raw - (1 << 64) if raw >> 63 else raw
+            if shape == 'b':
+                return bool(raw)
+            return raw - (1 << 64) if raw >> 63 else raw
         case 's':
             return _text(raw)
         case 'y':

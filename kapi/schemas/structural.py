@@ -198,8 +198,10 @@ class Shape:
                 if key not in value or (value[key] is None and not self._properties[key].get('nullable')):
                     value[key] = orjson.loads(encoded)
             for key, item in value.items():
-                if type(item) in _NESTED and (below := self._fields.get(key) or self._values):
-                    below.default(item)
+                if type(item) in _NESTED:
+                    below = self._fields.get(key) or self._values
+                    if below:
+                        below.default(item)
         elif isinstance(value, list) and self._items is not None:
             for item in value:
                 self._items.default(item)
@@ -298,9 +300,11 @@ def prune(meta: Schema, props: Props, value: Any, *, root: bool = False) -> None
             below = child(props, key)
             if below is not None and isinstance(item, dict | list):
                 prune(meta, below, item)
-    elif isinstance(value, list) and (items := items_of(props)) is not None:
-        for item in value:
-            prune(meta, items, item)
+    elif isinstance(value, list):
+        items = items_of(props)
+        if items is not None:
+            for item in value:
+                prune(meta, items, item)
 
 
 def _malformed(meta: Schema, props: Props, value: Any, at: str) -> Iterator[str]:
@@ -309,14 +313,18 @@ def _malformed(meta: Schema, props: Props, value: Any, at: str) -> Iterator[str]
         for key, item in value.items():
             where = f'{at}.{key}' if at else key
             if not (at and props.get(EMBEDDED) and key in TYPE_META):
-                if isinstance(item, dict | list) and (below := child(props, key)) is not None:
-                    yield from _malformed(meta, below, item, where)
+                if isinstance(item, dict | list):
+                    below = child(props, key)
+                    if below is not None:
+                        yield from _malformed(meta, below, item, where)
             elif item is None and _drops_null(props, key):
                 continue
             elif key != 'metadata' and not isinstance(item, str):
                 yield f'{where}: Invalid value: {orjson.dumps(item).decode()}: must be a string'
-            elif key == 'metadata' and item is not None and (why := meta.inspect(item).type_error):
-                yield f'{where}: Invalid value: {why}'
+            elif key == 'metadata' and item is not None:
+                why = meta.inspect(item).type_error
+                if why:
+                    yield f'{where}: Invalid value: {why}'
     elif isinstance(value, list) and isinstance(props.get('items'), dict):
         for i, item in enumerate(value):
             yield from _malformed(meta, props['items'], item, f'{at}[{i}]')
@@ -374,7 +382,8 @@ def node_of(meta: Schema, props: Props, *, root: bool = False) -> Node:
         node.atomic = props.get(MAP_TYPE) == 'atomic'
     else:
         node = Node(_SCALARS.get(str(kind), 'any'))
-        node.preserve_unknown, node.default = node.type == 'any', props.get('default')
+        node.preserve_unknown = node.type == 'any'
+        node.default = props.get('default')
     node.nullable = bool(props.get('nullable'))
     return node
 

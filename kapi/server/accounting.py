@@ -70,5 +70,10 @@ def _labels(ctx: Context) -> Labels:
         verb = 'CONNECT'
     elif verb == 'PATCH' and media_of(ctx) == APPLY:
         verb = 'APPLY'
-    scope = 'resource' if info.name or verb == 'POST' else 'namespace' if info.namespace else 'cluster'
+    if info.name or verb == 'POST':
+        scope = 'resource'
+    elif info.namespace:
+        scope = 'namespace'
+    else:
+        scope = 'cluster'
     return verb, info.group, info.version, info.plural, info.subresource, scope, COMPONENT

@@ -90,7 +90,8 @@ async def yaml_value(ctx: Context, data: bytes) -> tuple[Any, str]:
 
 def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
     """A body that must be one object, and what `parse_yaml` says of repeated keys. Raises BadRequest."""
-    if media == YAML and (plain := _plain_json(data)) is not None:
+    plain = _plain_json(data) if media == YAML else None
+    if plain is not None:
         return plain, ''
     value, strict_error = parse_yaml(data) if media == YAML else (parse_json(data), '')
     if media == YAML:

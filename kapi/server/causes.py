@@ -33,8 +33,10 @@ def attribute(ctx: Context) -> None:
         cause = ''
     elif cause:
         ctx.annotations[ANNOTATION] = cause
-    elif command := headers.get('Kubectl-Command'):
-        cause = Cause(command[:NAME_CHARS_MAX]).header()
+    else:
+        command = headers.get('Kubectl-Command')
+        if command:
+            cause = Cause(command[:NAME_CHARS_MAX]).header()
     verdicts = ''
     if info.subresource == 'status' and info.plural == 'pods' and '"verdicts"' in cause:
         parsed = Cause.parse(cause)

@@ -40,8 +40,17 @@ class Connection(RequestHandler):
     """
 
     __slots__ = (
-        '_has_paused', '_held', '_multiplex', '_reads', '_serve', 'body', 'busy', 'flow', 'head_bytes', 'head_since',
-    )  # fmt: skip
+        '_has_paused',
+        '_held',
+        '_multiplex',
+        '_reads',
+        '_serve',
+        'body',
+        'busy',
+        'flow',
+        'head_bytes',
+        'head_since',
+    )
 
     def __init__(
         self,

@@ -36,7 +36,8 @@ _METRICS = 'metrics.k8s.io'
 
 def unknown_path(path: str) -> ApiError:
     """The 404 for an unknown path: a Status below a built-in group, and plain text elsewhere."""
-    root, group, *_ = (*path.strip('/').split('/'), '')
+    root, _, rest = path.strip('/').partition('/')
+    group = rest.partition('/')[0]
     built_in = root == 'api' or (root == 'apis' and group in GROUP_PRIORITY)
     return NotFound.route() if built_in else UnknownPath(path)
 

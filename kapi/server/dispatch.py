@@ -66,7 +66,8 @@ async def dispatch(ctx: Context) -> None:
         if not kind.edition:
             server.deprecated_uses.note(kind.resource, ctx.user.name, ctx.user_agent)
     handler = _subresource_handler(ctx, kind) if info.subresource else _resource_handler(ctx, kind)
-    if info.name and (unsafe := path_segment(info.name)):
+    unsafe = path_segment(info.name) if info.name else None
+    if unsafe:
         raise BadRequest(f'Name parameter invalid: "{info.name}": {";".join(unsafe)}')
     if ctx.hides_built_ins and info.verb in {'get', 'delete'}:
         await _hide(ctx, kind)

@@ -17,8 +17,10 @@ from kcore.env import Env
 STORED_BYTES_MAX = 16 * 1024
 """A write up to this size, such as the event of one object, is sent as it is."""
 _HEADER = b'\x1f\x8b\x08\0\0\0\0\0\0\xff'
-_SYNC, _LAST = b'\0\0\0\xff\xff', b'\x01\0\0\xff\xff'
-"""Two empty blocks: one makes a reader hand over what it has, and one ends the stream."""
+_SYNC = b'\0\0\0\xff\xff'
+"""An empty deflate block that makes the client's decompressor release its output."""
+_LAST = b'\x01\0\0\xff\xff'
+"""An empty deflate block that ends the stream."""
 
 
 class GzipStream(web.StreamResponse):
@@ -36,7 +38,8 @@ class GzipStream(web.StreamResponse):
             blocks = b''.join((struct.pack('<BHH', 0, len(data), len(data) ^ 0xFFFF), data, _SYNC))
         header = self._unsent
         self._unsent = b''
-        self._checksum, self._size = zlib.crc32(data, self._checksum), self._size + len(data)
+        self._checksum = zlib.crc32(data, self._checksum)
+        self._size = self._size + len(data)
         await super().write(header + blocks)
 
     async def write_eof(self, data: bytes = b'') -> None:

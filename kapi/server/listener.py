@@ -31,8 +31,10 @@ REQUEST_S = 30.0
 """A request whose head is not whole by then ends its connection, and so does a first one that does not come."""
 KEEPALIVE_S = 90.0
 """Idle connections stay open this long (upstream's figure); clients close theirs earlier or try again."""
-HANDSHAKES, HANDSHAKE_S = 16, 0.1
-"""The most concurrent TLS handshakes, each one or two milliseconds of work, and how long one counts among them.
+HANDSHAKES = 16
+"""The most concurrent TLS handshakes. Each is one or two milliseconds of work."""
+HANDSHAKE_S = 0.1
+"""How long a TLS handshake counts against HANDSHAKES.
 
 A handshake that takes longer is waiting for its client.
 """

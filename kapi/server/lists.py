@@ -138,7 +138,8 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
     if ctx.form.transform == 'Table' and kind.list_columns is not None:
         kind = replace(kind, columns=kind.list_columns(kind, await _mapped(ctx, items, obj_of)))
     empty, show = _layout(ctx, kind, meta)
-    if ctx.form.transform == 'Table' and (order := kind.row_order) is not None:
+    order = kind.row_order
+    if ctx.form.transform == 'Table' and order is not None:
         items = await _sorted(ctx, items, lambda item: order(obj_of(item)))
     if not items:
         if ctx.form.transform == PARTIAL_LIST:

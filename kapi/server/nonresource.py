@@ -53,8 +53,10 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
         return _openapi(ctx, path)
     if path == '/openapi/v2':
         return _openapi_v2(ctx)
-    if path in {'/api', '/apis'} and (version := asked_version(ctx.raw.headers.get('Accept', ''))):
-        return _aggregated(ctx, path, version)
+    if path in {'/api', '/apis'}:
+        version = asked_version(ctx.raw.headers.get('Accept', ''))
+        if version:
+            return _aggregated(ctx, path, version)
     document = ctx.server.discovery.legacy(path)
     if document is not None:
         return Reply(document)

@@ -112,7 +112,9 @@ class Paths:
             yield r.path(), self._by_method(['list'], 'ForAllNamespaces')
         if 'watch' in verbs and not self._custom:
             watches = [(base, 'watchlist', 'List'), (one, 'watch', '')]
-            for path, action, suffix in watches + [(r.path(), 'watchlist', 'ListForAllNamespaces')] * r.namespaced:
+            if r.namespaced:
+                watches.append((r.path(), 'watchlist', 'ListForAllNamespaces'))
+            for path, action, suffix in watches:
                 yield path.replace(f'/{r.version}/', f'/{r.version}/watch/', 1), self._by_method([action], suffix)
         for sub in subresources:
             path = f'{one}/{sub.name}'
@@ -154,7 +156,8 @@ class Paths:
             answer = _TEXT
             media = ('text/plain', *media)
             query = _LOG
-        verb = _ID_VERBS.get(action, action), 'Collection' * (action == 'deletecollection')
+        collection = 'Collection' if action == 'deletecollection' else ''
+        verb = _ID_VERBS.get(action, action), collection
         found = self._labels(action, verb, suffix, self._r if custom else body)
         found['responses'] = _responses('' if custom and action == 'patch' else action, answer, media)
         return found | {'parameters': query} | ({'requestBody': request} if request else {})
@@ -173,7 +176,7 @@ class Paths:
         The two parts of `verb` stand around the group: `deleteAppsV1CollectionNamespacedDeployment`.
         """
         group, tag = _names(self._r)
-        scope = 'Namespaced' * (self._r.namespaced and not suffix.endswith('ForAllNamespaces'))
+        scope = 'Namespaced' if self._r.namespaced and not suffix.endswith('ForAllNamespaces') else ''
         return {
             'operationId': f'{verb[0]}{group}{verb[1]}{scope}{self._r.kind}{suffix}',
             'tags': [tag],
@@ -212,6 +215,11 @@ def _item(path: str, operations: Obj) -> Obj:
 
 
 def _parameter(name: str, place: str = 'query') -> Obj:
-    kind = 'integer' if name in _INTEGERS else 'boolean' if name in _BOOLEANS else 'string'
+    if name in _INTEGERS:
+        kind = 'integer'
+    elif name in _BOOLEANS:
+        kind = 'boolean'
+    else:
+        kind = 'string'
     found = {'name': name, 'in': place, 'schema': {'type': kind, 'uniqueItems': True}}
     return found | {'required': True} if place == 'path' else found

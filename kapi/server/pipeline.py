@@ -48,7 +48,8 @@ def time_limit(ctx: Context) -> float:
     if ctx.info.long_running:
         return math.inf
     limit = ctx.server.config.request_timeout_s
-    if ctx.info.query and (asked := text(ctx.info.query, 'timeout')):
+    asked = text(ctx.info.query, 'timeout') if ctx.info.query else None
+    if asked:
         limit = min(limit, go_duration(asked) or limit)
     return limit
 

@@ -38,8 +38,10 @@ PRETTY_BYTES_MAX = 1024 * 1024
 GZIP_BYTES_MIN = 128 * 1024
 """Smaller bodies are not worth compressing (upstream's figure)."""
 GZIP_LEVEL = 1
-WARNINGS_CHARS_MAX, WARNING_CHARS_MAX = 4_096, 256
-"""The length limit of all warnings of an answer, and that of each one when they exceed it (upstream's figures)."""
+WARNINGS_CHARS_MAX = 4_096
+"""The length limit of all warnings of a response together (upstream's figure)."""
+WARNING_CHARS_MAX = 256
+"""The length to which each warning is cut when together they are too long (upstream's figure)."""
 EVENT_WAIT_S = 0.01
 """On HTTP/2, the answer to a write waits at most this long for its event."""
 _GZIP_WINDOW = 31
@@ -193,7 +195,8 @@ async def finish(ctx: Context, reply: Reply) -> Answer:
     zipped = len(body) > GZIP_BYTES_MIN and takes_gzip(ctx)
     if 0 < len(body) <= PRETTY_BYTES_MAX and reply.content_type == JSON and wants_indentation(ctx):
         body = await ctx.server.env.disk.offload(_indented, body)
-    if not zipped and (answer := _usual(ctx, reply, body)) is not None:
+    answer = _usual(ctx, reply, body) if not zipped else None
+    if answer is not None:
         return answer
     response = web.Response(status=reply.status)
     _head(ctx, reply, response, zipped=zipped)

@@ -10,6 +10,7 @@ from aiohttp import web
 
 from kapi import kinds, requestinfo
 from kapi.admission import plugins
+from kapi.admission.chain import Chain
 from kapi.admission.switches import Switches
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.aggregation.aggregator import Aggregator
@@ -78,7 +79,8 @@ class ApiServer(Services):
         self.config = config
         self.env = env
         self.started = env.clock.wall()
-        self.choice, self.follows_record = choice or Choice.of(record.wish_of(config)), choice is not None
+        self.choice = choice or Choice.of(record.wish_of(config))
+        self.follows_record = choice is not None
         self.gates = gates = self.choice.gates
         self.deprecated_uses = DeprecatedUses()
         self.metrics = Metrics(gates)
@@ -104,19 +106,7 @@ class ApiServer(Services):
         self.transport = Transport(self.cache, env, pods, pods.private, config.proxy_client_pair)
         self.webhooks = WebhookClient(Transport(self.cache, env, pods, pods.private))
         self.manifests = manifests.load(config, env, self.catalog, self.schemas)
-        needs = plugins.Needs(
-            self.cache, env, self.authz, self.rbac, self.tokens, self.catalog.by_kind, self.catalog.find,
-            self.catalog.equivalents, self.webhooks,
-            lambda body, obj: self.schemas.conform(body, obj, 'Ignore')[0], self.schemas.node, self.catalog, gates,
-            self.manifests.objects if self.manifests else {},
-        )  # fmt: skip
-        switches = Switches(
-            config.enable_admission_plugins,
-            config.disable_admission_plugins,
-            config.admission_modules,
-            config.machine_programs,
-        )
-        self.admission = plugins.chain(needs, switches)
+        self.admission = self._admission_chain()
         self.registry = Registry(self.cache, env, self.admission, self.schemas.node, self.catalog)
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
@@ -125,7 +115,8 @@ class ApiServer(Services):
         self.registry.hooks['services'] = self.addresses
         self.registry.ttl_s = {'events': config.event_ttl_s, 'events.events.k8s.io': config.event_ttl_s}
         self.deadlines = Deadlines()
-        reads_max, writes_max = config.max_requests_inflight, config.max_mutating_requests_inflight
+        reads_max = config.max_requests_inflight
+        writes_max = config.max_mutating_requests_inflight
         self.in_flight = inflight.InFlight(reads_max, writes_max)
         self.fairness = Fairness(self.cache, reads_max + writes_max or inflight.UNLIMITED_SEATS, env.clock.monotonic)
         rotation = Rotation((config.audit_log_maxsize or 100) * 2**20, config.audit_log_maxbackup)
@@ -146,6 +137,32 @@ class ApiServer(Services):
         self.ready_checks = {'ping': _ping, 'storage': self._storage_check, 'watch-cache': self._cache_check}
         self._bootstrapped = False
 
+    def _admission_chain(self) -> Chain:
+        config = self.config
+        needs = plugins.Needs(
+            self.cache,
+            self.env,
+            self.authz,
+            self.rbac,
+            self.tokens,
+            self.catalog.by_kind,
+            self.catalog.find,
+            self.catalog.equivalents,
+            self.webhooks,
+            lambda body, obj: self.schemas.conform(body, obj, 'Ignore')[0],
+            self.schemas.node,
+            self.catalog,
+            self.gates,
+            self.manifests.objects if self.manifests else {},
+        )
+        switches = Switches(
+            config.enable_admission_plugins,
+            config.disable_admission_plugins,
+            config.admission_modules,
+            config.machine_programs,
+        )
+        return plugins.chain(needs, switches)
+
     async def bootstrap(self, *, written: bool = False) -> None:
         """Write the default objects, unless they are known to be written. Raises StorageUnavailable."""
         self.defaults.policy_is_complete = written
@@ -164,8 +181,10 @@ class ApiServer(Services):
             await self.fairness.turns.refusals.turn()  # no flow control applies, so other requests go first
             return ui.respond(request, info.path)
         audit_id = request.headers.get('Audit-Id') or self.env.new_uid()
-        if not ''.join(request.headers.values()).isascii() and (broken := _not_utf8(request)):
-            return await finish(Context(self, request, info, self.env.new_uid()), broken)
+        if not ''.join(request.headers.values()).isascii():
+            broken = _not_utf8(request)
+            if broken:
+                return await finish(Context(self, request, info, self.env.new_uid()), broken)
         return await serve(Context(self, request, info, audit_id[:128]))
 
     async def close(self, *, keep_storage: bool = False) -> None:

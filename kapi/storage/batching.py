@@ -12,8 +12,10 @@ from collections.abc import Callable
 
 from kapi.storage.watchers import wake
 
-WRITES_MAX, WAIT_S_MAX = 32, 0.03
-"""A batch is sent when it has this many writes, or has waited this long."""
+WRITES_MAX = 32
+"""A batch is sent when it has this many writes."""
+WAIT_S_MAX = 0.03
+"""A batch is sent when it has waited this long."""
 QUIET_TURNS_MAX = 8
 """A batch is also sent after so many iterations without a new write."""
 

@@ -174,7 +174,8 @@ class KeyFile:
             return None
         if list(found) == list(self._seen):
             return None
-        self._seen, self._all = found, found | {n: k for n, k in self._all.items() if n not in found}
+        self._seen = found
+        self._all = found | {n: k for n, k in self._all.items() if n not in found}
         log.info('encryption keys were read anew', first=next(iter(found)))
         return self.sealer()
 

@@ -86,7 +86,12 @@ class Entry:
         text = self._fields.get(path)
         if text is None:
             value = get_path(self.glance(), path) if isinstance(path, str) else path(self.glance())
-            text = '' if value is None else str(value).lower() if isinstance(value, bool) else str(value)
+            if value is None:
+                text = ''
+            elif isinstance(value, bool):
+                text = str(value).lower()
+            else:
+                text = str(value)
             self._fields[path] = text
         return text
 

@@ -180,11 +180,13 @@ class Members:
     async def reports(self) -> list[dict[str, Any]]:
         found = await asyncio.gather(*map(self._status, self._addresses))
         latest = max(found, key=lambda status: status.get('applied_index', -1), default=None)
-        if self._discover and latest and (ids := [*latest.get('voters', ()), *latest.get('learners', ())]):
-            current = [address for member, address in latest['members'].items() if member in ids]
-            if current != self._addresses:
-                self._addresses = current
-                found = await asyncio.gather(*map(self._status, current))
+        if self._discover and latest:
+            ids = [*latest.get('voters', ()), *latest.get('learners', ())]
+            if ids:
+                current = [address for member, address in latest['members'].items() if member in ids]
+                if current != self._addresses:
+                    self._addresses = current
+                    found = await asyncio.gather(*map(self._status, current))
         return [{name: status[name] for name in REPORTED if name in status} for status in found]
 
     async def _status(self, address: str) -> dict[str, Any]:

@@ -79,7 +79,9 @@ class MemoryStorage:
         self._rv = saved.rv
         self._first = saved.first
         self._held = saved.held
-        self._log, self._map, self._keys = saved.log.copy(), saved.values.copy(), saved.keys.copy()
+        self._log = saved.log.copy()
+        self._map = saved.values.copy()
+        self._keys = saved.keys.copy()
         for key, left_s in saved.ttls.items():
             self._expiry[key] = asyncio.get_running_loop().call_later(left_s, self._expire, key)
 

@@ -56,7 +56,9 @@ class ResourceCache:
         return sorted(key for key in self._by_node.get(only.value, ()) if key.startswith(scope) and key > after)
 
     def replace(self, entries: dict[str, Entry]) -> None:
-        self.entries, self.keys, self._by_node = entries, sorted(entries), None
+        self.entries = entries
+        self.keys = sorted(entries)
+        self._by_node = None
         self.coming.clear()
         self.changes += 1
 

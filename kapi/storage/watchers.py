@@ -29,8 +29,10 @@ SMALL_GROUP = 16
 """A group of up to this many watchers gets each change at once."""
 SERVED_AT_ONCE = 64
 """How many members of large groups are served in one event-loop iteration."""
-GATHER_S_EACH, GATHER_S_MAX = 50e-6, 0.025
-"""How long a round waits for further changes: for each of its watchers, and at most.
+GATHER_S_EACH = 50e-6
+"""How long a round of deliveries waits for further changes, for each of its watchers."""
+GATHER_S_MAX = 0.025
+"""The longest time that a round of deliveries waits for further changes.
 
 With 500 watchers and ten writers, the wait saves a fifth of the server's time and shortens the slowest deliveries.
 """
@@ -266,8 +268,10 @@ class Hub:
             for path in self._paths.get(scope, ()):
                 value = '' if path is None else event.entry.field(path)
                 notified += self._deliver(event, (scope, path, value))
-                if path is not None and event.prev is not None and (before := event.prev.field(path)) != value:
-                    notified += self._deliver(event, (scope, path, before))
+                if path is not None and event.prev is not None:
+                    before = event.prev.field(path)
+                    if before != value:
+                        notified += self._deliver(event, (scope, path, before))
         return notified
 
     def _deliver(self, event: CacheEvent, route: Route) -> int:

@@ -36,7 +36,9 @@ def go_duration(seconds: float) -> str:
     minutes, rest = divmod(round(seconds, 3), 60)
     text = f'{rest:.3f}'.rstrip('0').rstrip('.') + 's'
     hours, minutes = divmod(int(minutes), 60)
-    return f'{hours}h{minutes}m{text}' if hours else f'{minutes}m{text}' if minutes else text
+    if hours:
+        return f'{hours}h{minutes}m{text}'
+    return f'{minutes}m{text}' if minutes else text
 
 
 def _measured(kind: Kind, of: Obj, stats: Obj, now: datetime) -> Obj:

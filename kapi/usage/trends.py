@@ -18,10 +18,16 @@ from kcore.contracts.simulation import SIMULATED
 from kcore.env import Clock
 from kcore.meta.objects import Obj, condition_is, labels_of, name_of, uid_of
 
-PERIOD_S, SAMPLES = 15.0, 60
-"""The interval between samples, and how many are kept. They are only in memory, so a restart begins anew."""
-NODES_MAX, SERIES_MAX, LABEL_CHARS_MAX = 100, 5_000, 4_096
-"""A cluster with more real nodes has no history. Further series, and pods with longer labels, are left out."""
+PERIOD_S = 15.0
+"""The interval between two samples of usage."""
+SAMPLES = 60
+"""How many samples are kept. They are only in memory, so a restart begins anew."""
+NODES_MAX = 100
+"""A cluster with more real nodes than this has no usage history."""
+SERIES_MAX = 5_000
+"""The most pods and nodes whose usage is recorded. Further ones are left out."""
+LABEL_CHARS_MAX = 4_096
+"""The usage of a pod whose labels are longer than this in total is not recorded."""
 _NODES = '/registry/nodes/'
 _LEASES = '/registry/coordination.k8s.io/leases/kube-node-lease/'
 
@@ -103,7 +109,8 @@ class Trends:
         if None in rates or is_full or sum(len(k) + len(v) for k, v in labels.items()) > LABEL_CHARS_MAX:
             return
         series = self._series.get(subject) or self._series.setdefault(subject, _Series())
-        series.labels, series.cores[slot] = labels, sum(filter(None, rates)) / 1e9
+        series.labels = labels
+        series.cores[slot] = sum(filter(None, rates)) / 1e9
         series.memory[slot] = sum((part.get('memory') or {}).get('workingSetBytes') or 0 for part in parts)
 
     def total(self, wanted: Callable[[Subject, Mapping[str, str]], bool]) -> list[Obj]:

@@ -67,8 +67,10 @@ async def chains(reader: Reader, ref: Ref, obj: Obj, *, gone: bool) -> list[Obj]
             found.append({'question': question, 'steps': await _steps(reader, change)})
         elif isinstance(test, str) and created is not None:
             unchanged.append(question)
-        elif isinstance(test, str) and (steps := _managers(ref, obj, test)):
-            found.append({'question': question, 'steps': steps})
+        elif isinstance(test, str):
+            steps = _managers(ref, obj, test)
+            if steps:
+                found.append({'question': question, 'steps': steps})
     if created is not None:
         found.append({'question': ' '.join(unchanged), 'steps': await _steps(reader, created)})
     return found

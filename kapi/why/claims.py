@@ -62,7 +62,12 @@ async def _unbound(reader: Reader, spec: Obj, event: Obj) -> tuple[str, list[str
         command = apply_command(CLASSES, name, provisioner=DRIVER, volumeBindingMode='WaitForFirstConsumer')
         advice = [f'Let the built-in provisioner serve this class: `{command}`.', f'Or {_OTHER_CLASS}']
         return f'its StorageClass "{name}" does not exist', advice
-    provisioner = found.get('provisioner') if found else DRIVER if DRIVER in said else None
+    if found:
+        provisioner = found.get('provisioner')
+    elif DRIVER in said:
+        provisioner = DRIVER
+    else:
+        provisioner = None
     if provisioner == 'kubernetes.io/no-provisioner' or 'no-provisioner' in said:
         return f'no free volume of class {name} fits, and that class creates none', [matching + _OTHER_CLASS]
     if event.get('reason') == 'ProvisioningFailed':

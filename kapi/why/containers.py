@@ -136,7 +136,9 @@ class Container:
         lines = await self._reader.output(self._pod, self._name, previous=previous)
         if lines == []:
             return replace(finding, details=[*finding.details, 'It has written no output.'])
-        command = f'kctl logs {self._ref.name} -n {self._ref.namespace} -c {self._name}{" --previous" * previous}'
+        command = f'kctl logs {self._ref.name} -n {self._ref.namespace} -c {self._name}'
+        if previous:
+            command += ' --previous'
         shared = machine.advice(self._reader, self._pod, lines or ())
         advice = [*finding.advice, shared, f'Read its whole output: `{command}`.']
         return replace(finding, output=lines or (), advice=advice)

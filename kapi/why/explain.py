@@ -64,9 +64,10 @@ async def explain(reader: Inquiry, ref: Ref) -> Obj:
     if reader.denied:
         notes.append(f'This explanation may be incomplete, because you may not {listed(reader.denied)}.')
     worst = findings[0].severity if findings else 'info'
+    state = 'ok' if worst == 'info' else worst
     return {
         'object': ref.json(),
-        'state': 'gone' if obj is None else 'ok' if worst == 'info' else worst,
+        'state': 'gone' if obj is None else state,
         'summary': findings[0].message if findings else 'No problem was found.',
         'findings': [finding.json() for finding in findings],
         'chains': causes,
@@ -87,8 +88,10 @@ async def _absent(reader: Inquiry, ref: Ref, last: Change | None) -> Findings:
     async for finding in refusals.recent(reader, ref, None):
         yield finding
     if last is not None:
-        if ref.resource == PODS and (evicted := pods.eviction(ref, last.new)):
-            yield evicted
+        if ref.resource == PODS:
+            evicted = pods.eviction(ref, last.new)
+            if evicted:
+                yield evicted
         dated = last.record.type == 'deleted' and last.record.note
         message = f'The {ref.resource.kind} was deleted {ago(reader, time_text(last.record.at) if dated else None)}.'
         yield Finding(ref, 'Deleted', message, (), [f'`kctl history {ref.args}` shows its past.'], 'info')

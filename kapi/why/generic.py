@@ -14,8 +14,12 @@ from kapi.why.findings import Finding, Findings, ago, events_of, listed
 from kcore.meta.gvk import NAMESPACES, PODS
 from kcore.meta.objects import Obj, finalizers_of, get_path, meta, uid_of
 
-FIGHT_WINDOW, FIGHT_CHANGES_MAX, FIGHT_REVERTS = 3600 * SECOND, 200, 3
-"""A fight is FIGHT_REVERTS reversals of a field, each by another author than the change before it."""
+FIGHT_WINDOW = 3600 * SECOND
+"""How far back the history is searched for writers that undo each other."""
+FIGHT_CHANGES_MAX = 200
+"""The most changes that are searched for writers that undo each other."""
+FIGHT_REVERTS = 3
+"""A field is reported after this many reversals, each by another author than the change before it."""
 SHOWN_MAX = 5
 _GOOD_CONDITIONS = ('Ready', 'Available', 'Accepted', 'Programmed', 'Established', 'Synced', 'Succeeded')
 _BAD_CONDITIONS = ('Failed', 'Degraded', 'Stalled', 'Denied')

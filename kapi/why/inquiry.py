@@ -16,10 +16,14 @@ from kcore.logql.fields import plain
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, name_of, namespace_of, spec_of
 
-LINES_MAX, LINE_CHARS_MAX = 10, 500
-"""The log lines that an explanation quotes of a container, and the length of each."""
-QUESTIONS_MAX, ANSWER_S = 10, 2.0
-"""The most requests of one explanation to node agents, and the timeout of each. None follows one that timed out."""
+LINES_MAX = 10
+"""The most log lines of a container that an explanation quotes."""
+LINE_CHARS_MAX = 500
+"""The length limit of each quoted log line."""
+QUESTIONS_MAX = 10
+"""The most requests to node agents for one explanation."""
+ANSWER_S = 2.0
+"""The timeout of a request to a node agent. After one timeout, no further request is sent."""
 
 Agents = Callable[[str, str, Mapping[str, str]], Awaitable[bytes | None]]
 """Sends a GET with a path and parameters to a node's agent.

@@ -81,7 +81,8 @@ async def pod(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 async def _resizes(ref: Ref, obj: Obj) -> Findings:
     for condition in status_of(obj).get('conditions') or ():
-        if condition['type'].startswith('PodResize') and (reason := condition.get('reason')) in _RESIZES:
+        reason = condition.get('reason')
+        if condition['type'].startswith('PodResize') and reason in _RESIZES:
             message, advice = _RESIZES[reason]
             yield Finding(ref, f'Resize{reason}', message, [condition.get('message')], [advice], severity='waiting')
 
@@ -107,8 +108,10 @@ async def _state(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 async def _obstacles(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     node = Ref(NODES, '', spec_of(obj).get('nodeName') or '')
     status = status_of(obj)
-    if node.name and not is_pod_finished(obj) and (failure := await _node_failure(reader, node, obj)):
-        yield failure
+    if node.name and not is_pod_finished(obj):
+        failure = await _node_failure(reader, node, obj)
+        if failure:
+            yield failure
     evicted = eviction(ref, obj)
     if evicted:
         yield evicted

@@ -51,10 +51,12 @@ def _peer_for(part: Obj) -> str:
 
 
 async def of_pod(reader: Inquiry, pod: Obj) -> Findings:
-    if _is_exempt(pod) and (ignored := await _selecting(reader, pod)):
-        ref, subject = _subject(ignored, 'select')
-        message = f"{subject} pod {name_of(pod)} without effect, because the pod is on the machine's network."
-        yield Finding(ref, 'PolicyNotEnforced', message, severity='info')
+    if _is_exempt(pod):
+        ignored = await _selecting(reader, pod)
+        if ignored:
+            ref, subject = _subject(ignored, 'select')
+            message = f"{subject} pod {name_of(pod)} without effect, because the pod is on the machine's network."
+            yield Finding(ref, 'PolicyNotEnforced', message, severity='info')
     blocked = await dns(reader, pod)
     if blocked:
         yield blocked
@@ -114,7 +116,8 @@ async def of_service(reader: Inquiry, ref: Ref, pod: Obj, ports: Mapping[peers.P
         elif all(empty):
             cure = 'Correct the selectors of the peers.' if allowed else 'Add an ingress rule for the clients.'
             hint = f" A rule names the pod's port {target[0]}, not the Service's port {port['port']}."
-            advice = [cure + hint * (not allowed and target[0] != port['port'])]
+            needs_hint = not allowed and target[0] != port['port']
+            advice = [cure + hint if needs_hint else cure]
             yield Finding(first, 'ServiceBlocked', f'{subject} all connections to {where}.', details, advice)
     yield _limits(policies, 'Ingress')
 
@@ -140,6 +143,7 @@ async def mistakes(reader: Inquiry, ref: Ref, policy: Obj) -> Findings:
                 advice = [
                     'Correct its selectors, unless those pods come later. '
                     f'Every namespace has its name in the label {NAME_LABEL}.',
-                    f'This peer is the built-in ingress: `{_peer_for(built_in("")[1])}`.' * ('ingress' in why),
                 ]
+                if 'ingress' in why:
+                    advice.append(f'This peer is the built-in ingress: `{_peer_for(built_in("")[1])}`.')
                 yield Finding(ref, 'EmptyPeer', message, (), advice)

@@ -70,7 +70,8 @@ async def _no_address(reader: Inquiry, ref: Ref, name: str) -> Finding:
         return Finding(ref, 'NoClass', message, (), [f'To have it served, {choose}'])
     elif name and name not in controllers and not (name == 'nginx' and CONTROLLER in controllers.values()):
         return _missing_class(ref, INGRESSCLASSES, name, 'controller', f'Or {choose}')
-    elif (controller := controllers.get(name, CONTROLLER)) != CONTROLLER:
+    elif controllers.get(name, CONTROLLER) != CONTROLLER:
+        controller = controllers[name]
         advice = [f'Its class belongs to the controller {controller}. Start that one, or {choose}']
     else:
         advice = [_NOT_RUNNING]

@@ -37,7 +37,9 @@ async def service(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
         said = (get_condition(obj, balancer.CONDITION) or {}).get('message')
         name = spec.get('loadBalancerClass')
         foreign = f'Start the controller of the loadBalancerClass {name}, or create the Service without that field.'
-        advice = ['Correct what the message names.' if said else foreign if name else '']
+        advice = [foreign if name else '']
+        if said:
+            advice = ['Correct what the message names.']
         yield Finding(ref, 'NoAddress', 'No load balancer has given the Service an address.', [said], advice, 'waiting')
     async for finding in generic.warnings(reader, ref, obj, lambda reason: reason != 'SyncLoadBalancerFailed'):
         yield finding
@@ -111,10 +113,12 @@ def _targets(spec: Obj, pod: Obj) -> dict[Port, Obj]:
 
 def _refused(ref: Ref, pod: Obj, sockets: Sockets | None, targets: dict[Port, Obj]) -> Iterator[Finding]:
     for (number, protocol), port in targets.items():
-        if protocol == 'TCP' and (found := mismatch(pod, sockets, number, 'targetPort')):
-            message = f'Connections to port {port["port"]} are refused: {found.cause}.'
-            details = [f'Its target is port {number} of {Ref.of(PODS, pod).label}.']
-            yield Finding(ref, 'NotListening', message, details, [found.advice])
+        if protocol == 'TCP':
+            found = mismatch(pod, sockets, number, 'targetPort')
+            if found:
+                message = f'Connections to port {port["port"]} are refused: {found.cause}.'
+                details = [f'Its target is port {number} of {Ref.of(PODS, pod).label}.']
+                yield Finding(ref, 'NotListening', message, details, [found.advice])
 
 
 async def policy(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:

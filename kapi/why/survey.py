@@ -19,8 +19,10 @@ from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, 
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, status_of
 
-STEPS_MAX, STEPS_PER_DEVICE = 50_000, 100
-"""One survey may spend this much on selectors, and as much on searches."""
+STEPS_MAX = 50_000
+"""The steps that one survey may spend on device selectors, and again on searches."""
+STEPS_PER_DEVICE = 100
+"""Each device of the cluster raises a survey's STEPS_MAX by this much."""
 TURN_ITEMS = 100
 """Other requests get a turn after this many slices or devices."""
 
@@ -108,7 +110,8 @@ class Survey:
         if not await reader.allowed(Ref(NODES)):
             self._nodes = {name: {} for name in sorted({ANY_NODE, *self._inventory.nodes})}
         steps = STEPS_MAX + STEPS_PER_DEVICE * self._inventory.size
-        self._selecting, self._looks = Effort(steps), Effort(steps)
+        self._selecting = Effort(steps)
+        self._looks = Effort(steps)
 
     async def _node_for(self, requests: Sequence[Alternatives]) -> str | None:
         """The first node on which the requests can be served. Raises AllocationError, OutOfSteps."""

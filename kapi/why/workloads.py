@@ -62,14 +62,17 @@ async def workload(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
         if wanted
         else _idle(ref, obj)
     )
-    if own and (blocked := await policies.dns(reader, own[0])):
+    blocked = await policies.dns(reader, own[0]) if own else None
+    if blocked:
         yield blocked
     for scaler in await reader.objects(AUTOSCALERS, ref.namespace, containing=ref.name):
         if reader.referred(spec_of(scaler).get('scaleTargetRef'), ref.namespace) == ref:
             async for finding in autoscaler(reader, Ref.of(AUTOSCALERS, scaler), scaler):
                 yield finding
-    if owners and (overlap := await _overlap(reader, ref, obj, {uid_of(owner) for owner in owners})):
-        yield overlap
+    if owners:
+        overlap = await _overlap(reader, ref, obj, {uid_of(owner) for owner in owners})
+        if overlap:
+            yield overlap
 
 
 def _idle(ref: Ref, obj: Obj) -> Finding:
@@ -121,13 +124,15 @@ def _rollout(ref: Ref, obj: Obj, wanted: int) -> Iterator[Finding]:
         message = f'The rollout made no progress for {spec.get("progressDeadlineSeconds")} seconds.'
         advice = [f'Repair the new pods, or go back with `kctl rollout undo {ref.args}`.']
         yield Finding(ref, 'RolloutStalled', message, progress, advice)
-    elif updated < wanted and (strategy := spec.get('strategy') or spec.get('updateStrategy')):
-        partition = (strategy.get('rollingUpdate') or {}).get('partition')
-        advice = [
-            'The strategy is OnDelete: delete the old pods yourself.' if strategy.get('type') == 'OnDelete' else '',
-            f'Pods below the partition {partition} are not updated. Lower it to continue.' if partition else '',
-        ]
-        yield Finding(ref, 'RollingOut', 'The rollout is not complete.', progress, advice, 'waiting')
+    elif updated < wanted:
+        strategy = spec.get('strategy') or spec.get('updateStrategy')
+        if strategy:
+            partition = (strategy.get('rollingUpdate') or {}).get('partition')
+            advice = [
+                'The strategy is OnDelete: delete the old pods yourself.' if strategy.get('type') == 'OnDelete' else '',
+                f'Pods below the partition {partition} are not updated. Lower it to continue.' if partition else '',
+            ]
+            yield Finding(ref, 'RollingOut', 'The rollout is not complete.', progress, advice, 'waiting')
 
 
 async def _overlap(reader: Inquiry, ref: Ref, obj: Obj, own_uids: set[str]) -> Finding | None:
@@ -197,7 +202,9 @@ async def job(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
         restarts = get_path(obj, 'spec.template.spec.restartPolicy') == 'OnFailure'
         advice = [
             'A failed Job is not retried. Correct the cause, delete the Job and create it again.',
-            'Its pods were deleted. With restartPolicy: Never, failed pods stay and are explained here.' * restarts,
+            'Its pods were deleted. With restartPolicy: Never, failed pods stay and are explained here.'
+            if restarts
+            else '',
         ]
         yield Finding(ref, 'JobFailed', 'The Job has failed.', details, advice)
     elif spec_of(obj).get('suspend'):
@@ -208,7 +215,8 @@ async def job(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     own = await _owned(reader, PODS, obj)
     async for finding in pods.unready(reader, own):
         yield finding
-    if own and (blocked := await policies.dns(reader, own[-1])):
+    blocked = await policies.dns(reader, own[-1]) if own else None
+    if blocked:
         yield blocked
 
 

@@ -93,7 +93,8 @@ def decide(
         weights = placement.candidates(rules, [record for name, record in records.items() if left_s[name]])
         inputs = digest([rules, weights, replicas])  # free capacity alone moves no replicas
         shares = held if inputs == before.get('inputs') else placement.assign(rules, weights, replicas, known_room)
-        spec['inputs'], scheduled = inputs, (True, 'Success', describe(shares))
+        spec['inputs'] = inputs
+        scheduled = (True, 'Success', describe(shares))
     except Unschedulable as e:
         shares = shares_in(frozen(before, records))
         scheduled = False, 'NoClusterFit', str(e)

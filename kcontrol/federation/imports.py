@@ -176,7 +176,10 @@ def _from(present: Wanted, members: set[str]) -> list[Ref]:
 
 def _roster(member: Member, record: Obj) -> Roster | None:
     mapped = status_of(record).get('mappedCIDR')
-    if not mapped or not (agents := routes.agents_of(filled(member.watch(NODES)).list())):
+    if not mapped:
+        return None
+    agents = routes.agents_of(filled(member.watch(NODES)).list())
+    if not agents:
         return None
     authority = ''.join(c.get('data', {}).get('ca.crt', '') for c in filled(member.watch(CONFIGMAPS, AUTHORITY)).list())
     return Roster(member.name, prefix_of(mapped), authority, agents) if authority else None

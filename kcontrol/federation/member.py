@@ -147,8 +147,10 @@ class Member:
             if not needed:
                 return ''
             live = await self.client.create(NAMESPACES, wanted)
-        elif follows and copies.is_copy(ref, live, self._hub) and (patch := copies.update(live, wanted)):
-            live = await self.client.patch(NAMESPACES, name, patch)
+        elif follows and copies.is_copy(ref, live, self._hub):
+            patch = copies.update(live, wanted)
+            if patch:
+                live = await self.client.patch(NAMESPACES, name, patch)
         return namespaces.weakness(live, wanted)
 
     def _report(self, ref: Ref, wanted: Obj, error: str) -> None:

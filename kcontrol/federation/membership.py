@@ -164,14 +164,16 @@ class Membership:
             return {}
         nodes = member.watch(NODES).store.list()
         facts: Obj = {'nodeSummary': {'totalNum': len(nodes), 'readyNum': sum(condition_is(n, 'Ready') for n in nodes)}}
-        if 'mappedCIDR' not in status_of(record) and (agents := agents_of(nodes)):
-            self._ranges.pop(member.name, None)
-            taken = {*self._ranges.values(), *(status_of(r).get('mappedCIDR') for r in self._c.list(MEMBERS))}
-            # Clusters of one machine have different pod ranges. So they get different ones here, from any hub.
-            start = int(agents[0].pods.split('.')[1]) % 32
-            free = [cidr for p in MAPPED[start:] + MAPPED[:start] if (cidr := f'{p}0.0/16') not in taken]
-            if free:
-                facts['mappedCIDR'] = self._ranges[member.name] = free[0]
+        if 'mappedCIDR' not in status_of(record):
+            agents = agents_of(nodes)
+            if agents:
+                self._ranges.pop(member.name, None)
+                taken = {*self._ranges.values(), *(status_of(r).get('mappedCIDR') for r in self._c.list(MEMBERS))}
+                # Clusters of one machine have different pod ranges. So they get different ones here, from any hub.
+                start = int(agents[0].pods.split('.')[1]) % 32
+                free = [cidr for p in MAPPED[start:] + MAPPED[:start] if (cidr := f'{p}0.0/16') not in taken]
+                if free:
+                    facts['mappedCIDR'] = self._ranges[member.name] = free[0]
         return facts
 
     async def _publish(self, record: Obj, verdict: Verdict, facts: Obj) -> None:

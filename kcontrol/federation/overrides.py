@@ -64,7 +64,12 @@ def _image(image: str, rule: Obj) -> str:
     value = rule.get('value', '')
     parts[part] = {'add': parts[part] + value, 'replace': value, 'remove': ''}[rule['operator']]
     tag = parts['Tag']
-    joint = '' if tag[:1] in {'', '@'} else '@' if tag.startswith('sha256:') else ':'
+    if tag[:1] in {'', '@'}:
+        joint = ''
+    elif tag.startswith('sha256:'):
+        joint = '@'
+    else:
+        joint = ':'
     return f'{parts["Registry"]}/{parts["Repository"]}{joint}{tag}'.removeprefix('/')
 
 

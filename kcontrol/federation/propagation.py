@@ -107,7 +107,8 @@ class Propagation:
         if decision is None:
             await self._withdraw(ref, template, binding)
             return
-        if policy and annotations_of(template).get(POLICY_ANNOTATION) != (named := decision.spec.get('policy', '')):
+        named = decision.spec.get('policy', '')
+        if policy and annotations_of(template).get(POLICY_ANNOTATION) != named:
             await c.patch(ref.resource, template, {'metadata': {'annotations': {POLICY_ANNOTATION: named}}})
             return
         binding = await self._bind(ref, template, binding, decision.spec)
@@ -165,7 +166,8 @@ class Propagation:
 
     async def _register(self, resource: Resource, records: list[Obj]) -> None:
         for record in records:
-            if resource not in (known := kinds_in(record)):
+            known = kinds_in(record)
+            if resource not in known:
                 kinds = [*(kind for kind in known if kind.qualified != resource.qualified), resource]
                 await self._c.patch_status(MEMBERS, record, status_of(record) | {'kinds': [*map(kind_entry, kinds)]})
 
@@ -282,7 +284,13 @@ class Propagation:
             items.append(item | ({'applied': False, 'appliedMessage': error} if error else {}))
         complete = bool(items) and all(item['applied'] for item in items)
         failures = '; '.join(f'{i["clusterName"]}: {i["appliedMessage"]}' for i in items if 'appliedMessage' in i)
-        applied = complete, 'Applied' if complete else 'ApplyFailed' if failures else 'Pending', failures
+        if complete:
+            reason = 'Applied'
+        elif failures:
+            reason = 'ApplyFailed'
+        else:
+            reason = 'Pending'
+        applied = complete, reason, failures
         verdicts = {'Scheduled': scheduled, 'FullyApplied': applied}
         status = {'aggregatedStatus': items, 'conditions': conditions(binding, c.now(), **verdicts)}
         await c.patch_status(BINDINGS, binding, status)

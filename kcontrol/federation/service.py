@@ -48,7 +48,8 @@ class Service:
         self._c = c = replace(shared, informers=InformerSet(shared.client, transform=strip_managed_fields))
         self._own = [c.informer(replace(kind, optional=True)) for kind in (*POLICY_KINDS, MEMBERS, BINDINGS)]
         self._hub = Hub(c)
-        self._propagation, self._imports = Propagation(self._hub, shared.informers), imports.Imports(self._hub)
+        self._propagation = Propagation(self._hub, shared.informers)
+        self._imports = imports.Imports(self._hub)
         identity = uid_of(shared.get(NAMESPACES, 'kube-system') or {})
         connect = partial(
             Member,

@@ -44,7 +44,8 @@ class Attempt:
         for name, plugin in profile.filters.items():
             made = plugin.filter(pod, cache) if plugin.filter else None
             if isinstance(made, str):
-                self.obstacle, self.filters = made, {name: Filter({Rejection((made,), helpless=True): self.table.all})}
+                self.obstacle = made
+                self.filters = {name: Filter({Rejection((made,), helpless=True): self.table.all})}
                 break
             if made is not None:
                 self.filters[name] = made
@@ -81,10 +82,13 @@ class Attempt:
         by_load = [0] * len(loads)
         for plugin in self.profile.scorers:
             weight = plugin.weight
-            if plugin.score and (scores := plugin.score(self.pod, self.cache, nodes)):
+            scores = plugin.score(self.pod, self.cache, nodes) if plugin.score else None
+            if scores:
                 groups = refine(groups, {weight * score: group for score, group in scores.items()}, add)
-            elif plugin.score_loads and len(loads) > 1 and (each := plugin.score_loads(self.pod, loads)):
-                by_load = [*map(add, by_load, each if weight == 1 else [weight * score for score in each])]
+            elif plugin.score_loads and len(loads) > 1:
+                each = plugin.score_loads(self.pod, loads)
+                if each:
+                    by_load = [*map(add, by_load, each if weight == 1 else [weight * score for score in each])]
         top = -1
         winners = 0
         ranked = sorted(range(len(loads)), key=by_load.__getitem__, reverse=True)
@@ -95,7 +99,8 @@ class Attempt:
                     break
                 both = group & loads[i].nodes
                 if both:
-                    top, winners = total, winners | both if total == top else both
+                    winners = winners | both if total == top else both
+                    top = total
         return winners
 
     def check(self, node: NodeInfo) -> Refusal | None:
@@ -104,7 +109,8 @@ class Attempt:
         The node must pass as it is, and with the nominated pods of no lower priority that wait for it.
         """
         refusal = self._check(node)
-        if refusal is None and (waiting := self.cache.nominated.get(node.name)):
+        waiting = self.cache.nominated.get(node.name) if refusal is None else None
+        if waiting:
             pod = self.pod
             coming = [p for p in waiting.values() if p.uid != pod.uid and p.priority >= pod.priority]
             if coming:
@@ -131,7 +137,8 @@ class Attempt:
                 found[rejection] = both
                 nodes ^= both
         for node in members(nodes & one.undecided, self.table.by_slot):
-            if one.check and (late := one.check(node)):
+            late = one.check(node) if one.check else None
+            if late:
                 found[late] = found.get(late, 0) | 1 << node.slot
         return found
 

@@ -9,15 +9,15 @@ from __future__ import annotations
 import heapq
 import random
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from kclient.store import Store
-from kcontrol.scheduler.attempt import Attempt
+from kcontrol.scheduler.attempt import Attempt, Refusal
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.devices import Use
 from kcontrol.scheduler.failure import ERROR, Failure, failure_of
-from kcontrol.scheduler.framework import Happening, Hint, Policy, always
+from kcontrol.scheduler.framework import Happening, Hint, Policy, Profile, always
 from kcontrol.scheduler.nodeinfo import NodeInfo, parse_node
 from kcontrol.scheduler.nodeset import nth
 from kcontrol.scheduler.plugins import devices, volumes
@@ -103,18 +103,17 @@ class Core:
         wake: Callable[[], None] = lambda: None,
         gates: Gates = DEFAULT,
     ) -> None:
-        self._profiles, self._rng, self._now, self._wake = policy.profiles, rng, now, wake
+        self._profiles = policy.profiles
+        self._rng = rng
+        self._now = now
+        self._wake = wake
         self.cache = Cache(gates)
         self.queue = SchedulingQueue(self.cache, now, policy.backoff_s)
         self._next_slot = 0
         self._pending: dict[str, PodInfo] = {}
-        self._reported: dict[str, tuple[int, float]] = {}
-        """By pending pod: the hash of its last reported verdicts, and when they are due again."""
+        self._reported = _ReportedVerdicts(now)
         self._budgets: dict[str, Budget] = {}
-        self._unsettled: dict[str, tuple[PodInfo, float]] = {}
-        """Placed pods whose claims are being bound, each with its deadline, which is infinite during the write."""
-        self._deadlines: list[tuple[float, str]] = []
-        """A heap of the deadlines in `_unsettled`, with their uids. It may hold outdated entries."""
+        self._unsettled = _Unsettled()
         self._settled: deque[Bind | Failure] = deque()
 
     def next(self) -> Decision | None:
@@ -122,13 +121,14 @@ class Core:
         now = self._now()
         while (expiry := self.cache.next_expiry()) and expiry[1] <= now:
             self.unbound(self.cache.pods[expiry[0]])
-        while (deadline := _next_deadline(self._deadlines, self._unsettled)) and deadline[1] <= now:
+        while (deadline := self._unsettled.first_due()) and deadline[1] <= now:
             self.volumes_refused(deadline[0], 'context deadline exceeded')
         if self._settled:
             return self._settled.popleft()
         while (pod := self.queue.pop()) is not None:
             waits = pod.wants_devices and devices.NAME in self._profiles[pod.scheduler].filters
-            if not waits or (hints := devices.waits_for(pod, self.cache)) is None:
+            hints = devices.waits_for(pod, self.cache) if waits else None
+            if hints is None:
                 return self._decide(pod)
             self.queue.hold(pod.uid, hints)
         return None
@@ -157,16 +157,14 @@ class Core:
         return Bind(pod, self.cache.devices.chosen.pop(pod.uid, ()))
 
     def _fail(self, attempt: Attempt) -> Failure:
-        pod, profile = attempt.pod, attempt.profile
+        pod = attempt.pod
         failure, refusals = failure_of(attempt, [*self._budgets.values()], self._rng)
         if failure.nominated != pod.nominated:
             self._enqueue(pod.with_room_on(failure.nominated))
         for other in failure.outranked:
             self._pending[other.uid] = other.with_room_on('')
             self.retry(other)
-        hints = [profile.filters[name].hints for name in {refusal.plugin for refusal in refusals} if name]
-        hints += [_NOMINEE_HINTS] if failure.nominated else []
-        self.queue.unfit(pod.uid, hints or [{Happening.NODE_ADD: always}])
+        self.queue.unfit(pod.uid, _hints(attempt.profile, failure, refusals))
         if attempt.error or any(refusal.rejection.transient for refusal in refusals):
             self.retry(pod)
         return failure
@@ -177,7 +175,7 @@ class Core:
         if not choice:
             return self._bind(pod)
         self.cache.volumes.choose(pod, choice)
-        self._unsettled[pod.uid] = pod, float('inf')
+        self._unsettled.pods[pod.uid] = pod, float('inf')
         return BindVolumes(pod, choice)
 
     def _reserve(self, uid: str, pod: PodInfo | None) -> None:
@@ -190,22 +188,19 @@ class Core:
         if pod.uid not in self._pending:
             return ''
         text = verdicts(self.attempt(pod))
-        known, due = self._reported.get(pod.uid, (0, 0.0))
-        if known == hash(text) and self._now() < due:
-            return ''
-        self._reported[pod.uid] = hash(text), self._now() + VERDICTS_S
-        return text
+        return text if self._reported.admit(pod.uid, text) else ''
 
     def verdicts_lost(self, pod: PodInfo) -> None:
-        self._reported.pop(pod.uid, None)
+        self._reported.forget(pod.uid)
 
     def idle_s(self) -> float | None:
         """Seconds until `next` may have work by the passing of time alone; None: only an event brings work."""
         if self._settled:
             return 0.0
-        ends = self.cache.next_expiry(), _next_deadline(self._deadlines, self._unsettled)
+        ends = self.cache.next_expiry(), self._unsettled.first_due()
         due = [found[1] for found in ends if found]
-        if (queued := self.queue.next_due()) is not None:
+        queued = self.queue.next_due()
+        if queued is not None:
             due.append(queued)
         return max(0.0, min(due) - self._now()) if due else None
 
@@ -215,15 +210,14 @@ class Core:
 
     def volumes_written(self, pod: PodInfo) -> None:
         """Record that the API has accepted the choices for the pod's claims, and wait for the binder to act on them."""
-        if pod.uid in self._unsettled:
+        if pod.uid in self._unsettled.pods:
             until = self._now() + self._profiles[pod.scheduler].volumes_s
-            self._unsettled[pod.uid] = pod, until
-            heapq.heappush(self._deadlines, (until, pod.uid))
+            self._unsettled.set_deadline(pod, until)
             self._bind_if_settled(pod.uid)
 
     def volumes_refused(self, pod: PodInfo, why: str) -> None:
         """Give up the pod's placement, because the choices for its claims have failed."""
-        if pod.uid in self._unsettled:
+        if pod.uid in self._unsettled.pods:
             self.unbound(pod)
             self._settled.append(Failure(pod.at(''), f'binding volumes: {why}', was_placed=True))
             self._wake()
@@ -252,7 +246,8 @@ class Core:
 
     def retry(self, pod: PodInfo) -> None:
         """Try the pod again after its back-off, if it still waits."""
-        if (latest := self._pending.get(pod.uid)) is not None and pod.uid not in self.cache.assumed:
+        latest = self._pending.get(pod.uid)
+        if latest is not None and pod.uid not in self.cache.assumed:
             self._reserve(pod.uid, latest)
             self.queue.retry(latest)
             self._wake()
@@ -284,31 +279,36 @@ class Core:
 
     def _dequeue(self, uid: str) -> None:
         if self._pending.pop(uid, None) is not None:
-            self._reported.pop(uid, None)
+            self._reported.forget(uid)
             self.queue.remove(uid)
             self._forget_volumes(uid)
             self._reserve(uid, None)
 
     def _pod_gone(self, uid: str) -> None:
         self._dequeue(uid)
-        if (placed := self.cache.remove(uid)) is not None:
+        placed = self.cache.remove(uid)
+        if placed is not None:
             self._happened(Happening.POD_DELETE, placed)
 
     def _pod_placed(self, obj: Obj) -> None:
         uid = obj['metadata'].get('uid', '')
         self._dequeue(uid)
-        if (before := self.cache.pods.get(uid)) and (same := before.unchanged_in(obj)):
+        before = self.cache.pods.get(uid)
+        same = before.unchanged_in(obj) if before else None
+        if same:
             self.cache.confirm(same)
             return
         self.cache.remove(uid)
-        self.cache.add(pod := parse_pod(obj))
+        pod = parse_pod(obj)
+        self.cache.add(pod)
         if before:
             self._happened(Happening.POD_DELETE, before)
         self._happened(Happening.POD_ADD, pod)
 
     def node_changed(self, old: Obj | None, new: Obj | None) -> None:
         before = self.cache.nodes.get(name_of(new or old or {}))
-        if new is not None and (node := parse_node(new)) != before:
+        node = None if new is None else parse_node(new)
+        if node is not None and node != before:
             self.cache.set_node(node)
             for what in _node_changes(before, node):
                 self._happened(what, node)
@@ -317,14 +317,16 @@ class Core:
             self._happened(Happening.NODE_DELETE, before)
 
     def namespace_changed(self, old: Obj | None, new: Obj | None) -> None:
-        name, labels = name_of(new or old or {}), labels_of(new or {})
+        name = name_of(new or old or {})
+        labels = labels_of(new or {})
         if labels != self.cache.namespaces.get(name, {}):
             self.cache.set_namespace(name, labels)
             self._happened(Happening.NAMESPACE, name)
 
     def workload_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
         """Take in a change of a Service, ReplicationController, ReplicaSet or StatefulSet."""
-        obj, selector = new or old or {}, spec_of(new or {}).get('selector')
+        obj = new or old or {}
+        selector = spec_of(new or {}).get('selector')
         if selector != spec_of(old or {}).get('selector'):
             self.cache.workloads.put(kind, namespace_of(obj), name_of(obj), selector)
             self._happened(Happening.WORKLOAD, namespace_of(obj))
@@ -340,7 +342,7 @@ class Core:
             if is_bound(new):
                 self._bind_if_settled(uid)
             elif returned and choice.provisions(new):
-                self.volumes_refused(self._unsettled[uid][0], f'provisioning failed for PVC "{name_of(new)}"')
+                self.volumes_refused(self._unsettled.pods[uid][0], f'provisioning failed for PVC "{name_of(new)}"')
 
     def storage_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
         """Take in a change of a storage object. `kind` names a collection of `Volumes` other than the claims."""
@@ -365,14 +367,15 @@ class Core:
         self._happened(Happening.DEVICE_CLASS)
 
     def _bind_if_settled(self, uid: str) -> None:
-        pod, until = self._unsettled[uid]
+        pod, until = self._unsettled.pods[uid]
         if until != float('inf') and self.cache.volumes.bound(pod):
             self._settled.append(self._bind(pod))
             self._forget_volumes(uid)
             self._wake()
 
     def _forget_volumes(self, uid: str) -> None:
-        if waiting := self._unsettled.pop(uid, None):
+        waiting = self._unsettled.pods.pop(uid, None)
+        if waiting:
             self.cache.volumes.forget(waiting[0])
             self._happened(Happening.STORAGE)
             self.devices_settled(self.cache.devices.chosen.pop(uid, ()))
@@ -388,16 +391,57 @@ class Core:
             self._wake()
 
 
-def _next_deadline(
-    heap: list[tuple[float, str]], unsettled: dict[str, tuple[PodInfo, float]]
-) -> tuple[PodInfo, float] | None:
-    """The unsettled pod whose deadline is first. Outdated entries before it leave the heap."""
-    while heap:
-        until, uid = heap[0]
-        if (waiting := unsettled.get(uid)) and waiting[1] == until:
-            return waiting
-        heapq.heappop(heap)
-    return None
+class _Unsettled:
+    """The placed pods whose claims are being bound."""
+
+    def __init__(self) -> None:
+        self.pods: dict[str, tuple[PodInfo, float]] = {}
+        """Each pod with its deadline, by uid. The deadline is infinite while the claims are being written."""
+        self._deadlines: list[tuple[float, str]] = []
+        """A heap of the deadlines, with the pods' uids. It may hold outdated entries."""
+
+    def set_deadline(self, pod: PodInfo, until: float) -> None:
+        self.pods[pod.uid] = pod, until
+        heapq.heappush(self._deadlines, (until, pod.uid))
+
+    def first_due(self) -> tuple[PodInfo, float] | None:
+        """The pod with the earliest deadline, and that deadline. Outdated entries before it leave the heap."""
+        while self._deadlines:
+            until, uid = self._deadlines[0]
+            waiting = self.pods.get(uid)
+            if waiting and waiting[1] == until:
+                return waiting
+            heapq.heappop(self._deadlines)
+        return None
+
+
+class _ReportedVerdicts:
+    """Remembers the filter verdicts last reported for each pending pod, so that equal ones are not repeated."""
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self._now = now
+        self._last: dict[str, tuple[int, float]] = {}
+        """The hash of each pod's verdicts and the time at which they are due again, by uid."""
+
+    def admit(self, uid: str, text: str) -> bool:
+        """Return whether a pod's verdicts are new or due again. If so, they count as reported now."""
+        known, due = self._last.get(uid, (0, 0.0))
+        if known == hash(text) and self._now() < due:
+            return False
+        self._last[uid] = hash(text), self._now() + VERDICTS_S
+        return True
+
+    def forget(self, uid: str) -> None:
+        self._last.pop(uid, None)
+
+
+def _hints(profile: Profile, failure: Failure, refusals: Sequence[Refusal]) -> list[Mapping[Happening, Hint]]:
+    """The queueing hints that decide which changes wake a pod that fits no node."""
+    plugins = {refusal.plugin for refusal in refusals}
+    hints = [profile.filters[name].hints for name in plugins if name]
+    if failure.nominated:
+        hints.append(_NOMINEE_HINTS)
+    return hints or [{Happening.NODE_ADD: always}]
 
 
 def _store(known: Store, old: Obj | None, new: Obj | None) -> None:

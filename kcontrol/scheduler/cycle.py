@@ -259,7 +259,12 @@ class Scheduler:
     def _count(self, decision: Decision, seconds: float) -> None:
         if isinstance(decision, BindVolumes):
             return  # half a decision: what becomes of it is counted
-        result = 'scheduled' if isinstance(decision, Bind) else 'error' if decision.reason == ERROR else 'unschedulable'
+        if isinstance(decision, Bind):
+            result = 'scheduled'
+        elif decision.reason == ERROR:
+            result = 'error'
+        else:
+            result = 'unschedulable'
         labels = result, decision.pod.scheduler
         figures = self._metrics.figures
         figures.count(SCHEDULE_ATTEMPTS, *labels)

@@ -34,8 +34,10 @@ LOOKS_MAX = 50_000
 """How often the search on one node may look at a device. An attempt starts no search after about as many looks."""
 SELECTOR_STEPS_MAX = 100_000
 """What one attempt may spend on selectors whose result is not known yet."""
-LOOKS_PER_DEVICE, STEPS_PER_DEVICE = 5, 60
-"""Each device of the cluster raises the limits of an attempt by this much."""
+LOOKS_PER_DEVICE = 5
+"""Each device of the cluster raises an attempt's limit of examined devices by this much."""
+STEPS_PER_DEVICE = 60
+"""Each device of the cluster raises an attempt's SELECTOR_STEPS_MAX by this much."""
 MEMOS_MAX = 64
 """For this many different sets of claims, the outcomes of searches are kept."""
 ALTERNATIVES_MAX = 8
@@ -109,7 +111,8 @@ class Devices:
             name = claim_name(pod.obj, entry)
             if name == '':
                 continue
-            claim = self.claims.get(key := f'{pod.namespace}/{name}') if name else None
+            key = f'{pod.namespace}/{name}'
+            claim = self.claims.get(key) if name else None
             if claim is None or deleting(claim) or key in self._allocating:
                 return None
             if 'resourceClaimName' not in entry and not is_made_for(claim, pod.obj):
@@ -260,7 +263,10 @@ class Needs:
         def made(claim: Obj) -> Obj:
             return allocation(claim, picks, node.name, self._devices.gates, new_id)
 
-        uses = [Use(claim, made(claim) if (has := allocation_of(claim)) is None else has) for claim in self._claims]
+        uses = []
+        for claim in self._claims:
+            existing = allocation_of(claim)
+            uses.append(Use(claim, made(claim) if existing is None else existing))
         return (*uses, Use(extended, made(extended), mappings)) if mappings else tuple(uses)
 
     def _extended(self, node: NodeInfo) -> tuple[Obj, list[Obj]]:

@@ -58,20 +58,22 @@ def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) 
         note, released = _release(attempt, refusals)
         notes = [note] if released or gates.is_open('the scheduler reports that it released no claim') else []
     failure = Failure(pod, '', released=released)
-    if not attempt.profile.preempts:
-        pass
-    elif why := ineligible(attempt, refusals):
+    why = ineligible(attempt, refusals) if attempt.profile.preempts else ''
+    if why:
         notes.append(f'preemption: {why}')
         failure = failure._replace(nominated=pod.nominated)
-    elif isinstance(room := preempt(attempt, refusals, budgets, rng), Candidate):
-        found = f'found a potential placement for pod on node {room.node}, preempting {len(room.victims)} victims'
-        notes = [f'preemption: {found}'] if gates.is_open('the scheduler reports where it preempts') else []
-        waiting = attempt.cache.nominated.get(room.node, {}).values()
-        outranked = tuple(other for other in waiting if other.priority < pod.priority)
-        failure = failure._replace(nominated=room.node, victims=room.victims, outranked=outranked)
-    else:
-        notes.append(f'preemption: {attempt.message(room)}')
-        refusals += room
+    elif attempt.profile.preempts:
+        outcome = preempt(attempt, refusals, budgets, rng)
+        if isinstance(outcome, Candidate):
+            count = len(outcome.victims)
+            found = f'found a potential placement for pod on node {outcome.node}, preempting {count} victims'
+            notes = [f'preemption: {found}'] if gates.is_open('the scheduler reports where it preempts') else []
+            waiting = attempt.cache.nominated.get(outcome.node, {}).values()
+            outranked = tuple(other for other in waiting if other.priority < pod.priority)
+            failure = failure._replace(nominated=outcome.node, victims=outcome.victims, outranked=outranked)
+        else:
+            notes.append(f'preemption: {attempt.message(outcome)}')
+            refusals += outcome
     return failure._replace(message=f'{message} {", ".join(notes)}' if notes else message), refusals
 
 

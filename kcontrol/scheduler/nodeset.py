@@ -36,7 +36,8 @@ def nth(nodes: NodeSet, n: int) -> int:
             return slot + n
         half = nodes.bit_length() // 2
         lower = nodes & ((1 << half) - 1)
-        if n < (count := lower.bit_count()):
+        count = lower.bit_count()
+        if n < count:
             nodes = lower
         else:
             nodes = nodes >> half

@@ -47,7 +47,8 @@ class Reporter:
         for other in failure.outranked:
             await self._patch_status(other, {'nominatedNodeName': None})
         self.failed(pod, failure.message)
-        if (patch := self._status_patch(failure)) or verdicts:  # an empty patch delivers the verdicts alone
+        patch = self._status_patch(failure)
+        if patch or verdicts:  # an empty patch delivers the verdicts alone
             with caused_by(Cause(controller='scheduler', verdicts=verdicts)):
                 await self._patch_status(pod, patch)
             log.info('pod unschedulable', object=pod.key, reason=failure.message)

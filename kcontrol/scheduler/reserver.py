@@ -154,7 +154,8 @@ class Reserver:
                 try:
                     return await self._shown(await write(current))
                 except Conflict:
-                    await self._shown(current := await self._get(claim))
+                    current = await self._get(claim)
+                    await self._shown(current)
                     if uid_of(current) != uid_of(claim):
                         raise Refused(f'claim {key_of(claim)} got deleted in the meantime') from None
                     if not left:

@@ -61,7 +61,8 @@ def demand(pod: Obj, given: dict[str, Amounts]) -> Demand:
     if has:
         asked = in_integers(spec['resources']['requests'])
         amounts = _counted(asked, has, infeasible)
-        relevant['resources'] = {'requests': {k: f'{amounts.get(k, 0)}{"m" * (k == CPU)}' for k in asked}}
+        requests = {k: f'{amounts.get(k, 0)}m' if k == CPU else str(amounts.get(k, 0)) for k in asked}
+        relevant['resources'] = {'requests': requests}
     return _demand(relevant, infeasible)
 
 
@@ -96,9 +97,11 @@ def held(pod: Obj) -> dict[str, Amounts]:
     spec = spec_of(pod)
     containers = [*(spec.get('containers') or ()), *(spec.get('initContainers') or ())]
     asked = {c['name']: (c.get('resources') or {}).get('requests') for c in containers}
-    if 'resources' in status and (own := (spec.get('resources') or {}).get('requests')):
-        asked[WHOLE_POD] = own
-        statuses.append({**status, 'name': WHOLE_POD})
+    if 'resources' in status:
+        own = (spec.get('resources') or {}).get('requests')
+        if own:
+            asked[WHOLE_POD] = own
+            statuses.append({**status, 'name': WHOLE_POD})
     found: dict[str, Amounts] = {}
     for s in statuses:
         for given in (s.get('allocatedResources'), (s.get('resources') or {}).get('requests')):

@@ -103,7 +103,8 @@ class Quantities:
         bit = 1 << slot
         for name in {**old, **new}:
             before = old.get(name, 0)
-            if before != (after := new.get(name, 0)):
+            after = new.get(name, 0)
+            if before != after:
                 column = self._columns.pop(name, None) or Column()
                 column.change(bit, before, after)
                 if column:
@@ -118,7 +119,8 @@ class Load:
     def __init__(self, key: Hashable, node: NodeInfo) -> None:
         self.key = key
         self.nodes = 0
-        self.allocatable, self.used = total, used = node.allocatable, dict(node.used)
+        self.allocatable = total = node.allocatable
+        self.used = used = dict(node.used)
         self.free = {name: max(0, amount - used.get(name, 0)) for name, amount in total.items()}
         cpu = float(total.get(CPU, 0))
         memory = float(total.get(MEMORY, 0))

@@ -79,7 +79,8 @@ class Tally:
 
     def add(self, name: str, amount: int) -> None:
         _bump(self.per_node, name, amount)
-        if self._layout == self._table.layout and (node := self._table.by_name.get(name)) is not None:
+        node = self._table.by_name.get(name) if self._layout == self._table.layout else None
+        if node is not None:
             for view in self._views:
                 view.add(node, amount)
 
@@ -153,7 +154,8 @@ class Tallies:
             self._recent.move_to_end(question)
             return tally
         tally = self._recent[question] = Tally(self._table)
-        self._matching.put(question, needs := question.needs, tally)
+        needs = question.needs
+        self._matching.put(question, needs, tally)
         having: list[Collection[str]] = [self._labelled.get(label, ()) for label in needs]
         uids = min(having or [self._pods], key=len)
         for pod in map(self._pods.__getitem__, uids):

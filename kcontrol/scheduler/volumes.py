@@ -98,7 +98,8 @@ class Needs:
         for one in self.delayed:
             if one.node and one.node != node.name:
                 return BIND_CONFLICT
-            if not one.node and (found := one.volume_on(node, {name_of(v) for v, _ in bind})) is not None:
+            found = None if one.node else one.volume_on(node, {name_of(v) for v, _ in bind})
+            if found is not None:
                 bind.append((found, one.claim))
             elif not _can_be_made(one, node.labels):
                 return BIND_CONFLICT

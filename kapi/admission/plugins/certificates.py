@@ -41,14 +41,20 @@ class CertificateRequests(Plugin):
             status = {key: value for key, value in status_of(a.old).items() if key != 'conditions'}
             conditions = status_of(a.obj).get('conditions')
             a.obj['status'] = {**status, 'conditions': conditions} if conditions else status
-        elif conditions := status_of(a.obj).get('conditions'):
-            decided = _decisions(a.old)
-            conditions[:] = (decided.get(condition.get('type'), condition) for condition in conditions)
+        else:
+            conditions = status_of(a.obj).get('conditions')
+            if conditions:
+                decided = _decisions(a.old)
+                conditions[:] = (decided.get(condition.get('type'), condition) for condition in conditions)
 
     async def validate(self, a: Attributes) -> None:
-        if a.subresource == 'status' and (added := sorted(_decisions(a.obj or {}).keys() - _decisions(a.old or {}))):
-            errors = [forbidden('status.conditions', f'updates may not add a condition of type "{k}"') for k in added]
-            raise InvalidObject('CertificateSigningRequest', GROUP, a.name, errors)
+        if a.subresource == 'status':
+            added = sorted(_decisions(a.obj or {}).keys() - _decisions(a.old or {}))
+            if added:
+                errors = [
+                    forbidden('status.conditions', f'updates may not add a condition of type "{k}"') for k in added
+                ]
+                raise InvalidObject('CertificateSigningRequest', GROUP, a.name, errors)
 
 
 def _decisions(request: Obj) -> dict[str, Obj]:

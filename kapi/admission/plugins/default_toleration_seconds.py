@@ -20,10 +20,13 @@ class DefaultTolerationSeconds(Plugin):
         return bool(_missing(a.obj or {}))
 
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is not None and (keys := _missing(a.obj)):
-            a.obj['spec'].setdefault('tolerations', []).extend(
-                {'key': key, 'operator': 'Exists', 'effect': 'NoExecute', 'tolerationSeconds': SECONDS} for key in keys
-            )
+        if a.obj is not None:
+            keys = _missing(a.obj)
+            if keys:
+                a.obj['spec'].setdefault('tolerations', []).extend(
+                    {'key': key, 'operator': 'Exists', 'effect': 'NoExecute', 'tolerationSeconds': SECONDS}
+                    for key in keys
+                )
 
 
 def _missing(pod: Obj) -> list[str]:

@@ -87,7 +87,8 @@ class DeviceRights(Plugin):
         verb = 'patch' if isinstance(a.request_options, WriteOptions) and a.request_options.patches else 'update'
         question = union.Attributes(a.user, verb, GROUP, 'v1', RESOURCECLAIMS.plural, 'binding')
         binds = any(new.get(key) != old.get(key) for key in ('allocation', 'reservedFor'))
-        if binds and (refusal := await self._refusal(question)):
+        refusal = await self._refusal(question) if binds else None
+        if refusal:
             right = f'resource="resourceclaims/binding", verb="{verb}" permission'
             why = f'changing status.allocation or status.reservedFor requires {right}: {refusal}'
             yield forbidden('status.allocation', why)

@@ -91,8 +91,10 @@ class NodeRestriction(Plugin):
             return
         before = _labels(old)
         after = _labels(new)
-        if before != after and (bad := sorted({k for k, _ in before.items() ^ after.items() if _forbidden_label(k)})):
-            raise self._refusal(a, f'is not allowed to modify labels: {", ".join(bad)}')
+        if before != after:
+            bad = sorted({k for k, _ in before.items() ^ after.items() if _forbidden_label(k)})
+            if bad:
+                raise self._refusal(a, f'is not allowed to modify labels: {", ".join(bad)}')
         if a.operation == 'CREATE':
             return
         if spec_of(new).get('taints') != spec_of(old).get('taints') and a.user.name != simulation.USER:

@@ -41,11 +41,13 @@ class NodeDeclaredFeatureValidator(_Resize):
     async def validate(self, a: Attributes) -> None:
         needed = needed_to_update(a.old or {}, a.obj or {}, self._gates)
         node = await self._node(a) if needed else None
-        if node is not None and (missing := needed - set(status_of(node).get('declaredFeatures') or ())):
-            features = ', '.join(sorted(missing))
-            raise a.forbidden(
-                f'pod update requires features {features} which are not available on node "{name_of(node)}"'
-            )
+        if node is not None:
+            missing = needed - set(status_of(node).get('declaredFeatures') or ())
+            if missing:
+                features = ', '.join(sorted(missing))
+                raise a.forbidden(
+                    f'pod update requires features {features} which are not available on node "{name_of(node)}"'
+                )
 
 
 class PodResizeValidator(_Resize):

@@ -62,7 +62,8 @@ class Priority(Plugin):
     def _default(self) -> Obj | None:
         if self._changes != self._classes.changes:
             found = [e.obj for e in self._classes.select(PREFIX) if e.obj.get('globalDefault')]
-            self._global, self._changes = min(found, key=lambda c: c['value'], default=None), self._classes.changes
+            self._global = min(found, key=lambda c: c['value'], default=None)
+            self._changes = self._classes.changes
         return self._global
 
 

@@ -25,7 +25,10 @@ class RuntimeClass(Plugin):
         self._cache = cache
 
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is None or (found := await self._class_of(a)) is None:
+        if a.obj is None:
+            return
+        found = await self._class_of(a)
+        if found is None:
             return
         spec = a.obj['spec']
         fixed = get_path(found, 'overhead.podFixed')

@@ -29,5 +29,7 @@ class PodTopologyLabels(Plugin):
         target = a.obj.get('target') or {}
         name = target.get('name') if target.get('kind') == 'Node' else spec_of(a.obj).get('nodeName')
         node = self._cache.peek(f'/registry/nodes/{name}') if name else None
-        if node is not None and (found := {key: node.labels[key] for key in LABELS if key in node.labels}):
-            a.obj['metadata']['labels'] = (a.obj['metadata'].get('labels') or {}) | found
+        if node is not None:
+            found = {key: node.labels[key] for key in LABELS if key in node.labels}
+            if found:
+                a.obj['metadata']['labels'] = (a.obj['metadata'].get('labels') or {}) | found

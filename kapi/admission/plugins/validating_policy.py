@@ -25,8 +25,10 @@ from kcore.features.gates import Gates
 from kcore.meta.objects import status_of
 
 ANNOTATION_CHARS_MAX = 10 * 1024
-FAILURES, FAILURES_MAX = 'validation.policy.admission.k8s.io/validation_failure', 50
-"""The audit annotation for failed validations, and how many one event lists. The rest is left out."""
+FAILURES = 'validation.policy.admission.k8s.io/validation_failure'
+"""The audit annotation that lists failed validations."""
+FAILURES_MAX = 50
+"""The most failed validations that one audit event lists. The rest is left out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,5 +136,7 @@ def _judge(bound: Bound, scope: Scope | CelError) -> Iterator[Broken]:
 def _annotate(a: Attributes, bound: Bound, scope: Scope) -> None:
     for note in bound.rules.get('auditAnnotations') or ():
         value = scope.value(note.get('valueExpression') or 'null')
-        if value is not None and (text := str(value).strip()):
-            a.annotations[f'{bound.name}/{note.get("key")}'] = text[:ANNOTATION_CHARS_MAX]
+        if value is not None:
+            text = str(value).strip()
+            if text:
+                a.annotations[f'{bound.name}/{note.get("key")}'] = text[:ANNOTATION_CHARS_MAX]

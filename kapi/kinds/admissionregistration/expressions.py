@@ -72,8 +72,10 @@ class Expressions:
         if wanted and tree.type not in wanted and not (lenient and tree.type == DYN):
             shown = f'one of [{" ".join(map(_full_name, wanted))}]' if len(wanted) > 1 else wanted[0]
             field.invalid(f'must evaluate to {shown} but got {_full_name(tree.type)}')
-        elif why := instantiation_error(tree):
-            field.internal_error(f'program {why}')
+        else:
+            why = instantiation_error(tree)
+            if why:
+                field.internal_error(f'program {why}')
         return tree.type
 
 

@@ -186,7 +186,8 @@ def _stored(new: Obj) -> Iterator[Invalid]:
 
 
 def _served(crd: Obj, _now: datetime) -> str:
-    return ','.join(sorted(v['name'] + '(storage)' * v['storage'] for v in _versions(crd) if v['served']))
+    served = [v for v in _versions(crd) if v['served']]
+    return ','.join(sorted(v['name'] + '(storage)' if v['storage'] else v['name'] for v in served))
 
 
 def _short_names(crd: Obj, _now: datetime) -> str:

@@ -81,7 +81,8 @@ def ignored_selectors(attributes: Obj) -> Iterator[str]:
         except SelectorError:
             understood = [False]
         if not all(understood):
-            yield f'spec.resourceAttributes.{key} {"partially " * any(understood)}ignored due to parse error'
+            ignored = 'partially ignored' if any(understood) else 'ignored'
+            yield f'spec.resourceAttributes.{key} {ignored} due to parse error'
 
 
 def _is_understood(key: str, requirement: Obj) -> bool:

@@ -142,7 +142,12 @@ def _source_as_v2(source: str, fields: Obj, side: str) -> Obj:
     if side == 'target':
         target = converted[side]
         by_value = 'averageValue' not in target if source == 'object' else 'value' in target
-        target['type'] = 'Utilization' if 'averageUtilization' in target else 'Value' if by_value else 'AverageValue'
+        if 'averageUtilization' in target:
+            target['type'] = 'Utilization'
+        elif by_value:
+            target['type'] = 'Value'
+        else:
+            target['type'] = 'AverageValue'
     return converted
 
 

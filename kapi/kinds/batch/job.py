@@ -60,7 +60,8 @@ class JobStrategy(BuiltinStrategy):
             put_defaults(spec['template'].setdefault('metadata', {}).setdefault('labels', {}), **_generated_labels(new))
             fill_empty(spec, selector={})
             spec['selector'].setdefault('matchLabels', {}).setdefault(UID_LABEL, uid_of(new))
-        if (labels := labels_of(spec['template'])) and not names.labels(labels):  # errors name only the template
+        labels = labels_of(spec['template'])
+        if labels and not names.labels(labels):  # errors name only the template
             fill_empty(new['metadata'], labels=dict(labels))
 
     def check(self, obj: Field) -> None:
@@ -68,7 +69,8 @@ class JobStrategy(BuiltinStrategy):
         check_job_spec(spec)
         well_formed = check_workload_selector(spec, 'job')
         if not spec['manualSelector'] and spec['selector'].given:
-            _check_generated_labels(spec, generated := _generated_labels(obj.value))
+            generated = _generated_labels(obj.value)
+            _check_generated_labels(spec, generated)
             if well_formed and misses(spec['selector'], generated):
                 spec['selector'].invalid('`selector` not auto-generated')
         last_host = f'{name_of(obj.value)}-{spec["completions"].number - 1}'

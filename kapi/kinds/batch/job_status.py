@@ -10,8 +10,10 @@ from kapi.kinds.rules import DECLARATIVE
 from kapi.kinds.workloads import check_counts
 from kcore.meta.times import parse_time
 
-_SUCCESS, _FAILURE = ('Complete', 'SuccessCriteriaMet'), ('Failed', 'FailureTarget')
-"""The final condition of a success and of a failure, each with the condition that must precede it."""
+_SUCCESS = ('Complete', 'SuccessCriteriaMet')
+"""The final condition of a successful Job, and the condition that must precede it."""
+_FAILURE = ('Failed', 'FailureTarget')
+"""The final condition of a failed Job, and the condition that must precede it."""
 
 
 def check_job_status(status: Field) -> None:

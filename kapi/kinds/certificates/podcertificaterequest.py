@@ -26,8 +26,12 @@ from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
 from kcore.network import pem
 
-UID_BYTES_MAX, REQUEST_BYTES_MAX, CHAIN_BYTES_MAX = 128, 10 * 1024, 100 * 1024
-"""The size limits of a uid, the stub request and the issued chain. A larger one gets 422."""
+UID_BYTES_MAX = 128
+"""The size limit of a uid. A larger one gets 422."""
+REQUEST_BYTES_MAX = 10 * 1024
+"""The size limit of the stub certificate request. A larger one gets 422."""
+CHAIN_BYTES_MAX = 100 * 1024
+"""The size limit of the issued certificate chain. A larger one gets 422."""
 REFRESH_MARGIN = timedelta(minutes=10)
 _TIMES = ('notBefore', 'notAfter', 'beginRefreshAt')
 
@@ -57,8 +61,10 @@ class PodCertificateRequestStrategy(PlainStrategy):
         der = base64.b64decode(stub.text)
         if len(der) > REQUEST_BYTES_MAX:
             stub.too_long(REQUEST_BYTES_MAX)
-        elif stub.require() and (fault := _stub_fault(der)):
-            stub.wrong(fault)
+        elif stub.require():
+            fault = _stub_fault(der)
+            if fault:
+                stub.wrong(fault)
 
     def check_update(self, obj: Field) -> None:
         obj.immutable('spec')

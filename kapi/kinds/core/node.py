@@ -21,8 +21,10 @@ from kcore.meta.objects import Obj, get_condition, spec_of, status_of
 
 ROLE_PREFIX = 'node-role.kubernetes.io/'
 ROLE_LABEL = 'kubernetes.io/role'
-_TAINTS, _AVOIDED = 'scheduler.alpha.kubernetes.io/taints', 'scheduler.alpha.kubernetes.io/preferAvoidPods'
-"""No component reads these annotations any more, but they are still validated."""
+_TAINTS = 'scheduler.alpha.kubernetes.io/taints'
+"""The former annotation for taints. No component reads it, but it is still validated."""
+_AVOIDED = 'scheduler.alpha.kubernetes.io/preferAvoidPods'
+"""The former annotation for pods to avoid. No component reads it, but it is still validated."""
 
 
 _FEATURE = re.compile('[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*')
@@ -161,7 +163,12 @@ def _features(features: Field) -> None:
 
 def _status(node: Obj, _now: datetime) -> str:
     ready = get_condition(node, 'Ready')
-    word = 'Unknown' if ready is None else 'Ready' if ready.get('status') == 'True' else 'NotReady'
+    if ready is None:
+        word = 'Unknown'
+    elif ready.get('status') == 'True':
+        word = 'Ready'
+    else:
+        word = 'NotReady'
     return f'{word},SchedulingDisabled' if spec_of(node).get('unschedulable') else word
 
 

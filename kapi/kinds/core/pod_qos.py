@@ -26,7 +26,9 @@ def qos_class(pod: Obj, gates: Gates = DEFAULT) -> str:
             limited = _positive(limits.get(name))
             best_effort = best_effort and not limited and not _positive(requests.get(name))
             guaranteed = guaranteed and limited and _equal(limits[name], requests.get(name))
-    return 'BestEffort' if best_effort else 'Guaranteed' if guaranteed else 'Burstable'
+    if best_effort:
+        return 'BestEffort'
+    return 'Guaranteed' if guaranteed else 'Burstable'
 
 
 def _decides(resources: Obj, gates: Gates) -> bool:

@@ -89,7 +89,8 @@ def check_ephemeral_update(pod: Field) -> None:
     containers = pod['spec']['ephemeralContainers']
     by_name = {container.get('name'): container.value for container in containers}
     for before in containers.old or ():
-        if differences(before, by_name.get(name := before['name'])):
+        name = before['name']
+        if differences(before, by_name.get(name)):
             containers.forbidden(
                 f'existing ephemeral containers "{name}" may not be {"changed" if name in by_name else "removed"}'
             )

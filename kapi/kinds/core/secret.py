@@ -62,7 +62,8 @@ class SecretStrategy(FreezableStrategy):
         check_frozen(obj)
 
     def warn(self, obj: Field) -> None:
-        if obj.get('type') == TLS and (problem := _key_pair_problem(obj['data'])):
+        problem = _key_pair_problem(obj['data']) if obj.get('type') == TLS else None
+        if problem:
             obj.warn(problem)
 
 

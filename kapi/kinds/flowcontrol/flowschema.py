@@ -97,7 +97,8 @@ def _lists(rule: Field, *keys: str) -> None:
         plural, missing = _LISTS[key]
         rule[key].require(missing)
         check_wildcard(rule[key], plural)
-    if '*' not in (verbs := rule['verbs']) and set(verbs.value or ()).difference(VERBS):
+    verbs = rule['verbs']
+    if '*' not in verbs and set(verbs.value or ()).difference(VERBS):
         verbs.unsupported(*VERBS)
 
 
@@ -123,11 +124,13 @@ def _subject(subject: Field) -> None:
             subject[key]['name'].require()
         else:
             subject[key].required(f"{key} is required when subject kind is '{kind}'")
-    if subject.get('kind') == 'ServiceAccount' and (account := subject['serviceAccount']).given:
-        account['namespace'].require('must specify namespace for service account')
-        account['namespace'].optional(names.dns_label)
-        if account.get('name') != '*':
-            account['name'].optional()
+    if subject.get('kind') == 'ServiceAccount':
+        account = subject['serviceAccount']
+        if account.given:
+            account['namespace'].require('must specify namespace for service account')
+            account['namespace'].optional(names.dns_label)
+            if account.get('name') != '*':
+                account['name'].optional()
 
 
 def _missing(obj: Obj, _now: datetime) -> str:

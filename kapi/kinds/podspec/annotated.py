@@ -114,12 +114,14 @@ def check_profiles_agree(pod: Field) -> None:
 
 
 def _agree(what: str, note: Field, profile: Field) -> None:
-    if note.given and (kind := profile.get('type')) in {'Localhost', 'RuntimeDefault', 'Unconfined'}:
-        named = profile_of(note.text)
-        if named.get('type') != kind:
-            profile['type'].forbidden(f'{what} type in annotation and field must match')
-        elif kind == 'Localhost' and named != profile.value:
-            profile['localhostProfile'].forbidden(f'{what} profile in annotation and field must match')
+    if note.given:
+        kind = profile.get('type')
+        if kind in {'Localhost', 'RuntimeDefault', 'Unconfined'}:
+            named = profile_of(note.text)
+            if named.get('type') != kind:
+                profile['type'].forbidden(f'{what} type in annotation and field must match')
+            elif kind == 'Localhost' and named != profile.value:
+                profile['localhostProfile'].forbidden(f'{what} profile in annotation and field must match')
 
 
 def check_annotation_update(pod: Field) -> None:
@@ -127,9 +129,11 @@ def check_annotation_update(pod: Field) -> None:
         return
     notes = pod['metadata']['annotations']
     for key in sorted({*(notes.value or ()), *(notes.old or ())}):
-        if (key == MIRROR or key.startswith(APPARMOR)) and (note := notes.entry(key)).changed:
-            what = 'mirror pod annotation' if key == MIRROR else 'AppArmor annotations'
-            note.forbidden(f'may not {"add" if note.old is None else "remove or update"} {what}')
+        if key == MIRROR or key.startswith(APPARMOR):
+            note = notes.entry(key)
+            if note.changed:
+                what = 'mirror pod annotation' if key == MIRROR else 'AppArmor annotations'
+                note.forbidden(f'may not {"add" if note.old is None else "remove or update"} {what}')
 
 
 def match_apparmor(pod: Obj, gates: Gates) -> Iterator[str]:
@@ -146,13 +150,14 @@ def match_apparmor(pod: Obj, gates: Gates) -> Iterator[str]:
         key = APPARMOR + container.get('name', '')
         own = container.get('securityContext', {}).get('appArmorProfile')
         if key not in notes:
-            if (
-                (own or shared)
-                and not gates.is_open(FIELDS_ONLY)
-                and (text := _annotation_of(shared if own is None else own))
-            ):
+            needs_annotation = (own or shared) and not gates.is_open(FIELDS_ONLY)
+            effective = shared if own is None else own
+            text = _annotation_of(effective) if needs_annotation else ''
+            if text:
                 pod['metadata'].setdefault('annotations', {})[key] = text
-        elif own is None and (profile := profile_of(notes[key])) != shared:
-            if profile and notes[key] not in {'docker/default', 'localhost/'}:
-                container.setdefault('securityContext', {})['appArmorProfile'] = profile
-            yield f'metadata.annotations[{key}]: {APPARMOR_DEPRECATED}'
+        elif own is None:
+            profile = profile_of(notes[key])
+            if profile != shared:
+                if profile and notes[key] not in {'docker/default', 'localhost/'}:
+                    container.setdefault('securityContext', {})['appArmorProfile'] = profile
+                yield f'metadata.annotations[{key}]: {APPARMOR_DEPRECATED}'

@@ -102,8 +102,10 @@ def check_device_health(statuses: Field) -> None:
         if statuses.key == 'ephemeralContainerStatuses':
             reports.forbid('must not be specified in container status')
             continue
-        if reports and (container := containers.pop(status['name'].text, None)) is not None:
-            _reported_names(reports, container, pod['status']['extendedResourceClaimStatus'])
+        if reports:
+            container = containers.pop(status['name'].text, None)
+            if container is not None:
+                _reported_names(reports, container, pod['status']['extendedResourceClaimStatus'])
         for report in reports:
             unique([device['resourceID'] for device in report['resources']])
             for device in report['resources']:

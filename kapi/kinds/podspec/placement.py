@@ -37,8 +37,10 @@ def check_tolerations(tolerations: Field) -> None:
             toleration['operator'].unsupported('Equal', 'Exists', 'Lt', 'Gt')  # their gate is closed
         elif operator and operator != 'Equal':
             toleration['operator'].unsupported('Equal', 'Exists')
-        elif complaints := names.label_value(value or ''):
-            toleration['operator'].holding(value).invalid(';'.join(complaints))
+        else:
+            complaints = names.label_value(value or '')
+            if complaints:
+                toleration['operator'].holding(value).invalid(';'.join(complaints))
         if given.get('effect') != 'NoExecute':
             if 'tolerationSeconds' in given:
                 toleration['effect'].invalid("effect must be 'NoExecute' when `tolerationSeconds` is set")

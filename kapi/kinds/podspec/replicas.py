@@ -29,13 +29,15 @@ def once_for_replicas(check: Callable[[Field], None]) -> Callable[[Field], None]
     def checked(pod: Field) -> None:
         if pod.old is not None or 'generateName' not in pod.value['metadata']:
             check(pod)
-        elif (key := (_digest(pod.value['spec']), pod.gates)) not in passed:
-            before = pod.reported
-            check(pod)
-            if len(passed) >= SPECS_MAX:
-                passed.clear()
-            if pod.reported == before:
-                passed.add(key)
+        else:
+            key = (_digest(pod.value['spec']), pod.gates)
+            if key not in passed:
+                before = pod.reported
+                check(pod)
+                if len(passed) >= SPECS_MAX:
+                    passed.clear()
+                if pod.reported == before:
+                    passed.add(key)
 
     return checked
 
@@ -44,6 +46,8 @@ def _digest(spec: Obj) -> bytes:
     """A digest of the spec. The random name of the token's volume is replaced by a byte that JSON never has."""
     text = orjson.dumps(spec)
     volumes = spec.get('volumes')
-    if volumes and _TOKEN_VOLUME.fullmatch(name := volumes[-1].get('name') or ''):
-        text = text.replace(name.encode(), b'\0')
+    if volumes:
+        name = volumes[-1].get('name') or ''
+        if _TOKEN_VOLUME.fullmatch(name):
+            text = text.replace(name.encode(), b'\0')
     return hashlib.sha256(text).digest()

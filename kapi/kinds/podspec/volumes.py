@@ -143,8 +143,10 @@ def check_volumes_of_pod(pod: Field) -> None:
         for complaint in names.dns_subdomain(claim):
             volume['name'].invalid(f'PVC name "{claim}": {complaint}')
     for volume in volumes:
-        if generated and (name := volume['persistentVolumeClaim']['claimName']).value in generated:
-            name.invalid('must not reference a PVC that gets created for an ephemeral volume')
+        if generated:
+            name = volume['persistentVolumeClaim']['claimName']
+            if name.value in generated:
+                name.invalid('must not reference a PVC that gets created for an ephemeral volume')
         if not spec.get('serviceAccountName'):
             for projection in volume['projected']['sources']:
                 projection['serviceAccountToken'].forbid('must not be specified when serviceAccountName is not set')

@@ -42,15 +42,19 @@ _ANNOTATIONS = {
 }
 _FILE_SOURCES = {'configMap': 'ConfigMap', 'secret': 'Secret', 'downwardAPI': 'DownwardAPI', 'projected': 'Projected'}
 _CERTIFICATE_FILES = {'certificateChainPath': 'chain', 'keyPath': 'key', 'credentialBundlePath': 'credential bundle'}
-_COMPARED_MAX, _WARNINGS_MAX = 16, 1_000
-"""Limits on the items compared and on the warnings. Clashes are reported in pairs, so these keep the work linear."""
+_COMPARED_MAX = 16
+"""The most items that are compared for clashes. Clashes are reported in pairs, so this keeps the work linear."""
+_WARNINGS_MAX = 1_000
+"""No more clashes are looked for once a pod has this many warnings."""
 
 
 def warn_name(obj: Field, use: str = 'Pod names and hostnames') -> None:
     name = obj['metadata']['name']
-    if obj.old is None and (complaints := names.dns_label(name.text)):
-        advice = f'a DNS label is recommended: [{" ".join(complaints)}]'
-        name.warn(f'this is used in {use}, which can result in surprising behavior; {advice}')
+    if obj.old is None:
+        complaints = names.dns_label(name.text)
+        if complaints:
+            advice = f'a DNS label is recommended: [{" ".join(complaints)}]'
+            name.warn(f'this is used in {use}, which can result in surprising behavior; {advice}')
 
 
 def warn_node_label(key: Field) -> None:
@@ -205,9 +209,11 @@ def _ports(ports: Sequence[Field]) -> None:
             if clash:
                 port.warn(f'{clash} port definition with {other.path}')
         earlier.append(port)
-        if name and (other := by_name.setdefault(name, port)) is not port:
-            effect = f'services and probes that select ports by name will use {other.path}'
-            port.warn(f'duplicate port name "{name}" with {other.path}, {effect}')
+        if name:
+            other = by_name.setdefault(name, port)
+            if other is not port:
+                effect = f'services and probes that select ports by name will use {other.path}'
+                port.warn(f'duplicate port name "{name}" with {other.path}, {effect}')
 
 
 def _clash(one: Obj, other: Obj) -> str:

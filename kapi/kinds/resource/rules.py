@@ -37,7 +37,12 @@ def distinct(listed: Sequence[Field], key: str = '', identity: Callable[[Field],
     """Report the items that repeat an earlier one's value, child `key` or `identity`. Returns `listed`."""
     seen: set[Hashable] = set()
     for item in listed:
-        value = identity(item) if identity else item[key].text if key else item.value
+        if identity:
+            value = identity(item)
+        elif key:
+            value = item[key].text
+        else:
+            value = item.value
         mark = orjson.dumps(value)
         if mark in seen:
             (item[key] if key and not item.gates.is_open(DECLARATIVE) else item).holding(value).duplicate()

@@ -39,7 +39,8 @@ class CSIDriverStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         spec['fsGroupPolicy'].one_of('File', 'None', 'ReadWriteOnceWithFSType')
-        for mode in (modes := spec['volumeLifecycleModes']):
+        modes = spec['volumeLifecycleModes']
+        for mode in modes:
             modes.holding(mode.value).one_of('Persistent', 'Ephemeral')
         unique(request['audience'] for request in spec['tokenRequests'])
         for request in spec['tokenRequests']:

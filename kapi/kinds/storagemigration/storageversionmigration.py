@@ -30,10 +30,14 @@ class MigrationStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         plural = obj['spec']['resource']['resource']
         group = obj['spec']['resource']['group']
-        if plural.require('resource is required to be set') and (complaints := names.dns_1035_label(plural.text)):
-            plural.invalid(','.join(complaints))
-        if group and (complaints := names.dns_subdomain(group.text)):
-            group.invalid(','.join(complaints))
+        if plural.require('resource is required to be set'):
+            complaints = names.dns_1035_label(plural.text)
+            if complaints:
+                plural.invalid(','.join(complaints))
+        if group:
+            complaints = names.dns_subdomain(group.text)
+            if complaints:
+                group.invalid(','.join(complaints))
 
     def check_update(self, obj: Field) -> None:
         obj.immutable('spec')

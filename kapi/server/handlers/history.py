@@ -30,8 +30,12 @@ from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
 
 PATHS = ('/kubeling/why/', '/kubeling/history/', '/kubeling/diff', '/kubeling/timeline')
-CHANGES_MAX, MILESTONES_MAX, WAIT_S_MAX = 1_000, 5_000, 50
-"""The largest `limit` of a history and of the timeline, and the longest `wait`."""
+CHANGES_MAX = 1_000
+"""The largest `limit` of a request for an object's history."""
+MILESTONES_MAX = 5_000
+"""The largest `limit` of a request for the timeline."""
+WAIT_S_MAX = 50
+"""The longest time that a request's `wait` parameter may ask for."""
 POLL_PAUSE_S = 1.0
 SKEW_MAX = 60 * SECOND
 """A time up to this far in the future counts as now."""

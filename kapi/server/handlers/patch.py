@@ -143,7 +143,8 @@ class Patch:
             raise InvalidObject.plain(patches.REJECTED) from e
         except patches.PatchError as e:
             raise BadRequest(str(e)) from e
-        new['apiVersion'], new['kind'] = old['apiVersion'], old['kind']
+        new['apiVersion'] = old['apiVersion']
+        new['kind'] = old['kind']
         return new
 
     def _decoded(self, old: Obj, new: Obj, strict: list[str]) -> Obj:
@@ -154,8 +155,10 @@ class Patch:
                 raise BadRequest("Object 'Kind' is missing")
             return {'metadata': {}}  # upstream decodes nothing, and then misses the name
         own = {'apiVersion': r.api_version, 'kind': r.kind}
-        if self.kind.edition and (wrong := [invalid(k, new[k], f'must be {v}') for k, v in own.items() if new[k] != v]):
-            raise InvalidObject(r.kind, r.group, name_of(old), wrong)
+        if self.kind.edition:
+            wrong = [invalid(k, new[k], f'must be {v}') for k, v in own.items() if new[k] != v]
+            if wrong:
+                raise InvalidObject(r.kind, r.group, name_of(old), wrong)
         check_type(self.kind, new)
         # Merge patches share what they leave alone, and that has passed the schema before.
         kept = {k: new[k] for k in ('spec', 'status') if old.get(k) and new.get(k) is old[k]}

@@ -41,7 +41,8 @@ async def token(ctx: Context, kind: Kind) -> Reply:
         raise InvalidObject('TokenRequest', 'authentication.k8s.io', name, [broken])
     account = (await ctx.server.registry.get(kind, namespace, name)).obj
     checks_uid = ctx.server.gates.is_open('TokenRequestServiceAccountUIDValidation')
-    if checks_uid and (given := meta.get('uid')) and given != uid_of(account):
+    given = meta.get('uid')
+    if checks_uid and given and given != uid_of(account):
         why = f'the UID in the token request ({given}) does not match the UID of the service account'
         raise Conflict.of(_BY_KIND, name, f'{why} ({uid_of(account)})')
     spec = request.setdefault('spec', {})

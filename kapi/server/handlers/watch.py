@@ -186,8 +186,10 @@ class _Stream:
             with self._seated():
                 await self._write_initial(initial)
             initial.clear()  # else the watch would keep these versions in memory
-            if type(self.response) is web.StreamResponse and not self._webhook and (outlet := outlet_of(self.ctx.raw)):
-                self.watcher.push = partial(self._push, outlet)
+            if type(self.response) is web.StreamResponse and not self._webhook:
+                outlet = outlet_of(self.ctx.raw)
+                if outlet:
+                    self.watcher.push = partial(self._push, outlet)
             with (
                 self.ctx.server.faults.watching(self.watcher, self.ctx.request),
                 self.ctx.server.relay.serving(self, catchup.component_of(self.ctx)),

@@ -80,7 +80,8 @@ class EtcdStorage:
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         first = self._key(prefix)
         revision = rv and self._revision(rv)
-        start, end = max(first, self._key(after) + b'\0'), first + b'\xff'  # UTF-8 has no such byte
+        start = max(first, self._key(after) + b'\0')
+        end = first + b'\xff'  # UTF-8 has no such byte
         found = await self.client.range(start, end, limit=limit, revision=revision, patience_s=LIST_S)
         items = [self._versioned(item) for item in found.items]
         return Page(items, rv or found.revision + self._offset, remaining=found.total - len(items))
@@ -158,7 +159,8 @@ class EtcdStorage:
         return self._root + key.encode()
 
     def _revision(self, rv: int) -> int:
-        if rv < (oldest := self.keyspace.floor + self._offset):
+        oldest = self.keyspace.floor + self._offset
+        if rv < oldest:
             raise Compacted(oldest=oldest)
         return rv - self._offset
 

@@ -54,7 +54,8 @@ class Keyspace:
         self._seen = found.revision
         if found.items:
             try:
-                self.state, self.floor = State.model_validate_json(found.items[-1].value), found.items[-1].revision
+                self.state = State.model_validate_json(found.items[-1].value)
+                self.floor = found.items[-1].revision
             except ValueError:
                 raise StorageError(
                     f'etcd has keys of another program under {self._settings.prefix}; use another prefix'

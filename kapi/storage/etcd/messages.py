@@ -97,11 +97,17 @@ def status_reply(data: bytes) -> dict[str, Any]:
     status = pb.StatusResponse.FromString(data)
     member = status.header.member_id
     leader = status.leader
+    if leader == member:
+        role = 'leader'
+    elif status.isLearner:
+        role = 'learner'
+    else:
+        role = 'follower'
     return {
         'member': f'{member:x}',
         'leader': f'{leader:x}' if leader else None,
         'version': status.version,
-        'role': 'leader' if leader == member else 'learner' if status.isLearner else 'follower',
+        'role': role,
         'term': status.raftTerm,
         'last_index': status.raftIndex,
         'commit_index': status.raftIndex,

@@ -67,6 +67,7 @@ def parse(url: SplitResult) -> Settings:
 
 def _endpoint(text: str) -> tuple[str, int]:
     found = _ENDPOINT.fullmatch(text)
-    if found is None or not 0 < (port := int(found[2] or PORT)) < 65536:
+    port = int(found[2] or PORT) if found else 0
+    if found is None or not 0 < port < 65536:
         raise ValueError('the members of etcd are written as etcd://HOST[:PORT],HOST[:PORT]')
     return found[1].strip('[]'), port

@@ -124,7 +124,8 @@ def attached(node: str, attachments: Iterable[Obj], volume: Lookup) -> list[Obj]
         if get_path(one, 'spec.nodeName') != node or not get_path(one, 'status.attached') or deleting(one):
             continue
         held = volume(volume_of(one))
-        if held is not None and (name := node_name_of(held)):
+        name = node_name_of(held) if held is not None else None
+        if name:
             found.append({'name': name, 'devicePath': ''})
     return sorted(found, key=lambda v: str(v['name']))
 

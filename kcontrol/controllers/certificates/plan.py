@@ -20,8 +20,12 @@ KUBELET_CLIENT = 'kubernetes.io/kube-apiserver-client-kubelet'
 KUBELET_SERVING = 'kubernetes.io/kubelet-serving'
 LEGACY = 'kubernetes.io/legacy-unknown'
 SIGNERS = frozenset({CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY})
-APPROVED_S, DENIED_S, PENDING_S = 3600.0, 3600.0, 86400.0
-"""The ages at which an approved, a denied and a pending request are deleted."""
+APPROVED_S = 3600.0
+"""The age at which an approved request is deleted."""
+DENIED_S = 3600.0
+"""The age at which a denied request is deleted."""
+PENDING_S = 86400.0
+"""The age at which a pending request is deleted."""
 _CLIENT_USAGES = (
     frozenset({'key encipherment', 'digital signature', 'client auth'}),
     frozenset({'digital signature', 'client auth'}),
@@ -117,7 +121,12 @@ def asked_permission(csr: Obj, request: x509.CertificateSigningRequest) -> Obj |
     own = csr['spec'].get('username') == common
     if signer == KUBELET_SERVING and not own:
         return None
-    kind = 'selfnodeserver' if signer == KUBELET_SERVING else 'selfnodeclient' if own else 'nodeclient'
+    if signer == KUBELET_SERVING:
+        kind = 'selfnodeserver'
+    elif own:
+        kind = 'selfnodeclient'
+    else:
+        kind = 'nodeclient'
     return {
         'group': 'certificates.k8s.io',
         'resource': 'certificatesigningrequests',

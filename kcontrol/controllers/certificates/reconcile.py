@@ -102,7 +102,10 @@ async def sign(c: Ctx, key: str) -> Result | None:
     if not p.has_condition(csr, 'Approved') or p.has_condition(csr, 'Denied') or p.has_condition(csr, 'Failed'):
         return None
     status = status_of(csr)
-    if status.get('certificate') or (signer := _signer(c)) is None:
+    if status.get('certificate'):
+        return None
+    signer = _signer(c)
+    if signer is None:
         return None
     request = parse(csr)
     try:

@@ -19,8 +19,10 @@ from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, sp
 
 CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
-FAILED_BASE_S, FAILED_CAP_S = 1.0, 900.0
-"""The first and the longest pause before a node's failed pod is replaced.
+FAILED_BASE_S = 1.0
+"""The first pause before a node's failed pod is replaced."""
+FAILED_CAP_S = 900.0
+"""The longest pause before a node's failed pod is replaced.
 
 It doubles, and resets after twice the cap.
 """

@@ -231,8 +231,10 @@ def next_status(view: View, now: datetime, note: Text | None) -> Obj:
     """The status after the pass, from what was seen before it."""
     status = plan_status(view.deployment, view.new, view.sets, now, note=note)
     status.pop('terminatingReplicas', None)
-    if view.gates.is_open('DeploymentReplicaSetTerminatingReplicas') and (count := terminating(view.sets)) is not None:
-        status['terminatingReplicas'] = count
+    if view.gates.is_open('DeploymentReplicaSetTerminatingReplicas'):
+        count = terminating(view.sets)
+        if count is not None:
+            status['terminatingReplicas'] = count
     return status
 
 

@@ -140,7 +140,9 @@ def proportional(deployment: Obj, new: Obj | None, old: Sequence[Obj]) -> Sizes:
     goal = wanted(deployment)
     active = [rs for rs in ([new] if new is not None else []) + [*old] if size(rs)]
     if len(active) <= 1:
-        only = active[0] if active else new if new is not None else (by_age(old)[-1] if old else None)
+        only = active[0] if active else new
+        if only is None and old:
+            only = by_age(old)[-1]
         return {name_of(only): goal} if only is not None else {}
     if new is not None and saturated(deployment, new):
         return {name_of(rs): 0 for rs in old if size(rs)}

@@ -48,7 +48,8 @@ def progress(pending: Collection[Obj], evicted: int) -> tuple[str, str, str]:
     done = f'{_counted(evicted, "pod")} evicted since starting the controller.' if evicted else ''
     if not pending:
         return 'False', 'Completed' if evicted else 'NotStarted', done
-    need = f'{_counted(len(pending), "pod")} need{"s" * (len(pending) == 1)} to be evicted in {_namespaces(pending)}.'
+    verb = 'needs' if len(pending) == 1 else 'need'
+    need = f'{_counted(len(pending), "pod")} {verb} to be evicted in {_namespaces(pending)}.'
     return 'True', 'PodsPendingEviction', f'{need} {done}'.rstrip()
 
 
@@ -63,7 +64,7 @@ def forecast(published: int, allocated: int, pods: Collection[Obj]) -> tuple[str
 
 
 def _counted(count: int, what: str) -> str:
-    return f'{count} {what}{"s" * (count != 1)}'
+    return f'{count} {what}' if count == 1 else f'{count} {what}s'
 
 
 def _namespaces(pods: Iterable[Obj]) -> str:

@@ -38,9 +38,11 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     namespace, name = split_key(key)
     mine = from_labels({SERVICE_LABEL: name, MANAGED_LABEL: MANAGER})
     step = plan(endpoints, service, selected(c, ENDPOINTSLICES, namespace, mine))
-    if endpoints is not None and mirrored(endpoints, service) and (over := skipped(endpoints)):
-        text = f'A max of {SUBSET_MAX} addresses can be mirrored to EndpointSlices per Endpoints subset.'
-        c.event(endpoints, 'Warning', 'TooManyAddressesToMirror', f'{text} {over} addresses were skipped')
+    if endpoints is not None and mirrored(endpoints, service):
+        over = skipped(endpoints)
+        if over:
+            text = f'A max of {SUBSET_MAX} addresses can be mirrored to EndpointSlices per Endpoints subset.'
+            c.event(endpoints, 'Warning', 'TooManyAddressesToMirror', f'{text} {over} addresses were skipped')
     for piece in step.create:
         try:
             await c.create(ENDPOINTSLICES, piece, owner=key)

@@ -75,7 +75,9 @@ def policies(behavior: Obj, side: str) -> Sequence[Obj]:
 
 def window_s(behavior: Obj, side: str) -> int:
     value = rules(behavior, side).get('stabilizationWindowSeconds')
-    return int(value) if value is not None else (0 if side == 'scaleUp' else DOWN_WINDOW_S)
+    if value is not None:
+        return int(value)
+    return 0 if side == 'scaleUp' else DOWN_WINDOW_S
 
 
 def stabilize(past: Past, behavior: Obj | None, current: int, desired: int, now: datetime) -> tuple[int, Verdict]:

@@ -87,7 +87,8 @@ def plan(
     best = max(good, key=lambda a: a.proposal.replicas if a.proposal else 0, default=None)
     asked = best.proposal.replicas if best is not None and best.proposal is not None else 0
     shown = int(status_of(hpa).get('desiredReplicas') or 0)
-    if bad and (fault := bad[0]).reason in (NO_SELECTOR, AMBIGUOUS):
+    if bad and bad[0].reason in (NO_SELECTOR, AMBIGUOUS):
+        fault = bad[0]
         missing = ('False', 'InvalidSelector', "the HPA target's scale is missing a selector")
         _say(
             holder, 'ScalingActive', missing if fault.reason == NO_SELECTOR else ('False', AMBIGUOUS, fault.error), now

@@ -97,7 +97,12 @@ async def _look(c: Ctx, hpa: Obj, past: Past, now: float) -> Result:
     if step.rescale:
         status = await _rescale(c, hpa, resource, scale, (step, past))
     await c.patch_status(HORIZONTALPODAUTOSCALERS, hpa, status, conditional=False)
-    action = 'none' if not step.rescale else 'scale_up' if step.replicas > target.replicas else 'scale_down'
+    if not step.rescale:
+        action = 'none'
+    elif step.replicas > target.replicas:
+        action = 'scale_up'
+    else:
+        action = 'scale_down'
     _count(c, now, action, 'internal' if step.error else 'none')
     from_pods = all(m.get('type') in {'Resource', 'ContainerResource'} for m in metrics)
     steady = from_pods and past.is_steady(target.replicas, low, high)

@@ -23,8 +23,10 @@ def pause_left_s(failures: int, last: datetime, now: datetime) -> float:
 def backoff_left_s(pods: Sequence[Obj], now: datetime, lost: Iterable[datetime] = ()) -> float:
     """Seconds until a replacement may be created. lost: when the pods failed that were deleted."""
     failures = [*lost, *(ended_at(p) for p in pods if status_of(p).get('phase') == 'Failed' and not deleting(p))]
-    if failures and (success := last_success(pods)):
-        failures = [at for at in failures if at > success]
+    if failures:
+        success = last_success(pods)
+        if success:
+            failures = [at for at in failures if at > success]
     return pause_left_s(len(failures), max(failures), now) if failures else 0.0
 
 

@@ -63,13 +63,18 @@ async def modify(c: Ctx, key: str) -> Result | None:
     status |= {'conditions': others} if others else {}
     if not wanted or wanted == old.get(CURRENT_ATTRIBUTES):  # done, or taken back
         await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status)
-    elif (found := c.get(VOLUMEATTRIBUTESCLASSES, wanted)) is None:
+        return None
+    found = c.get(VOLUMEATTRIBUTESCLASSES, wanted)
+    if found is None:
         await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status | _unfinished(wanted, 'Pending'))
-    elif not (why := _mismatch(found)):
+        return None
+    why = _mismatch(found)
+    refused = _unfinished(wanted, 'Infeasible')
+    if not why:
         await c.patch(PERSISTENTVOLUMES, volume, {'spec': {ATTRIBUTES: wanted}}, conditional=False)
         await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status | {CURRENT_ATTRIBUTES: wanted})
         c.event(claim, 'Normal', 'VolumeModifySuccessful', f'modified volume {name_of(volume)} with vac {wanted}')
-    elif not (refused := _unfinished(wanted, 'Infeasible')).items() <= old.items():
+    elif not refused.items() <= old.items():
         error = {'type': _ERROR, 'status': 'True', 'lastTransitionTime': format_time(c.now()), 'message': why}
         await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, status | refused | {'conditions': [*others, error]})
         c.event(claim, 'Warning', 'VolumeModifyFailed', why)

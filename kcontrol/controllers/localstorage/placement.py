@@ -33,7 +33,8 @@ def source_of(c: Ctx, claim: Obj) -> Obj | None:
         source = data_of_snapshot(c, key)
     else:
         raise Refusal(f'a data source of kind {ref["kind"]} needs a volume populator')
-    if asked_of(claim) < (size := source['spec']['size']):
+    size = source['spec']['size']
+    if asked_of(claim) < size:
         raise Refusal(
             f'the claim requests {shown(int(asked_of(claim)))}, less than the {shown(size)} of {ref["kind"]} {key}'
         )

@@ -118,8 +118,10 @@ async def _provision(c: Ctx, name: str, claim: Obj, local: Obj | None) -> Result
             await _order(c, name, claim, storage)
         elif is_ready(local):
             await _create_volume(c, claim, storage, local)
-        elif error := status_of(local).get('error'):
-            raise Refusal(f'node {local["spec"]["nodeName"]}: {error}')
+        else:
+            error = status_of(local).get('error')
+            if error:
+                raise Refusal(f'node {local["spec"]["nodeName"]}: {error}')
     except Refusal as e:
         text = f'failed to provision volume with StorageClass "{name_of(storage)}": {e}'
         c.event(claim, 'Warning', 'ProvisioningFailed', text)

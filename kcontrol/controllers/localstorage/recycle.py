@@ -108,8 +108,10 @@ async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
     for name, local in orders.items():
         if local is None:
             await order(c, name, *places[name], recycle=path, owner=name_of(volume))
-        elif error := status_of(local).get('error'):
-            raise Refusal(error)
+        else:
+            error = status_of(local).get('error')
+            if error:
+                raise Refusal(error)
     if all(local and is_ready(local) for local in orders.values()):
         # A reservation that a user made stays, for the next claim of that name.
         ref = None if annotations_of(volume).get(BY_CONTROLLER) else {'uid': None, 'resourceVersion': None}

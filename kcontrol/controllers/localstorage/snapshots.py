@@ -252,12 +252,16 @@ async def _take(c: Ctx, content: Obj) -> None:
         )
     elif local is None or not local['spec'].get('snapshot'):
         raise Refusal(f'{DRIVER} has no snapshot {handle}')
-    elif error := status_of(local).get('error'):
-        raise Refusal(f'node {local["spec"]["nodeName"]}: {error}')
-    elif is_ready(local):
-        status = {'readyToUse': True, 'snapshotHandle': handle, 'restoreSize': local['spec']['size']}
-        await c.patch_status(CONTENTS, content, status | {'creationTime': taken_at or int(c.now().timestamp()) * NS})
-        await hand_over(c, local)
+    else:
+        error = status_of(local).get('error')
+        if error:
+            raise Refusal(f'node {local["spec"]["nodeName"]}: {error}')
+        elif is_ready(local):
+            status = {'readyToUse': True, 'snapshotHandle': handle, 'restoreSize': local['spec']['size']}
+            await c.patch_status(
+                CONTENTS, content, status | {'creationTime': taken_at or int(c.now().timestamp()) * NS}
+            )
+            await hand_over(c, local)
 
 
 async def _delete_content(c: Ctx, content: Obj) -> Result | None:

@@ -11,8 +11,10 @@ class Usage:
     def __init__(self) -> None:
         self.taken = Counter[str]()
         """The bytes of each store that its volumes take or were promised."""
-        self.in_store, self.on_node = Counter[str](), Counter[str]()
-        """The numbers of volumes."""
+        self.in_store = Counter[str]()
+        """The number of volumes in each store."""
+        self.on_node = Counter[str]()
+        """The number of volumes on each node."""
         self._shown: dict[str, tuple[str, int]] = {}
         """The store and bytes of each LocalVolume of the cache."""
         self._promised: dict[str, tuple[str, int]] = {}

@@ -23,10 +23,12 @@ def address_of(pod: Obj) -> str:
 def slices(group: Group, pods: Iterable[Obj]) -> list[Obj]:
     by_port: defaultdict[int, set[str]] = defaultdict(set)
     for pod in pods:
-        if group.pods.matches(labels_of(pod)) and (address := address_of(pod)):
-            named = (port[2] for port in named_ports(pod) if port[:2] == (group.port, group.protocol))
-            for number in named if group.port else (0,):
-                by_port[number].add(address)
+        if group.pods.matches(labels_of(pod)):
+            address = address_of(pod)
+            if address:
+                named = (port[2] for port in named_ports(pod) if port[:2] == (group.port, group.protocol))
+                for number in named if group.port else (0,):
+                    by_port[number].add(address)
     return [_slice(group, number, sorted(addresses)) for number, addresses in by_port.items()]
 
 

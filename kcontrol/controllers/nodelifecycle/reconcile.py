@@ -88,7 +88,8 @@ async def run(c: Ctx) -> NoReturn:
 
     def renewed(_old: Obj | None, lease: Obj | None) -> None:
         node = c.get(NODES, name_of(lease)) if lease and namespace_of(lease) == LEASE_NAMESPACE else None
-        if node and (heart := monitor.hearts.get(node['metadata']['uid'])):
+        heart = monitor.hearts.get(node['metadata']['uid']) if node else None
+        if heart:
             heart.observe(node, lease, c.env.clock.monotonic())
 
     c.informer(LEASES).on_change(renewed)

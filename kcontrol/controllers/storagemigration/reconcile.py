@@ -29,8 +29,10 @@ from kcore.meta.objects import Obj, condition_is, name_of, namespace_of, status_
 from kcore.meta.times import parse_time
 
 MANAGER = 'storage-version-migrator-controller'
-PATIENCE_S, LOOK_S = 60.0, 5.0
-"""How long a migration waits for its resource to be served, and how often it looks."""
+PATIENCE_S = 60.0
+"""How long a migration waits for its resource to be served."""
+LOOK_S = 5.0
+"""The interval at which a waiting migration checks whether its resource is served."""
 PATCHES_MAX = 500
 """Objects patched in one pass. Then other resources have their turn."""
 VERBS = ('update', 'patch', 'list')

@@ -90,9 +90,11 @@ class Configuration(Section):
 
 def parse_policy(document: object) -> Policy:
     """Turn a configuration document into a `Policy`. Raises ValueError, which names each wrong field."""
-    if isinstance(document, dict) and (ignored := [name for name in PROCESS_FIELDS if name in document]):
-        log.warning('scheduler configuration fields ignored', fields=ignored)
-        document = {name: value for name, value in document.items() if name not in ignored}
+    if isinstance(document, dict):
+        ignored = [name for name in PROCESS_FIELDS if name in document]
+        if ignored:
+            log.warning('scheduler configuration fields ignored', fields=ignored)
+            document = {name: value for name, value in document.items() if name not in ignored}
     try:
         given = Configuration.model_validate(document)
     except ValidationError as e:

@@ -33,7 +33,8 @@ def least_allocated(weights: Weights = CPU_AND_MEMORY) -> LoadScorer:
         for load in loads:
             used_cpu, all_cpu, used_memory, all_memory = load.scored
             c = all_cpu - used_cpu - cpu
-            if c > 0.0 and (m := all_memory - used_memory - memory) > 0.0:
+            m = all_memory - used_memory - memory
+            if c > 0.0 and m > 0.0:
                 scores.append((floor(c * 100.0 / all_cpu) + floor(m * 100.0 / all_memory)) >> 1)
             else:
                 scores.append(general(pod, load))
@@ -98,7 +99,8 @@ def balanced(resources: Sequence[str] = (CPU, MEMORY)) -> Plugin:
         for load in loads:
             used_cpu, all_cpu, used_memory, all_memory = load.requested
             c = used_cpu + cpu
-            if c < all_cpu and (m := used_memory + memory) < all_memory:
+            m = used_memory + memory
+            if c < all_cpu and m < all_memory:
                 after = floor((1.0 - abs(c / all_cpu - m / all_memory) * 0.5) * 100.0)
                 scores.append((150 - load.evenness + after) >> 1)
             else:

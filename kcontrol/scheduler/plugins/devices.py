@@ -54,7 +54,9 @@ def _filter(needs: Needs | str | None, cache: Cache) -> Filter | str | None:
 
     def check(node: NodeInfo) -> Rejection | None:
         outcome = needs.outcome(node)
-        return _rejection(outcome) if outcome.refusal else UNAVAILABLE if away >> node.slot & 1 else None
+        if outcome.refusal:
+            return _rejection(outcome)
+        return UNAVAILABLE if away >> node.slot & 1 else None
 
     known = sum(needs.outcomes.values())
     rejected = {_rejection(outcome): nodes for outcome, nodes in needs.outcomes.items() if outcome.refusal}

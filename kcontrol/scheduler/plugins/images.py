@@ -13,8 +13,10 @@ from kcontrol.scheduler.framework import MAX_SCORE, Plugin, Scores
 from kcontrol.scheduler.nodeset import NodeSet, refine, regroup
 from kcontrol.scheduler.podinfo import PodInfo
 
-BYTES_MIN, CONTAINER_BYTES_MAX = 23 * 2**20, 1_000 * 2**20
-"""The score rises from 0 at the first size to 100 at the second size for each container."""
+BYTES_MIN = 23 * 2**20
+"""A node that has at most this many bytes of the pod's images scores 0."""
+CONTAINER_BYTES_MAX = 1_000 * 2**20
+"""A node that has this many bytes of the pod's images for each container scores 100."""
 
 
 def prefer_present(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:

@@ -135,7 +135,8 @@ def _filter(rules: Sequence[Spread], pod: PodInfo, cache: Cache) -> Filter:
     unlabelled = 0
     for limit in limits:
         having = left & table.labels.having(limit.key)
-        left, unlabelled = limit.admitted(having), unlabelled | (left ^ having)
+        unlabelled |= left ^ having
+        left = limit.admitted(having)
 
     def check(node: NodeInfo) -> Rejection | None:
         for limit in limits:

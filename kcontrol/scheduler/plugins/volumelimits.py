@@ -23,7 +23,10 @@ Handle = tuple[str, str]
 
 def check_limits(pod: PodInfo, cache: Cache) -> Filter | None:
     known = cache.volumes
-    if not pod.claims or not (wanted := set(_of_pods([pod], known))):
+    if not pod.claims:
+        return None
+    wanted = set(_of_pods([pod], known))
+    if not wanted:
         return None
     names = sorted({driver for driver, _ in wanted})
     required = [name for name in names if get_path(known.drivers.get(name) or {}, 'spec.preventPodSchedulingIfMissing')]
@@ -61,8 +64,10 @@ def _of_pods(pods: Iterable[PodInfo], known: Volumes) -> Iterator[Handle]:
         volume = known.volume_of(claim)
         if volume:
             yield from _of_volume(volume)
-        elif storage := known.classes.get(class_of(claim)):
-            yield storage['provisioner'], f'claim {key_of(claim)}'
+        else:
+            storage = known.classes.get(class_of(claim))
+            if storage:
+                yield storage['provisioner'], f'claim {key_of(claim)}'
 
 
 _HINTS: dict[Happening, Hint] = {
