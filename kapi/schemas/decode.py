@@ -36,10 +36,13 @@ class StrictError(DecodeError):
         self.errors = errors
 
 
-def parse_json(body: bytes) -> Obj:
-    """A JSON object; one that repeats a key comes back as `Pairs`. Raises DecodeError."""
+def parse_json(body: bytes, loaded: Any = None) -> Obj:
+    """Parse a JSON object; one that repeats a key comes back as `Pairs`. Raises DecodeError.
+
+    `loaded` is the result of `orjson.loads(body)`, if the caller has it already.
+    """
     try:
-        obj = orjson.loads(body)
+        obj = orjson.loads(body) if loaded is None else loaded
     except orjson.JSONDecodeError as error:
         repaired = gojson.repaired(body)
         if repaired != body and not gojson.syntax_error(body):

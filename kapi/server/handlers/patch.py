@@ -77,42 +77,43 @@ async def read_patch(ctx: Context, kind: Kind, options: WriteOptions, *, what: K
             f'the body of the request was in an unknown format - accepted media types include: {listed}'
         )
     data = await read_body(ctx)
-    if ctx.server.gates.is_open(PARSED_FIRST) and _is_malformed(data):
-        raise BadRequest('invalid JSON patch')
-    return Patch(ctx, target, media, data, options.field_validation)
-
-
-def _is_malformed(data: bytes) -> bool:
-    """Whether Go finds a syntax error. It takes some JSON that orjson refuses, such as broken UTF-8."""
     try:
-        orjson.loads(data)
+        loaded = orjson.loads(data)
     except orjson.JSONDecodeError:
-        return bool(gojson.syntax_error(data))
-    return False
+        # Go takes some JSON that orjson refuses, such as broken UTF-8.
+        if ctx.server.gates.is_open(PARSED_FIRST) and gojson.syntax_error(data):
+            raise BadRequest('invalid JSON patch') from None
+        loaded = None
+    return Patch(ctx, target, media, data, options.field_validation, loaded)
 
 
 @dataclass(slots=True)
 class Patch:
+    """The body of a PATCH request, as a function from the stored object to the patched one."""
+
     ctx: Context
     kind: Kind
     media: str
     data: bytes
     validation: Validation
+    loaded: Any
+    """The parsed `data`, for the first attempt. None afterwards, and if orjson refuses the data."""
 
     def is_of_metadata(self) -> bool:
-        """Whether this is a merge patch that names nothing but the metadata."""
-        try:
-            body = orjson.loads(self.data)
-        except orjson.JSONDecodeError:
-            return False
-        return type(body) is dict and body.keys() == {'metadata'}
+        """Whether this is a merge patch that names nothing but the metadata. Ask before it is applied."""
+        return type(self.loaded) is dict and self.loaded.keys() == {'metadata'}
 
     def __call__(self, old: Obj) -> Obj:
         """Apply the patch to `old`.
 
-        The body is parsed anew for each attempt, because the result shares parts with it.
+        The body is parsed anew for each further attempt, because the result shares parts with it.
         """
-        body, strict = _operations(self.data) if self.media == JSON_PATCH else _fields(self.data, self.media)
+        body: list[Any] | Obj
+        if self.media == JSON_PATCH:
+            body, strict = _operations(self.data, self.loaded)
+        else:
+            body, strict = _fields(self.data, self.loaded, self.media)
+        self.loaded = None
         if self.validation == 'Warn':
             self.ctx.warnings += strict
         new = self._patched(old, body)
@@ -175,9 +176,9 @@ class Patch:
         return fine | kept
 
 
-def _operations(data: bytes) -> tuple[list[Any], list[str]]:
+def _operations(data: bytes, loaded: Any) -> tuple[list[Any], list[str]]:
     """A JSON patch, and what a strict decoder says of its fields. Raises BadRequest."""
-    body = _parsed(data, list, '[]handlers.jsonPatchOp', _UNDECODED) or []
+    body = loaded if type(loaded) is list else _parsed(data, list, '[]handlers.jsonPatchOp', _UNDECODED) or []
     unknown = []
     for i, operation in enumerate(body):
         if not isinstance(operation, dict | None):
@@ -190,12 +191,12 @@ def _operations(data: bytes) -> tuple[list[Any], list[str]]:
     return body, unknown[:STRICT_ERRORS_MAX]
 
 
-def _fields(data: bytes, media: str) -> tuple[Obj, list[str]]:
+def _fields(data: bytes, loaded: Any, media: str) -> tuple[Obj, list[str]]:
     """A merge patch, and what a strict decoder says of its repeated keys. Raises BadRequest."""
     if media == MERGE_PATCH and data.strip() == b'null':
         raise BadRequest('Invalid JSON Patch')
     try:
-        body = decode.parse_json(data)
+        body = decode.parse_json(data, loaded)
     except decode.DecodeError as e:
         if _parsed(data, dict, 'map[string]interface {}', _UNDECODED if media == MERGE_PATCH else '') is not None:
             raise BadRequest(str(e)) from e
