@@ -19,7 +19,7 @@ from kapi.authn.tokens import Tokens
 from kapi.authn.user import User
 from kapi.authz.node import NodeAuthorizer
 from kapi.authz.rbac import Rbac
-from kapi.authz.union import Attributes
+from kapi.authz.union import AccessRequest
 from kapi.flow.fairness import Fairness
 from kapi.requestinfo import parse
 from kapi.storage.base import Event
@@ -66,8 +66,10 @@ def cases(cache: Cache, env: Env) -> dict[str, Call]:
     entry = cache.peek('/registry/serviceaccounts/default/app')
     assert entry is not None, 'loaded above'
     token = tokens.issue(entry.obj, (ISSUER,), 3600)
-    reader = Attributes(User(f'user-{ROLES - 1}'), 'get', '', 'v1', 'pods', '', f'ns-{ROLES - 1}', 'p')
-    agent = Attributes(User('system:node:node-7', ('system:nodes',)), 'get', '', 'v1', 'secrets', '', 'default', 's-7')
+    reader = AccessRequest(User(f'user-{ROLES - 1}'), 'get', '', 'v1', 'pods', '', f'ns-{ROLES - 1}', 'p')
+    agent = AccessRequest(
+        User('system:node:node-7', ('system:nodes',)), 'get', '', 'v1', 'secrets', '', 'default', 's-7'
+    )
     info = parse('GET', '/api/v1/namespaces/default/pods', {})
     bob = User('bob', ('system:authenticated',))
 

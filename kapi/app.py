@@ -20,7 +20,7 @@ from kapi.loops.release import next_choice
 from kapi.release import record
 from kapi.schemas.builtin import definitions
 from kapi.server.connection import HEAD_BYTES_MAX
-from kapi.server.listener import Door, Listener
+from kapi.server.listener import Listener, ListeningSockets
 from kapi.server.service import ApiServer
 from kapi.storage.base import Storage, StorageError, StorageUnavailable
 from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, encrypted
@@ -163,17 +163,17 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice
     runner = web.ServerRunner(low_level, access_log=None, shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
     host, port = split_address(config.listen)
-    door = Door(low_level, tls, server.fairness.turns)
+    acceptor = ListeningSockets(low_level, tls, server.fairness.turns)
     try:
-        port = await door.open(server.env.net, host, port, shared=config.permit_port_sharing)
+        port = await acceptor.open(server.env.net, host, port, shared=config.permit_port_sharing)
         if config.common_listen:
-            await door.open(server.env.net, *split_address(config.common_listen), shared=True)
+            await acceptor.open(server.env.net, *split_address(config.common_listen), shared=True)
         bound = join_address(host, port)
         server.config = config.model_copy(update={'listen': bound})  # the next server of this process keeps the port
         address = config.advertise or bound
         server.relay.address = address
         async with asyncio.TaskGroup() as group:
-            accepting = tasks.start_essential(group, 'door', door.run())
+            accepting = tasks.start_essential(group, 'acceptor', acceptor.run())
             log.info('serving', address=address, rv=server.cache.revision)
             ready()
             listed = tasks.start_essential(group, 'endpoints', endpoints.keep(server.own, address))

@@ -18,7 +18,7 @@ TIMEOUT_S = 300.0
 """An expectation that the cache has not met after this time is dropped: acting twice beats never acting again."""
 
 
-class Cache(Protocol):
+class ObservedStore(Protocol):
     """The part of an informer that expectations look at."""
 
     def get(self, key: str) -> Obj | None: ...
@@ -68,7 +68,7 @@ class Expectations:
         """Note the owner itself as the server returned it after a write."""
         self._written[owner] = int(obj['metadata']['resourceVersion']), now
 
-    def shown(self, owner: str, cache: Cache, seen_revision: int, now: float) -> bool:
+    def shown(self, owner: str, cache: ObservedStore, seen_revision: int, now: float) -> bool:
         """Whether the cache holds the owner's last written version or a newer one. The write is then forgotten."""
         written = self._written.get(owner)
         if written is None:
@@ -80,7 +80,7 @@ class Expectations:
         del self._written[owner]
         return True
 
-    def satisfied(self, owner: str, cache: Cache, seen_revision: int, now: float) -> bool:
+    def satisfied(self, owner: str, cache: ObservedStore, seen_revision: int, now: float) -> bool:
         """Whether the cache shows all that was written for `owner`; forgets what it shows."""
         expected = self._expected.get(owner)
         if expected is None or now - expected.since > TIMEOUT_S:

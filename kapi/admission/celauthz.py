@@ -27,11 +27,11 @@ class Undecided(Exception):
 class Decisions:
     """The authorization decisions made for one write."""
 
-    def __init__(self, authz: union.Union, a: Attributes) -> None:
+    def __init__(self, authz: union.Authorizers, a: Attributes) -> None:
         self._authz = authz
         self._a = a
-        self._made: dict[union.Attributes, Decision] = {}
-        self.pending: union.Attributes | None = None
+        self._made: dict[union.AccessRequest, Decision] = {}
+        self.pending: union.AccessRequest | None = None
 
     def names(self) -> dict[str, Check]:
         """The `authorizer` variables for expressions."""
@@ -48,7 +48,7 @@ class Decisions:
         return {'authorizer': Authorizer(self._decide), 'authorizer.requestResource': own}
 
     def _decide(self, c: Check, verb: str) -> Decision:
-        question = union.Attributes(
+        question = union.AccessRequest(
             self._user(c.account),
             verb,
             version='*' if c.resource else '',

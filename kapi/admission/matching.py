@@ -71,7 +71,7 @@ def _resource(pattern: str, plural: str, subresource: str) -> bool:
     return sub in {'*', subresource} if slash else not subresource
 
 
-class Selection:
+class WriteMatcher:
     """Matches writes against rules and selectors, using the cached namespaces and the served versions."""
 
     def __init__(self, cache: Cache, equivalents: Equivalents, static: Static) -> None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes
-from kapi.admission.matching import CONFIGURATION_GROUP, Selection, cel_request, exempt
+from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, exempt
 from kapi.admission.plugins.owner_references import Find
 from kapi.errors import ApiError, Forbidden, InvalidObject, TooLarge
 from kapi.registry.catalog import key_prefix
@@ -26,7 +26,7 @@ class PolicyError(CelError):
 
 
 @dataclass(frozen=True, slots=True)
-class Bound:
+class BoundPolicy:
     """A policy together with a binding that matches the current write."""
 
     kind: str
@@ -59,7 +59,7 @@ class Bound:
 class Policies:
     """The policies of one kind and their bindings, in the order of the bindings' names."""
 
-    def __init__(self, cache: Cache, find: Find, kind: str, selection: Selection) -> None:
+    def __init__(self, cache: Cache, find: Find, kind: str, selection: WriteMatcher) -> None:
         self._cache = cache
         self._find = find
         self._kind = kind
@@ -69,11 +69,11 @@ class Policies:
         self._selection = selection
         self.configuration = None if kind in selection.static else self._bindings
 
-    def bound(self, a: Attributes) -> Iterator[Bound]:
+    def bound(self, a: Attributes) -> Iterator[BoundPolicy]:
         for policy, binding in self._pairs(a):
             wanted = self._selection.constrained(a, spec_of(policy).get('matchConstraints'))
             if wanted is not None and self._selection.constrained(a, spec_of(binding).get('matchResources')):
-                yield Bound(self._kind, policy, binding, wanted)
+                yield BoundPolicy(self._kind, policy, binding, wanted)
 
     def _pairs(self, a: Attributes) -> Iterator[tuple[Obj, Obj]]:
         """Each binding with its policy: those from files and then those of the API, unless the write is exempt."""
@@ -86,7 +86,7 @@ class Policies:
             if found is not None:
                 yield found.obj, entry.obj
 
-    def scopes(self, a: Attributes, bound: Bound, decisions: Decisions) -> Iterator[Scope | CelError]:
+    def scopes(self, a: Attributes, bound: BoundPolicy, decisions: Decisions) -> Iterator[Scope | CelError]:
         """A scope for each parameter object whose match conditions hold, or the conditions' error.
 
         Raises CelError, Undecided.

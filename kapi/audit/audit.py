@@ -59,7 +59,7 @@ class BadPolicy(BadSetting):
 
 
 @dataclass(frozen=True, slots=True)
-class Decision:
+class AuditDecision:
     """How one request is audited; `omitted` lists the stages that are not logged."""
 
     level: Level = 'None'
@@ -75,7 +75,7 @@ class Decision:
         return self.level == 'RequestResponse'
 
 
-NOT_AUDITED = Decision()
+NOT_AUDITED = AuditDecision()
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +100,7 @@ class Policy:
         omitted = frozenset(document.get('omitStages') or ())
         return Policy(rules, omitted, document.get('omitManagedFields') is True)
 
-    def decide(self, info: RequestInfo, user: User) -> Decision:
+    def decide(self, info: RequestInfo, user: User) -> AuditDecision:
         """Decide by the first matching rule. A rule's `omitManagedFields` overrides the policy's."""
         for rule in self.rules:
             if _matches(rule, info, user):
@@ -109,7 +109,7 @@ class Policy:
                     level = 'Metadata'
                 of_rule = rule.get('omitManagedFields')
                 omit = self.omit_managed_fields if of_rule is None else of_rule is True
-                return Decision(level, self.omitted | frozenset(rule.get('omitStages') or ()), omit)
+                return AuditDecision(level, self.omitted | frozenset(rule.get('omitStages') or ()), omit)
         return NOT_AUDITED
 
 

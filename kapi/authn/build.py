@@ -12,11 +12,11 @@ import structlog
 from kapi.authn import keys
 from kapi.authn.bearer import Bearer, TokenAuthenticator
 from kapi.authn.oidc import Oidc, OidcSettings
-from kapi.authn.remote import BadRemote, Credentials, Remote, from_kubeconfig
+from kapi.authn.remote import BadRemote, Credentials, RemoteClient, from_kubeconfig
 from kapi.authn.service_account import ServiceAccountTokens
 from kapi.authn.static import BootstrapTokens, StaticTokens
 from kapi.authn.tokens import Tokens
-from kapi.authn.union import Authenticator, Union
+from kapi.authn.union import Authenticator, Authenticators
 from kapi.authn.webhook import WebhookTokens
 from kapi.authn.x509 import ClientCertificate, FrontProxy, Peers
 from kapi.storage.cache import Cache
@@ -36,10 +36,10 @@ log = structlog.get_logger('kapi.authn')
 class Authentication:
     """The authenticator of requests (`union`), that of tokens (`bearer`), and the issuer of tokens."""
 
-    union: Union
+    union: Authenticators
     bearer: Bearer
     tokens: Tokens
-    remotes: tuple[Remote, ...]
+    remotes: tuple[RemoteClient, ...]
 
     async def close(self) -> None:
         for remote in self.remotes:
@@ -61,7 +61,7 @@ def build(
     Raises BadKey, BadTokenFile, BadRemote and OSError, each naming the file.
     """
     tokens = _tokens(config, env)
-    remotes: list[Remote] = []
+    remotes: list[RemoteClient] = []
     known: list[TokenAuthenticator] = []
     if config.token_auth_file is not None:
         known.append(StaticTokens(config.token_auth_file, env))
@@ -71,7 +71,7 @@ def build(
             tls = foreign_client(cafile=_text(config.oidc_ca_file))
         except (OSError, ssl.SSLError) as e:
             raise BadRemote(f'--oidc-ca-file {config.oidc_ca_file}: no authority in PEM form ({e})') from None
-        remote = Remote(config.oidc_issuer_url, lambda: Credentials(tls), env)
+        remote = RemoteClient(config.oidc_issuer_url, lambda: Credentials(tls), env)
         remotes.append(remote)
         known.append(Oidc(_oidc(config), remote, env))
     if config.authentication_token_webhook_config_file is not None:
@@ -83,7 +83,7 @@ def build(
     if config.requestheader_client_ca_file is not None:
         asked.append(FrontProxy(peers, config.requestheader_allowed_names))
     asked += [ClientCertificate(peers, cache), bearer]
-    return Authentication(Union(asked, anonymous=config.anonymous_auth), bearer, tokens, tuple(remotes))
+    return Authentication(Authenticators(asked, anonymous=config.anonymous_auth), bearer, tokens, tuple(remotes))
 
 
 def check_front_proxy(config: ApiConfig, env: Env, gates: Gates) -> None:

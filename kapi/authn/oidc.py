@@ -18,7 +18,7 @@ import jwt
 import structlog
 
 from kapi.authn.bearer import Identified
-from kapi.authn.remote import Remote, RemoteError
+from kapi.authn.remote import RemoteClient, RemoteError
 from kapi.authn.tokens import TOKEN_BYTES_MAX, BadToken
 from kapi.authn.user import AUTHENTICATED, User
 from kcore.env import Env
@@ -45,7 +45,7 @@ class OidcSettings:
 class Oidc:
     name = 'oidc'
 
-    def __init__(self, settings: OidcSettings, remote: Remote, env: Env) -> None:
+    def __init__(self, settings: OidcSettings, remote: RemoteClient, env: Env) -> None:
         self._settings = settings
         self._remote = remote
         self._env = env
@@ -132,7 +132,7 @@ def _issuer_of(token: str) -> str:
 class _Issuer:
     """The published keys of one issuer."""
 
-    def __init__(self, url: str, remote: Remote, env: Env) -> None:
+    def __init__(self, url: str, remote: RemoteClient, env: Env) -> None:
         self._base = url.rstrip('/')
         self.names = (url, self._base)
         self._remote = remote

@@ -46,7 +46,7 @@ class Credentials:
     server_name: str | None = None
 
 
-class Remote:
+class RemoteClient:
     """The client of one remote service. `credentials` is called for each request, so that files can rotate."""
 
     def __init__(self, url: str, credentials: Callable[[], Credentials], env: Env) -> None:
@@ -104,7 +104,7 @@ class Remote:
         await self._pool.close()
 
 
-def from_kubeconfig(path: Path, env: Env) -> Remote:
+def from_kubeconfig(path: Path, env: Env) -> RemoteClient:
     """A client for the current context of a kubeconfig file. Raises BadRemote."""
     try:
         document = goyaml.load(env.disk.read(path))
@@ -115,7 +115,7 @@ def from_kubeconfig(path: Path, env: Env) -> Remote:
         if 'exec' in user or 'auth-provider' in user:
             log.warning('credential plugins of webhooks are not supported', file=str(path))
         settings = {**user, **cluster}
-        return Remote(cluster['server'], lambda: _credentials(settings, path.parent, env), env)
+        return RemoteClient(cluster['server'], lambda: _credentials(settings, path.parent, env), env)
     except (OSError, KeyError, TypeError, *goyaml.ERRORS) as e:
         raise BadRemote(f'{path}: no kubeconfig that can be used ({type(e).__name__}: {e})') from None
 

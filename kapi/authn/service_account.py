@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 
 from kapi.authn.bearer import Identified
-from kapi.authn.tokens import BadToken, Bound, Claims, Tokens
+from kapi.authn.tokens import BadToken, BoundObject, Claims, Tokens
 from kapi.storage.cache import Cache
 from kcore.contracts.tokensecrets import INVALID_SINCE, TYPE
 from kcore.env import Env
@@ -51,7 +51,7 @@ class ServiceAccountTokens:
             await self._check_bound(bound, claims, token)
         return Identified(claims.user, shared)
 
-    async def _check_bound(self, bound: Bound, claims: Claims, token: str) -> None:
+    async def _check_bound(self, bound: BoundObject, claims: Claims, token: str) -> None:
         place = bound.name if bound.kind == 'Node' else f'{claims.namespace}/{bound.name}'
         # The node of a pod-bound token is reported but not checked: the pod is gone when its node is.
         if bound.kind == 'Node' and any(b.kind == 'Pod' for b in claims.bound):

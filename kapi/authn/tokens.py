@@ -35,7 +35,7 @@ class BadToken(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Bound:
+class BoundObject:
     """The Pod, Secret or Node whose deletion invalidates a token."""
 
     kind: str
@@ -50,7 +50,7 @@ class Claims:
     namespace: str
     account: str
     user: User
-    bound: tuple[Bound, ...]
+    bound: tuple[BoundObject, ...]
     audiences: list[str] | None = None
     """None for the token of a Secret, which is valid for all audiences and at all times."""
     begins: float = -math.inf
@@ -80,7 +80,7 @@ class Tokens:
             self._believed = keys
         return keys
 
-    def issue(self, account: Obj, audiences: Sequence[str], lifetime_s: int, bound: Sequence[Bound] = ()) -> str:
+    def issue(self, account: Obj, audiences: Sequence[str], lifetime_s: int, bound: Sequence[BoundObject] = ()) -> str:
         """A token for a ServiceAccount object."""
         now = int(self.env.clock.wall().timestamp())
         meta = account['metadata']
@@ -185,7 +185,7 @@ class Tokens:
         if claims.get('sub') != f'system:serviceaccount:{private.get("namespace")}:{account.get("name")}':
             raise BadToken('subject and claims differ')
         bound = tuple(
-            Bound(kind, str(private[kind.lower()].get('name')), str(private[kind.lower()].get('uid')))
+            BoundObject(kind, str(private[kind.lower()].get('name')), str(private[kind.lower()].get('uid')))
             for kind in ('Pod', 'Secret', 'Node')
             if isinstance(private.get(kind.lower()), dict)
         )
@@ -209,7 +209,7 @@ def _legacy(claims: Obj) -> Claims:
     if claims.get('sub') != f'system:serviceaccount:{namespace}:{account}' or not at('secret.name'):
         raise BadToken('subject and claims differ')
     user = _user(namespace, account, at('service-account.uid'), {})
-    return Claims(namespace, account, user, (Bound('Secret', at('secret.name'), ''),))
+    return Claims(namespace, account, user, (BoundObject('Secret', at('secret.name'), ''),))
 
 
 def _user(namespace: str, name: str, uid: str, extra: dict[str, tuple[str, ...]]) -> User:

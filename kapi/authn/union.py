@@ -21,7 +21,7 @@ class Authenticator(Protocol):
         """The request's user; None if it has no credentials of this type. Raises Unauthorized for invalid ones."""
 
 
-class Union:
+class Authenticators:
     def __init__(self, authenticators: Sequence[Authenticator], *, anonymous: bool = True) -> None:
         self.authenticators = tuple(authenticators)
         self._anonymous = anonymous

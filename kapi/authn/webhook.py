@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import structlog
 
 from kapi.authn.bearer import Identified
-from kapi.authn.remote import Remote, RemoteError
+from kapi.authn.remote import RemoteClient, RemoteError
 from kapi.authn.tokens import BadToken
 from kapi.authn.user import AUTHENTICATED, User
 from kcore.env import Env
@@ -26,7 +26,7 @@ Keys are hashes, so that no token stays in memory longer than its request.
 class WebhookTokens:
     name = 'webhook'
 
-    def __init__(self, remote: Remote, env: Env) -> None:
+    def __init__(self, remote: RemoteClient, env: Env) -> None:
         self._remote = remote
         self._env = env
         self._cached: dict[bytes, tuple[float, Identified]] = {}

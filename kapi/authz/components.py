@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from kapi.authn.user import MASTERS, User
 from kapi.authz.masters import ALLOW
-from kapi.authz.union import NO_OPINION, Attributes, Decision
+from kapi.authz.union import NO_OPINION, AccessRequest, Decision
 from kcore.contracts import catchup, ingress, simulation
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 
@@ -66,7 +66,7 @@ DISCOVERY_PATHS = ('/api', '/apis', '/openapi')
 """Open to authenticated users."""
 
 
-def _covers(rule: Allow, a: Attributes) -> bool:
+def _covers(rule: Allow, a: AccessRequest) -> bool:
     return rule.group in {'*', a.group} and ('*' in rule.resources or a.full_resource in rule.resources)
 
 
@@ -90,7 +90,7 @@ class Components:
 
     name = 'components'
 
-    async def decide(self, a: Attributes) -> Decision:
+    async def decide(self, a: AccessRequest) -> Decision:
         if a.path:
             if a.path == catchup.ANSWER_PATH and (a.user.name in ROLES or _is_node(a.user)):
                 return ALLOW
@@ -106,7 +106,7 @@ class Everyone:
 
     name = 'everyone'
 
-    async def decide(self, a: Attributes) -> Decision:
+    async def decide(self, a: AccessRequest) -> Decision:
         if not a.path:
             return _decision([rule for group in a.user.groups for rule in GROUPS.get(group, ())], a)
         known = 'system:authenticated' in a.user.groups
@@ -114,7 +114,7 @@ class Everyone:
         return ALLOW if is_open and a.verb in {'get', 'head'} else NO_OPINION
 
 
-def _decision(rules: Iterable[Allow], a: Attributes) -> Decision:
+def _decision(rules: Iterable[Allow], a: AccessRequest) -> Decision:
     for rule in rules:
         if (a.verb in rule.verbs or '*' in rule.verbs) and _covers(rule, a):
             return ALLOW

@@ -15,7 +15,7 @@ from dataclasses import replace
 
 from kapi.authn.tokens import GROUP as ACCOUNTS
 from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
-from kapi.authz.union import Attributes, Union, forbidden
+from kapi.authz.union import AccessRequest, Authorizers, forbidden
 from kapi.errors import Forbidden
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.meta import names
@@ -28,7 +28,9 @@ MANY = 4
 """From this many groups or extra values on, a constrained mode first asks for all of them at once."""
 
 
-async def impersonate(authz: Union, wanted: User, asked: Sequence[Attributes], *, modes: bool) -> tuple[User, str]:
+async def impersonate(
+    authz: Authorizers, wanted: User, asked: Sequence[AccessRequest], *, modes: bool
+) -> tuple[User, str]:
     """The user to act as, and the verb of the constrained mode that allowed it, if one did.
 
     `asked` has the permissions that the request needs, each with the requester. Raises the first refusal, a Forbidden.
@@ -41,7 +43,7 @@ async def impersonate(authz: Union, wanted: User, asked: Sequence[Attributes], *
         except Forbidden as e:
             refusals.append(e)
     try:
-        await _need(authz, _identity(Attributes(requester, PLAIN, '', 'v1'), wanted))
+        await _need(authz, _identity(AccessRequest(requester, PLAIN, '', 'v1'), wanted))
     except Forbidden as e:
         raise (*refusals, e)[0] from None
     return _with_groups(wanted), ''
@@ -63,14 +65,14 @@ def _modes(requester: User, wanted: User) -> Iterator[str]:
         yield 'arbitrary-node'
 
 
-async def _constrained(authz: Union, mode: str, wanted: User, asked: Sequence[Attributes]) -> User:
+async def _constrained(authz: Authorizers, mode: str, wanted: User, asked: Sequence[AccessRequest]) -> User:
     requester = asked[0].user
     node = _node(wanted.name)
     if mode == 'associated-node':  # the answers must hold for the account on every node
         requester = replace(requester, extra={NODE_KEYS: tuple(sorted(requester.extra))})
         node = '*'
     await _need(authz, [a._replace(user=requester, verb=f'{PLAIN}-on:{mode}:{a.verb}') for a in asked])
-    base = Attributes(requester, f'{PLAIN}:{mode}', GROUP, 'v1')
+    base = AccessRequest(requester, f'{PLAIN}:{mode}', GROUP, 'v1')
     if node:
         await _need(authz, [base._replace(resource='nodes', name=node)])
         return User(wanted.name, (NODES_GROUP, AUTHENTICATED))
@@ -84,7 +86,7 @@ async def _constrained(authz: Union, mode: str, wanted: User, asked: Sequence[At
     return _with_groups(wanted)
 
 
-def _identity(base: Attributes, wanted: User) -> list[Attributes]:
+def _identity(base: AccessRequest, wanted: User) -> list[AccessRequest]:
     """One question for each part of the identity."""
     account = _account(wanted.name)
     if account:
@@ -99,7 +101,7 @@ def _identity(base: Attributes, wanted: User) -> list[Attributes]:
     return found
 
 
-def _check_parts(base: Attributes, wanted: User) -> None:
+def _check_parts(base: AccessRequest, wanted: User) -> None:
     """Refuse the groups and extra fields that no constrained mode grants."""
     for group, word in (('', 'empty string'), (MASTERS, MASTERS)):
         if group in wanted.groups:
@@ -113,7 +115,7 @@ def _check_parts(base: Attributes, wanted: User) -> None:
             raise forbidden(base._replace(resource='userextras'), f'impersonating {what} in extra is not allowed')
 
 
-async def _need(authz: Union, questions: Sequence[Attributes]) -> None:
+async def _need(authz: Authorizers, questions: Sequence[AccessRequest]) -> None:
     for question in questions:
         decision = await authz.decide(question)
         if decision.verdict != 'allow':

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.authn.user import MASTERS
-from kapi.authz.union import NO_OPINION, Attributes, Decision
+from kapi.authz.union import NO_OPINION, AccessRequest, Decision
 
 ALLOW = Decision('allow')
 
@@ -11,5 +11,5 @@ ALLOW = Decision('allow')
 class Masters:
     name = 'masters'
 
-    async def decide(self, a: Attributes) -> Decision:
+    async def decide(self, a: AccessRequest) -> Decision:
         return ALLOW if MASTERS in a.user.groups else NO_OPINION

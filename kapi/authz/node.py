@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 
 from kapi.authz.masters import ALLOW
-from kapi.authz.union import NO_OPINION, Attributes, Decision
+from kapi.authz.union import NO_OPINION, AccessRequest, Decision
 from kapi.storage.cache import Cache
 from kcore.contracts import clusterdns
 from kcore.contracts.localvolumes import LOCALVOLUMES
@@ -148,7 +148,7 @@ class NodeAuthorizer:
         self._cache = cache
         self._graph = NodeGraph(cache)
 
-    async def decide(self, a: Attributes) -> Decision:
+    async def decide(self, a: AccessRequest) -> Decision:
         node = node_of(a.user.groups, a.user.name)
         if not node or a.path:
             return NO_OPINION
@@ -176,25 +176,25 @@ class NodeAuthorizer:
         verbs = RULES.get((a.group, a.full_resource), frozenset())
         return ALLOW if a.verb in verbs else NO_OPINION
 
-    async def _own(self, a: Attributes, node: str) -> Decision:
+    async def _own(self, a: AccessRequest, node: str) -> Decision:
         if a.verb in {'list', 'watch', 'deletecollection'}:
             is_scoped = _chosen_node(a.field_selector) == node
             return ALLOW if is_scoped else _no(f'can only {a.verb} {a.resource} with nodeName field selector')
         return ALLOW if a.verb == 'create' or await self._is_assigned(a, node) else _unrelated(node)
 
-    async def _serves(self, a: Attributes, node: str) -> bool:
+    async def _serves(self, a: AccessRequest, node: str) -> bool:
         """Whether the request is a node's read of a LocalVolume assigned to it, or a write of that one's status."""
         if a.verb in {'list', 'watch'}:
             return _chosen_node(a.field_selector) == node
         return (a.verb, a.subresource) in {('get', ''), ('patch', 'status')} and await self._is_assigned(a, node)
 
-    async def _is_assigned(self, a: Attributes, node: str) -> bool:
+    async def _is_assigned(self, a: AccessRequest, node: str) -> bool:
         await self._cache.fresh()
         key = '/'.join(filter(None, (a.group, a.resource, a.namespace, a.name)))
         entry = self._cache.peek(f'/registry/{key}')
         return entry is not None and spec_of(entry.obj).get('nodeName') == node
 
-    async def _related(self, a: Attributes, node: str) -> Decision:
+    async def _related(self, a: AccessRequest, node: str) -> Decision:
         if a.resource == 'serviceaccounts':
             wanted = a.full_resource == 'serviceaccounts/token' and a.verb == 'create'
             if not wanted and not (a.verb == 'get' and not a.subresource):

@@ -14,7 +14,7 @@ from itertools import islice, product
 from sys import getsizeof
 
 from kapi.authn.user import User
-from kapi.authz.union import NO_OPINION, Attributes, Decision
+from kapi.authz.union import NO_OPINION, AccessRequest, Decision
 from kapi.memo import Memo
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj
@@ -34,7 +34,7 @@ TARGETS_KEPT = 256
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class PolicyRule:
     """One PolicyRule."""
 
     verbs: tuple[str, ...]
@@ -43,7 +43,7 @@ class Rule:
     names: tuple[str, ...] = ()
     paths: tuple[str, ...] = ()
 
-    def covers(self, a: Attributes) -> bool:
+    def covers(self, a: AccessRequest) -> bool:
         """Whether the rule matches the request, ignoring the object's name."""
         if not _has(self.verbs, a.verb):
             return False
@@ -64,11 +64,11 @@ def _resource_matches(allowed: tuple[str, ...], full: str, subresource: str) -> 
     return full in allowed or '*' in allowed or bool(subresource and f'*/{subresource}' in allowed)
 
 
-def rule_of(obj: Obj) -> Rule:
+def rule_of(obj: Obj) -> PolicyRule:
     def texts(field: str) -> tuple[str, ...]:
         return tuple(obj.get(field) or ())
 
-    return Rule(
+    return PolicyRule(
         texts('verbs'), texts('apiGroups'), texts('resources'), texts('resourceNames'), texts('nonResourceURLs')
     )
 
@@ -87,7 +87,7 @@ def _subject_key(subject: Obj, namespace: str) -> str:
 class Grant:
     """What a binding gives to one of its subjects."""
 
-    rules: Sequence[Rule]
+    rules: Sequence[PolicyRule]
     binding: Obj
     subject: Obj
 
@@ -122,10 +122,10 @@ class Rbac:
         self._grants: dict[str, dict[str, list[Grant]]] = {}
         """subject → namespace (or EVERYWHERE) → what bindings give it."""
         self._verdicts: Memo[tuple[str | tuple[str, ...], ...], Verdict] = Memo()
-        self._rules: dict[str, list[Rule]] = {}
+        self._rules: dict[str, list[PolicyRule]] = {}
         """The rules of each role, by its key. All bindings of a role share one list."""
 
-    async def decide(self, a: Attributes) -> Decision:
+    async def decide(self, a: AccessRequest) -> Decision:
         self._index()  # forgets the verdicts when it is built anew
         key = (a.user.name, a.user.groups, a.namespace, a.verb, a.group, a.resource, a.subresource, a.path)
         verdict = self._verdicts.get(key)
@@ -134,7 +134,7 @@ class Rbac:
             self._verdicts.keep(key, verdict, value_bytes=getsizeof(verdict))
         return verdict if isinstance(verdict, Decision) else verdict.get(a.name) or self._refusal(a)
 
-    def _refusal(self, a: Attributes) -> Decision:
+    def _refusal(self, a: AccessRequest) -> Decision:
         """The decision when no rule matches. Its reason names the missing roles that the user is bound to."""
         dangling = (g.binding for g in self._grants_for(a.user, a.namespace) if not g.rules)
         missing = {
@@ -149,7 +149,7 @@ class Rbac:
             else NO_OPINION
         )
 
-    def _evaluate(self, a: Attributes) -> Verdict:
+    def _evaluate(self, a: AccessRequest) -> Verdict:
         names: dict[str, Decision] = {}
         for grant in self._grants_for(a.user, a.namespace):
             matching = [rule for rule in grant.rules if rule.covers(a)]
@@ -163,7 +163,7 @@ class Rbac:
                     names.setdefault(name, allowed)
         return names
 
-    def rules_for(self, user: User, namespace: str) -> Iterator[Rule]:
+    def rules_for(self, user: User, namespace: str) -> Iterator[PolicyRule]:
         """The user's rules in `namespace`, cluster-wide grants first.
 
         Without a namespace, only the cluster-wide ones.
@@ -200,12 +200,12 @@ class Rbac:
             key = _subject_key(subject, namespace)
             self._grants.setdefault(key, {}).setdefault(namespace, []).append(Grant(rules, binding, subject))
 
-    def role_rules(self, ref: Obj, namespace: str) -> list[Rule] | None:
+    def role_rules(self, ref: Obj, namespace: str) -> list[PolicyRule] | None:
         """The rules of a roleRef; None when the role does not exist."""
         self._index()
         return self._compiled(ref, namespace)
 
-    def _compiled(self, ref: Obj, namespace: str) -> list[Rule] | None:
+    def _compiled(self, ref: Obj, namespace: str) -> list[PolicyRule] | None:
         cluster = ref.get('kind') == 'ClusterRole'
         key = f'{CLUSTER_ROLES}{ref.get("name")}' if cluster else f'{ROLES}{namespace}/{ref.get("name")}'
         if key not in self._rules:
@@ -228,9 +228,9 @@ class Rbac:
                 yield from self._expanded(entry.obj, seen)
 
 
-def uncovered(wanted: Sequence[Rule], held: Sequence[Rule]) -> Iterator[Rule]:
+def uncovered(wanted: Sequence[PolicyRule], held: Sequence[PolicyRule]) -> Iterator[PolicyRule]:
     """The parts of `wanted` that `held` does not grant, each with one verb and one target."""
-    by_resource: dict[str, list[Rule]] = {}
+    by_resource: dict[str, list[PolicyRule]] = {}
     for rule in held:
         for resource in rule.resources:
             by_resource.setdefault(resource, []).append(rule)
@@ -247,9 +247,9 @@ def uncovered(wanted: Sequence[Rule], held: Sequence[Rule]) -> Iterator[Rule]:
     for rule in wanted:
         for verb, path in product(rule.verbs, rule.paths):
             if not any(_has(r.verbs, verb) and _path_matches(r.paths, path) for r in of_paths):
-                yield Rule((verb,), paths=(path,))
+                yield PolicyRule((verb,), paths=(path,))
         for verb, group, resource in product(rule.verbs, rule.groups, rule.resources):
             names = names_held(verb, group, resource)
             if names is not None:
                 missing = [(name,) for name in rule.names if name not in names] if rule.names else [()]
-                yield from (Rule((verb,), (group,), (resource,), name) for name in missing)
+                yield from (PolicyRule((verb,), (group,), (resource,), name) for name in missing)

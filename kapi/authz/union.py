@@ -11,7 +11,7 @@ from kapi.errors import Forbidden
 from kcore.meta.gvk import Resource
 
 
-class Attributes(NamedTuple):
+class AccessRequest(NamedTuple):
     """What to authorize: may `user` do `verb` on this resource? `path` is set for requests without a resource."""
 
     user: User
@@ -43,14 +43,14 @@ NO_OPINION = Decision('no opinion')
 class Authorizer(Protocol):
     name: str
 
-    async def decide(self, a: Attributes) -> Decision: ...
+    async def decide(self, a: AccessRequest) -> Decision: ...
 
 
-class Union:
+class Authorizers:
     def __init__(self, authorizers: Sequence[Authorizer]) -> None:
         self.authorizers = tuple(authorizers)
 
-    async def decide(self, a: Attributes) -> Decision:
+    async def decide(self, a: AccessRequest) -> Decision:
         reasons: list[str] = []
         for authorizer in self.authorizers:
             decision = await authorizer.decide(a)
@@ -61,7 +61,7 @@ class Union:
         return Decision('no opinion', ' '.join(reasons))
 
 
-def forbidden(a: Attributes, reason: str = '') -> Forbidden:
+def forbidden(a: AccessRequest, reason: str = '') -> Forbidden:
     if a.path:
         return Forbidden(f'forbidden: User "{a.user.name}" cannot {a.verb} path "{a.path}"', details={})
     where = f'in the namespace "{a.namespace}"' if a.namespace else 'at the cluster scope'

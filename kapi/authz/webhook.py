@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import structlog
 
-from kapi.authn.remote import Remote, RemoteError
-from kapi.authz.union import NO_OPINION, Attributes, Decision
+from kapi.authn.remote import RemoteClient, RemoteError
+from kapi.authz.union import NO_OPINION, AccessRequest, Decision
 from kcore.env import Env
 from kcore.meta.objects import Obj, status_of
 
@@ -25,12 +25,12 @@ CACHED_MAX = 4_096
 class WebhookAuthorizer:
     name = 'webhook'
 
-    def __init__(self, remote: Remote, env: Env) -> None:
+    def __init__(self, remote: RemoteClient, env: Env) -> None:
         self._remote = remote
         self._env = env
         self._cached: dict[tuple[object, ...], tuple[float, Decision]] = {}
 
-    async def decide(self, a: Attributes) -> Decision:
+    async def decide(self, a: AccessRequest) -> Decision:
         user = a.user
         key = (user.name, user.groups, user.uid, tuple(sorted(user.extra.items())), *a[1:])
         now = self._env.clock.monotonic()
@@ -58,7 +58,7 @@ def _decision(status: Obj) -> Decision:
     return Decision('no opinion', reason) if reason else NO_OPINION
 
 
-def _review(a: Attributes) -> Obj:
+def _review(a: AccessRequest) -> Obj:
     user = a.user
     spec: Obj = {'user': user.name, 'groups': list(user.groups), 'uid': user.uid}
     if user.extra:

@@ -36,7 +36,7 @@ class RuleError(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class CelRule:
     source: str
     mentions_old: bool = False
     optional_old: bool = False
@@ -60,7 +60,7 @@ class RuleNode:
     """The rules at one place of the schema and below it."""
 
     props: Props
-    rules: tuple[Rule, ...] = ()
+    rules: tuple[CelRule, ...] = ()
     fields: dict[str, RuleNode] = field(default_factory=dict)
     values: RuleNode | None = None
     items: RuleNode | None = None
@@ -68,7 +68,7 @@ class RuleNode:
     """Whether any of these rules mentions `oldSelf`."""
 
 
-def _compile_rule(raw: Props, props: Props) -> Rule:
+def _compile_rule(raw: Props, props: Props) -> CelRule:
     """Compile one rule, without checking types.
 
     So a stored definition stays served when the checker gets stricter. Raises RuleError.
@@ -83,7 +83,7 @@ def _compile_rule(raw: Props, props: Props) -> Rule:
         path = follow(path, props)[0]
     except BadPath:  # stored before paths were checked
         path = path.lstrip('.')
-    return Rule(
+    return CelRule(
         source,
         mentions_old,
         bool(raw.get('optionalOldSelf')),
@@ -190,7 +190,7 @@ class Evaluation:
                 self._visit(node.items, item, previous, f'{at}[{i}]', same)
 
     def _one(
-        self, rule: Rule, names: dict[str, Any], at: str, kind: str, value: Any, *, same: Callable[[], bool]
+        self, rule: CelRule, names: dict[str, Any], at: str, kind: str, value: Any, *, same: Callable[[], bool]
     ) -> None:
         named = rule.message or rule.source
         try:
@@ -216,7 +216,7 @@ class Evaluation:
             return f': "{kind}"'
         return '' if kind in {'array', 'object'} else f': {printed(value)}'
 
-    def _message(self, rule: Rule, names: dict[str, Any]) -> str:
+    def _message(self, rule: CelRule, names: dict[str, Any]) -> str:
         """The message of a failed rule.
 
         As upstream, a failed messageExpression falls back to the plain message. Raises OverBudget.
@@ -229,7 +229,7 @@ class Evaluation:
         return text if 0 < len(text) <= MESSAGE_CHARS_MAX and '\n' not in text else rule.text
 
 
-def _refusal(rule: Rule, where: str, subject: str, text: str) -> Invalid:
+def _refusal(rule: CelRule, where: str, subject: str, text: str) -> Invalid:
     cause: Cause
     match rule.reason:
         case 'FieldValueForbidden':

@@ -88,7 +88,7 @@ class Round(Generic[T]):
         self._old.clear()
 
 
-class Standing(Protocol):
+class TurnQueue(Protocol):
     """A queue of work that waits for places in a turn."""
 
     def begin(self) -> bool:
@@ -119,7 +119,7 @@ class LoopBudget:
         """The turns that are left until the last request's flow counts as alone."""
         self._places = PLACES
         self._newcomers = NEWCOMERS
-        self._line: Round[Standing] = Round()
+        self._line: Round[TurnQueue] = Round()
         self._open = False
         """Whether work has started in this turn, or waits for the next."""
 
@@ -149,7 +149,7 @@ class LoopBudget:
             self._flow = flow
             self._company = COMPANY_TURNS
 
-    def join(self, standing: Standing) -> None:
+    def join(self, standing: TurnQueue) -> None:
         """Register a queue that has work ready to start."""
         self._line.join(standing)
         self.soon()
@@ -219,7 +219,7 @@ class Line:
         return bool(self._waiting)
 
 
-class Reader(Protocol):
+class HeldConnection(Protocol):
     """A connection with received bytes that are not parsed yet."""
 
     def read(self) -> None: ...
@@ -232,7 +232,7 @@ class Reads:
         self._turns = turns
         self._reads_of_flow = READS_OF_FLOW
         self._read: dict[str, int] = {}
-        self.held: dict[str, deque[Reader]] = {}
+        self.held: dict[str, deque[HeldConnection]] = {}
         self._round: Round[str] = Round()
 
     def may(self, flow: str) -> bool:
@@ -244,7 +244,7 @@ class Reads:
         self._turns.soon()
         return True
 
-    def hold(self, flow: str, reader: Reader) -> None:
+    def hold(self, flow: str, reader: HeldConnection) -> None:
         """Hold a connection's unparsed bytes until its flow has its turn."""
         self.held.setdefault(flow, deque()).append(reader)
         self._round.join(flow)

@@ -7,8 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import chain, islice, pairwise
 
 from kapi.authn.user import User
-from kapi.authz.union import Attributes, forbidden
-from kapi.authz.union import Union as Authorizers
+from kapi.authz.union import AccessRequest, Authorizers, forbidden
 from kapi.errors import Expired
 from kapi.history.changes import Change, Ref
 from kapi.history.records import FOREVER, REMARK, SECOND, Record, Type, time_text
@@ -62,11 +61,11 @@ class Reader:
 
     # — rights —
 
-    def _question(self, ref: Ref, subresource: str = '') -> Attributes:
+    def _question(self, ref: Ref, subresource: str = '') -> AccessRequest:
         r = ref.resource
         verb = 'get' if ref.name else 'list'
         namespace = ref.name if r == NAMESPACES else ref.namespace
-        return Attributes(self._user, verb, r.group, r.version, r.plural, subresource, namespace, ref.name)
+        return AccessRequest(self._user, verb, r.group, r.version, r.plural, subresource, namespace, ref.name)
 
     async def allowed(self, ref: Ref, subresource: str = '') -> bool:
         """Whether the user may get the object, or list the objects."""

@@ -91,10 +91,10 @@ class Field:
         return items
 
     def entry(self, key: str) -> Field:
-        return Entry(self.get(key), self, key)
+        return MapEntry(self.get(key), self, key)
 
     def entries(self) -> Sequence[Field]:
-        return [Entry(value, self, key) for key, value in self.value.items()] if self.value else ()
+        return [MapEntry(value, self, key) for key, value in self.value.items()] if self.value else ()
 
     def holding(self, value: Any) -> Field:
         """A cursor with the same path and another value, to check a part of a text or the key of an entry."""
@@ -304,7 +304,7 @@ class Field:
                 self[key].invalid(IMMUTABLE)
 
 
-class Entry(Field):
+class MapEntry(Field):
     """An entry of a map: `limits[cpu]`."""
 
     __slots__ = ()

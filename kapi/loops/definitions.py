@@ -37,7 +37,7 @@ DELETES_AT_ONCE = 16
 """Custom resources that are deleted concurrently when their definition goes."""
 
 
-class Definitions:
+class DefinitionLoop:
     """The control loop over all definitions."""
 
     def __init__(self, own: OwnWrites, registrar: Registrar) -> None:

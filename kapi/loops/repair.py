@@ -32,7 +32,7 @@ ORPHAN_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
-class Findings:
+class Mismatches:
     """The mismatches between claims and Services. Each pair is a claim's key and a Service."""
 
     orphans: frozenset[str] = frozenset()
@@ -45,13 +45,13 @@ class Findings:
     """Services whose address is in no range that this cluster gives away."""
 
 
-def compare(users: Mapping[str, list[Obj]], claims: Mapping[str, Obj], inside: Iterable[str]) -> Findings:
+def compare(users: Mapping[str, list[Obj]], claims: Mapping[str, Obj], inside: Iterable[str]) -> Mismatches:
     """Find the mismatches between claims and Services.
 
     `users` maps a claim's key to the Services with that address, and `inside` holds those of these keys that are within
     a range.
     """
-    found = Findings(frozenset(claims.keys() - users.keys()))
+    found = Mismatches(frozenset(claims.keys() - users.keys()))
     within = frozenset(inside)
     for key, services in users.items():
         owner = claims.get(key, {}).get('owner')

@@ -35,7 +35,7 @@ CLASSES = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Exchange(Rules):
+class ReplacementRules(Rules):
     identity: tuple[str, datetime] | None = None
     """A new uid and time of creation, by which a client sees that its deletion has ended."""
 
@@ -70,5 +70,5 @@ def rules_for(new: Obj, old: Obj, write: Write) -> Rules:
     elif addons.is_built_in(old) and (write.operation == 'Apply' or any(key in notes for key in OF_MANIFESTS)):
         was_default = any(key.endswith(addons.DEFAULT_MARK) and value == 'true' for key, value in before.items())
         new['metadata']['annotations'] = {**notes, addons.REPLACES: 'default' if was_default else 'true'}
-        return Exchange()
+        return ReplacementRules()
     return WHOLE

@@ -154,7 +154,7 @@ class EarlierObjects:
         if schema is None:
             return value
         obj = orjson.loads(value)
-        schema.sift(obj)
+        schema.normalise(obj)
         if self._lacks_default(value):
             kind.strategy.default(obj)
         return encode(obj)
@@ -180,12 +180,12 @@ def _normalise(kind: Kind, obj: Obj) -> None:
     schema = _schema_of(kind)
     if schema is None:
         return
-    if not schema.sift(obj):
+    if not schema.normalise(obj):
         schema.prune(obj)
-        if not schema.sift(_mended(schema.root, obj)):
+        if not schema.normalise(_mended(schema.root, obj)):
             raise ValueError(schema.inspect(obj).type_error)
     kind.strategy.default(obj)
-    schema.sift(obj)
+    schema.normalise(obj)
 
 
 def _keep_open(props: Obj) -> None:

@@ -31,7 +31,7 @@ _OWNERS = ('apps/v1', 'batch/v1', 'v1')
 _STREAMS = ('pods/attach', 'pods/exec', 'pods/portforward')
 
 
-class Finding(NamedTuple):
+class ReleaseFinding(NamedTuple):
     verdict: Verdict
     subject: str
     """An object as `KIND NAMESPACE/NAME`, or a client as `user NAME`."""
@@ -40,7 +40,7 @@ class Finding(NamedTuple):
     message: str
 
 
-async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: Disk) -> AsyncIterator[Finding]:
+async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: Disk) -> AsyncIterator[ReleaseFinding]:
     """The findings on all objects of `kinds`, which are bound to the present gates."""
     for kind in kinds:
         if kind.alias is not None or kind.resource.kind == 'Event' or 'watch' not in kind.verbs:
@@ -52,12 +52,12 @@ async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: D
                 lazy = chain(_verdicts(obj, kind, later), _of_pods(obj, kind, target, cache))
                 found = await disk.offload(list, lazy) if kind.strategy.is_slow_to_validate(obj) else list(lazy)
                 for verdict, message in found:
-                    yield Finding(verdict, f'{kind.resource.kind} {key_of(obj)}', _managers(obj), message)
+                    yield ReleaseFinding(verdict, f'{kind.resource.kind} {key_of(obj)}', _managers(obj), message)
             if number % OBJECTS_PER_TURN == 0:
                 await asyncio.sleep(0)
 
 
-def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[Finding]:
+def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[ReleaseFinding]:
     """The findings on the clients of kinds that are deprecated or missing in `later`, the target's built-in kinds."""
     warnings = {kind.resource: kind.deprecation for kind in later}
     for use, count in sorted(uses.requests.items(), key=lambda item: item[0].user):
@@ -67,7 +67,7 @@ def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[Finding]
             problem = warning or f'{what} is not served'
             noun = 'request' if count == 1 else 'requests'
             message = f'{problem} ({count} {noun})'
-            yield Finding('deprecated' if warning else 'refused', f'user {use.user}', [use.agent], message)
+            yield ReleaseFinding('deprecated' if warning else 'refused', f'user {use.user}', [use.agent], message)
 
 
 def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]]:

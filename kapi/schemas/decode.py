@@ -103,7 +103,7 @@ def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_er
     Raises DecodeError on a wrong type, StrictError on unknown or duplicate fields.
     """
     try:
-        if not strict_error and schema.sift(obj):
+        if not strict_error and schema.normalise(obj):
             return obj, []
         found = schema.inspect(obj)
         if found.type_error:
@@ -113,7 +113,7 @@ def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_er
             raise StrictError(_cannot(schema, f'strict decoding error: {", ".join(strict)}'), strict)
         plain = schema.merged(obj)
         schema.prune(plain)
-        schema.sift(plain)
+        schema.normalise(plain)
     except RecursionError:
         raise DecodeError(_cannot(schema, 'json: exceeded max depth')) from None
     return plain, warnings(strict) if validation == 'Warn' else []

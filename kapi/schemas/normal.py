@@ -20,7 +20,7 @@ from kcore.meta import quantity
 from kcore.meta.schema import ANY, TEXT, Node
 from kcore.meta.times import format_micro, format_time, parse_time
 
-Sieve = Callable[[Any], Any]
+Normaliser = Callable[[Any], Any]
 """A function that normalises a value that is not null; lists and objects change in place. Raises ValueError."""
 
 INT_RANGES = {'int32': (-(2**31), 2**31 - 1), 'int64': (-(2**63), 2**63 - 1)}
@@ -42,7 +42,7 @@ def normalise(node: Node, obj: Any) -> bool:
     Returns False for an unknown field or a wrong type; a part of `obj` may be normalised by then.
     """
     try:
-        sieve_of(node)(obj)
+        normaliser_of(node)(obj)
     except ValueError:
         return False
     return True
@@ -50,11 +50,11 @@ def normalise(node: Node, obj: Any) -> bool:
 
 def zero(node: Node) -> Any:
     """The JSON that Go writes for the zero value of this type."""
-    return sieve_of(node)({}) if node.type == 'object' else _ZEROS.get(node.type)
+    return normaliser_of(node)({}) if node.type == 'object' else _ZEROS.get(node.type)
 
 
 @cache
-def sieve_of(node: Node) -> Sieve:
+def normaliser_of(node: Node) -> Normaliser:
     """The function that normalises values of a schema node.
 
     It is cached for ever, so use it only for built-in schemas.
@@ -72,7 +72,7 @@ def sieve_of(node: Node) -> Sieve:
             return _SCALARS[node.type]
 
 
-def _struct(node: Node) -> Sieve:
+def _struct(node: Node) -> Normaliser:
     fields = node.fields
     pointers = node.pointers
     exact = {key: _EXACT_TYPES.get(child.type) for key, child in fields.items()}
@@ -81,20 +81,20 @@ def _struct(node: Node) -> Sieve:
     # An empty list or map is nil after its way through the store.
     nil_if_empty = {key for key in nulls - pointers if fields[key].type in {'array', 'map', 'bytes'}}
     dropped = ((node.omitted - pointers) | nil_if_empty) - _REFUSED_IF_EMPTY.get(node.name, set())
-    sieves: dict[str, Sieve] = {}
+    normalisers: dict[str, Normaliser] = {}
 
-    def sift(value: Any) -> Any:
+    def normalised(value: Any) -> Any:
         if type(value) is not dict:
             raise ValueError
         absent: tuple[str, ...] = ()
         for key, item in value.items():
             if exact.get(key) is type(item) and item:
                 continue
-            if key not in sieves:
+            if key not in normalisers:
                 if key not in fields:
                     raise ValueError
-                sieves[key] = sieve_of(fields[key])
-            made = item if item is None else sieves[key](item)
+                normalisers[key] = normaliser_of(fields[key])
+            made = item if item is None else normalisers[key](item)
             if not made and (made is None or key in dropped):
                 if key in nulls:
                     value[key] = None
@@ -109,60 +109,60 @@ def _struct(node: Node) -> Sieve:
                 value[key] = None if key in nulls else zero(fields[key])
         return value
 
-    return sift
+    return normalised
 
 
-def _collection(container: type[Any], items: Node) -> Sieve:
+def _collection(container: type[Any], items: Node) -> Normaliser:
     exact = _EXACT_TYPES.get(items.type)
-    sieve = sieve_of(items)
+    normaliser = normaliser_of(items)
 
-    def sift(value: Any) -> Any:
+    def normalised(value: Any) -> Any:
         if type(value) is not container:
             raise ValueError
         for at, item in value.items() if container is dict else enumerate(value):
             if type(item) is not exact:
                 if item is not None:
-                    value[at] = sieve(item)
+                    value[at] = normaliser(item)
                 elif items.type == 'bytes':
                     value[at] = ''
                 else:
                     value[at] = zero(items)
         return value
 
-    return sift
+    return normalised
 
 
-def _schema_or_other(schema: Node, go_type: str) -> Sieve:
+def _schema_or_other(schema: Node, go_type: str) -> Normaliser:
     """The normaliser for a field of a CRD's schema that holds either a schema, or a boolean or list."""
 
-    def sift(value: Any) -> Any:
+    def normalised(value: Any) -> Any:
         if type(value) is dict:
-            return sieve_of(schema)(value)
+            return normaliser_of(schema)(value)
         if go_type.endswith('OrBool'):
             return _SCALARS['boolean'](value)
         if type(value) is not list:
             return None
         return _collection(list, schema if go_type.endswith('OrArray') else TEXT)(value) or None
 
-    return sift
+    return normalised
 
 
-def _exactly(wanted: type) -> Sieve:
-    def sift(value: Any) -> Any:
+def _exactly(wanted: type) -> Normaliser:
+    def normalised(value: Any) -> Any:
         if type(value) is not wanted:
             raise ValueError
         return value
 
-    return sift
+    return normalised
 
 
-def _integer(low: int, high: int) -> Sieve:
-    def sift(value: Any) -> int:
+def _integer(low: int, high: int) -> Normaliser:
+    def normalised(value: Any) -> int:
         if type(value) is not int or not low <= value <= high:
             raise ValueError
         return value
 
-    return sift
+    return normalised
 
 
 _int32 = _integer(*INT_RANGES['int32'])
@@ -231,7 +231,7 @@ def _bytes(value: Any) -> str:
     return text
 
 
-_SCALARS: dict[str, Sieve] = {
+_SCALARS: dict[str, Normaliser] = {
     'any': lambda value: value,
     'boolean': _exactly(bool),
     'bytes': _bytes,

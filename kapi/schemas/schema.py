@@ -11,7 +11,7 @@ from itertools import chain, repeat
 from typing import Any
 
 from kapi.schemas import goerrors
-from kapi.schemas.normal import normalise, sieve_of
+from kapi.schemas.normal import normalise, normaliser_of
 from kcore.meta.schema import ANY, TEXT, Node
 
 STRICT_ERRORS_MAX = 100
@@ -20,7 +20,7 @@ _UNMOVED_BY_NULL = frozenset({'object', 'string', 'int32', 'int64', 'number', 'b
 
 
 @dataclass(slots=True)
-class Findings:
+class SchemaErrors:
     """The errors that a walk over an object found; empty when the object is fine."""
 
     type_error: str = ''
@@ -53,16 +53,16 @@ class Schema:
         self.version = version
         self.kind = kind
 
-    def sift(self, obj: Any) -> bool:
+    def normalise(self, obj: Any) -> bool:
         """Normalise in place. False if `inspect` would find something, or `prune` would remove something."""
         return normalise(self.root, obj)
 
-    def inspect(self, obj: Any) -> Findings:
+    def inspect(self, obj: Any) -> SchemaErrors:
         """Everything wrong with `obj`; changes nothing."""
-        found = Findings()
+        found = SchemaErrors()
         for error in _walk(self.root, obj, '', '', self.root):
             if isinstance(error, _Fatal):
-                return Findings(error, found.strict)
+                return SchemaErrors(error, found.strict)
             if not _is_strict(error):
                 found.type_error = found.type_error or error
             elif len(found.strict) < STRICT_ERRORS_MAX and error not in found.strict:
@@ -110,7 +110,7 @@ def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[
             yield from (_Fatal(error) for error in _walk_either(node, value, plain, owner) if not _is_strict(error))
         case _:
             try:
-                sieve_of(node)(value)
+                normaliser_of(node)(value)
             except ValueError:
                 error = goerrors.of_scalar(node, value, plain, owner)
                 yield _Fatal(error) if node.type in {'quantity', 'int-or-string', 'time', 'micro-time'} else error

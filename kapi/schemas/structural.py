@@ -77,7 +77,7 @@ class Structural:
         strict = [strict_error] if strict_error else []
         try:
             metadata = obj.get('metadata')
-            if self.meta.sift(metadata):
+            if self.meta.normalise(metadata):
                 if not strict and self._written.is_clean(obj):
                     return obj, []
             elif isinstance(metadata, dict):
@@ -93,7 +93,7 @@ class Structural:
             plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, Pairs) else obj
             if isinstance(plain.get('metadata'), dict):
                 self.meta.prune(plain['metadata'])
-                self.meta.sift(plain['metadata'])
+                self.meta.normalise(plain['metadata'])
             why = next(_malformed(self.meta, self.props, plain, ''), None)
             if why:
                 raise DecodeError(self._cannot(why))
@@ -345,7 +345,7 @@ def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True) -> None:
         has_metadata = 'metadata' in value and not (value['metadata'] is None and _drops_null(props, 'metadata'))
         if props.get(EMBEDDED) and not root and has_metadata:
             value['metadata'] = value['metadata'] or {}
-            if meta.sift(value['metadata']) and not value['metadata'].get('creationTimestamp'):
+            if meta.normalise(value['metadata']) and not value['metadata'].get('creationTimestamp'):
                 value['metadata'].pop('creationTimestamp', None)
         entries: list[tuple[Any, Props | None]] = [
             (key, child(props, key)) for key in value if not (root and key == 'metadata')

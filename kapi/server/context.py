@@ -9,7 +9,7 @@ from datetime import datetime
 from aiohttp import web
 
 from kapi.aggregation.aggregator import Remote
-from kapi.audit.audit import NOT_AUDITED, Decision
+from kapi.audit.audit import NOT_AUDITED, AuditDecision
 from kapi.authn.user import ANONYMOUS, User
 from kapi.faults.rule import Request
 from kapi.flow.fairness import Seat
@@ -79,7 +79,7 @@ class Context:
     annotations: dict[str, str] = field(default_factory=dict)
     """Annotations for the audit log."""
     audit_event: Obj | None = None
-    audit: Decision = NOT_AUDITED
+    audit: AuditDecision = NOT_AUDITED
     audit_body: bytes = b''
     """The request's body as it came, if the audit log wants it."""
     audit_reply: Reply | None = None

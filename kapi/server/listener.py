@@ -123,7 +123,7 @@ class Listener(web.Server):
             multiplexed.transport.abort()
 
 
-class Door:
+class ListeningSockets:
     """Listening sockets that accept connections only as flow control gives them a turn."""
 
     def __init__(self, listener: Listener, tls: ssl.SSLContext, turns: LoopBudget) -> None:

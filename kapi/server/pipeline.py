@@ -17,7 +17,7 @@ import structlog
 from kapi import requestinfo
 from kapi.authn.user import MASTERS, User
 from kapi.authz import impersonation
-from kapi.authz.union import Attributes, Decision, forbidden
+from kapi.authz.union import AccessRequest, Decision, forbidden
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, known
 from kapi.flow import inflight, work
 from kapi.flow.deadlines import Deadline
@@ -148,15 +148,15 @@ async def authorize(ctx: Context) -> None:
             raise forbidden(question, decision.reason)
 
 
-def _questions(ctx: Context) -> tuple[Attributes, ...]:
+def _questions(ctx: Context) -> tuple[AccessRequest, ...]:
     """The permissions that the request needs.
 
     A WebSocket begins with GET, but the right to read must not run commands, not even through a node's proxy.
     """
     info = ctx.info
     if not info.is_resource:
-        return (Attributes(ctx.user, info.verb, path=info.path),)
-    question = Attributes(
+        return (AccessRequest(ctx.user, info.verb, path=info.path),)
+    question = AccessRequest(
         ctx.user,
         info.verb,
         info.group,

@@ -21,7 +21,7 @@ from kapi.authz.components import Components, Everyone
 from kapi.authz.masters import Masters
 from kapi.authz.node import NodeAuthorizer
 from kapi.authz.rbac import Rbac
-from kapi.authz.union import Union as Authorizers
+from kapi.authz.union import Authorizers
 from kapi.authz.webhook import WebhookAuthorizer
 from kapi.backends import Transport
 from kapi.catchup.relay import Relay
@@ -37,7 +37,7 @@ from kapi.history.service import History
 from kapi.loops import bootstrap, flows, manifests, trust
 from kapi.loops.addons import Addons
 from kapi.loops.apiservices import ApiServices
-from kapi.loops.definitions import Definitions
+from kapi.loops.definitions import DefinitionLoop
 from kapi.loops.faults import FaultRules
 from kapi.loops.legacytokens import note_use
 from kapi.loops.repair import AddressRepair
@@ -211,7 +211,7 @@ class ApiServer(Services):
             **({'history': self.history.recorder.run} if self.history.enabled else {}),
             **({'usage history': self.trends.run} if self.config.kubelet_client_cert else {}),
             **({'admission manifests': self.manifests.run} if self.manifests else {}),
-            'definitions': Definitions(self.own, self.custom).run,
+            'definitions': DefinitionLoop(self.own, self.custom).run,
             'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,
             'trust': partial(trust.keep, self.own, self.config, self.env.disk),
             'catch-up questions': self.relay.run,

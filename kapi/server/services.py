@@ -10,9 +10,9 @@ from kapi.aggregation.aggregator import Aggregator
 from kapi.audit.audit import AuditLog
 from kapi.authn.build import Authentication
 from kapi.authn.tokens import Tokens
-from kapi.authn.union import Union as Authenticators
+from kapi.authn.union import Authenticators
 from kapi.authz.rbac import Rbac
-from kapi.authz.union import Union as Authorizers
+from kapi.authz.union import Authorizers
 from kapi.backends import Transport
 from kapi.catchup.relay import Relay
 from kapi.config import ApiConfig

@@ -34,7 +34,7 @@ from kapi.storage.base import (
 )
 from kapi.storage.batching import WriteBatches
 from kapi.storage.entries import CacheEvent, Entry
-from kapi.storage.history import HISTORY_BYTES_MAX, History, Total, trim
+from kapi.storage.history import HISTORY_BYTES_MAX, Total, WatchHistory, trim
 from kapi.storage.resource import ResourceCache
 from kapi.storage.watchers import Filter, Watcher, wake
 from kcore.env import Env
@@ -198,7 +198,7 @@ class Cache:
         cache = self._resources.get(prefix)
         if cache is None:
             # Nothing of the resource existed up to now, so its history is complete from the last load on.
-            cache = self._resources[prefix] = ResourceCache(prefix, History(self._base, self._remembered))
+            cache = self._resources[prefix] = ResourceCache(prefix, WatchHistory(self._base, self._remembered))
         return cache
 
     async def reach(self, rv: int, *, within_s: float = 0) -> None:

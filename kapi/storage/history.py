@@ -26,7 +26,7 @@ class Total:
     size: int = 0
 
 
-class History:
+class WatchHistory:
     """Changes of one resource, oldest first."""
 
     def __init__(self, floor: int, total: Total) -> None:
@@ -42,7 +42,7 @@ class History:
         if len(self._events) > HISTORY_EVENTS_MAX:
             self.forget_oldest()
 
-    def copy_from(self, other: History) -> None:
+    def copy_from(self, other: WatchHistory) -> None:
         self.restart(other.floor)
         self._events = other._events.copy()
         self._count(other.size)
@@ -73,7 +73,7 @@ class History:
         self._total.size += size
 
 
-def trim(total: Total, histories: Iterable[History]) -> None:
+def trim(total: Total, histories: Iterable[WatchHistory]) -> None:
     """Bring the histories that `total` counts below their common limit."""
     if total.size <= total.limit:
         return

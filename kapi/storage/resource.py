@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from kapi.storage.base import Event
 from kapi.storage.entries import CacheEvent, Entry
-from kapi.storage.history import History
+from kapi.storage.history import WatchHistory
 from kapi.storage.watchers import Filter, Hub
 
 NODE_NAME = 'spec.nodeName'
@@ -19,7 +19,7 @@ _LAST = '\U0010ffff'
 class ResourceCache:
     """One resource: entries by key, keys in order, recent events, watchers."""
 
-    def __init__(self, prefix: str, history: History) -> None:
+    def __init__(self, prefix: str, history: WatchHistory) -> None:
         self.prefix = prefix
         self.entries: dict[str, Entry] = {}
         self.coming: dict[str, Entry] = {}

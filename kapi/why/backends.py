@@ -16,26 +16,28 @@ _USUAL_CLASSES = frozenset({'', 'kubeling', 'nginx'})
 """The built-in proxy serves these, unless an IngressClass says otherwise."""
 
 
-class Backend(NamedTuple):
+class RouteBackend(NamedTuple):
     service: Ref
     port: int | str | None
 
 
-def of_ingress(ingress: Obj) -> Iterator[Backend]:
+def of_ingress(ingress: Obj) -> Iterator[RouteBackend]:
     spec = spec_of(ingress)
     paths = (path for rule in spec.get('rules') or () for path in get_path(rule, 'http.paths') or ())
     for backend in (spec.get('defaultBackend') or {}, *(path['backend'] for path in paths)):
         service = backend.get('service')
         if service:
             port = service['port'].get('number') or service['port'].get('name')
-            yield Backend(Ref(SERVICES, namespace_of(ingress), service['name']), port)
+            yield RouteBackend(Ref(SERVICES, namespace_of(ingress), service['name']), port)
 
 
-def of_route(route: Obj) -> Iterator[Backend]:
+def of_route(route: Obj) -> Iterator[RouteBackend]:
     for rule in spec_of(route).get('rules') or ():
         for ref in rule.get('backendRefs') or ():
             if (ref.get('group', ''), ref.get('kind', 'Service')) == ('', 'Service'):
-                yield Backend(Ref(SERVICES, ref.get('namespace') or namespace_of(route), ref['name']), ref.get('port'))
+                yield RouteBackend(
+                    Ref(SERVICES, ref.get('namespace') or namespace_of(route), ref['name']), ref.get('port')
+                )
 
 
 async def proxied(reader: Reader, service: Ref) -> dict[int | str | None, Ref]:

@@ -98,7 +98,7 @@ async def _warnings(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
             yield Finding(ref, reason, message, severity='info' if reason in _HARMLESS else 'problem')
 
 
-async def _backends(reader: Inquiry, ref: Ref, named: Iterable[backends.Backend]) -> Findings:
+async def _backends(reader: Inquiry, ref: Ref, named: Iterable[backends.RouteBackend]) -> Findings:
     kind = ref.resource.kind
     seen = set()
     for backend, port in list(dict.fromkeys(named))[:BACKENDS_MAX]:

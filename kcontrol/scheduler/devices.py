@@ -120,7 +120,7 @@ class Devices:
             found[key] = claim
         return [*found.values()]
 
-    def needs(self, pod: PodInfo, looks: float = math.inf) -> Needs | str | None:
+    def needs(self, pod: PodInfo, looks: float = math.inf) -> DeviceNeeds | str | None:
         """What a pod needs of its node's devices, or why no node will do. None if it needs nothing."""
         claims = self.claims_of(pod)
         backed = self.backed(pod)
@@ -129,7 +129,7 @@ class Devices:
         if not self.gates.is_open('DRASchedulerFilterTimeout'):
             looks = math.inf
         try:
-            return Needs(self, pod, claims, backed, looks) if claims or backed else None
+            return DeviceNeeds(self, pod, claims, backed, looks) if claims or backed else None
         except ClassMissing as e:
             return str(e)
 
@@ -157,7 +157,7 @@ class Devices:
     def choose(self, pod: PodInfo, rng: random.Random) -> None:
         """Allocate the claims of a pod on `pod.node`, which has passed the filter, and count the allocations."""
         needs = self.needs(pod)
-        assert isinstance(needs, Needs), f'{pod.key} was placed, although {needs}'
+        assert isinstance(needs, DeviceNeeds), f'{pod.key} was placed, although {needs}'
         uses = needs.on(self.table.by_name[pod.node], lambda: str(uuid.UUID(int=rng.getrandbits(128), version=4)))
         self.chosen[pod.uid] = uses
         self.hold(uses, 1)
@@ -206,7 +206,7 @@ class Devices:
         return bool(pools)
 
 
-class Needs:
+class DeviceNeeds:
     """The claims of one pod during one attempt. Raises ClassMissing."""
 
     def __init__(self, devices: Devices, pod: PodInfo, claims: list[Obj], backed: dict[str, str], looks: float) -> None:

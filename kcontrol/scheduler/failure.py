@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kcontrol.scheduler.attempt import Attempt, Refusal
-from kcontrol.scheduler.devices import Needs
+from kcontrol.scheduler.devices import DeviceNeeds
 from kcontrol.scheduler.plugins import devices
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.preemption import Budget, Candidate, ineligible, preempt
@@ -82,7 +82,7 @@ def _release(attempt: Attempt, refusals: Sequence[Refusal]) -> tuple[str, Obj | 
     pod = attempt.pod
     cache = attempt.cache
     needs = cache.devices.needs(pod) if pod.wants_devices else None
-    if not isinstance(needs, Needs):
+    if not isinstance(needs, DeviceNeeds):
         return 'no new claims to deallocate', None
     barred = sum(refusal.nodes for refusal in refusals if refusal.rejection == devices.UNAVAILABLE)
     for claim in needs.allocated:

@@ -79,7 +79,7 @@ class Delayed:
 
 
 @dataclass(frozen=True, slots=True)
-class Needs:
+class VolumeNeeds:
     """What the claims of one pod ask of its node."""
 
     bound: tuple[Obj | None, ...]
@@ -203,12 +203,12 @@ class Volumes:
             return 'pod has unbound immediate PersistentVolumeClaims'
         return ''
 
-    def needs(self, pod: PodInfo) -> Needs:
+    def needs(self, pod: PodInfo) -> VolumeNeeds:
         """What the pod's claims require of its node. Call this only when `obstacle` finds none."""
         claims = list(self.claims_of(pod))
         bound = tuple(self.volumes.get(claim['spec']['volumeName']) for claim in claims if is_bound(claim))
         waiting = sorted((claim for claim in claims if not is_bound(claim)), key=asked_of)
-        return Needs(bound, tuple(map(self._delayed, waiting)))
+        return VolumeNeeds(bound, tuple(map(self._delayed, waiting)))
 
     def choose(self, pod: PodInfo, choice: Choice) -> None:
         for key in _claim_keys(pod):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from kapi.admission.chain import Chain
-from kapi.admission.matching import Equivalents, Selection, Static
+from kapi.admission.matching import Equivalents, Static, WriteMatcher
 from kapi.admission.plugins.always_pull_images import AlwaysPullImages
 from kapi.admission.plugins.certificates import (
     CertificateApproval,
@@ -19,7 +19,7 @@ from kapi.admission.plugins.default_classes import DefaultIngressClass, DefaultS
 from kapi.admission.plugins.default_toleration_seconds import DefaultTolerationSeconds
 from kapi.admission.plugins.deny_external_ips import DenyServiceExternalIPs
 from kapi.admission.plugins.devices import DeviceRights, DeviceTaintTimes
-from kapi.admission.plugins.fault_rules import FaultRules
+from kapi.admission.plugins.fault_rules import FaultRuleCheck
 from kapi.admission.plugins.in_process import InProcess
 from kapi.admission.plugins.limit_ranger import LimitRanger
 from kapi.admission.plugins.machine_programs import MachinePrograms
@@ -46,7 +46,7 @@ from kapi.admission.typechecking import TypeChecking
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.authn.tokens import Tokens
 from kapi.authz.rbac import Rbac
-from kapi.authz.union import Union
+from kapi.authz.union import Authorizers
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
 from kcore.env import Env
@@ -61,7 +61,7 @@ class Needs:
 
     cache: Cache
     env: Env
-    authz: Union
+    authz: Authorizers
     rbac: Rbac
     tokens: Tokens
     find_kind: Find
@@ -82,7 +82,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
     """Build the admission chain from the enabled plugins. Raises BadSetting, BadModule."""
     cache = needs.cache
     authz = needs.authz
-    selection = Selection(cache, needs.equivalents, needs.static)
+    selection = WriteMatcher(cache, needs.equivalents, needs.static)
     return Chain(
         switches.chosen(
             (
@@ -115,7 +115,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
                 PodTopologyLabels(cache),
                 NodeDeclaredFeatureValidator(cache, needs.gates),
                 PodResizeValidator(cache, needs.gates),
-                FaultRules(cache, needs.kinds),
+                FaultRuleCheck(cache, needs.kinds),
                 RbacEscalation(authz, needs.rbac),
                 InProcess.load(switches.modules),
                 MutatingPolicies(

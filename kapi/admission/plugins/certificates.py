@@ -13,8 +13,7 @@ from cryptography.x509.oid import NameOID
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.authn.user import MASTERS, User
-from kapi.authz.union import Attributes as Question
-from kapi.authz.union import Union
+from kapi.authz.union import AccessRequest, Authorizers
 from kapi.errors import InvalidObject
 from kapi.registry.broken import forbidden
 from kcore.meta.objects import Obj, spec_of, status_of
@@ -62,10 +61,10 @@ def _decisions(request: Obj) -> dict[str, Obj]:
     return {c['type']: c for c in status_of(request).get('conditions') or () if c.get('type') in {'Approved', 'Denied'}}
 
 
-async def may_for_signer(authz: Union, user: User, verb: str, signer: str) -> bool:
+async def may_for_signer(authz: Authorizers, user: User, verb: str, signer: str) -> bool:
     """Whether the user may `verb` the resource `signers`, under the signer's name or `domain/*`."""
     for name in (signer, f'{signer.partition("/")[0]}/*'):
-        if (await authz.decide(Question(user, verb, GROUP, '*', 'signers', '', '', name))).verdict == 'allow':
+        if (await authz.decide(AccessRequest(user, verb, GROUP, '*', 'signers', '', '', name))).verdict == 'allow':
             return True
     return False
 
@@ -74,7 +73,7 @@ class _SignerPermission(Plugin):
     operations: frozenset[Operation] = frozenset({'UPDATE'})
     about = frozenset({(GROUP, PLURAL)})
 
-    def __init__(self, authz: Union) -> None:
+    def __init__(self, authz: Authorizers) -> None:
         self._authz = authz
 
     async def _need(self, a: Attributes, verb: str) -> None:

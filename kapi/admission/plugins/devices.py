@@ -64,7 +64,7 @@ class DeviceRights(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset({(GROUP, RESOURCECLAIMS.plural), (GROUP, RESOURCECLAIMTEMPLATES.plural)})
 
-    def __init__(self, cache: Cache, authz: union.Union, gates: Gates) -> None:
+    def __init__(self, cache: Cache, authz: union.Authorizers, gates: Gates) -> None:
         self._cache = cache
         self._authz = authz
         self._by_parts = gates.is_open('DRAResourceClaimGranularStatusAuthorization')
@@ -85,7 +85,7 @@ class DeviceRights(Plugin):
 
     async def _missing_rights(self, a: Attributes, new: Obj, old: Obj) -> AsyncIterator[Invalid]:
         verb = 'patch' if isinstance(a.request_options, WriteOptions) and a.request_options.patches else 'update'
-        question = union.Attributes(a.user, verb, GROUP, 'v1', RESOURCECLAIMS.plural, 'binding')
+        question = union.AccessRequest(a.user, verb, GROUP, 'v1', RESOURCECLAIMS.plural, 'binding')
         binds = any(new.get(key) != old.get(key) for key in ('allocation', 'reservedFor'))
         refusal = await self._refusal(question) if binds else None
         if refusal:
@@ -104,7 +104,7 @@ class DeviceRights(Plugin):
                 right = f'resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
                 yield forbidden('status.devices', f'changing status.devices requires {right}: {refusals[0]}')
 
-    async def _refusal(self, question: union.Attributes) -> str:
+    async def _refusal(self, question: union.AccessRequest) -> str:
         decision = await self._authz.decide(question)
         return '' if decision.verdict == 'allow' else str(union.forbidden(question, decision.reason))
 

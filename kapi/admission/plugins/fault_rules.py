@@ -13,7 +13,7 @@ from kapi.storage.cache import Cache
 from kcore.meta.objects import spec_of
 
 
-class FaultRules(Plugin):
+class FaultRuleCheck(Plugin):
     name = 'FaultRules'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset({(FAULTRULES.group, FAULTRULES.plural)})

@@ -13,12 +13,12 @@ from typing import Any
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions, Undecided
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.admission.matching import Selection
+from kapi.admission.matching import WriteMatcher
 from kapi.admission.plugins.owner_references import Find
 from kapi.admission.plugins.webhooks import Conform
-from kapi.admission.policies import Bound, Policies, denial
+from kapi.admission.policies import BoundPolicy, Policies, denial
 from kapi.admission.versions import seen_as, take_over
-from kapi.authz.union import Union
+from kapi.authz.union import Authorizers
 from kapi.errors import ApiError
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
@@ -40,11 +40,11 @@ class MutatingPolicies(Plugin):
         self,
         cache: Cache,
         find: Find,
-        authz: Union,
+        authz: Authorizers,
         *,
         conform: Conform,
         node: Callable[[Resource], Node],
-        selection: Selection,
+        selection: WriteMatcher,
     ) -> None:
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)
@@ -55,9 +55,9 @@ class MutatingPolicies(Plugin):
     async def mutate(self, a: Attributes) -> None:
         if a.obj is None:
             return
-        again: list[Bound] = []
+        again: list[BoundPolicy] = []
         """The policies to reinvoke: they ask for it, and the object has changed since they ran."""
-        ran: list[Bound] = []
+        ran: list[BoundPolicy] = []
         decisions = Decisions(self._authz, a)
         for bound in self._policies.bound(a):
             if await self._turn(a, bound, decisions):
@@ -67,7 +67,7 @@ class MutatingPolicies(Plugin):
         for bound in again:
             await self._turn(a, bound, decisions)
 
-    async def _turn(self, a: Attributes, bound: Bound, decisions: Decisions) -> bool:
+    async def _turn(self, a: Attributes, bound: BoundPolicy, decisions: Decisions) -> bool:
         """Run one bound policy. Returns whether the object changed."""
         seen = await seen_as(a, bound.wanted)
         changed = await decisions.during(partial(self._run, seen, bound, decisions))
@@ -75,7 +75,7 @@ class MutatingPolicies(Plugin):
             await take_over(a, seen)
         return changed
 
-    def _run(self, a: Attributes, bound: Bound, decisions: Decisions) -> bool:
+    def _run(self, a: Attributes, bound: BoundPolicy, decisions: Decisions) -> bool:
         assert a.obj is not None
         before = clone(a.obj)
         try:

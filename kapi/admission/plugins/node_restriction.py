@@ -39,7 +39,7 @@ class NodeRestriction(Plugin):
     name = 'NodeRestriction'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'DELETE'})
 
-    def __init__(self, cache: Cache, authz: union.Union, gates: Gates) -> None:
+    def __init__(self, cache: Cache, authz: union.Authorizers, gates: Gates) -> None:
         self._cache = cache
         self._gates = gates
         self._authz = authz
@@ -185,7 +185,7 @@ class NodeRestriction(Plugin):
         (audience,) = audiences
         if audience in self._audiences(pod):
             return
-        question = union.Attributes(a.user, AUDIENCE_VERB, '', 'v1', audience, '', a.namespace, a.name)
+        question = union.AccessRequest(a.user, AUDIENCE_VERB, '', 'v1', audience, '', a.namespace, a.name)
         if (await self._authz.decide(question)).verdict != 'allow':
             why = f'{a.user.name} is not authorized to request tokens for this audience'
             raise self._refusal(a, f'audience "{audience}" not found in pod spec volume, {why}')

@@ -10,8 +10,7 @@ from collections.abc import Callable
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.authn.user import MASTERS
-from kapi.authz.union import Attributes as Question
-from kapi.authz.union import Union
+from kapi.authz.union import AccessRequest, Authorizers
 from kapi.errors import Forbidden
 from kapi.registry.kind import Kind
 from kcore.meta.objects import Obj
@@ -24,7 +23,7 @@ class OwnerReferences(Plugin):
     name = 'OwnerReferencesPermissionEnforcement'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
 
-    def __init__(self, authz: Union, find: Find) -> None:
+    def __init__(self, authz: Authorizers, find: Find) -> None:
         self._authz = authz
         self._find = find
 
@@ -57,7 +56,7 @@ class OwnerReferences(Plugin):
     async def _may(self, a: Attributes, verb: str, what: tuple[str, str, str], namespace: str, name: str) -> bool:
         """Whether the user may `verb` the resource `what`, given as group, plural and subresource."""
         group, plural, sub = what
-        question = Question(a.user, verb, group, '*', plural, sub, namespace, name)
+        question = AccessRequest(a.user, verb, group, '*', plural, sub, namespace, name)
         return (await self._authz.decide(question)).verdict == 'allow'
 
 

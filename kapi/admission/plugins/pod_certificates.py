@@ -10,8 +10,7 @@ from datetime import timedelta
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.plugins.certificates import may_for_signer
 from kapi.admission.plugins.rbac_escalation import collected_only
-from kapi.authz.union import Attributes as Question
-from kapi.authz.union import Union
+from kapi.authz.union import AccessRequest, Authorizers
 from kapi.errors import InternalError, InvalidObject
 from kapi.registry.broken import forbidden, invalid
 from kapi.storage.cache import Cache
@@ -29,7 +28,7 @@ class ClusterTrustBundleAttest(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset({(GROUP, BUNDLES.plural)})
 
-    def __init__(self, authz: Union) -> None:
+    def __init__(self, authz: Authorizers) -> None:
         self._authz = authz
 
     async def validate(self, a: Attributes) -> None:
@@ -49,7 +48,7 @@ class PodCertificateSigning(Plugin):
     about = frozenset({(GROUP, REQUESTS.plural)})
     subresources = frozenset({'status'})
 
-    def __init__(self, authz: Union, env: Env) -> None:
+    def __init__(self, authz: Authorizers, env: Env) -> None:
         self._authz = authz
         self._clock = env.clock
 
@@ -72,7 +71,7 @@ class PodCertificateSigning(Plugin):
         raise InvalidObject(REQUESTS.kind, GROUP, a.name, [error])
 
 
-async def check_node_request(a: Attributes, node: str, cache: Cache, authz: Union) -> None:
+async def check_node_request(a: Attributes, node: str, cache: Cache, authz: Authorizers) -> None:
     """NodeRestriction: a node only creates requests, for its own pods, and as their volumes say.
 
     Signers rely on this, and do not look the pod up. Raises Forbidden, or InternalError where a retry may succeed.
@@ -96,7 +95,7 @@ async def check_node_request(a: Attributes, node: str, cache: Cache, authz: Unio
         raise a.forbidden(f'{title} does not run as the service account "{account}"')
     _named(cache, spec, 'serviceAccount', f'serviceaccounts/{a.namespace}')
     if all(source['signerName'] != signer for _, source in projections(spec_of(pod))):
-        question = Question(a.user, SIGNER_VERB, GROUP, 'v1', signer.replace('/', ':'), '', a.namespace, account)
+        question = AccessRequest(a.user, SIGNER_VERB, GROUP, 'v1', signer.replace('/', ':'), '', a.namespace, account)
         if (await authz.decide(question)).verdict != 'allow':
             raise a.forbidden(f'{title} does not mount a podCertificate projected volume for signer "{signer}"')
 

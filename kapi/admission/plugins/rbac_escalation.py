@@ -11,9 +11,8 @@ from itertools import islice
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.authn.user import MASTERS
-from kapi.authz.rbac import Rbac, Rule, rule_of, uncovered
-from kapi.authz.union import Attributes as Question
-from kapi.authz.union import Union
+from kapi.authz.rbac import PolicyRule, Rbac, rule_of, uncovered
+from kapi.authz.union import AccessRequest, Authorizers
 from kapi.errors import CAUSES_MAX, Forbidden, NotFound
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -21,7 +20,7 @@ from kcore.meta.objects import Obj
 GROUP = 'rbac.authorization.k8s.io'
 ROLES = frozenset({'roles', 'clusterroles'})
 BINDINGS = frozenset({'rolebindings', 'clusterrolebindings'})
-EVERYTHING = [Rule(('*',), ('*',), ('*',)), Rule(('*',), paths=('*',))]
+EVERYTHING = [PolicyRule(('*',), ('*',), ('*',)), PolicyRule(('*',), paths=('*',))]
 """The rights that a user needs to set the aggregation rule of a ClusterRole."""
 COLLECTED = frozenset({'ownerReferences', 'finalizers', 'managedFields', 'resourceVersion', 'generation'})
 
@@ -31,7 +30,7 @@ class RbacEscalation(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset((GROUP, plural) for plural in ROLES | BINDINGS)
 
-    def __init__(self, authz: Union, rbac: Rbac) -> None:
+    def __init__(self, authz: Authorizers, rbac: Rbac) -> None:
         self._authz = authz
         self._rbac = rbac
 
@@ -59,15 +58,15 @@ class RbacEscalation(Plugin):
                 self._check(a, rules)
 
     async def _may(self, a: Attributes, verb: str, on: Resource, name: str) -> bool:
-        question = Question(a.user, verb, on.group, on.version, on.plural, '', a.namespace, name)
+        question = AccessRequest(a.user, verb, on.group, on.version, on.plural, '', a.namespace, name)
         return (await self._authz.decide(question)).verdict == 'allow'
 
-    def _check(self, a: Attributes, wanted: list[Rule]) -> None:
+    def _check(self, a: Attributes, wanted: list[PolicyRule]) -> None:
         missing = list(islice(uncovered(wanted, list(self._rbac.rules_for(a.user, a.namespace))), CAUSES_MAX))
         if not missing:
             return
         groups = ' '.join(f'"{g}"' for g in a.user.groups)
-        verbs: dict[Rule, list[str]] = {}
+        verbs: dict[PolicyRule, list[str]] = {}
         for rule in missing:  # upstream joins the verbs of plain resources
             verbs.setdefault(rule if rule.names or rule.paths else replace(rule, verbs=()), []).append(rule.verbs[0])
         listed = '\n'.join(sorted(_show(rule, '" "'.join(verbs[rule])) for rule in verbs))
@@ -88,7 +87,7 @@ def _kept(obj: Obj) -> Obj:
     return {**obj, 'metadata': meta}
 
 
-def _show(rule: Rule, verbs: str) -> str:
+def _show(rule: PolicyRule, verbs: str) -> str:
     if rule.paths:
         return f'{{NonResourceURLs:["{rule.paths[0]}"], Verbs:["{verbs}"]}}'
     names = f', ResourceNames:["{rule.names[0]}"]' if rule.names else ''

@@ -11,7 +11,7 @@ from decimal import Decimal
 from functools import partial
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.admission.quota.ledger import QUOTAS, Change, Exceeded, Ledger
+from kapi.admission.quota.ledger import QUOTAS, Exceeded, Ledger, QuotaCharge
 from kapi.registry.catalog import key_prefix
 from kapi.storage.cache import Cache
 from kcore.env import Env
@@ -43,7 +43,7 @@ class ResourceQuota(Plugin):
                 continue
             counted = a.old if a.old is not None and in_scope(quota, name, a.old) else None
             added = _added(name, a.obj, counted, self._ledger.extended(quota) if name == DEVICE_CLAIMS else None)
-            change = Change(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', added)
+            change = QuotaCharge(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', added)
             if name == 'pods' and (a.old is None or a.subresource or _ends(a.old) != _ends(a.obj)):
                 _insist(a, quota['metadata']['name'], _missing(hard, spec_of(a.obj)))
             if not any(what in hard and amount > 0 for what, amount in change.amounts.items()):

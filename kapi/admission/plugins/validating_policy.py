@@ -14,12 +14,12 @@ import orjson
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin
-from kapi.admission.matching import CONFIGURATION_GROUP, Selection
+from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher
 from kapi.admission.plugins.owner_references import Find
-from kapi.admission.policies import Bound, Policies, PolicyError, denial
+from kapi.admission.policies import BoundPolicy, Policies, PolicyError, denial
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.versions import seen_as
-from kapi.authz.union import Union
+from kapi.authz.union import Authorizers
 from kapi.storage.cache import Cache
 from kcore.features.gates import Gates
 from kcore.meta.objects import status_of
@@ -49,10 +49,10 @@ class ValidatingPolicies(Plugin):
         self,
         cache: Cache,
         find: Find,
-        authz: Union,
+        authz: Authorizers,
         *,
         checking: TypeChecking,
-        selection: Selection,
+        selection: WriteMatcher,
         gates: Gates,
     ) -> None:
         self._lists_all = gates.is_open('the audit log lists all failed validations')
@@ -83,7 +83,7 @@ class ValidatingPolicies(Plugin):
         if denials:
             raise denial(a, denials[0].message, denials[0].reason)
 
-    def _apply(self, a: Attributes, bound: Bound, decisions: Decisions) -> list[Broken]:
+    def _apply(self, a: Attributes, bound: BoundPolicy, decisions: Decisions) -> list[Broken]:
         """Evaluate a bound policy, and return its denials.
 
         An error of the configuration or of an annotation denies whatever the binding's actions are.
@@ -102,7 +102,7 @@ class ValidatingPolicies(Plugin):
                 denials.append(Broken(f'{title} denied request: {e}'))
         return denials
 
-    def _act(self, a: Attributes, bound: Bound, broken: Broken) -> list[Broken]:
+    def _act(self, a: Attributes, bound: BoundPolicy, broken: Broken) -> list[Broken]:
         actions = bound.spec.get('validationActions') or ()
         if 'Warn' in actions:
             a.warnings.append(f'Validation failed for {bound.title}: {broken.message}')
@@ -120,7 +120,7 @@ class ValidatingPolicies(Plugin):
         return [Broken(f'{bound.title} denied request: {broken.message}', broken.reason)] if 'Deny' in actions else []
 
 
-def _judge(bound: Bound, scope: Scope | CelError) -> Iterator[Broken]:
+def _judge(bound: BoundPolicy, scope: Scope | CelError) -> Iterator[Broken]:
     if isinstance(scope, CelError):
         yield from () if bound.may_fail else (Broken(str(scope)),)
         return
@@ -133,7 +133,7 @@ def _judge(bound: Bound, scope: Scope | CelError) -> Iterator[Broken]:
                 yield Broken(str(e), index=index)
 
 
-def _annotate(a: Attributes, bound: Bound, scope: Scope) -> None:
+def _annotate(a: Attributes, bound: BoundPolicy, scope: Scope) -> None:
     for note in bound.rules.get('auditAnnotations') or ():
         value = scope.value(note.get('valueExpression') or 'null')
         if value is not None:

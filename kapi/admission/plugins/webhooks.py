@@ -19,11 +19,11 @@ import structlog
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import OPERATIONS, Attributes, Plugin
-from kapi.admission.matching import CONFIGURATION_GROUP, Selection, cel_request, exempt
+from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher, cel_request, exempt
 from kapi.admission.versions import seen_as, take_over
 from kapi.admission.webhooks.client import CallFailed, WebhookClient
 from kapi.audit.audit import PATCH_ANNOTATION
-from kapi.authz.union import Union
+from kapi.authz.union import Authorizers
 from kapi.errors import ApiError, Denied, Forbidden, InternalError
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
@@ -67,9 +67,9 @@ class _Webhooks(Plugin):
         cache: Cache,
         env: Env,
         client: WebhookClient,
-        authz: Union,
+        authz: Authorizers,
         *,
-        selection: Selection,
+        selection: WriteMatcher,
     ) -> None:
         self._env = env
         self._client = client
@@ -165,9 +165,9 @@ class MutatingWebhooks(_Webhooks):
         cache: Cache,
         env: Env,
         client: WebhookClient,
-        authz: Union,
+        authz: Authorizers,
         *,
-        selection: Selection,
+        selection: WriteMatcher,
         conform: Conform,
     ) -> None:
         super().__init__(cache, env, client, authz, selection=selection)

@@ -53,7 +53,7 @@ class Exceeded(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class QuotaCharge:
     """A write that wants `amounts` more. `key` is where the object will be stored."""
 
     resource: Resource
@@ -91,7 +91,7 @@ class Ledger:
         prefix = key_prefix(resource)
         return [entry.obj for entry in self._cache.resource(prefix).select(prefix + below)]
 
-    async def reserve(self, key: str, change: Change, *, dry_run: bool) -> None:
+    async def reserve(self, key: str, change: QuotaCharge, *, dry_run: bool) -> None:
         """Reserve the change's amounts in the quota under `key`. Raises Exceeded. A deleted quota limits nothing."""
         lock = self._locks.setdefault(key, asyncio.Lock())
         try:
@@ -102,7 +102,7 @@ class Ledger:
             if not lock.locked():
                 self._locks.pop(key, None)
 
-    async def _swap(self, key: str, change: Change, *, dry_run: bool) -> None:
+    async def _swap(self, key: str, change: QuotaCharge, *, dry_run: bool) -> None:
         async def put(current: Versioned) -> bytes:
             await self._cache.reach(current.rv)
             quota = decode(current.value, current.rv)
@@ -117,7 +117,7 @@ class Ledger:
         except KeyMissing:
             return
 
-    def _enter(self, quota: Obj, change: Change) -> None:
+    def _enter(self, quota: Obj, change: QuotaCharge) -> None:
         hard = spec_of(quota).get('hard') or {}
         wanted = {k: v for k, v in change.amounts.items() if k in hard and v > 0}
         if not wanted:

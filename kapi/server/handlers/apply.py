@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kapi import addons
-from kapi.authz.union import Attributes, forbidden
+from kapi.authz.union import AccessRequest, forbidden
 from kapi.errors import AlreadyExists, BadRequest, Conflict, NotFound
 from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.kind import Kind
@@ -140,6 +140,6 @@ def as_create(write: Write) -> Write:
 async def may_create(ctx: Context) -> None:
     """A PUT or PATCH that creates its object needs that right too. Raises Forbidden."""
     info = ctx.info
-    question = Attributes(ctx.user, 'create', info.group, info.version, info.plural, '', info.namespace, info.name)
+    question = AccessRequest(ctx.user, 'create', info.group, info.version, info.plural, '', info.namespace, info.name)
     if (await ctx.server.authz.decide(question)).verdict != 'allow':
         raise forbidden(question)

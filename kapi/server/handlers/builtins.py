@@ -7,9 +7,9 @@ from dataclasses import replace
 from kapi import addons
 from kapi.authn.user import SYSTEM
 from kapi.authz import policy
-from kapi.authz.union import Attributes
+from kapi.authz.union import AccessRequest
 from kapi.errors import AlreadyExists, Conflict
-from kapi.registry.builtins import Exchange
+from kapi.registry.builtins import ReplacementRules
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import place, wipe
@@ -29,7 +29,7 @@ async def yields(ctx: Context, kind: Kind, namespace: str, name: str) -> bool:
     stored = registry.cache.peek(registry.key(kind, namespace, name))
     if stored is None or not addons.is_untouched(stored.glance()):
         return False
-    question = Attributes(ctx.user, 'update', r.group, r.version, r.plural, '', namespace, name)
+    question = AccessRequest(ctx.user, 'update', r.group, r.version, r.plural, '', namespace, name)
     return (await ctx.server.authz.decide(question)).verdict == 'allow'
 
 
@@ -99,7 +99,7 @@ def _replaced_by(ctx: Context, kind: Kind, stored: Obj) -> Obj | None:
 async def _restore(ctx: Context, kind: Kind, wanted: Obj, uid: str) -> None:
     env = ctx.server.env
     wanted = clone(wanted)
-    rules = Exchange((env.new_uid(), env.clock.wall()))
+    rules = ReplacementRules((env.new_uid(), env.clock.wall()))
     write = Write(SYSTEM, WriteOptions(field_manager=addons.MANAGER), rules=rules, admitted=True)
     _record(ctx, kind, wanted, write)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import orjson
 
-from kapi.authz.union import Attributes
+from kapi.authz.union import AccessRequest
 from kapi.errors import Conflict, Forbidden, InvalidObject, NotFound
 from kapi.registry.alias import stored_kind
 from kapi.registry.broken import invalid
@@ -54,7 +54,7 @@ async def _delete_unreadable(ctx: Context, kind: Kind, namespace: str, options: 
     r = kind.resource
     name = ctx.info.name
     verb = 'unsafe-delete-ignore-read-errors'
-    question = Attributes(ctx.user, verb, r.group, r.version, r.plural, '', namespace, name)
+    question = AccessRequest(ctx.user, verb, r.group, r.version, r.plural, '', namespace, name)
     decision = await ctx.server.authz.decide(question)
     if decision.verdict != 'allow':
         raise Forbidden.on(r, name, f'not permitted to do "{verb}", reason: {decision.reason}')

@@ -9,8 +9,8 @@ import orjson
 from kapi.authn.bearer import Identified
 from kapi.authn.tokens import BadToken
 from kapi.authn.user import ANONYMOUS, User
-from kapi.authz.rbac import Rule
-from kapi.authz.union import Attributes
+from kapi.authz.rbac import PolicyRule
+from kapi.authz.union import AccessRequest
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
 from kapi.kinds.authorization.rules import ignored_selectors
 from kapi.registry import metadata
@@ -23,18 +23,18 @@ from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_time
 
 
-def attributes_of(spec: Obj, user: User) -> Attributes:
+def attributes_of(spec: Obj, user: User) -> AccessRequest:
     """The authorization attributes that a valid review asks about."""
     resource = spec.get('resourceAttributes')
     path = spec.get('nonResourceAttributes')
     if path is not None:
-        return Attributes(user, path.get('verb') or '', path=path.get('path') or '')
+        return AccessRequest(user, path.get('verb') or '', path=path.get('path') or '')
     assert resource is not None
 
     def at(field: str) -> str:
         return str(resource.get(field) or '')
 
-    return Attributes(
+    return AccessRequest(
         user, at('verb'), at('group'), at('version'), at('resource'), at('subresource'), at('namespace'), at('name')
     )
 
@@ -71,8 +71,8 @@ async def self_rules(ctx: Context, review: Obj) -> Reply:
         raise BadRequest('no namespace on request')
     rules = list(ctx.server.rbac.rules_for(ctx.user, namespace))
     if 'system:masters' in ctx.user.groups:
-        rules.append(Rule(('*',), ('*',), ('*',)))
-        rules.append(Rule(('*',), paths=('*',)))
+        rules.append(PolicyRule(('*',), ('*',), ('*',)))
+        rules.append(PolicyRule(('*',), paths=('*',)))
     resource = [_resource_rule(r) for r in rules if r.resources]
     paths = [{'verbs': list(r.verbs), 'nonResourceURLs': list(r.paths)} for r in rules if r.paths]
     incomplete = ctx.server.config.authorization_webhook_config_file is not None
@@ -80,7 +80,7 @@ async def self_rules(ctx: Context, review: Obj) -> Reply:
     return Reply(orjson.dumps(review), 201)
 
 
-def _resource_rule(rule: Rule) -> Obj:
+def _resource_rule(rule: PolicyRule) -> Obj:
     found: Obj = {'verbs': list(rule.verbs), 'apiGroups': list(rule.groups), 'resources': list(rule.resources)}
     if rule.names:
         found['resourceNames'] = list(rule.names)

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import orjson
 
-from kapi.authn.tokens import Bound
+from kapi.authn.tokens import BoundObject
 from kapi.errors import BadRequest, Conflict, InvalidObject
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
@@ -79,7 +79,7 @@ def _check_lifetime(lifetime_s: int) -> None:
         )
 
 
-async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) -> tuple[Bound, ...]:
+async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) -> tuple[BoundObject, ...]:
     """The objects to which the token is bound. For a pod, its node is included."""
     if not ref:
         return ()
@@ -97,7 +97,7 @@ async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) ->
     if uid and obj['metadata']['uid'] != uid:
         why = f'the UID in the bound object reference ({uid}) does not match the UID in record'
         raise Conflict.of(resource, name, f'{why}. The object might have been deleted and then recreated')
-    found = Bound(kind_name, name, obj['metadata']['uid'])
+    found = BoundObject(kind_name, name, obj['metadata']['uid'])
     if resource is not PODS:
         return (found,)
     if (obj['spec'].get('serviceAccountName') or 'default') != account:
@@ -107,7 +107,7 @@ async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) ->
     return (found, node) if node is not None else (found,)
 
 
-def _node(ctx: Context, pod: Obj) -> Bound | None:
+def _node(ctx: Context, pod: Obj) -> BoundObject | None:
     name = pod['spec'].get('nodeName')
     entry = ctx.server.cache.peek(f'/registry/nodes/{name}') if name else None
-    return Bound('Node', name, entry.obj['metadata']['uid']) if entry is not None else None
+    return BoundObject('Node', name, entry.obj['metadata']['uid']) if entry is not None else None

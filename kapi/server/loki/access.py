@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kapi.authz.union import Attributes, forbidden
+from kapi.authz.union import AccessRequest, forbidden
 from kapi.server.context import Context
 from kcore.logql.model import Grant, nanoseconds
 from kcore.logql.pipeline import LogQuery
@@ -15,7 +15,7 @@ NAMESPACES = '/registry/namespaces/'
 
 async def require_any(ctx: Context) -> None:
     """Raises Forbidden if the user may read no logs at all. It needs no query, which is costly to compile."""
-    everywhere = Attributes(ctx.user, 'get', '', 'v1', 'pods', 'log')
+    everywhere = AccessRequest(ctx.user, 'get', '', 'v1', 'pods', 'log')
     if await _allowed(ctx, everywhere):
         return
     for key in list(ctx.server.cache.resource(NAMESPACES).keys):
@@ -31,7 +31,7 @@ async def grants(ctx: Context, queries: Sequence[LogQuery]) -> dict[str, Grant] 
 
     A grant starts when its namespace was created: an earlier namespace of that name may have had other users.
     """
-    everywhere = Attributes(ctx.user, 'get', '', 'v1', 'pods', 'log')
+    everywhere = AccessRequest(ctx.user, 'get', '', 'v1', 'pods', 'log')
     if await _allowed(ctx, everywhere):
         return None
     named = [query.exact('namespace') for query in queries]
@@ -48,7 +48,7 @@ async def grants(ctx: Context, queries: Sequence[LogQuery]) -> dict[str, Grant] 
     return found
 
 
-async def _pods(ctx: Context, question: Attributes) -> list[str] | None:
+async def _pods(ctx: Context, question: AccessRequest) -> list[str] | None:
     """The readable pods of a namespace; None: all."""
     if await _allowed(ctx, question):
         return None
@@ -57,5 +57,5 @@ async def _pods(ctx: Context, question: Attributes) -> list[str] | None:
     return [name for name in sorted(names) if await _allowed(ctx, question._replace(name=name))]
 
 
-async def _allowed(ctx: Context, question: Attributes) -> bool:
+async def _allowed(ctx: Context, question: AccessRequest) -> bool:
     return (await ctx.server.authz.decide(question)).verdict == 'allow'

@@ -42,7 +42,7 @@ STALE_TOKEN = ('invalid auth token', 'revision of auth store is old', 'user name
 TRANSIENT = (Code.CANCELLED, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE)
 
 
-class Denied(StorageError):
+class EtcdDenied(StorageError):
     """etcd refuses the user."""
 
 
@@ -126,8 +126,8 @@ class Client:
         problems = '; '.join(f'{address}: {problem}' for address, problem in self._problems.items())
         raise StorageUnavailable(f'etcd is unavailable ({problems or "no reply in time"})')
 
-    async def watch(self, key: bytes, end: bytes, revision: int) -> AsyncGenerator[list[messages.Change], None]:
-        """Changes from `revision` on. Ends when the member fails or a login was due. Raises Compacted, Denied."""
+    async def watch(self, key: bytes, end: bytes, revision: int) -> AsyncGenerator[list[messages.KeyChange], None]:
+        """Changes from `revision` on. Ends when the member fails or a login was due. Raises Compacted, EtcdDenied."""
         channel = None
         token = None
         request = messages.watch_request(key, end, revision)
@@ -146,7 +146,7 @@ class Client:
         if not reply.reason.endswith((*STALE_TOKEN, 'permission denied')):
             raise StorageUnavailable(f'etcd cancelled the watch: {reply.reason}')
         # etcd refuses a new watch in `cancel_reason` (server/etcdserver/api/v3rpc/watch.go), and 3.4 does not tell a
-        # stale token from a lack of rights there. A read of the same keys logs in again, or raises Denied.
+        # stale token from a lack of rights there. A read of the same keys logs in again, or raises EtcdDenied.
         await self.range(key, end, limit=1, patience_s=LIST_S)
 
     def _metadata(self, path: bytes) -> Metadata:
@@ -164,14 +164,16 @@ class Client:
         if isinstance(e, GrpcError):
             if text.endswith(STALE_TOKEN):
                 if not user:
-                    raise Denied('etcd requires a user; add user=NAME&password_file=FILE to the URL') from e
+                    raise EtcdDenied('etcd requires a user; add user=NAME&password_file=FILE to the URL') from e
                 if self._token == token:
                     self._token = None
                 return
             if 'authentication failed' in text:
-                raise Denied(f'etcd rejects the user {user} with the password in {self._settings.password_file}') from e
+                raise EtcdDenied(
+                    f'etcd rejects the user {user} with the password in {self._settings.password_file}'
+                ) from e
             if 'permission denied' in text:
-                raise Denied(f'etcd denies access; the user needs readwrite on {self._settings.prefix}/') from e
+                raise EtcdDenied(f'etcd denies access; the user needs readwrite on {self._settings.prefix}/') from e
             kind = next((kind for part, kind in ERRORS.items() if part in text), None)
             if kind or (e.code not in TRANSIENT and 'learner' not in text):
                 raise (kind or StorageError)(text) from e
@@ -227,7 +229,7 @@ class Client:
         try:
             password = self._env.disk.read(file).rstrip(b'\r\n')
         except OSError as e:
-            raise Denied(f'{file}: {e.strerror}') from e
+            raise EtcdDenied(f'{file}: {e.strerror}') from e
         request = messages.login_request(self._settings.user, password)
         try:
             reply = await channel.unary(messages.AUTHENTICATE, request, self._metadata(messages.AUTHENTICATE))

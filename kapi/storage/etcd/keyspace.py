@@ -20,7 +20,7 @@ from pydantic import BaseModel
 
 from kapi.storage.base import Compacted, StorageError, StorageUnavailable
 from kapi.storage.etcd import messages
-from kapi.storage.etcd.client import Client, Denied
+from kapi.storage.etcd.client import Client, EtcdDenied
 from kapi.storage.etcd.settings import Settings
 from kcore.env import Env
 
@@ -77,7 +77,7 @@ class Keyspace:
         """Whether etcd is known to have no other keys."""
         try:
             return not (await self._client.count(b'\0', self._head) or await self._client.count(self._end, b'\0'))
-        except Denied:
+        except EtcdDenied:
             return False
 
     async def head(self) -> int:
@@ -131,7 +131,7 @@ class Keyspace:
                         yield head
             await asyncio.sleep(REWATCH_S)
 
-    async def changes(self, after: int) -> AsyncGenerator[list[messages.Change], None]:
+    async def changes(self, after: int) -> AsyncGenerator[list[messages.KeyChange], None]:
         """All later changes, across failures of members. Raises Compacted, Replaced, StorageUnavailable."""
         while True:
             await self.head()

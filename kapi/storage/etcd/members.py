@@ -9,7 +9,7 @@ from urllib.parse import SplitResult
 
 from kapi.storage.base import StorageError
 from kapi.storage.etcd import messages
-from kapi.storage.etcd.client import ATTEMPT_S, Client, Denied
+from kapi.storage.etcd.client import ATTEMPT_S, Client, EtcdDenied
 from kapi.storage.etcd.settings import parse
 from kcore.env import Env
 from kcore.ip import join_address
@@ -36,7 +36,7 @@ class EtcdMembers:
 async def _report(address: str, client: Client) -> dict[str, Any]:
     try:
         return {'address': address, **messages.status_reply(await client.call(messages.STATUS, b''))}
-    except Denied:
+    except EtcdDenied:
         return {'address': address, 'error': 'etcd does not show its status to this user', 'denied': True}
     except StorageError as e:
         return {'address': address, 'error': str(e)}

@@ -31,13 +31,13 @@ class Range(NamedTuple):
     items: list[KeyValue]
 
 
-class Change(NamedTuple):
+class KeyChange(NamedTuple):
     now: KeyValue
     before: KeyValue | None
 
 
 class WatchReply(NamedTuple):
-    changes: list[Change]
+    changes: list[KeyChange]
     cancelled: bool
     compacted: int
     reason: str
@@ -85,7 +85,9 @@ def txn_reply(data: bytes) -> int | None:
 
 def watch_reply(data: bytes) -> WatchReply:
     reply = pb.WatchResponse.FromString(data)
-    changes = [Change(_key_value(e.kv), _key_value(e.prev_kv) if e.HasField('prev_kv') else None) for e in reply.events]
+    changes = [
+        KeyChange(_key_value(e.kv), _key_value(e.prev_kv) if e.HasField('prev_kv') else None) for e in reply.events
+    ]
     return WatchReply(changes, reply.canceled, reply.compact_revision, reply.cancel_reason)
 
 

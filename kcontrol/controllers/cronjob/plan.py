@@ -25,7 +25,7 @@ Note = tuple[str, str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class CronJobPlan:
     status: Obj
     create: Obj | None = None
     stop: tuple[Obj, ...] = ()
@@ -41,20 +41,20 @@ def outcome(job: Obj) -> str:
     return next((k for k in ('Complete', 'Failed') if condition_is(job, k)), '')
 
 
-def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> Plan:
+def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> CronJobPlan:
     """Plan one pass over a CronJob. `jobs` are all the Jobs that it controls."""
     status, notes = _status(cron, jobs)
     old = _history(cron, jobs)
     if deleting(cron):
-        return Plan(status)
+        return CronJobPlan(status)
     spec = cron['spec']
     if spec.get('suspend'):
-        return Plan(status, delete=old, notes=notes)
+        return CronJobPlan(status, delete=old, notes=notes)
     try:
         schedule = Schedule(str(spec.get('schedule') or ''), spec.get('timeZone'))
     except BadSchedule as e:
         reason = 'UnknownTimeZone' if isinstance(e, BadZone) else 'UnparseableSchedule'
-        return Plan(status, delete=old, notes=(*notes, ('Warning', reason, str(e))))
+        return CronJobPlan(status, delete=old, notes=(*notes, ('Warning', reason, str(e))))
     due, missed = _due(cron, schedule, now)
     upcoming = schedule.next(now)
     wait = (upcoming - now).total_seconds() + SLACK_S if upcoming is not None else None
@@ -62,22 +62,22 @@ def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> Plan:
         text = 'too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew'
         notes = (*notes, ('Warning', 'TooManyMissedTimes', text))
     if due is None or any(_made_at(j) == due for j in jobs):
-        return Plan(status, delete=old, recheck_s=wait, notes=notes)
+        return CronJobPlan(status, delete=old, recheck_s=wait, notes=notes)
     running = [j for j in jobs if not outcome(j) and _scheduled(cron, j)]
-    return _start(cron, running, due.astimezone(schedule.zone), Plan(status, None, (), old, wait, notes))
+    return _start(cron, running, due.astimezone(schedule.zone), CronJobPlan(status, None, (), old, wait, notes))
 
 
-def _start(cron: Obj, running: Sequence[Obj], due: datetime, base: Plan) -> Plan:
+def _start(cron: Obj, running: Sequence[Obj], due: datetime, base: CronJobPlan) -> CronJobPlan:
     policy = cron['spec'].get('concurrencyPolicy', 'Allow')
     if policy == 'Forbid' and running:
         text = 'Not starting job because prior execution is running and concurrency policy is Forbid'
         notes = (*base.notes, ('Normal', 'JobAlreadyActive', text))
-        return Plan(base.status, None, (), base.delete, base.recheck_s, notes)
+        return CronJobPlan(base.status, None, (), base.delete, base.recheck_s, notes)
     stop = tuple(running) if policy == 'Replace' else ()
     status = {**base.status, 'lastScheduleTime': format_time(due)}
     if stop:
         status.pop('active', None)
-    return Plan(status, job_for(cron, due), stop, base.delete, base.recheck_s, base.notes)
+    return CronJobPlan(status, job_for(cron, due), stop, base.delete, base.recheck_s, base.notes)
 
 
 def _due(cron: Obj, schedule: Schedule, now: datetime) -> tuple[datetime | None, int]:

@@ -23,7 +23,7 @@ BURST_MAX = 250
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class DaemonSetPlan:
     """The writes of one pass over a DaemonSet. Failed pods are deleted too, at a pace that the caller keeps by node."""
 
     create: tuple[str, ...]
@@ -72,10 +72,10 @@ def bounds(ds: Obj, desired: int) -> tuple[int, int]:
     return surge, unavailable if surge or unavailable else 1
 
 
-def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str, now: datetime) -> Plan:
+def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str, now: datetime) -> DaemonSetPlan:
     """Plan one pass over a DaemonSet. `pods` are those it has claimed, and `revision_hash` is that of its template."""
     if deleting(ds):
-        return Plan((), (), (), None)
+        return DaemonSetPlan((), (), (), None)
     placed = group(pods)
     work = _Nodes()
     wanted = {name_of(n): fits(ds, n) for n in nodes}
@@ -91,7 +91,7 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
         homes = {name: placed.get(name, []) for name, (should, _) in wanted.items() if should}
         rollout = _Rollout(ds, revision_hash, now, homes, work)
         rollout.surge(surge) if surge else rollout.replace(unavailable)
-    return Plan(
+    return DaemonSetPlan(
         tuple(work.create)[:BURST_MAX],
         tuple(work.delete)[:BURST_MAX],
         tuple(work.failed)[:BURST_MAX],

@@ -43,7 +43,7 @@ class Scale:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class DeploymentPlan:
     """The writes of one pass over a Deployment, in the order in which they are made."""
 
     revision: str | None = None
@@ -58,7 +58,7 @@ class Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class DeploymentView:
     """The Deployment and its ReplicaSets, as one pass sees them."""
 
     deployment: Obj
@@ -79,20 +79,22 @@ class View:
         return [rs for rs in self.sets if rs is not new]
 
 
-def plan(view: View) -> Plan:
+def plan(view: DeploymentView) -> DeploymentPlan:
     """Plan one pass over a Deployment. One that is being deleted, or that selects everything, gets an empty plan."""
     d = view.deployment
     if deleting(d) or selector_of(d).empty:
-        return Plan()
+        return DeploymentPlan()
     note = _pause_note(d)
     if d['spec'].get('paused') or _resized(view):
-        step = _with_revision(view, Plan(note=note, scale=_scales(view, rollout.proportional(d, view.new, view.old))))
+        step = _with_revision(
+            view, DeploymentPlan(note=note, scale=_scales(view, rollout.proportional(d, view.new, view.old)))
+        )
         if d['spec'].get('paused'):
             step = replace(step, delete=cleanup(d, view.old))
         return step
     if view.new is None and (rollout.strategy(d) == 'RollingUpdate' or _recreate_clear(view)):
         return _with_new_set(view)
-    step = _with_revision(view, Plan(note=note))
+    step = _with_revision(view, DeploymentPlan(note=note))
     if rollout.strategy(d) == 'RollingUpdate':
         sizes = rollout.rolling_step(d, view.new, view.old) if view.new is not None else {}
     else:
@@ -102,11 +104,11 @@ def plan(view: View) -> Plan:
     return replace(step, delete=cleanup(d, view.old)) if complete(d, figures) else step
 
 
-def _recreate_clear(view: View) -> bool:
+def _recreate_clear(view: DeploymentView) -> bool:
     return not view.old_pods_left and not any(rollout.size(rs) for rs in view.old)
 
 
-def _resized(view: View) -> bool:
+def _resized(view: DeploymentView) -> bool:
     """Whether an active ReplicaSet was last scaled for another size of the Deployment."""
     if rollout.strategy(view.deployment) != 'RollingUpdate' and any(rollout.size(rs) for rs in view.old):
         return False  # nothing to spread: the old sets go to zero anyway
@@ -115,7 +117,7 @@ def _resized(view: View) -> bool:
     return any(mark is not None and mark != goal for mark in marks)
 
 
-def _scales(view: View, sizes: rollout.Sizes) -> tuple[Scale, ...]:
+def _scales(view: DeploymentView, sizes: rollout.Sizes) -> tuple[Scale, ...]:
     """The scale steps for the ReplicaSets whose size or size annotations differ from the wanted ones."""
     d = view.deployment
     surge, _ = rollout.bounds(d)
@@ -125,7 +127,7 @@ def _scales(view: View, sizes: rollout.Sizes) -> tuple[Scale, ...]:
     return tuple(s for s in scales if s.moves or not marks.items() <= annotations_of(s.rs).items())
 
 
-def _with_revision(view: View, step: Plan) -> Plan:
+def _with_revision(view: DeploymentView, step: DeploymentPlan) -> DeploymentPlan:
     """Keep the newest set's annotations and revision right (a roll back gives an old set a new revision)."""
     new = view.new
     d = view.deployment
@@ -150,11 +152,11 @@ def _with_revision(view: View, step: Plan) -> Plan:
     )
 
 
-def _with_new_set(view: View) -> Plan:
+def _with_new_set(view: DeploymentView) -> DeploymentPlan:
     d = view.deployment
     rs = new_set(d, view.old, view.gates)
     number = str(history.next_revision(view.old))
-    return Plan(
+    return DeploymentPlan(
         create=rs,
         revision=number if annotations_of(d).get(history.REVISION) != number else None,
         note=('True', 'NewReplicaSetCreated', f'Created new replica set "{name_of(rs)}"'),
@@ -227,7 +229,7 @@ def _forgettable(rs: Obj) -> bool:
     return not rollout.size(rs) and not rollout.observed(rs, 'replicas') and rs['metadata'].get('generation', 0) <= seen
 
 
-def next_status(view: View, now: datetime, note: Text | None) -> Obj:
+def next_status(view: DeploymentView, now: datetime, note: Text | None) -> Obj:
     """The status after the pass, from what was seen before it."""
     status = plan_status(view.deployment, view.new, view.sets, now, note=note)
     status.pop('terminatingReplicas', None)
@@ -238,4 +240,4 @@ def next_status(view: View, now: datetime, note: Text | None) -> Obj:
     return status
 
 
-__all__ = ['DONE', 'Plan', 'Scale', 'View', 'cleanup', 'next_status', 'plan']
+__all__ = ['DONE', 'DeploymentPlan', 'DeploymentView', 'Scale', 'cleanup', 'next_status', 'plan']

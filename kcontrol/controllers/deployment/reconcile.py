@@ -10,7 +10,7 @@ from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.deployment import history, rollout
-from kcontrol.controllers.deployment.plan import Plan, Scale, View, next_status, plan
+from kcontrol.controllers.deployment.plan import DeploymentPlan, DeploymentView, Scale, next_status, plan
 from kcontrol.controllers.deployment.status import recheck_s, with_note
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS
 from kcore.meta.objects import Obj, controller_of, is_pod_finished, name_of, namespace_of, status_of
@@ -41,13 +41,13 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     candidates = [*c.owned(REPLICASETS, d), *c.orphans(REPLICASETS, namespace_of(d))]
     sets = await carry_out(c, plan_claim(d, candidates), d, DEPLOYMENTS, REPLICASETS)
-    view = View(d, tuple(sets))
-    view = View(d, tuple(sets), _old_pods_left(c, view.old), c.gates)
+    view = DeploymentView(d, tuple(sets))
+    view = DeploymentView(d, tuple(sets), _old_pods_left(c, view.old), c.gates)
     step = plan(view)
     d = await _write(c, view, step)
     if d is None:
         return None
-    status = next_status(View(d, view.sets, view.old_pods_left, c.gates), c.now(), step.note)
+    status = next_status(DeploymentView(d, view.sets, view.old_pods_left, c.gates), c.now(), step.note)
     await c.patch_status(DEPLOYMENTS, d, status)
     wait = recheck_s(d, status, c.now())
     return Result(wait) if wait is not None else None
@@ -57,7 +57,7 @@ def _old_pods_left(c: Ctx, old: Iterable[Obj]) -> bool:
     return any(not is_pod_finished(pod) for rs in old for pod in c.owned(PODS, rs))
 
 
-async def _write(c: Ctx, view: View, step: Plan) -> Obj | None:
+async def _write(c: Ctx, view: DeploymentView, step: DeploymentPlan) -> Obj | None:
     """Carry the pass out. Returns the Deployment as it is now; None when the pass must start over."""
     d = view.deployment
     new = view.new
@@ -80,7 +80,7 @@ async def _write(c: Ctx, view: View, step: Plan) -> Obj | None:
     return d
 
 
-async def _create(c: Ctx, view: View, rs: Obj) -> bool:
+async def _create(c: Ctx, view: DeploymentView, rs: Obj) -> bool:
     """Create the new ReplicaSet.
 
     Returns False if another object has the name; the collision count then grows, and the next pass takes another name.

@@ -33,7 +33,7 @@ MANAGER = 'endpointslice-controller.k8s.io'
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class SlicePlan:
     create: tuple[Obj, ...]
     update: tuple[tuple[Obj, Obj], ...]
     """The slices to change, each with its merge patch."""
@@ -64,12 +64,12 @@ def endpoint(pod: Obj, service: Obj, zone: str) -> Obj:
 
 def _hints(service: Obj, zone: str, node: str | None) -> Obj:
     """The hints of a ready endpoint. Every traffic distribution prefers the zone, at least as its second choice."""
-    wish = spec_of(service).get('trafficDistribution')
-    places = {'forZones': wish and zone, 'forNodes': wish == 'PreferSameNode' and node}
+    distribution = spec_of(service).get('trafficDistribution')
+    places = {'forZones': distribution and zone, 'forNodes': distribution == 'PreferSameNode' and node}
     return {key: [{'name': name}] for key, name in places.items() if name}
 
 
-def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> Plan:
+def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> SlicePlan:
     """Plan a Service's slices.
 
     `slices` are those that this controller manages for it, and `zones` maps node names to zones.
@@ -100,7 +100,7 @@ def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[s
     while create and delete:  # a slice keeps its name when its ports change
         piece = delete.pop()
         update.append((piece, change_to(piece, create.pop())))
-    return Plan(() if deleting(service) else tuple(create), tuple(update), tuple(delete))
+    return SlicePlan(() if deleting(service) else tuple(create), tuple(update), tuple(delete))
 
 
 def change_to(held: Obj, wanted: Obj) -> Obj:
@@ -203,4 +203,4 @@ def _slice_port(port: Port) -> Obj:
     return {'name': name, 'port': number, 'protocol': protocol} | ({'appProtocol': app} if app else {})
 
 
-__all__ = ['MANAGED_LABEL', 'MANAGER', 'SERVICE_LABEL', 'SLICE_MAX', 'Plan', 'change_to', 'plan']
+__all__ = ['MANAGED_LABEL', 'MANAGER', 'SERVICE_LABEL', 'SLICE_MAX', 'SlicePlan', 'change_to', 'plan']

@@ -9,7 +9,7 @@ from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.endpoints.matching import pods_of, services_of_pod
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
-from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, MANAGER, SERVICE_LABEL, SLICE_MAX, Plan, plan
+from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, MANAGER, SERVICE_LABEL, SLICE_MAX, SlicePlan, plan
 from kcontrol.figures import (
     ENDPOINTS_ADDED,
     ENDPOINTS_REMOVED,
@@ -89,7 +89,7 @@ def _dated(piece: Obj, triggered: str | None) -> Obj:
     return {**piece, 'metadata': {**piece.get('metadata', {}), 'annotations': {TRIGGER_TIME: triggered}}}
 
 
-def _count(c: Ctx, key: str, there: Iterable[Obj], step: Plan) -> None:
+def _count(c: Ctx, key: str, there: Iterable[Obj], step: SlicePlan) -> None:
     """Update the metrics with what a pass changed, and with the new totals."""
     changes = {name_of(piece): change for piece, change in step.update}
     dropped = {name_of(piece) for piece in step.delete}

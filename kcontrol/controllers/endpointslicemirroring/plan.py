@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME
-from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL, Plan, change_to
+from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL, SlicePlan, change_to
 from kcore.ip import ip_address
 from kcore.meta.gvk import ENDPOINTS
 from kcore.meta.objects import Obj, annotations_of, deleting, labels_of, name_of, namespace_of, owner_ref, spec_of
@@ -52,7 +52,7 @@ def slices(endpoints: Obj) -> list[Obj]:
     ]
 
 
-def plan(endpoints: Obj | None, service: Obj | None, there: Iterable[Obj]) -> Plan:
+def plan(endpoints: Obj | None, service: Obj | None, there: Iterable[Obj]) -> SlicePlan:
     """Plan the mirrored slices of an Endpoints object. `there` are the slices that this controller manages for it."""
     spare = sorted(there, key=name_of)
     changed = []
@@ -75,7 +75,7 @@ def plan(endpoints: Obj | None, service: Obj | None, there: Iterable[Obj]) -> Pl
             update.append((held, change))
         elif not deleting(endpoints or {}):  # the garbage collector would delete a new slice again
             create.append(piece)
-    return Plan(tuple(create), tuple(update), tuple(spare))
+    return SlicePlan(tuple(create), tuple(update), tuple(spare))
 
 
 def _same(held: Obj, wanted: Obj) -> bool:

@@ -38,7 +38,7 @@ class Answer:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class AutoscalerPlan:
     replicas: int
     rescale: bool
     status: Obj
@@ -61,7 +61,7 @@ def reads_metrics(hpa: Obj, current: int, gates: Gates) -> bool:
 
 def plan(
     hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: datetime, *, gates: Gates = DEFAULT
-) -> Plan:
+) -> AutoscalerPlan:
     """Plan one pass of an autoscaler, and add to `past`. `current` is the replicas of the target's scale."""
     spec = hpa['spec']
     low = int(spec.get('minReplicas', 1))
@@ -139,7 +139,7 @@ def _result(
     rescale: bool | None = None,
     why: str = '',
     error: str = '',
-) -> Plan:
+) -> AutoscalerPlan:
     old = status_of(hpa)
     metrics = [a.current or {'type': ''} for a in answers]
     status: Obj = {
@@ -156,10 +156,10 @@ def _result(
         status['observedGeneration'] = generation
     if old.get('lastScaleTime'):
         status['lastScaleTime'] = old['lastScaleTime']
-    return Plan(desired, desired != current if rescale is None else rescale, status, why, error)
+    return AutoscalerPlan(desired, desired != current if rescale is None else rescale, status, why, error)
 
 
-def during_rescale(step: Plan, now: datetime, gates: Gates) -> Obj:
+def during_rescale(step: AutoscalerPlan, now: datetime, gates: Gates) -> Obj:
     """The autoscaler's status with the condition that says whether it takes the target to zero."""
     holder = _holder({'status': step.status})
     if gates.is_open('HPAScaleToZero'):
@@ -169,7 +169,7 @@ def during_rescale(step: Plan, now: datetime, gates: Gates) -> Obj:
     return {**step.status, **holder['status']}
 
 
-def after_rescale(step: Plan, now: datetime, gates: Gates = DEFAULT) -> Obj:
+def after_rescale(step: AutoscalerPlan, now: datetime, gates: Gates = DEFAULT) -> Obj:
     """The autoscaler's status after the scale was written."""
     holder: Obj = {'status': during_rescale(step, now, gates)}
     text = f'the HPA controller was able to update the target scale to {step.replicas}'
@@ -177,7 +177,7 @@ def after_rescale(step: Plan, now: datetime, gates: Gates = DEFAULT) -> Obj:
     return {**holder['status'], 'lastScaleTime': format_time(now)}
 
 
-def after_refusal(hpa: Obj, step: Plan, error: str, now: datetime) -> Obj:
+def after_refusal(hpa: Obj, step: AutoscalerPlan, error: str, now: datetime) -> Obj:
     """The autoscaler's status after the write of the scale was refused."""
     holder: Obj = {'status': {'conditions': [dict(c) for c in step.status['conditions']]}}
     text = f'the HPA controller was unable to update the target scale: {error}'

@@ -10,7 +10,7 @@ from kcontrol.controllers.horizontalpodautoscaler.plan import (
     AMBIGUOUS,
     NO_SELECTOR,
     Answer,
-    Plan,
+    AutoscalerPlan,
     after_refusal,
     after_rescale,
     during_rescale,
@@ -146,7 +146,7 @@ def _tolerances(hpa: Obj) -> Tolerances:
     return Tolerances(*(float(quantity.parse(t)) if t is not None else TOLERANCE for t in (up, down)))
 
 
-async def _rescale(c: Ctx, hpa: Obj, resource: Resource, scale: Obj, decided: tuple[Plan, Past]) -> Obj:
+async def _rescale(c: Ctx, hpa: Obj, resource: Resource, scale: Obj, decided: tuple[AutoscalerPlan, Past]) -> Obj:
     """Write the target's scale, and return the autoscaler's new status. Raises ApiError when the write is refused."""
     step, past = decided
     before = int(spec_of(scale).get('replicas') or 0)

@@ -37,7 +37,7 @@ class Sample:
 
 
 @dataclass(frozen=True, slots=True)
-class Groups:
+class PodGroups:
     ready: int
     unready: frozenset[str]
     missing: frozenset[str]
@@ -64,7 +64,7 @@ class Proposal:
     utilization: int | None = None
 
 
-def group(pods: Iterable[Obj], samples: Mapping[str, Sample], *, cpu: bool, now: datetime) -> Groups:
+def group(pods: Iterable[Obj], samples: Mapping[str, Sample], *, cpu: bool, now: datetime) -> PodGroups:
     ready = 0
     unready: set[str] = set()
     missing: set[str] = set()
@@ -82,7 +82,7 @@ def group(pods: Iterable[Obj], samples: Mapping[str, Sample], *, cpu: bool, now:
             unready.add(name)
         else:
             ready += 1
-    return Groups(ready, frozenset(unready), frozenset(missing), frozenset(ignored))
+    return PodGroups(ready, frozenset(unready), frozenset(missing), frozenset(ignored))
 
 
 def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
@@ -146,7 +146,7 @@ def by_average(target: int) -> Measure:
 
 def propose(
     current: int,
-    groups: Groups,
+    groups: PodGroups,
     samples: Mapping[str, Sample],
     measure: Measure,
     *,

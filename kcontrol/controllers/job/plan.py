@@ -49,7 +49,7 @@ Ending = tuple[str, str, Verdict, datetime]
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class JobPlan:
     """The writes of one pass over a Job, in the order in which they are made: status, release, delete, create."""
 
     status: Obj
@@ -66,7 +66,7 @@ class Plan:
 
 
 @dataclass(slots=True)
-class Tally:
+class JobTally:
     """The count of a Job's finished pods and indexes."""
 
     succeeded: int
@@ -109,12 +109,12 @@ def failed(job: Obj, pod: Obj) -> bool:
     return deleting(pod) and phase != 'Succeeded' and not only_failed
 
 
-def tally(job: Obj, pods: Sequence[Obj]) -> Tally:
+def tally(job: Obj, pods: Sequence[Obj]) -> JobTally:
     status = status_of(job)
     before = status.get('uncountedTerminatedPods') or {}
     held = {uid_of(p) for p in pods if tracked(p)}
     completed = _in_range(job, parse(status.get('completedIndexes')))
-    result = Tally(int(status.get('succeeded') or 0), int(status.get('failed') or 0), {}, completed, [])
+    result = JobTally(int(status.get('succeeded') or 0), int(status.get('failed') or 0), {}, completed, [])
     for kind in ('succeeded', 'failed'):
         uids = [str(u) for u in before.get(kind) or ()]
         result.uncounted[kind] = [u for u in uids if u in held]
@@ -135,7 +135,7 @@ def tally(job: Obj, pods: Sequence[Obj]) -> Tally:
     return result
 
 
-def _count(job: Obj, pod: Obj, result: Tally) -> None:
+def _count(job: Obj, pod: Obj, result: JobTally) -> None:
     if status_of(pod).get('phase') == 'Succeeded':
         index = index_of(pod)
         if indexed(job) and index is not None and index < _goal(job):
@@ -162,19 +162,21 @@ def _goal(job: Obj) -> int:
     return int(job['spec'].get('completions') or 0)
 
 
-def plan(job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime] = (), gates: Gates = DEFAULT) -> Plan:
+def plan(
+    job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime] = (), gates: Gates = DEFAULT
+) -> JobPlan:
     """Plan one pass over a Job.
 
     `pods` are all that it controls, and `lost` the failure times of deleted pods since the last success.
     """
     if finished(job) is not None:
-        return Plan(job['status'], tuple(p for p in pods if tracked(p)), recheck_s=ttl_left_s(job, now))
+        return JobPlan(job['status'], tuple(p for p in pods if tracked(p)), recheck_s=ttl_left_s(job, now))
     counted = tally(job, pods)
     active = [p for p in pods if not is_pod_finished(p) and not deleting(p)]
     ending = [p for p in pods if not is_pod_finished(p) and deleting(p)]
     status = _figures(job, counted, active, ending)
     if deleting(job):
-        return Plan(status, tuple(counted.release))
+        return JobPlan(status, tuple(counted.release))
     failure = _failure(job, counted, [*active, *ending], now)
     if failure is not None:
         _count_stopped(job, counted, active)
@@ -190,7 +192,7 @@ def plan(job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime
     return _carry_on(job, status, counted, (active, ending, pods), now, lost=lost)
 
 
-def _figures(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Obj]) -> Obj:
+def _figures(job: Obj, counted: JobTally, active: Sequence[Obj], ending: Sequence[Obj]) -> Obj:
     old = status_of(job)
     figures: Obj = {
         'active': len(active),
@@ -210,18 +212,18 @@ def _figures(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[O
     return status
 
 
-def _shown(counted: Tally) -> Obj:
+def _shown(counted: JobTally) -> Obj:
     return {kind: uids for kind, uids in counted.uncounted.items() if uids}
 
 
-def _count_stopped(job: Obj, counted: Tally, active: Sequence[Obj]) -> None:
+def _count_stopped(job: Obj, counted: JobTally, active: Sequence[Obj]) -> None:
     """Count the running pods of a failed Job as failed."""
     known = counted.uncounted['failed']
     seen = set(known)
     known += [uid_of(p) for p in active if tracked(p) and uid_of(p) not in seen and action_of(job, p)[0] != 'Ignore']
 
 
-def _failure(job: Obj, counted: Tally, running: Sequence[Obj], now: datetime) -> Verdict | None:
+def _failure(job: Obj, counted: JobTally, running: Sequence[Obj], now: datetime) -> Verdict | None:
     held = get_condition(job, 'FailureTarget')
     if held is not None and held.get('status') == 'True':
         return str(held.get('reason')), str(held.get('message'))
@@ -258,7 +260,7 @@ def _restarts_exceed(spec: Obj, running: Sequence[Obj], limit: int) -> bool:
     return restarts > 0 and restarts >= limit
 
 
-def _success(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Obj]) -> Verdict | None:
+def _success(job: Obj, counted: JobTally, active: Sequence[Obj], ending: Sequence[Obj]) -> Verdict | None:
     held = get_condition(job, 'SuccessCriteriaMet')
     if held is not None and held.get('status') == 'True':
         return str(held.get('reason')), str(held.get('message'))
@@ -271,7 +273,7 @@ def _success(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[O
     return ('CompletionsReached', 'Reached expected number of succeeded pods') if over else None
 
 
-def _end(status: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Obj], how: Ending) -> Plan:
+def _end(status: Obj, counted: JobTally, active: Sequence[Obj], ending: Sequence[Obj], how: Ending) -> JobPlan:
     """End a Job: set the interim condition and stop its pods.
 
     The final condition follows when nothing is left to stop or count.
@@ -287,24 +289,24 @@ def _end(status: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Ob
             note = ('Normal', 'Completed', 'Job completed')
         else:
             note = ('Warning', verdict[0], verdict[1])
-    return Plan(status, tuple(counted.release), tuple(active), note=note)
+    return JobPlan(status, tuple(counted.release), tuple(active), note=note)
 
 
-def _suspend(job: Obj, status: Obj, counted: Tally, active: Sequence[Obj], now: datetime) -> Plan:
+def _suspend(job: Obj, status: Obj, counted: JobTally, active: Sequence[Obj], now: datetime) -> JobPlan:
     status = _with_condition(status, 'Suspended', 'True', ('JobSuspended', 'Job suspended'), now)
     note = None if condition_is(job, 'Suspended') else ('Normal', 'Suspended', 'Job suspended')
-    return Plan(status, tuple(counted.release), tuple(active), note=note)
+    return JobPlan(status, tuple(counted.release), tuple(active), note=note)
 
 
 def _carry_on(
     job: Obj,
     status: Obj,
-    counted: Tally,
+    counted: JobTally,
     pods: tuple[Sequence[Obj], Sequence[Obj], Sequence[Obj]],
     now: datetime,
     *,
     lost: Collection[datetime],
-) -> Plan:
+) -> JobPlan:
     active, ending, everything = pods
     note = None
     if condition_is(job, 'Suspended'):
@@ -316,11 +318,11 @@ def _carry_on(
     deadline = _deadline_left_s({**job, 'status': status}, now)
     surplus = _surplus(job, active, wanted)
     if surplus:
-        return Plan(status, tuple(counted.release), tuple(surplus), recheck_s=deadline, note=note)
+        return JobPlan(status, tuple(counted.release), tuple(surplus), recheck_s=deadline, note=note)
     if job['spec'].get('podReplacementPolicy') == 'Failed':
         active = [*active, *ending]  # a terminating pod keeps its place and its index
     missing = wanted - len(active)
-    base = Plan(status, tuple(counted.release), recheck_s=deadline, note=note)
+    base = JobPlan(status, tuple(counted.release), recheck_s=deadline, note=note)
     if per_index(job):
         return replace(base, **_by_index(job, counted, (active, everything), missing, now))
     pause = backoff_left_s(everything, now, lost) if missing > 0 else 0.0
@@ -342,7 +344,7 @@ def _surplus(job: Obj, active: Sequence[Obj], wanted: int) -> list[Obj]:
 
 
 def _by_index(
-    job: Obj, counted: Tally, pods: tuple[Sequence[Obj], Sequence[Obj]], missing: int, now: datetime
+    job: Obj, counted: JobTally, pods: tuple[Sequence[Obj], Sequence[Obj]], missing: int, now: datetime
 ) -> dict[str, Any]:
     """Adjust a pass to backoffLimitPerIndex.
 
@@ -368,7 +370,7 @@ def _sooner(*waits: float | None) -> float | None:
     return min((w for w in waits if w is not None), default=None)
 
 
-def _wanted(job: Obj, counted: Tally, active: Sequence[Obj]) -> int:
+def _wanted(job: Obj, counted: JobTally, active: Sequence[Obj]) -> int:
     """How many pods should run."""
     parallelism = int(job['spec'].get('parallelism', 1))
     done = counted.succeeded if indexed(job) else counted.succeeded + len(counted.uncounted['succeeded'])

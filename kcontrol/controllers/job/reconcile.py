@@ -12,7 +12,7 @@ from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.job.backoff import ended_at, last_success
 from kcontrol.controllers.job.indexes import INDEX
 from kcontrol.controllers.job.orphans import release
-from kcontrol.controllers.job.plan import FINALIZER, Plan, failed, finished, plan, tracked, ttl_left_s
+from kcontrol.controllers.job.plan import FINALIZER, JobPlan, failed, finished, plan, tracked, ttl_left_s
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.figures import (
     JOB_PODS_CREATED,
@@ -113,7 +113,7 @@ async def _expire(c: Ctx, job: Obj) -> Result | None:
     return None
 
 
-async def _create(c: Ctx, job: Obj, step: Plan) -> None:
+async def _create(c: Ctx, job: Obj, step: JobPlan) -> None:
     """Create the pods of a pass, and count them in the metrics. Raises Failed."""
     reason = _why_now(job, step.status)
     made = 0

@@ -25,18 +25,18 @@ _FULFILLED = ('/allow-shared-ip', '/sharing-key', '/ip-allocated-from-pool', '/l
 """Ends of keys that need no warning. Services may always share an address, and the proxies apply the ranges."""
 
 
-class Wish(NamedTuple):
+class AnnotatedAddress(NamedTuple):
     address: str
     annotation: str
 
 
-def wishes(service: Obj) -> list[Wish]:
+def addresses(service: Obj) -> list[AnnotatedAddress]:
     """The addresses that the annotations name, each once, in the order of preference."""
     annotations = annotations_of(service)
-    found: dict[str, Wish] = {}
+    found: dict[str, AnnotatedAddress] = {}
     for key in ADDRESS_ANNOTATIONS:
         for address in annotations.get(key, '').replace(',', ' ').split():
-            found.setdefault(address, Wish(address, key))
+            found.setdefault(address, AnnotatedAddress(address, key))
     return list(found.values())
 
 

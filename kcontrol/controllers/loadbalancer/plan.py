@@ -3,8 +3,8 @@
 A Service keeps its address while that is in the pool. A new one gets an unused address. If there is none, it shares an
 address on which its ports are free.
 
-An address in another load balancer's annotation is only a wish. Manifests are written for other networks, so a Service
-that cannot have it gets another one, and a warning.
+An address in another load balancer's annotation is only a preference. Manifests are written for other networks, so a
+Service that cannot have it gets another one, and a warning.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from kcore.meta.objects import Obj, annotations_of, key_of
 
 Port = tuple[int, str]
 PORT_MAX = 65_535
-WISHES_NAMED = 20
+LISTED_MAX = 20
 """The most addresses or annotations that a warning lists."""
 
 
@@ -57,7 +57,7 @@ def assign(services: Iterable[Obj], settings: Settings) -> dict[str, Assignment]
     book = _Book(settings)
     assigned = {key_of(s): found for s in ordered if (found := book.keep(s))}
     assigned |= {key_of(s): book.allocate(s) for s in ordered if key_of(s) not in assigned and _demanded(s)}
-    assigned |= {key_of(s): found for s in ordered if (found := book.grant_wish(s))}
+    assigned |= {key_of(s): found for s in ordered if (found := book.assign_preferred(s))}
     assigned |= {key_of(s): book.allocate(s) for s in ordered if key_of(s) not in assigned}
     return {key_of(s): replace(assigned[key_of(s)], ignored=list(book.ignored(s))) for s in ordered}
 
@@ -82,8 +82,8 @@ class _Book:
 
     def keep(self, service: Obj) -> Assignment | None:
         held = [str(entry.get('ip')) for entry in entries_of(service)]
-        wished = self._wished(service)
-        if held == [wished]:
+        preferred = self._preferred(service)
+        if held == [preferred]:
             addresses = held
         else:
             addresses = self.requested(service) or [a for a in held[:1] if a in self._settings.pool]
@@ -91,37 +91,37 @@ class _Book:
             return None
         return self._take(service, addresses)
 
-    def _wished(self, service: Obj) -> str:
+    def _preferred(self, service: Obj) -> str:
         """The first annotated address that this cluster has; empty if there is none, or `loadBalancerIP` is set."""
         if _demanded(service):
             return ''
-        return next((wish.address for wish in annotated.wishes(service) if self._has(wish.address)), '')
+        return next((one.address for one in annotated.addresses(service) if self._has(one.address)), '')
 
     def _has(self, address: str) -> bool:
         return address in self._settings.pool or address in self._settings.loopback
 
-    def grant_wish(self, service: Obj) -> Assignment | None:
+    def assign_preferred(self, service: Obj) -> Assignment | None:
         """Assign the annotated address if it is free. An address that the Service leaves is free in the next pass."""
-        wished = self._wished(service)
-        if not wished or self._refusal(service, [wished]):
+        preferred = self._preferred(service)
+        if not preferred or self._refusal(service, [preferred]):
             return None
-        return self._take(service, [wished])
+        return self._take(service, [preferred])
 
     def ignored(self, service: Obj) -> Iterator[str]:
         """What the Service asks for in vain, once all addresses are assigned."""
-        wished = self._wished(service)
-        for address, annotation in annotated.wishes(service)[:WISHES_NAMED]:
+        preferred = self._preferred(service)
+        for address, annotation in annotated.addresses(service)[:LISTED_MAX]:
             if _demanded(service):
                 why = '' if address == _demanded(service) else 'loadBalancerIP takes precedence'
             elif not self._has(address):
                 why = f'it is not in the pool ({self._settings.pool})'
             else:
-                why = self._refusal(service, [address]) if address == wished else 'a Service gets one address'
+                why = self._refusal(service, [address]) if address == preferred else 'a Service gets one address'
             if why:
                 yield f'The address {address[:50]} of {annotation} is ignored: {why}'
         keys = annotated.without_effect(service)
         if keys:
-            yield f'These annotations are for other load balancers, and are ignored: {", ".join(keys[:WISHES_NAMED])}'
+            yield f'These annotations are for other load balancers, and are ignored: {", ".join(keys[:LISTED_MAX])}'
         ports = [f'{number}/SCTP' for (number, protocol), _ in self._ports(service) if protocol == 'SCTP']
         if ports:
             yield f'Only TCP and UDP are forwarded, not {", ".join(ports)}'

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
-from kcontrol.controllers.localstorage.stores import Refusal
+from kcontrol.controllers.localstorage.stores import VolumeRefusal
 from kcontrol.volumes import ATTRIBUTES, CURRENT_ATTRIBUTES
 from kcore.contracts.localvolumes import DRIVER, store_of
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, VOLUMEATTRIBUTESCLASSES
@@ -24,7 +24,7 @@ _ERROR = 'ModifyVolumeError'
 
 
 async def check_class(c: Ctx, claim: Obj) -> None:
-    """Raise Refusal unless a new local volume can have the claim's class."""
+    """Raise VolumeRefusal unless a new local volume can have the claim's class."""
     name = spec_of(claim).get(ATTRIBUTES)
     if name:
         try:
@@ -32,7 +32,7 @@ async def check_class(c: Ctx, claim: Obj) -> None:
         except NotFound as e:
             why = str(e)
         if why:
-            raise Refusal(why)
+            raise VolumeRefusal(why)
 
 
 def _mismatch(found: Obj) -> str:

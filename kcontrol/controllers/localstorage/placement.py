@@ -1,10 +1,10 @@
-"""Where the volume of a claim can be made, and what fills it. Every function raises Refusal."""
+"""Where the volume of a claim can be made, and what fills it. Every function raises VolumeRefusal."""
 
 from __future__ import annotations
 
 from kcontrol.controller import Ctx
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, data_of_claim, data_of_snapshot
-from kcontrol.controllers.localstorage.stores import Refusal, capacity, usage
+from kcontrol.controllers.localstorage.stores import VolumeRefusal, capacity, usage
 from kcontrol.volumes import allows, asked_of
 from kcore.contracts.localvolumes import shown, store_of_node
 from kcore.meta.gvk import NODES
@@ -13,9 +13,9 @@ from kcore.meta.objects import Obj, condition_is, labels_of, name_of, namespace_
 
 def check_claim(claim: Obj) -> None:
     if claim['spec'].get('volumeMode') == 'Block':
-        raise Refusal('volumeMode Block is not supported: its volumes are directories')
+        raise VolumeRefusal('volumeMode Block is not supported: its volumes are directories')
     if claim['spec'].get('selector'):
-        raise Refusal('a claim with a selector binds only to an existing volume')
+        raise VolumeRefusal('a claim with a selector binds only to an existing volume')
 
 
 def source_of(c: Ctx, claim: Obj) -> Obj | None:
@@ -26,16 +26,16 @@ def source_of(c: Ctx, claim: Obj) -> Obj | None:
     kind = (ref.get('apiGroup') or '', ref['kind'])
     key = f'{namespace_of(claim)}/{ref["name"]}'
     if ref.get('namespace') not in (None, '', namespace_of(claim)):
-        raise Refusal('the data source must be in the namespace of the claim')
+        raise VolumeRefusal('the data source must be in the namespace of the claim')
     if kind == ('', 'PersistentVolumeClaim'):
         source = data_of_claim(c, key)
     elif kind == (SNAPSHOTS.group, SNAPSHOTS.kind):
         source = data_of_snapshot(c, key)
     else:
-        raise Refusal(f'a data source of kind {ref["kind"]} needs a volume populator')
+        raise VolumeRefusal(f'a data source of kind {ref["kind"]} needs a volume populator')
     size = source['spec']['size']
     if asked_of(claim) < size:
-        raise Refusal(
+        raise VolumeRefusal(
             f'the claim requests {shown(int(asked_of(claim)))}, less than the {shown(size)} of {ref["kind"]} {key}'
         )
     return source
@@ -45,7 +45,7 @@ def check_room(c: Ctx, store: str, name: str, size: int) -> None:
     total = capacity(c, store)
     others = usage(c).others(store, name)
     if others + size > total:
-        raise Refusal(
+        raise VolumeRefusal(
             f'{shown(size)} do not fit into the volume store: other volumes have {shown(others)} of its '
             f"{shown(total)}. The agent's --volume-capacity (KNODE_VOLUME_CAPACITY) sets that limit, "
             'also above the size of the disk'
@@ -62,7 +62,7 @@ def choose_node(c: Ctx, name: str, size: int, storage: Obj, *, selected: str, st
         nodes = [n for n in c.list(NODES) if condition_is(n, 'Ready') and allows(storage, labels_of(n))]
         nodes.sort(key=lambda n: (bool(spec_of(n).get('taints')), counts[name_of(n)], name_of(n)))
     what = "the volume store of the claim's data source" if store else 'a volume store'
-    refusal = Refusal(f'node {selected} does not have {what}' if selected else f'no ready node has {what}')
+    refusal = VolumeRefusal(f'node {selected} does not have {what}' if selected else f'no ready node has {what}')
     best = {store_of_node(n): n for n in reversed(nodes)}
     for node in nodes:
         found = store_of_node(node)
@@ -70,6 +70,6 @@ def choose_node(c: Ctx, name: str, size: int, storage: Obj, *, selected: str, st
             try:
                 check_room(c, found, name, size)
                 return node
-            except Refusal as e:
+            except VolumeRefusal as e:
                 refusal = e
     raise refusal

@@ -17,7 +17,7 @@ from kcontrol.controllers.localstorage import attributes, placement
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, TORN
 from kcontrol.controllers.localstorage.stores import (
     RETRY,
-    Refusal,
+    VolumeRefusal,
     discard,
     hand_over,
     is_ready,
@@ -121,8 +121,8 @@ async def _provision(c: Ctx, name: str, claim: Obj, local: Obj | None) -> Result
         else:
             error = status_of(local).get('error')
             if error:
-                raise Refusal(f'node {local["spec"]["nodeName"]}: {error}')
-    except Refusal as e:
+                raise VolumeRefusal(f'node {local["spec"]["nodeName"]}: {error}')
+    except VolumeRefusal as e:
         text = f'failed to provision volume with StorageClass "{name_of(storage)}": {e}'
         c.event(claim, 'Warning', 'ProvisioningFailed', text)
         return RETRY
@@ -144,7 +144,7 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
     selected = annotations_of(claim).get(SELECTED_NODE, '')
     try:
         node = placement.choose_node(c, name, size, storage, selected=selected, store=store)
-    except Refusal:
+    except VolumeRefusal:
         placed = any(pod['spec'].get('nodeName') for pod in c.indexed(PODS, by_used_claim, key_of(claim)))
         if selected and not placed:  # the scheduler chooses again
             await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'annotations': {SELECTED_NODE: None}}})
@@ -209,7 +209,7 @@ async def _keep(c: Ctx, volume: Obj, local: Obj | None) -> Result | None:
     elif local is None:
         try:
             await order(c, name, store_of(volume), size=math.ceil(size_of(volume)), owner=claim_key(volume))
-        except Refusal as e:
+        except VolumeRefusal as e:
             c.event(volume, 'Warning', 'VolumeConditionAbnormal', str(e))
             return RETRY
     elif claim is not None:
@@ -238,7 +238,7 @@ async def _expand(c: Ctx, claim: Obj, volume: Obj, local: Obj) -> Result | None:
     if local['spec']['size'] < size:
         try:
             placement.check_room(c, store, name, size)
-        except Refusal as e:
+        except VolumeRefusal as e:
             c.event(claim, 'Warning', 'VolumeResizeFailed', str(e))
             return RETRY
         await c.patch(LOCALVOLUMES, local, {'spec': {'size': size}})

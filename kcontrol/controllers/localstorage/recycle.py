@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
-from kcontrol.controllers.localstorage.stores import RETRY, Refusal, is_ready, nodes_of, order
+from kcontrol.controllers.localstorage.stores import RETRY, VolumeRefusal, is_ready, nodes_of, order
 from kcontrol.volumes import BY_CONTROLLER, admits, by_used_claim
 from kcore.contracts.localvolumes import LOCALVOLUMES, OWN_ROOT, STORE, claim_key, directory_of, store_of, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
@@ -68,7 +68,7 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
             await _recycle(
                 c, volume, prefix, [s for s in stores if nodes_of(c, s)] if stores else _only_store(c, volume)
             )
-        except Refusal as e:
+        except VolumeRefusal as e:
             c.event(volume, 'Warning', 'VolumeFailedRecycle', f'Recycle failed: {e}')
             return RETRY
     return None
@@ -86,7 +86,7 @@ async def _note_use(c: Ctx, volume: Obj, known: set[str]) -> None:
 def _only_store(c: Ctx, volume: Obj) -> list[str]:
     stores = sorted({store_of_node(n) for n in c.list(NODES) if admits(volume, name_of(n), labels_of(n))} - {''})
     if len(stores) > 1:
-        raise Refusal(
+        raise VolumeRefusal(
             f'no pod is known to have used it, and {len(stores)} machines may have its directory; '
             f'set the annotation {USED_IN} to the label {STORE} of the right node'
         )
@@ -101,7 +101,7 @@ def _places(c: Ctx, volume: Obj, store: str) -> dict[str, str]:
 
 async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
     if not stores:
-        raise Refusal('no node has its directory')
+        raise VolumeRefusal('no node has its directory')
     path = status_of(c.get(LOCALVOLUMES, name_of(volume)) or {}).get('path') or directory_of(volume)
     places = {prefix + name: (store, node) for store in stores for name, node in _places(c, volume, store).items()}
     orders = {name: c.get(LOCALVOLUMES, name) for name in places}
@@ -111,7 +111,7 @@ async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
         else:
             error = status_of(local).get('error')
             if error:
-                raise Refusal(error)
+                raise VolumeRefusal(error)
     if all(local and is_ready(local) for local in orders.values()):
         # A reservation that a user made stays, for the next claim of that name.
         ref = None if annotations_of(volume).get(BY_CONTROLLER) else {'uid': None, 'resourceVersion': None}

@@ -14,7 +14,7 @@ from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.localstorage.stores import (
     RETRY,
-    Refusal,
+    VolumeRefusal,
     discard,
     hand_over,
     is_ready,
@@ -49,31 +49,31 @@ NS = 10**9
 
 
 def data_of_claim(c: Ctx, key: str) -> Obj:
-    """The LocalVolume of a claim. Raises Refusal."""
+    """The LocalVolume of a claim. Raises VolumeRefusal."""
     claim = c.get(PERSISTENTVOLUMECLAIMS, key)
     if claim is None or deleting(claim):
-        raise Refusal(f'PersistentVolumeClaim {key} {"is being deleted" if claim else "was not found"}')
+        raise VolumeRefusal(f'PersistentVolumeClaim {key} {"is being deleted" if claim else "was not found"}')
     volume = c.get(PERSISTENTVOLUMES, claim['spec'].get('volumeName') or '')
     if volume is None or get_path(volume, 'spec.claimRef.uid') != uid_of(claim):
-        raise Refusal(f'PersistentVolumeClaim {key} is not bound yet')
+        raise VolumeRefusal(f'PersistentVolumeClaim {key} is not bound yet')
     return _data(c, name_of(volume))
 
 
 def data_of_snapshot(c: Ctx, key: str) -> Obj:
-    """The LocalVolume of a VolumeSnapshot. Raises Refusal."""
+    """The LocalVolume of a VolumeSnapshot. Raises VolumeRefusal."""
     snapshot = c.get(SNAPSHOTS, key)
     if snapshot is None:
-        raise Refusal(f'VolumeSnapshot {key} was not found')
+        raise VolumeRefusal(f'VolumeSnapshot {key} was not found')
     content = c.get(CONTENTS, _content_name(snapshot))
     if content is None or not _is_for(content, snapshot) or not status_of(content).get('readyToUse'):
-        raise Refusal(f'VolumeSnapshot {key} is not ready to use')
+        raise VolumeRefusal(f'VolumeSnapshot {key} is not ready to use')
     return _data(c, _handle(content))
 
 
 def _data(c: Ctx, name: str) -> Obj:
     local = c.get(LOCALVOLUMES, name)
     if local is None or not is_ready(local):
-        raise Refusal(f'{name} is not a volume or snapshot of the provisioner {DRIVER}')
+        raise VolumeRefusal(f'{name} is not a volume or snapshot of the provisioner {DRIVER}')
     return local
 
 
@@ -96,7 +96,7 @@ def _handle(content: Obj) -> str:
     return get_path(content, 'spec.source.snapshotHandle') or f'snapshot-{uid_of(content)}'
 
 
-async def _fail(c: Ctx, r: Resource, obj: Obj, refusal: Refusal) -> Result:
+async def _fail(c: Ctx, r: Resource, obj: Obj, refusal: VolumeRefusal) -> Result:
     if get_path(obj, 'status.error.message') != str(refusal):
         error = {'message': str(refusal), 'time': format_time(c.now())}
         await c.patch_status(r, obj, status_of(obj) | {'readyToUse': False, 'error': error})
@@ -124,7 +124,7 @@ async def bind(c: Ctx, key: str) -> Result | None:
             await _create_content(c, snapshot)
         elif content['spec']['driver'] == DRIVER:
             await _follow(c, snapshot, content)
-    except Refusal as e:
+    except VolumeRefusal as e:
         return await _fail(c, SNAPSHOTS, snapshot, e)
     return None
 
@@ -137,7 +137,7 @@ async def _create_content(c: Ctx, snapshot: Obj) -> None:
     if get_path(volume or {}, 'spec.csi') or (c.get(CLASSES, named or '') or {}).get('driver', DRIVER) != DRIVER:
         return
     if not source or status_of(snapshot).get('boundVolumeSnapshotContentName'):
-        raise Refusal(f'VolumeSnapshotContent {_content_name(snapshot)} was not found')
+        raise VolumeRefusal(f'VolumeSnapshotContent {_content_name(snapshot)} was not found')
     local = data_of_claim(c, key)
     chosen = _class(c, named)
     snapshot = await set_finalizer(c, SNAPSHOTS, snapshot, FINALIZER, present=True)
@@ -160,7 +160,7 @@ def _class(c: Ctx, name: str | None) -> Obj:
     ours = (x for x in c.list(CLASSES) if x['driver'] == DRIVER)
     found = [x for x in ours if (name_of(x) == name if name else annotations_of(x).get(DEFAULT_MARK) == 'true')]
     if not found:
-        raise Refusal(
+        raise VolumeRefusal(
             f'VolumeSnapshotClass {name} was not found' if name else f'{DRIVER} has no default VolumeSnapshotClass'
         )
     return max(found, key=lambda x: x['metadata']['creationTimestamp'])
@@ -169,7 +169,7 @@ def _class(c: Ctx, name: str | None) -> Obj:
 async def _follow(c: Ctx, snapshot: Obj, content: Obj) -> None:
     """Complete a snapshot's binding to its content, and copy the content's status."""
     if not _is_for(content, snapshot):
-        raise Refusal(f'VolumeSnapshotContent {name_of(content)} is bound to another snapshot')
+        raise VolumeRefusal(f'VolumeSnapshotContent {name_of(content)} is bound to another snapshot')
     snapshot = await set_finalizer(c, SNAPSHOTS, snapshot, FINALIZER, present=True)
     if not get_path(content, 'spec.volumeSnapshotRef.uid'):
         await c.patch(CONTENTS, content, {'spec': {'volumeSnapshotRef': {'uid': uid_of(snapshot)}}})
@@ -227,7 +227,7 @@ async def keep_content(c: Ctx, key: str) -> Result | None:
     content = await set_finalizer(c, CONTENTS, content, FINALIZER, present=True)
     try:
         await _take(c, content)
-    except Refusal as e:
+    except VolumeRefusal as e:
         return await _fail(c, CONTENTS, content, e)
     return None
 
@@ -251,11 +251,11 @@ async def _take(c: Ctx, content: Obj) -> None:
             owner=_snapshot_key(content),
         )
     elif local is None or not local['spec'].get('snapshot'):
-        raise Refusal(f'{DRIVER} has no snapshot {handle}')
+        raise VolumeRefusal(f'{DRIVER} has no snapshot {handle}')
     else:
         error = status_of(local).get('error')
         if error:
-            raise Refusal(f'node {local["spec"]["nodeName"]}: {error}')
+            raise VolumeRefusal(f'node {local["spec"]["nodeName"]}: {error}')
         elif is_ready(local):
             status = {'readyToUse': True, 'snapshotHandle': handle, 'restoreSize': local['spec']['size']}
             await c.patch_status(

@@ -23,7 +23,7 @@ SIMULATED_BYTES = 1 << 60
 NAMESPACE = 'kube-system'
 
 
-class Refusal(Exception):
+class VolumeRefusal(Exception):
     """An operation is not possible now. The text is for the user."""
 
 
@@ -65,13 +65,13 @@ def usage(c: Ctx) -> Usage:
 
 
 async def order(c: Ctx, name: str, store: str, node: str = '', **spec: object) -> None:
-    """Create a LocalVolume; without `node`, for any node of the store. Raises Refusal."""
+    """Create a LocalVolume; without `node`, for any node of the store. Raises VolumeRefusal."""
     wanted = {'store': store, 'nodeName': node} | {key: value for key, value in spec.items() if value}
     try:
         with contextlib.suppress(AlreadyExists):
             await c.client.create(LOCALVOLUMES, {'metadata': {'name': name}, 'spec': wanted})
     except NotFound:
-        raise Refusal(f'the CustomResourceDefinition {LOCALVOLUMES} of the add-on "storage" is missing') from None
+        raise VolumeRefusal(f'the CustomResourceDefinition {LOCALVOLUMES} of the add-on "storage" is missing') from None
 
 
 async def hand_over(c: Ctx, local: Obj) -> Obj:

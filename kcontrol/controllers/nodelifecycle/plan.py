@@ -40,7 +40,7 @@ Zone = Literal['Normal', 'PartialDisruption', 'FullDisruption']
 
 
 @dataclass(slots=True)
-class Heart:
+class Heartbeat:
     """The time of a node's last heartbeat, by this process's monotonic clock."""
 
     beat: tuple[str, str] = ('', '')
@@ -65,7 +65,7 @@ def silent_before_s(lease: Obj | None, now: datetime, most_s: float) -> float:
     return min(max((now - parse_time(renewed)).total_seconds(), 0.0), most_s) if renewed else 0.0
 
 
-def silent(node: Obj, heart: Heart, now: float, grace_s: float, startup_grace_s: float) -> bool:
+def silent(node: Obj, heart: Heartbeat, now: float, grace_s: float, startup_grace_s: float) -> bool:
     """Whether the node has sent no heartbeat for too long. A node that never posted a status gets longer."""
     posted = get_condition(node, 'Ready') is not None
     return now - heart.since > max(grace_s if posted else startup_grace_s, heart.lease_s)

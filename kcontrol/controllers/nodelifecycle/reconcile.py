@@ -17,7 +17,7 @@ from kclient.errors import ApiError, Conflict, NotFound
 from kclient.progress import Wakeup
 from kcontrol.controller import PACED_FROM, Ctx, loop
 from kcontrol.controllers.nodelifecycle.plan import (
-    Heart,
+    Heartbeat,
     Limiter,
     all_down,
     eviction_of,
@@ -60,7 +60,7 @@ NEEDS = NODES, LEASES, PODS
 class Monitor:
     """What is remembered of the nodes during one term of leadership."""
 
-    hearts: dict[str, Heart] = field(default_factory=dict)
+    hearts: dict[str, Heartbeat] = field(default_factory=dict)
     """Node uid → its heartbeat."""
     ready: dict[str, str] = field(default_factory=dict)
     """Node uid → its readiness when last looked at."""
@@ -207,7 +207,7 @@ async def _hear(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
     uid = str(node['metadata']['uid'])
     lease = c.get(LEASES, f'{LEASE_NAMESPACE}/{name_of(node)}')
     new = uid not in monitor.hearts
-    heart = monitor.hearts.setdefault(uid, Heart(since=now))
+    heart = monitor.hearts.setdefault(uid, Heartbeat(since=now))
     heart.observe(node, lease, now)
     if new:  # the previous leader may have failed together with this node: the election counts as silence
         election_s = c.config.lease_duration_s + c.config.retry_period_s

@@ -30,13 +30,13 @@ class Create:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class StatefulSetPlan:
     create: tuple[Create, ...] = ()
     delete: tuple[Obj, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class StatefulSetView:
     """The set, the names of its two revisions, its pods by ordinal, and the time."""
 
     owner: Obj
@@ -74,10 +74,10 @@ class View:
 
 def view_of(
     owner: Obj, current: str, update: str, pods: Sequence[Obj], now: datetime, *, gates: Gates = DEFAULT
-) -> View:
+) -> StatefulSetView:
     """Build the view of a StatefulSet. Pods whose names are not the set's are left out."""
     by_ordinal = {o: pod for pod in pods if (o := ordinal_of(owner, pod)) is not None}
-    return View(owner, current, update, by_ordinal, now, gates)
+    return StatefulSetView(owner, current, update, by_ordinal, now, gates)
 
 
 def first_updated(owner: Obj) -> int:
@@ -86,9 +86,9 @@ def first_updated(owner: Obj) -> int:
     return start_of(owner) + int(rolling.get('partition') or 0)
 
 
-def plan(view: View) -> Plan:
+def plan(view: StatefulSetView) -> StatefulSetPlan:
     if deleting(view.owner):
-        return Plan()
+        return StatefulSetPlan()
     create: list[Create] = []
     delete: list[Obj] = []
     for ordinal in wanted(view.owner):
@@ -102,18 +102,18 @@ def plan(view: View) -> Plan:
         elif not view.ordered or view.available(pod):
             continue
         if view.ordered:
-            return Plan(tuple(create), tuple(delete))
+            return StatefulSetPlan(tuple(create), tuple(delete))
     down = _scale_down(view)
     if down is not None:
         delete += down
         if view.ordered and view.condemned:
-            return Plan(tuple(create), tuple(delete))
+            return StatefulSetPlan(tuple(create), tuple(delete))
     if not create and not delete and view.rolling:
         delete += _update_several(view) if view.gates.is_open('MaxUnavailableStatefulSet') else _update_one(view)
-    return Plan(tuple(create), tuple(delete))
+    return StatefulSetPlan(tuple(create), tuple(delete))
 
 
-def _from_current(view: View, ordinal: int) -> bool:
+def _from_current(view: StatefulSetView, ordinal: int) -> bool:
     if not view.rolling:
         return False
     if get_path(view.owner, 'spec.updateStrategy.rollingUpdate') is None:
@@ -122,7 +122,7 @@ def _from_current(view: View, ordinal: int) -> bool:
     return ordinal < first_updated(view.owner)
 
 
-def _scale_down(view: View) -> list[Obj] | None:
+def _scale_down(view: StatefulSetView) -> list[Obj] | None:
     """Pods to delete; None when there is nothing to scale away."""
     condemned = view.condemned
     if not condemned:
@@ -138,7 +138,7 @@ def _scale_down(view: View) -> list[Obj] | None:
     return [highest]
 
 
-def _update_one(view: View) -> list[Obj]:
+def _update_one(view: StatefulSetView) -> list[Obj]:
     """The old pod to delete for a rolling update: at most one, once all above it are new and available."""
     for ordinal in reversed(wanted(view.owner)):
         pod = view.pods.get(ordinal)
@@ -151,7 +151,7 @@ def _update_one(view: View) -> list[Obj]:
     return []
 
 
-def _update_several(view: View) -> list[Obj]:
+def _update_several(view: StatefulSetView) -> list[Obj]:
     """The old pods to delete for a rolling update, once every ordinal has a pod.
 
     Those that are unavailable anyway go at once. Of the others, the highest go as far as `maxUnavailable` allows.
@@ -166,12 +166,12 @@ def _update_several(view: View) -> list[Obj]:
     return [pod for pod in old if not view.available(pod)] + serving[: max(0, spare)]
 
 
-def recheck_s(view: View) -> float | None:
+def recheck_s(view: StatefulSetView) -> float | None:
     """When the next pod becomes available by `minReadySeconds`."""
     return next_available_s(view.owner, view.pods.values(), view.now)
 
 
-def plan_status(view: View) -> Obj:
+def plan_status(view: StatefulSetView) -> Obj:
     """The whole status; a completed rollout makes the newest revision the current one."""
     pods = [*view.pods.values()]
     living = [p for p in pods if not deleting(p)]
@@ -200,9 +200,18 @@ def plan_status(view: View) -> Obj:
     )
 
 
-def live_revisions(view: View) -> set[str]:
+def live_revisions(view: StatefulSetView) -> set[str]:
     """Names of revisions that must not be forgotten."""
     return {view.current, view.update} | {revision_of(p) for p in view.pods.values()}
 
 
-__all__ = ['Create', 'Plan', 'View', 'live_revisions', 'plan', 'plan_status', 'recheck_s', 'view_of']
+__all__ = [
+    'Create',
+    'StatefulSetPlan',
+    'StatefulSetView',
+    'live_revisions',
+    'plan',
+    'plan_status',
+    'recheck_s',
+    'view_of',
+]

@@ -23,7 +23,7 @@ from kcontrol.controllers.statefulset.identity import (
     retention,
     wanted,
 )
-from kcontrol.controllers.statefulset.plan import View, live_revisions, plan, plan_status, recheck_s, view_of
+from kcontrol.controllers.statefulset.plan import StatefulSetView, live_revisions, plan, plan_status, recheck_s, view_of
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
 from kcontrol.pods import Failed, Words, create_pods, delete_pods
@@ -145,7 +145,7 @@ async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
     return True
 
 
-async def _tend(c: Ctx, view: View) -> None:
+async def _tend(c: Ctx, view: StatefulSetView) -> None:
     """Keep each pod's name label and the owners of its claims correct, before a pod is scaled away."""
     owner = view.owner
     if deleting(owner):

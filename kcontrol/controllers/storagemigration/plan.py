@@ -20,7 +20,7 @@ _TRIMMED = 'The migration has succeeded and the stored versions have been update
 _NOT_TRIMMED = 'The migration has succeeded but the stored versions have not been updated due to a generation mismatch'
 
 
-class Said(NamedTuple):
+class Condition(NamedTuple):
     """A condition without its time."""
 
     type: str
@@ -49,7 +49,7 @@ def _place(migration: Obj) -> tuple[bool, str, str]:
     return not condition_is(migration, RUNNING), migration['metadata']['creationTimestamp'], name_of(migration)
 
 
-def with_condition(obj: Obj, said: Said, now: datetime) -> Obj:
+def with_condition(obj: Obj, said: Condition, now: datetime) -> Obj:
     """The object's whole status with this condition."""
     new: Obj = {**said._asdict(), 'lastTransitionTime': format_time(now)}
     generation = obj['metadata'].get('generation')
@@ -62,10 +62,10 @@ def with_condition(obj: Obj, said: Said, now: datetime) -> Obj:
 def crd_afterwards(crd: Obj, migration: Obj, now: datetime) -> Obj:
     """The CRD's status after a migration. If its spec has changed meanwhile, objects may have any version again."""
     if not condition_is(migration, SUCCEEDED):
-        return with_condition(crd, Said(MIGRATING, 'False', 'MigrationFailed', 'The migration has failed'), now)
+        return with_condition(crd, Condition(MIGRATING, 'False', 'MigrationFailed', 'The migration has failed'), now)
     unchanged = (get_condition(crd, MIGRATING) or {}).get('observedGeneration') == crd['metadata']['generation']
     text = _TRIMMED if unchanged else _NOT_TRIMMED
-    status = with_condition(crd, Said(MIGRATING, 'False', 'MigrationSucceeded', text), now)
+    status = with_condition(crd, Condition(MIGRATING, 'False', 'MigrationSucceeded', text), now)
     if unchanged:
         status['storedVersions'] = [version['name'] for version in crd['spec']['versions'] if version.get('storage')]
     return status

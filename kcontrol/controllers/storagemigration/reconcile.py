@@ -17,7 +17,7 @@ from kcontrol.controllers.storagemigration.plan import (
     MIGRATING,
     RUNNING,
     SUCCEEDED,
-    Said,
+    Condition,
     crd_afterwards,
     has_ended,
     resource_name,
@@ -71,19 +71,19 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if not condition_is(migration, RUNNING):
         crd = await _crd_of(c, migration)
         if crd:
-            said = Said(MIGRATING, 'True', 'MigrationRunning', f'Migration {key} is running')
+            said = Condition(MIGRATING, 'True', 'MigrationRunning', f'Migration {key} is running')
             await c.patch_status(CRDS, crd, with_condition(crd, said, c.now()))
-        await _say(c, migration, Said(RUNNING, 'True', 'MigrationRunning', 'The migration is running'))
+        await _say(c, migration, Condition(RUNNING, 'True', 'MigrationRunning', 'The migration is running'))
     elif has_ended(migration):
         crd = await _crd_of(c, migration)
         if crd:
             await c.patch_status(CRDS, crd, crd_afterwards(crd, migration, c.now()))
-        await _say(c, migration, Said(RUNNING, 'False', 'MigrationCompleted', 'Migration completed'))
+        await _say(c, migration, Condition(RUNNING, 'False', 'MigrationCompleted', 'Migration completed'))
     else:
         try:
             return await _migrate(c, migration)
         except Impossible as e:
-            await _say(c, migration, Said(FAILED, 'True', 'StorageVersionMigrationFailed', str(e)))
+            await _say(c, migration, Condition(FAILED, 'True', 'StorageVersionMigrationFailed', str(e)))
     return None
 
 
@@ -110,7 +110,7 @@ async def _migrate(c: Ctx, migration: Obj) -> Result | None:
         left.pop()
     if left:
         return Result(0)
-    await _say(c, migration, Said(SUCCEEDED, 'True', 'StorageVersionMigrationSucceeded', ''))
+    await _say(c, migration, Condition(SUCCEEDED, 'True', 'StorageVersionMigrationSucceeded', ''))
     return None
 
 
@@ -146,5 +146,5 @@ async def _crd_of(c: Ctx, migration: Obj) -> Obj | None:
         return None
 
 
-async def _say(c: Ctx, migration: Obj, said: Said) -> None:
+async def _say(c: Ctx, migration: Obj, said: Condition) -> None:
     await c.patch_status(STORAGEVERSIONMIGRATIONS, migration, with_condition(migration, said, c.now()))

@@ -16,7 +16,7 @@ from functools import reduce
 from operator import or_
 
 from kcontrol.scheduler.cache import Cache
-from kcontrol.scheduler.devices import LOOKS_MAX, Needs, Outcome
+from kcontrol.scheduler.devices import LOOKS_MAX, DeviceNeeds, Outcome
 from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Hint, Plugin, Rejection, Scores, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.nodeset import NodeSet, regroup
@@ -44,8 +44,8 @@ def plugin(looks: float = LOOKS_MAX) -> Plugin:
     return Plugin(NAME, check_devices, prefer, weight=2, hints=_HINTS)
 
 
-def _filter(needs: Needs | str | None, cache: Cache) -> Filter | str | None:
-    if not isinstance(needs, Needs):
+def _filter(needs: DeviceNeeds | str | None, cache: Cache) -> Filter | str | None:
+    if not isinstance(needs, DeviceNeeds):
         return needs
     everywhere = cache.table.all
     if needs.leftovers:
@@ -63,9 +63,9 @@ def _filter(needs: Needs | str | None, cache: Cache) -> Filter | str | None:
     return Filter(rejected | {UNAVAILABLE: away & known}, check, undecided=everywhere ^ known)
 
 
-def _scores(needs: Needs | str | None, cache: Cache, nodes: NodeSet) -> Scores | None:
+def _scores(needs: DeviceNeeds | str | None, cache: Cache, nodes: NodeSet) -> Scores | None:
     """Score highest the nodes that serve the earliest alternatives of the requests."""
-    if not isinstance(needs, Needs) or not cache.gates.is_open('nodes are scored by their device alternatives'):
+    if not isinstance(needs, DeviceNeeds) or not cache.gates.is_open('nodes are scored by their device alternatives'):
         return None
     base = needs.settled_score
     sums = regroup(

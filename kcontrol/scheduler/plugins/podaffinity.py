@@ -41,8 +41,8 @@ class _Presence:
         value = node.labels.get(self.key)
         if value is None:
             return False
-        next_door = self._domains.counts.get(value, 0) > self._tally.per_node.get(node.name, 0)
-        return next_door or any(map(self._counts, node.pods.values()))
+        on_other_nodes = self._domains.counts.get(value, 0) > self._tally.per_node.get(node.name, 0)
+        return on_other_nodes or any(map(self._counts, node.pods.values()))
 
     def anywhere(self, node: NodeInfo) -> bool:
         occupied = self._domains.counts
@@ -132,11 +132,11 @@ def plugin(hard_weight: int = 1, *, needs_own_preference: bool = False) -> Plugi
     """
 
     def prefer(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
-        wishes = [(term, cache.tallies.matching(Question((term.selector,)))) for term in pod.terms if term.weight]
-        if wishes or not needs_own_preference:
-            wishes += cache.tallies.selecting(pod)
+        preferences = [(term, cache.tallies.matching(Question((term.selector,)))) for term in pod.terms if term.weight]
+        if preferences or not needs_own_preference:
+            preferences += cache.tallies.selecting(pod)
         sums = {0: nodes}
-        for term, tally in wishes:
+        for term, tally in preferences:
             weight = -term.weight if term.repels else term.weight or hard_weight
             if weight:
                 counts = tally.by_domain(term.topology_key, cache.table.all).column.groups(nodes)

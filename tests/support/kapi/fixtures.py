@@ -20,7 +20,7 @@ from aiohttp import web
 
 from kapi.app import tls_context
 from kapi.config import ApiConfig
-from kapi.server.listener import Door, Listener
+from kapi.server.listener import Listener, ListeningSockets
 from kapi.server.service import ApiServer
 from kapi.storage.base import Storage, Versioned
 from kapi.storage.urls import open_storage
@@ -129,9 +129,9 @@ async def serving(authority: Authority, storage: Any = None, **settings: Any) ->
     listener = Listener(server.handle, turns=server.fairness.turns)
     runner = web.ServerRunner(listener, access_log=None, shutdown_timeout=0.1)
     await runner.setup()
-    door = Door(listener, tls_context(config, env), server.fairness.turns)
-    base = f'https://127.0.0.1:{await door.open(env.net, "127.0.0.1", 0)}'
-    accepting = tasks.start_detached('door', door.run())
+    acceptor = ListeningSockets(listener, tls_context(config, env), server.fairness.turns)
+    base = f'https://127.0.0.1:{await acceptor.open(env.net, "127.0.0.1", 0)}'
+    accepting = tasks.start_detached('acceptor', acceptor.run())
     await asyncio.sleep(0)  # from here on, the task closes the socket
     async with contextlib.AsyncExitStack() as stack:
 

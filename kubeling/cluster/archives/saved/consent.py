@@ -123,7 +123,7 @@ class Inspector:
 
         if plural in OF_NODES or obj['apiVersion'] == kind.resource.api_version:
             schema = schema_for(kind.resource, self.choice.gates)
-            if not schema.sift(obj) and (error := schema.inspect(obj).type_error):
+            if not schema.normalise(obj) and (error := schema.inspect(obj).type_error):
                 return error
         errors = kind.strategy.validate(obj, None) if plural in OF_NODES else ()
         return next((f'{error.field}: {error.message}' for error in errors), '')

@@ -12,7 +12,7 @@ import pytest
 from kapi.storage.base import Compacted, KeyExists, StorageError, StorageFull, StorageUnavailable, ValueTooLarge
 from kapi.storage.cache import Cache
 from kapi.storage.etcd import messages
-from kapi.storage.etcd.client import Client, Denied
+from kapi.storage.etcd.client import Client, EtcdDenied
 from kapi.storage.etcd.keyspace import Replaced, State
 from kapi.storage.etcd.members import EtcdMembers
 from kapi.storage.etcd.settings import parse
@@ -223,7 +223,7 @@ async def test_a_watch_that_is_refused_for_its_token_leads_to_a_new_login(etcd):
         assert [changes async for changes in client.watch(key, b'', revision + 1)] == []
         async with contextlib.aclosing(client.watch(key, b'', revision + 1)) as watch:
             assert [change.now.value for change in await anext(watch)] == [b'1']
-        with pytest.raises(Denied, match='denies access'):
+        with pytest.raises(EtcdDenied, match='denies access'):
             await anext(client.watch(b'/not-ours', b'', revision))
 
 

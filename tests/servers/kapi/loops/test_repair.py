@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from kapi.loops import repair
-from kapi.loops.repair import AddressRepair, Findings, compare
+from kapi.loops.repair import AddressRepair, Mismatches, compare
 from kapi.registry.addresses import IPS, PORTS, SHOWN_IPS
 from kapi.registry.own import OwnWrites
 
@@ -23,12 +23,12 @@ def service(name: str, made: str = '2026-01-01T00:00:00Z') -> dict[str, Any]:
 def test_a_shared_address_belongs_to_the_service_that_its_claim_names_or_else_the_oldest() -> None:
     old = service('b')
     new = service('a', '2026-01-02T00:00:00Z')
-    assert compare({'k': [new, old]}, {}, ['k']) == Findings(lost=[('k', old)], doubles=[('k', new)])
-    assert compare({'k': [old, new]}, {'k': {'owner': 'default/a'}}, ['k']) == Findings(doubles=[('k', old)])
+    assert compare({'k': [new, old]}, {}, ['k']) == Mismatches(lost=[('k', old)], doubles=[('k', new)])
+    assert compare({'k': [old, new]}, {'k': {'owner': 'default/a'}}, ['k']) == Mismatches(doubles=[('k', old)])
 
 
 def test_an_address_outside_of_the_ranges_is_reported_and_never_claimed() -> None:
-    assert compare({'k': [service('a')]}, {}, []) == Findings(outside=[('k', service('a'))])
+    assert compare({'k': [service('a')]}, {}, []) == Mismatches(outside=[('k', service('a'))])
 
 
 class Shop:

@@ -11,8 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kapi.authn.user import User
-from kapi.authz.rbac import Rbac, Rule, uncovered
-from kapi.authz.union import Attributes
+from kapi.authz.rbac import PolicyRule, Rbac, uncovered
+from kapi.authz.union import AccessRequest
 from kapi.storage.base import Event
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
@@ -102,7 +102,7 @@ class Reference:
         self.local = local
         self.bound = bound
 
-    def allows(self, a: Attributes) -> bool:
+    def allows(self, a: AccessRequest) -> bool:
         return any(
             self.covers(rule, a)
             for where, kind, name, subjects in self.bound
@@ -135,7 +135,7 @@ class Reference:
         return user.name == f'system:serviceaccount:{subject.get("namespace", where)}:{subject["name"]}'
 
     @staticmethod
-    def covers(rule: dict[str, list[str]], a: Attributes) -> bool:
+    def covers(rule: dict[str, list[str]], a: AccessRequest) -> bool:
         if not {'*', a.verb} & set(rule['verbs']):
             return False
         if a.path:
@@ -147,15 +147,15 @@ class Reference:
         return bool(names & set(rule['resources'])) and (not rule['resourceNames'] or a.name in rule['resourceNames'])
 
 
-def matrix() -> Iterator[Attributes]:
+def matrix() -> Iterator[AccessRequest]:
     for user in CALLERS.values():
         for verb in ASKED_VERBS:
             for path in ASKED_PATHS:
-                yield Attributes(user, verb, path=path)
+                yield AccessRequest(user, verb, path=path)
             for group, resource, sub in ASKED:
                 for namespace in ('', 'a', 'b'):
                     for name in ('', 'x'):
-                        yield Attributes(user, verb, group, 'v1', resource, sub, namespace, name)
+                        yield AccessRequest(user, verb, group, 'v1', resource, sub, namespace, name)
 
 
 @settings(max_examples=60)
@@ -192,7 +192,7 @@ async def test_a_cached_decision_holds_only_for_its_object_name_and_until_a_role
     rbac = make([(f'{GROUP}clusterroles/r', role), (f'{GROUP}clusterrolebindings/b', binding)])
 
     async def allowed(name: str) -> bool:
-        question = Attributes(User('u'), 'get', resource='pods', namespace='a', name=name)
+        question = AccessRequest(User('u'), 'get', resource='pods', namespace='a', name=name)
         return (await rbac.decide(question)).verdict == 'allow'
 
     assert [await allowed(name) for name in ('y', 'x', 'y', '*')] == [False, True, False, True]
@@ -227,7 +227,7 @@ async def test_an_allow_reason_names_the_binding_the_role_and_the_subject() -> N
     )
 
     async def why(user: User, resource: str, name: str = '') -> str:
-        return (await rbac.decide(Attributes(user, 'get', resource=resource, namespace='a', name=name))).reason
+        return (await rbac.decide(AccessRequest(user, 'get', resource=resource, namespace='a', name=name))).reason
 
     dev = User('u', ('dev',))
     robot = User('system:serviceaccount:a:s')
@@ -256,16 +256,18 @@ async def test_aggregated_roles_and_service_accounts_count() -> None:
         ]
     )
     account = User('system:serviceaccount:a:s')
-    assert (await rbac.decide(Attributes(account, 'get', resource='pods', namespace='a'))).verdict == 'allow'
-    assert (await rbac.decide(Attributes(account, 'get', resource='pods', namespace='b'))).verdict == 'no opinion'
+    assert (await rbac.decide(AccessRequest(account, 'get', resource='pods', namespace='a'))).verdict == 'allow'
+    assert (await rbac.decide(AccessRequest(account, 'get', resource='pods', namespace='b'))).verdict == 'no opinion'
 
 
 def test_the_escalation_check_finds_every_rule_that_the_user_does_not_hold() -> None:
-    held = [Rule(('get', 'list'), ('',), ('pods',))]
-    assert not list(uncovered([Rule(('get',), ('',), ('pods',), ('x',))], held))
-    assert list(uncovered([Rule(('get', 'delete'), ('',), ('pods',))], held)) == [Rule(('delete',), ('',), ('pods',))]
-    assert list(uncovered([Rule(('*',), ('*',), ('*',))], held))
-    assert not list(uncovered([Rule(('*',), ('*',), ('*',))], [Rule(('*',), ('*',), ('*',))]))
+    held = [PolicyRule(('get', 'list'), ('',), ('pods',))]
+    assert not list(uncovered([PolicyRule(('get',), ('',), ('pods',), ('x',))], held))
+    assert list(uncovered([PolicyRule(('get', 'delete'), ('',), ('pods',))], held)) == [
+        PolicyRule(('delete',), ('',), ('pods',))
+    ]
+    assert list(uncovered([PolicyRule(('*',), ('*',), ('*',))], held))
+    assert not list(uncovered([PolicyRule(('*',), ('*',), ('*',))], [PolicyRule(('*',), ('*',), ('*',))]))
 
 
 async def test_role_aggregation_is_transitive_and_survives_cycles() -> None:
@@ -292,8 +294,8 @@ async def test_role_aggregation_is_transitive_and_survives_cycles() -> None:
             ),
         ]
     )
-    assert (await rbac.decide(Attributes(User('u'), 'get', resource='pods', namespace='a'))).verdict == 'allow'
-    assert (await rbac.decide(Attributes(User('u'), 'list', resource='pods', namespace='a'))).verdict == 'no opinion'
+    assert (await rbac.decide(AccessRequest(User('u'), 'get', resource='pods', namespace='a'))).verdict == 'allow'
+    assert (await rbac.decide(AccessRequest(User('u'), 'list', resource='pods', namespace='a'))).verdict == 'no opinion'
 
 
 async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number(world: Any) -> None:
@@ -316,7 +318,7 @@ async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number
         times = []
         for namespace in 'abc':  # the best of three excludes a garbage collection
             began = time.thread_time()
-            question = Attributes(user, 'get', resource='pods', namespace=namespace, name=f'p{count - 1}')
+            question = AccessRequest(user, 'get', resource='pods', namespace=namespace, name=f'p{count - 1}')
             assert (await world.server.rbac.decide(question)).verdict == 'allow'
             assert not any(uncovered(held, held))
             times.append(time.thread_time() - began)

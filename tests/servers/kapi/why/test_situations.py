@@ -294,13 +294,13 @@ async def test_every_pod_is_traced_to_the_change_that_a_user_made(cluster):
 
 
 async def test_the_cause_of_a_foreign_controller_is_inferred_from_the_owner(cluster):
-    await cluster.apply(make('ConfigMap', 'wish', data={'size': '1'}))
-    (owner,) = await cluster.apply(make('ConfigMap', 'wish', data={'size': '2'}))
+    await cluster.apply(make('ConfigMap', 'wanted', data={'size': '1'}))
+    (owner,) = await cluster.apply(make('ConfigMap', 'wanted', data={'size': '2'}))
     child = pod(script={'run-for': '3'})
     child['metadata'] |= {'namespace': 'default', 'ownerReferences': [owner_ref(owner, CONFIGMAPS)]}
     await cluster.connect('operator').create(PODS, child)
     await cluster.clock.advance('5s')
-    await cluster.says('pod/x', '(operator)', 'probably because configmap/wish: data.size: 1 → 2')
+    await cluster.says('pod/x', '(operator)', 'probably because configmap/wanted: data.size: 1 → 2')
     assert await cluster.timeline('x') == ['Restarted']
 
 

@@ -34,7 +34,7 @@ def job(**spec) -> dict:
     return {'metadata': {'name': 'j', 'namespace': 'default', 'uid': 'j'}, 'spec': {**base, **spec}}
 
 
-def accepted(made: dict, decided: jobs.Plan) -> dict:
+def accepted(made: dict, decided: jobs.JobPlan) -> dict:
     """The Job with the planned status, which the API server must accept."""
     new = {**made, 'status': decided.status}
     assert not list(KIND.strategy.validate_status(new, made))

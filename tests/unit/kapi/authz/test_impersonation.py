@@ -8,7 +8,7 @@ import pytest
 
 from kapi.authn.user import AUTHENTICATED, User
 from kapi.authz.impersonation import GROUP, NODE_NAME, impersonate
-from kapi.authz.union import NO_OPINION, Attributes, Decision
+from kapi.authz.union import NO_OPINION, AccessRequest, Decision
 from kapi.errors import Forbidden
 
 AGENT = User('system:serviceaccount:a:agent', extra={NODE_NAME: ('n1',)})
@@ -26,14 +26,14 @@ class Granted:
     def __init__(self, *rights: str) -> None:
         self.rights = rights
 
-    async def decide(self, a: Attributes) -> Decision:
+    async def decide(self, a: AccessRequest) -> Decision:
         resource = '.'.join(filter(None, (a.full_resource, a.group)))
         return Decision('allow') if f'{a.verb} {resource} {a.name}' in self.rights else NO_OPINION
 
 
 async def act(rights: tuple[str, ...], wanted: User, *, modes: bool = True) -> tuple[User, str]:
     authz: Any = Granted(*rights)
-    return await impersonate(authz, wanted, [Attributes(AGENT, 'list', '', 'v1', 'pods')], modes=modes)
+    return await impersonate(authz, wanted, [AccessRequest(AGENT, 'list', '', 'v1', 'pods')], modes=modes)
 
 
 @pytest.mark.parametrize(('rights', 'wanted', 'mode', 'groups'), [

@@ -8,7 +8,7 @@ import pytest
 
 from kapi.kinds import GOVERNING, KINDS, VIRTUAL
 from kapi.schemas import schema_for
-from kapi.schemas.schema import Findings
+from kapi.schemas.schema import SchemaErrors
 from tests.support.kapi.objects import value_of
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -28,18 +28,18 @@ def check_one(kind, rng):
     schema = schema_for(kind.resource)
     obj = value_of(schema.root, rng)
     obj['metadata'] = {**obj.get('metadata', {}), 'name': 'x', 'namespace': 'n', 'uid': 'u'}
-    assert schema.inspect(obj) == Findings()
-    assert schema.sift(obj)
+    assert schema.inspect(obj) == SchemaErrors()
+    assert schema.normalise(obj)
     other = value_of(schema.root, rng)
     other['metadata'] = dict(obj['metadata'])
-    assert schema.sift(other)
+    assert schema.normalise(other)
     strategy = kind.strategy
     for one in (obj, other):
         strategy.default(one)
     again = copy.deepcopy(obj)
     strategy.default(again)
     assert again == obj, 'defaulting must be idempotent'
-    assert schema.inspect(obj) == Findings()
+    assert schema.inspect(obj) == SchemaErrors()
     strategy.prepare(other, None)
     strategy.prepare(obj, other)
     for found in (strategy.validate(obj, None), strategy.validate(obj, other), strategy.validate_status(obj, other)):

@@ -143,8 +143,8 @@ def test_the_nesting_depth_of_a_body_is_limited():
 def test_every_kind_has_a_schema(kind):
     schema = schema_for(kind.resource)
     good = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind, 'metadata': {'name': 'x'}}
-    assert schema.sift(good)
-    assert not schema.sift({'nope': 1})
+    assert schema.normalise(good)
+    assert not schema.normalise({'nope': 1})
 
 
 _junk = st.recursive(
@@ -165,7 +165,7 @@ def test_any_object_is_either_refused_or_normalised_to_a_valid_one(obj):
         made, _ = conform(obj, DEPLOYMENT, 'Warn')
     except DecodeError:
         return
-    assert DEPLOYMENT.sift(made)
+    assert DEPLOYMENT.normalise(made)
 
 
 @given(st.binary(max_size=60))

@@ -13,7 +13,7 @@ from kapi.kinds.core import pod
 from kapi.schemas import structural
 from kapi.schemas.builtin import definitions, schema_for
 from kapi.schemas.normal import normalise
-from kapi.schemas.schema import Findings
+from kapi.schemas.schema import SchemaErrors
 from kapi.storage.codec import clone
 from kcore.features.gates import gates_of
 from kcore.meta import gvk
@@ -70,15 +70,15 @@ def test_the_one_pass_normaliser_agrees_with_the_full_check_and_is_idempotent(re
     for _ in range(12):
         for obj in variants(value_of(schema.root, rng) | {'kind': 'K'}, rng, 15):
             found = schema.inspect(obj)
-            sifted = clone(obj)
-            passed = schema.sift(sifted)
+            normalised = clone(obj)
+            passed = schema.normalise(normalised)
             verdicts.add(passed)
-            assert schema.inspect(sifted) == found
-            assert passed == (found == Findings()) or resource is gvk.CRDS  # parts of a schema are not strict
+            assert schema.inspect(normalised) == found
+            assert passed == (found == SchemaErrors()) or resource is gvk.CRDS  # parts of a schema are not strict
             if passed:
-                normal = orjson.dumps(sifted)
-                assert schema.sift(sifted)
-                assert orjson.dumps(sifted) == normal
+                normal = orjson.dumps(normalised)
+                assert schema.normalise(normalised)
+                assert orjson.dumps(normalised) == normal
     assert verdicts == {True, False}
 
 
@@ -88,13 +88,13 @@ def test_defaults_and_prepare_keep_a_pod_in_its_normal_form():
     assert pod.STRATEGY.keeps_normal_form
     for _ in range(500):
         obj = value_of(schema.root, rng) | {'kind': 'Pod'}
-        assert schema.sift(obj)
+        assert schema.normalise(obj)
         if b'"containerPort":0' not in orjson.dumps(obj):  # validation refuses it
             pod.STRATEGY.default(obj)
             pod.STRATEGY.adapt(obj, None)
             pod.STRATEGY.prepare(obj, None)
             again = clone(obj)
-            assert schema.sift(again)
+            assert schema.normalise(again)
             assert again == obj
 
 

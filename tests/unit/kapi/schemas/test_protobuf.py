@@ -23,7 +23,7 @@ def test_every_captured_body_fits_the_schema_of_its_kind(path):
     obj = decode(path.read_bytes())
     group, _, version = obj['apiVersion'].rpartition('/')
     schema = find(group, version, obj['kind'])
-    assert schema.sift(obj), schema.inspect(obj)
+    assert schema.normalise(obj), schema.inspect(obj)
 
 
 def test_a_pointer_field_keeps_its_zero_and_a_plain_field_loses_it():

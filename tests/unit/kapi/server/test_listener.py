@@ -14,7 +14,7 @@ from aiohttp import web
 
 from kapi.flow.turns import READS_OF_FLOW, LoopBudget
 from kapi.server.connection import HELD_BYTES_MAX
-from kapi.server.listener import HANDSHAKES, Door, Listener
+from kapi.server.listener import HANDSHAKES, Listener, ListeningSockets
 from kcore import tasks
 from kcore.env.net import RealNetwork
 
@@ -231,7 +231,7 @@ async def test_clients_that_disconnect_while_their_bytes_are_held_do_not_block_o
 
 
 @contextlib.asynccontextmanager
-async def door(authority: Any, turns: LoopBudget) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
+async def acceptor(authority: Any, turns: LoopBudget) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
     """A listener that accepts in turns. Yields its port and a client's TLS context."""
 
     async def answer(_: web.BaseRequest) -> web.Response:
@@ -239,10 +239,10 @@ async def door(authority: Any, turns: LoopBudget) -> AsyncIterator[tuple[int, ss
 
     listener = Listener(answer, turns=turns)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(*authority.issue('door', 'localhost'))
-    opened = Door(listener, tls, turns)
+    tls.load_cert_chain(*authority.issue('acceptor', 'localhost'))
+    opened = ListeningSockets(listener, tls, turns)
     port = await opened.open(RealNetwork(), '127.0.0.1', 0)
-    running = tasks.start_detached('door', opened.run())
+    running = tasks.start_detached('acceptor', opened.run())
     client = ssl.create_default_context(cafile=str(authority.directory / 'ca.crt'))
     client.check_hostname = False
     async with asyncio.timeout(30):
@@ -261,7 +261,7 @@ async def connect(port: int, client: ssl.SSLContext) -> bytes:
 
 
 async def test_a_client_that_speaks_no_tls_or_disconnects_early_disturbs_no_other(authority: Any):
-    async with door(authority, LoopBudget(lambda: 0)) as (port, client):
+    async with acceptor(authority, LoopBudget(lambda: 0)) as (port, client):
         for noise in (REQUEST, b'\x16\x03\x01', b''):
             reader, writer = await asyncio.open_connection('127.0.0.1', port)
             writer.write(noise)
@@ -273,7 +273,7 @@ async def test_a_client_that_speaks_no_tls_or_disconnects_early_disturbs_no_othe
 
 
 async def test_connections_that_never_finish_the_handshake_do_not_block_others(authority: Any):
-    async with door(authority, LoopBudget(lambda: 0)) as (port, client):
+    async with acceptor(authority, LoopBudget(lambda: 0)) as (port, client):
         silent = [await asyncio.open_connection('127.0.0.1', port) for _ in range(3 * HANDSHAKES)]
         assert await connect(port, client)
         assert all(await asyncio.gather(*(connect(port, client) for _ in range(2 * HANDSHAKES))))
@@ -296,7 +296,7 @@ async def test_a_burst_of_connections_is_accepted_in_turns(authority: Any):
         await turns.refusals.turn()
         order.append('request')
 
-    async with door(authority, turns) as (port, client):
+    async with acceptor(authority, turns) as (port, client):
         asking = [asyncio.ensure_future(request()) for _ in range(5_000)]
         assert all(await asyncio.gather(*(connect(port, client) for _ in range(10))))
         await asyncio.gather(*asking)
@@ -315,7 +315,7 @@ async def test_connections_that_wait_to_be_accepted_are_closed_with_the_listener
         await never.wait()
 
     turns.arrivals.turn = arrived
-    async with door(authority, turns) as (port, _):
+    async with acceptor(authority, turns) as (port, _):
         reader, writer = await asyncio.open_connection('127.0.0.1', port)
         await waiting.wait()
     assert await reader.read() == b''

@@ -20,7 +20,7 @@ from kcore.network.upgrade import Duplex
 async def accepting(authority, handshake_s=30.0):
     """Yields the server's context, the client's, and `connect(tls)`, which returns (server's side, reader, writer)."""
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(*authority.issue('door', 'localhost'))
+    tls.load_cert_chain(*authority.issue('server', 'localhost'))
     (acceptor,) = await RealNetwork().bind('127.0.0.1', 0)
 
     async def connect(client):

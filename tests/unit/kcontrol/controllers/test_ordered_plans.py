@@ -100,7 +100,7 @@ class Fleet:
         self.nodes = [node(f'n{i}') for i in range(count)]
         self.pods: dict[str, dict] = {}
 
-    def step(self) -> daemons.Plan:
+    def step(self) -> daemons.DaemonSetPlan:
         decided = daemons.plan(self.ds, self.nodes, [*self.pods.values()], self.hash, NOW)
         for pod in [*decided.delete, *decided.failed]:
             self.pods.pop(name_of(pod), None)
@@ -153,7 +153,7 @@ def test_a_daemon_set_rollout_stays_within_max_unavailable_and_max_surge(count, 
     fleet.settle()
     assert {p['metadata']['labels']['controller-revision-hash'] for p in fleet.pods.values()} == {'new'}
     assert len(fleet.pods) == count
-    assert fleet.step() == daemons.Plan((), (), (), None), 'nothing is left to do'
+    assert fleet.step() == daemons.DaemonSetPlan((), (), (), None), 'nothing is left to do'
 
 
 def test_an_on_delete_daemon_set_keeps_old_pods_and_its_status_says_so(golden):
@@ -192,10 +192,10 @@ class Row:
         self.serial = 0
         self.current = self.update = 'r1'
 
-    def view(self) -> stateful.View:
+    def view(self) -> stateful.StatefulSetView:
         return stateful.view_of(self.owner, self.current, self.update, [*self.pods.values()], NOW)
 
-    def step(self) -> stateful.Plan:
+    def step(self) -> stateful.StatefulSetPlan:
         self.pods = {k: p for k, p in self.pods.items() if not deleting(p)}
         decided = stateful.plan(self.view())
         for pod in decided.delete:
@@ -289,7 +289,7 @@ def test_an_ordered_set_changes_one_pod_at_a_time_in_order(first, second, start,
     assert new >= {*range(start + partition, start + second)}
     if row.current == 'r1':
         assert not new & {*range(start, start + partition)}, 'the partition counts from the first ordinal'
-    assert row.step() == stateful.Plan(), 'nothing is left to do'
+    assert row.step() == stateful.StatefulSetPlan(), 'nothing is left to do'
 
 
 def test_a_parallel_stateful_set_creates_all_pods_at_once_but_updates_them_one_by_one():
@@ -307,7 +307,7 @@ def test_an_on_delete_set_updates_a_pod_only_after_a_user_deletes_it():
     row = Row(owner(replicas=2, updateStrategy={'type': 'OnDelete'}))
     row.settle()
     row.update = 'r2'
-    assert row.step() == stateful.Plan()
+    assert row.step() == stateful.StatefulSetPlan()
     del row.pods['web-0']
     row.settle()
     assert [identity.revision_of(row.pods[n]) for n in ('web-0', 'web-1')] == ['r2', 'r1']
@@ -317,7 +317,7 @@ def test_min_ready_seconds_hold_the_next_ordinal_back():
     row = Row(owner(replicas=2, minReadySeconds=3700))
     row.step()
     row.pods['web-0'] = make_ready(row.pods['web-0'])
-    assert row.step() == stateful.Plan()
+    assert row.step() == stateful.StatefulSetPlan()
     assert stateful.recheck_s(row.view()) == pytest.approx(100)
 
 

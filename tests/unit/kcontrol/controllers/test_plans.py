@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kcontrol.claim import plan_claim
 from kcontrol.controllers.deployment.history import template_hash
-from kcontrol.controllers.deployment.plan import View, plan
+from kcontrol.controllers.deployment.plan import DeploymentView, plan
 from kcontrol.controllers.deployment.status import plan_status
 from kcontrol.controllers.endpoints import plan as endpoints
 from kcontrol.controllers.endpointslice import plan as slices
@@ -191,27 +191,33 @@ def old_set(name: str, size: int, available: int, revision: int, **template) -> 
 
 
 SCENES = {
-    'first': lambda: View(deployment(), ()),
-    'second-template': lambda: View(deployment(), (old_set('a', 4, 4, 1, image=1),)),
-    'grow-and-shrink': lambda: View(
+    'first': lambda: DeploymentView(deployment(), ()),
+    'second-template': lambda: DeploymentView(deployment(), (old_set('a', 4, 4, 1, image=1),)),
+    'grow-and-shrink': lambda: DeploymentView(
         deployment(), (old_set('a', 4, 4, 1, image=1), old_set('b', 1, 1, 2, containers=[]))
     ),
-    'sick-old-pods-first': lambda: View(
+    'sick-old-pods-first': lambda: DeploymentView(
         deployment(),
         (old_set('a', 3, 1, 1, image=1), old_set('c', 1, 1, 2, image=2), old_set('b', 1, 0, 3, containers=[])),
     ),
-    'roll-back': lambda: View(deployment(), (old_set('a', 0, 0, 1, containers=[]), old_set('b', 4, 4, 2, image=1))),
-    'history': lambda: View(
+    'roll-back': lambda: DeploymentView(
+        deployment(), (old_set('a', 0, 0, 1, containers=[]), old_set('b', 4, 4, 2, image=1))
+    ),
+    'history': lambda: DeploymentView(
         deployment(),
         (old_set('a', 0, 0, 1, image=1), old_set('b', 0, 0, 2, image=2), old_set('c', 4, 4, 3, containers=[])),
     ),
-    'resized': lambda: View(
+    'resized': lambda: DeploymentView(
         deployment(replicas=10), (old_set('a', 3, 3, 1, image=1), old_set('b', 2, 1, 2, containers=[]))
     ),
-    'paused': lambda: View(deployment(paused=True), (old_set('a', 4, 4, 1, image=1),)),
-    'recreate-down': lambda: View(deployment(strategy={'type': 'Recreate'}), (old_set('a', 4, 4, 1, image=1),)),
-    'recreate-waits': lambda: View(deployment(strategy={'type': 'Recreate'}), (old_set('a', 0, 0, 1, image=1),), True),
-    'recreate-up': lambda: View(deployment(strategy={'type': 'Recreate'}), (old_set('a', 0, 0, 1, image=1),)),
+    'paused': lambda: DeploymentView(deployment(paused=True), (old_set('a', 4, 4, 1, image=1),)),
+    'recreate-down': lambda: DeploymentView(
+        deployment(strategy={'type': 'Recreate'}), (old_set('a', 4, 4, 1, image=1),)
+    ),
+    'recreate-waits': lambda: DeploymentView(
+        deployment(strategy={'type': 'Recreate'}), (old_set('a', 0, 0, 1, image=1),), True
+    ),
+    'recreate-up': lambda: DeploymentView(deployment(strategy={'type': 'Recreate'}), (old_set('a', 0, 0, 1, image=1),)),
 }
 
 
@@ -336,7 +342,7 @@ def test_slices_are_changed_no_more_than_necessary(pod):
         for i, s in enumerate(slices.plan(SERVICE, pods, [], {}).create)
     ]
     assert [len(s['endpoints']) for s in made] == [100, 50]
-    assert slices.plan(SERVICE, pods, made, {}) == slices.Plan((), (), ())
+    assert slices.plan(SERVICE, pods, made, {}) == slices.SlicePlan((), (), ())
     more = slices.plan(SERVICE, [*pods, pod('new', ip='127.64.2.1')], made, {})
     assert [s['metadata']['name'] for s, _ in more.update] == ['s1']
     fewer = slices.plan(SERVICE, pods[1:], made, {})
@@ -399,7 +405,7 @@ def test_a_zone_gets_one_no_execute_taint_every_ten_seconds():
 
 
 def test_a_node_counts_as_silent_only_after_the_grace_period_since_its_last_heartbeat():
-    heart = nodes.Heart(since=0.0)
+    heart = nodes.Heartbeat(since=0.0)
     lease = {'spec': {'renewTime': '1'}}
     heart.observe(node('a'), lease, 10.0)
     assert not nodes.silent(node('a'), heart, 60.0, 50, 60)

@@ -8,7 +8,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from kcontrol.controllers.deployment import rollout
-from kcontrol.controllers.deployment.plan import View, next_status, plan
+from kcontrol.controllers.deployment.plan import DeploymentView, next_status, plan
 from kcore.meta.patch import merge_patch
 
 BOUND = st.one_of(st.integers(0, 6), st.integers(0, 100).map(lambda p: f'{p}%'))
@@ -38,7 +38,7 @@ class World:
 
     def step(self) -> bool:
         """One pass of the controller; True when it wrote something."""
-        view = View(self.deployment, tuple(self.sets.values()))
+        view = DeploymentView(self.deployment, tuple(self.sets.values()))
         decided = plan(view)
         if decided.update_new:
             name = view.new['metadata']['name']
@@ -55,7 +55,7 @@ class World:
         for rs in decided.delete:
             del self.sets[rs['metadata']['name']]
         before = self.deployment.get('status')
-        status = next_status(View(self.deployment, view.sets), self.now, decided.note)
+        status = next_status(DeploymentView(self.deployment, view.sets), self.now, decided.note)
         self.deployment = {**self.deployment, 'status': status}
         wrote = decided.update_new or decided.create or decided.revision or decided.scale or decided.delete
         return bool(wrote) or before != status
@@ -133,7 +133,7 @@ def test_a_rolling_update_never_leaves_its_bounds_and_arrives(  # noqa: PLR0917
             assert world.available >= min(before, replicas - missing)
             world.pods_move(chance)
     settle(world, chance)
-    new = View(world.deployment, tuple(world.sets.values())).new
+    new = DeploymentView(world.deployment, tuple(world.sets.values())).new
     assert new['spec']['replicas'] == replicas
     assert len(world.sets) <= 3, 'history is limited to two old sets'
     assert not world.step(), 'a second pass writes nothing'

@@ -32,7 +32,7 @@ def records():
 @pytest.mark.parametrize('normalised', [False, True])
 def test_no_container_of_a_pod_from_an_older_release_is_started_or_stopped(checkpoint, records, normalised):
     if normalised:  # as the API server now serves it
-        assert schema_for(PODS).sift(checkpoint.pod)
+        assert schema_for(PODS).normalise(checkpoint.pod)
     handle = checkpoint.handle
     by_name = {name: [r for r in records if r.name == name] for name in ('web', 'crash')}
     now = max(r.started_ns for r in records) / 1e9 + 1

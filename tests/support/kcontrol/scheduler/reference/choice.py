@@ -22,8 +22,8 @@ def taints(s, pod, nodes):
 
 
 def node_affinity(s, pod, nodes):
-    wishes = [*m.terms(pod, 'nodeAffinity', PREFERRED), *dig(s.args, 'NodeAffinity', 'addedAffinity', PREFERRED)]
-    return of_highest([sum(w['weight'] for w in wishes if m.node_term(w['preference'], node)) for node in nodes])
+    preferences = [*m.terms(pod, 'nodeAffinity', PREFERRED), *dig(s.args, 'NodeAffinity', 'addedAffinity', PREFERRED)]
+    return of_highest([sum(w['weight'] for w in preferences if m.node_term(w['preference'], node)) for node in nodes])
 
 
 def scored(resources, pod, node):
@@ -88,16 +88,16 @@ def spread(s, pod, nodes):
 
 
 def pod_affinity(s, pod, nodes):
-    def wishes(holder):
+    def preferences(holder):
         signs = {'podAffinity': 1, 'podAntiAffinity': -1}
         return [(signs[k] * w['weight'], w['podAffinityTerm']) for k in signs for w in m.terms(holder, k, PREFERRED)]
 
     args = s.args.get('InterPodAffinity', {})
     raw = [0] * len(nodes)
-    for other in [] if args.get('ignorePreferredTermsOfExistingPods') and not wishes(pod) else s.placed:
+    for other in [] if args.get('ignorePreferredTermsOfExistingPods') and not preferences(pod) else s.placed:
         hard = [(args.get('hardPodAffinityWeight', 1), term) for term in m.terms(other, 'podAffinity', REQUIRED)]
-        met = [(weight, term) for weight, term in wishes(pod) if m.targets(s, pod, term, other)]
-        met += [(weight, term) for weight, term in wishes(other) + hard if m.targets(s, other, term, pod)]
+        met = [(weight, term) for weight, term in preferences(pod) if m.targets(s, pod, term, other)]
+        met += [(weight, term) for weight, term in preferences(other) + hard if m.targets(s, other, term, pod)]
         for i, node in enumerate(nodes):
             raw[i] += sum(weight for weight, term in met if other in s.near(node, term['topologyKey']))
     return [int(100 * ((value - min(raw)) / (max(raw) - min(raw) or 1))) for value in raw]

@@ -56,8 +56,10 @@ class Generator(random.Random):
 
     def node_affinity(self):
         required = self.some('required nodes', self.node_term)
-        wishes = self.some('preferred nodes', lambda: {'weight': self.randint(1, 100), 'preference': self.node_term()})
-        return {PREFERRED: wishes} | ({REQUIRED: {'nodeSelectorTerms': required}} if required else {})
+        preferences = self.some(
+            'preferred nodes', lambda: {'weight': self.randint(1, 100), 'preference': self.node_term()}
+        )
+        return {PREFERRED: preferences} | ({REQUIRED: {'nodeSelectorTerms': required}} if required else {})
 
     def counted_pods(self):
         selector = self.selector()
@@ -71,10 +73,10 @@ class Generator(random.Random):
         return {'topologyKey': self.choice(TOPOLOGIES)} | self.counted_pods() | self.partly(scope, 0.25)
 
     def pod_affinity(self, kind):
-        wishes = self.some(
+        preferences = self.some(
             f'preferred {kind}', lambda: {'weight': self.randint(1, 100), 'podAffinityTerm': self.pod_term()}
         )
-        return {REQUIRED: self.some(kind, self.pod_term), PREFERRED: wishes}
+        return {REQUIRED: self.some(kind, self.pod_term), PREFERRED: preferences}
 
     def constraint(self):
         options = {'minDomains': self.randint(1, 4), 'nodeAffinityPolicy': 'Ignore', 'nodeTaintsPolicy': 'Honor'}
