@@ -73,7 +73,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
         while True:
             if choice != server.choice:
                 await server.close(keep_storage=True)
-                gc.unfreeze()  # the objects of that server
+                gc.unfreeze()  # lets the old server's objects be collected
                 server = _build(server.config, env, storage, choice)
             check_front_proxy(config, env, choice.gates)
             record.note(choice, config, env.disk)
@@ -84,7 +84,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
 
 
 async def _run_server(server: ApiServer, storage: Storage, tls: ssl.SSLContext, ready: Ready) -> Choice:
-    """Serve until the cluster's choice changes, and return the new one."""
+    """Serve until the cluster's Kubernetes release or its API settings change, and return the new choice."""
     await _patiently(server.cache.load)
     async with asyncio.TaskGroup() as group:
         running = [tasks.start_essential(group, 'watch cache', server.cache.run())]
@@ -100,7 +100,7 @@ async def _run_server(server: ApiServer, storage: Storage, tls: ssl.SSLContext, 
 
 
 def _expected(config: ApiConfig, env: Env) -> Choice:
-    """The choice that the store will probably have."""
+    """The Kubernetes release and gates that the store probably has, judging by the release file or the flags."""
     noted = load(env.disk, config.release_file, Choice) if config.release_file else None
     return noted or Choice.of(Wish(config.kubernetes_version))
 

@@ -32,7 +32,7 @@ from kcore.network.trust import foreign_client
 CONNECTIONS_MAX = 256
 """The most concurrent requests to all backends together; further ones wait for a free connection."""
 TLS_CONTEXTS_MAX = 256
-"""TLS settings kept by CA bundle; the least recently used goes first."""
+"""The most cached TLS contexts, one per CA bundle. The least recently used is evicted first."""
 SUCCESS = range(200, 207)
 """Status codes of a webhook that count as an answer. Source: client-go rest/request.go."""
 _SERVICES = '/registry/services/'
@@ -78,7 +78,7 @@ class Backend:
     """The address of a server, and how its certificate is verified."""
 
     url: str = ''
-    """Scheme, host and port; empty when a Service is named."""
+    """The backend's scheme, host and port; empty when a Service is named."""
     namespace: str = ''
     service: str = ''
     port: int = 443
@@ -174,8 +174,9 @@ class Transport:
     def __init__(
         self, cache: Cache, env: Env, pods: Network, private: PrivateRanges, client_cert: tuple[str, str] | None = None
     ) -> None:
-        """`pods` is a network that reaches the host `POD.NAMESPACE` and the `private` addresses through node agents.
+        """Set up the transport to webhooks and aggregated servers.
 
+        `pods` is a network that reaches the host `POD.NAMESPACE` and the `private` addresses through node agents.
         `client_cert` names the certificate and key files that identify this server to aggregated servers.
         """
         self._resolver = Resolver(cache, env.rng)

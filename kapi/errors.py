@@ -186,7 +186,7 @@ class InvalidObject(ApiError):
 
     @classmethod
     def plain(cls, message: str) -> InvalidObject:
-        """422 about no field in particular."""
+        """A 422 error that names no field."""
         e = cls('', '', '', [Invalid('', message)])
         e.args = (message,)
         e.details = {}

@@ -8,9 +8,9 @@ K = TypeVar('K')
 V = TypeVar('V')
 
 MEMO_BYTES_MAX = 8 * 1024 * 1024
-"""The size of one memo. Results that it evicts are computed again."""
+"""The size limit of one memo. Evicted results are computed again."""
 ENTRY_BYTES = 512
-"""Counted for each entry on top of its text: the headers of its objects and its slot."""
+"""The overhead that is counted for each memo entry besides its text: its objects' headers and its slot."""
 
 
 class Memo(dict[K, V]):

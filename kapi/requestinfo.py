@@ -18,7 +18,7 @@ LOG_TAIL = '/loki/api/v1/tail'
 LONG_SUBRESOURCES = frozenset({'exec', 'attach', 'portforward', 'proxy', 'log'})
 LONG_PATHS = frozenset({'/debug/store/watch', LOG_TAIL, catchup.PATH})
 QUERY_FIELDS_MAX = 1_000
-"""Query parameters of one request; more is 400."""
+"""The most query parameters of one request; more get 400."""
 KNOWN_TARGETS_MAX = 4_096
 """How many parsed request targets are cached."""
 KNOWN_TARGET_CHARS_MAX = 512
@@ -28,7 +28,7 @@ KNOWN_TARGET_CHARS_MAX = 512
 class RequestInfo(NamedTuple):
     path: str
     verb: str
-    """get, list, watch, create, update, patch, delete, deletecollection; else the method in lower case."""
+    """The API verb, such as get, list, watch or create. For a non-resource request, the method in lower case."""
     query: Mapping[str, Sequence[str]]
     is_resource: bool = False
     group: str = ''
@@ -38,12 +38,12 @@ class RequestInfo(NamedTuple):
     name: str = ''
     subresource: str = ''
     rest: str = ''
-    """What follows the subresource (proxy paths)."""
+    """The part of the path after the subresource, as in a proxy URL."""
     long_running: bool = False
 
 
 def of(method: str, target: str) -> RequestInfo:
-    """What a request line asks for. Raises ValueError: too many parameters."""
+    """Parse a request's method and target. Raises ValueError for too many parameters."""
     return _remembered(method, target) if len(target) <= KNOWN_TARGET_CHARS_MAX else _of(method, target)
 
 
@@ -55,7 +55,7 @@ _remembered = lru_cache(KNOWN_TARGETS_MAX)(_of)
 
 
 def parse_target(target: str) -> tuple[str, dict[str, list[str]]]:
-    """(decoded path, query) of a request target. Raises ValueError: too many parameters."""
+    """Split a request target into its decoded path and its query. Raises ValueError for too many parameters."""
     path, _, query = target.partition('?')
     if '://' in path and not path.startswith('/'):  # as to a proxy
         path = '/' + path.partition('://')[2].partition('/')[2]

@@ -39,7 +39,7 @@ _CANONICAL: dict[str, tuple[str, ...]] = {
     'ttl-after-finished': (),
     'volumeattributesclass-protection': ('vacprotection',),
 }
-"""Our controllers by upstream's name without `-controller`, where that is not simply our name."""
+"""The Kubeling controllers behind each upstream name (without `-controller`) that differs from theirs."""
 _EARLIER = {
     'bootstrapsigner': 'bootstrap-signer',
     'cloud-node-lifecycle': 'cloud-node-lifecycle',
@@ -60,11 +60,11 @@ _EARLIER = {
     'tokencleaner': 'token-cleaner',
     'ttl-after-finished': 'ttl-after-finished',
 }
-"""Upstream's aliases that are none of our names, each with its canonical name without `-controller`."""
+"""Upstream's older aliases of controllers, each with its canonical name without `-controller`."""
 
 
 def ours(name: str) -> tuple[str, ...]:
-    """The controllers that a name stands for; none if no controller of its own does that work here."""
+    """The Kubeling controllers that an upstream name stands for; none if no separate controller does that work."""
     if name not in _EARLIER and not name.endswith('-controller'):
         return (name,)
     canonical = _EARLIER.get(name, name.removesuffix('-controller'))

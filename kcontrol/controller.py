@@ -165,7 +165,7 @@ class Ctx:
 
     @property
     def deadlines(self) -> Deadlines:
-        """The guard against a wrong clock, which a controller asks before it deletes anything by age."""
+        """The guard against a wrong clock. A controller asks it before deleting an object because of its age."""
         if 'deadlines' not in self.state:
             self.state['deadlines'] = Deadlines(self.env.clock)
         return cast('Deadlines', self.state['deadlines'])
@@ -196,7 +196,10 @@ class Ctx:
         return self.informer(r).store.by_index(NAMESPACE_INDEX, namespace)
 
     def indexed(self, r: Resource, by: IndexFn, value: str) -> Objects:
-        """Objects for which `by` yields `value`. `by` is a function of a module; its first use builds the index."""
+        """The cached objects for which the index function `by` yields `value`.
+
+        `by` must be a module-level function; its first use builds the index.
+        """
         name = f'{by.__module__}.{by.__qualname__}'
         return self.informers.get(r, indexers={name: by}).store.by_index(name, value)
 
@@ -284,7 +287,7 @@ class Ctx:
 
 
 def _pinned(obj: Obj, change: Obj, conditional: bool) -> Obj:
-    """The patch, bound to the object's identity and, if wanted, to its version."""
+    """Add the object's uid to a patch as a precondition, and with `conditional` also its resourceVersion."""
     meta = obj['metadata']
     pin = {'uid': meta['uid']} | ({'resourceVersion': meta['resourceVersion']} if conditional else {})
     return {**change, 'metadata': {**(change.get('metadata') or {}), **pin}}

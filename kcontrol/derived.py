@@ -1,4 +1,4 @@
-"""What a controller derives from all objects of a resource, and keeps current change by change."""
+"""Lets a controller keep an index or a sum over all objects of a resource, updated at each change."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ F = TypeVar('F', bound=Follower)
 
 
 def derived(c: Ctx, r: Resource, kind: type[F]) -> F:
-    """The controller's one instance of `kind`, which has heard of every cached object of `r`."""
+    """The controller's single instance of the class `kind`. It is fed every cached object of `r`, and every change."""
     name = kind.__qualname__
     if name not in c.state:
         c.state[name] = follower = kind()

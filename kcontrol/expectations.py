@@ -1,4 +1,4 @@
-"""What a controller wrote and its cache has not shown yet.
+"""Tracks the writes of a controller that its informer cache does not show yet.
 
 Theory: a reconcile that works from a cache older than its own last writes would create or delete twice. Every object
 version has a cluster-wide increasing revision, so "has the cache seen my write?" is a comparison: a written object is
@@ -28,7 +28,7 @@ class ObservedStore(Protocol):
 class _Expected:
     since: float
     created: dict[str, tuple[str, int]] = field(default_factory=dict)
-    """uid → (key, revision)."""
+    """The key and revision of each written object, by uid."""
     deleted: dict[str, str] = field(default_factory=dict)
     """The key of each deleted object, by uid."""
 
@@ -39,7 +39,7 @@ class Expectations:
     def __init__(self) -> None:
         self._expected: dict[str, _Expected] = {}
         self._written: dict[str, tuple[int, float]] = {}
-        """Owner key → revision and time of the last write to the owner itself."""
+        """The revision and time of the last write to each owner itself, by its key."""
 
     def __len__(self) -> int:
         return len(self._expected)

@@ -30,7 +30,7 @@ class FreeVolumes:
         self._shelves: dict[_Kind, dict[_Tag, _Shelf]] = {}
 
     def changed(self, old: Obj | None, new: Obj | None) -> None:
-        """A handler for an informer of PersistentVolumes."""
+        """Update the index for a changed PersistentVolume. This is an informer's handler."""
         self.put(name_of(new or old or {}), new)
 
     def put(self, name: str, volume: Obj | None) -> None:
@@ -75,7 +75,10 @@ class Search:
         self._shortest = min(([shelves.get(tag, {})] for tag in tags), key=_length)
 
     def best(self, node: str = '', labels: Mapping[str, str] | None = None, but: Container[str] = ()) -> Obj | None:
-        """The best volume that this node can reach, or without `node` the best of all. but: names to leave out."""
+        """The best volume that this node can reach, or without `node` the best of all.
+
+        Volumes named in `but` are skipped.
+        """
         if not self._shelves:
             return None
         shelves = self._shortest
@@ -112,7 +115,7 @@ def _tags(volume: Obj) -> set[_Tag]:
 
 
 def _places(volume: Obj) -> Iterator[_Tag]:
-    """Each node that can reach the volume has one of these tags."""
+    """The index tags for a volume's node affinity. Each node that can reach the volume has one of them."""
     terms: list[Obj] = get_path(volume, 'spec.nodeAffinity.required.nodeSelectorTerms') or [{}]
     for term in terms:
         fields = (rule for rule in term.get('matchFields') or () if rule['key'] == _NAME)

@@ -30,7 +30,10 @@ from kcore.tasks import first, start_restarting
 log = structlog.get_logger('kcontrol.ingress')
 
 LINGER_S = 60.0
-"""The proxy outlives the last object by this long: it cleans up, and the next object often follows soon."""
+"""How long the proxy keeps running after the last Ingress or Gateway is gone.
+
+It cleans up meanwhile, and the next object often follows soon.
+"""
 STABLE_S = 10.0
 STOP_S = 4.0
 PING_S = 5.0

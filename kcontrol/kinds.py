@@ -1,4 +1,4 @@
-"""Resources that controllers ask for and that the rest of the cluster's components need not know."""
+"""The API resources that only controllers use."""
 
 from __future__ import annotations
 

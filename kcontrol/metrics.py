@@ -32,11 +32,11 @@ QUEUES = {
     'serviceaccount-token': 'serviceaccount_tokens_secret', 'stalepoddisruption': 'stale_pod_disruption',
     'tainteviction': 'noexec_taint_pod', 'token-cleaner': 'token_cleaner', 'ttl': 'ttlcontroller',
 }  # fmt: skip
-"""Controller → what upstream calls its queue, where that differs."""
+"""Upstream's name for each controller's work queue, where it differs from the controller's name."""
 
 
 class _Queues(Collector):
-    """Reads the queues when scraped."""
+    """A Prometheus collector that reads the work queues' metrics at each scrape."""
 
     def __init__(self) -> None:
         self.queues: Mapping[str, WorkQueue[str]] = {}
@@ -129,7 +129,7 @@ class Metrics:
         self.release = Release()
         describe_process(self.registry, lambda: self.release.gates)
         self.figures = Figures(self.registry)
-        """What single controllers and the scheduler count."""
+        """The metrics that individual controllers and the scheduler update."""
         self._reconciles = Counter(
             'controller_runtime_reconcile', 'Reconciles by outcome.', ['controller', 'result'], registry=self.registry
         )
@@ -165,7 +165,7 @@ class Metrics:
             queue.on_take = self._waited.labels(name).observe
 
     def watch_scheduler(self, counts: Callable[[], Mapping[str, int]]) -> None:
-        """Report what `counts()` says: queue → pods that wait in it."""
+        """Export the number of pods in each of the scheduler's queues, as `counts()` returns it."""
         self._pending.counts = counts
 
     def watch_volumes(self, held: Callable[[], tuple[Iterable[Obj], Iterable[Obj]]]) -> None:

@@ -16,7 +16,7 @@ def resolve(value: int | str | None, total: int, *, up: bool) -> int:
 
 
 def rollout_bounds(surge: int | str | None, unavailable: int | str | None, replicas: int) -> tuple[int, int]:
-    """(maxSurge, maxUnavailable) as counts; never both 0, since nothing could move then."""
+    """A rollout's maxSurge and maxUnavailable as counts. They are never both 0, since nothing could move then."""
     extra = resolve(surge, replicas, up=True)
     missing = resolve(unavailable, replicas, up=False)
     return (extra, missing) if extra or missing else (0, 1)

@@ -18,7 +18,7 @@ from kcore.meta.objects import Obj, key_of, name_of, status_of
 from kcore.meta.times import format_time
 
 PARALLEL_MAX = 50
-"""Requests in flight for one owner."""
+"""The most concurrent requests for the pods of one owner."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class Failed(Exception):
 
 
 async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PLAIN) -> list[Obj]:
-    """Create with slow start. Raises Failed after the batch in which a creation failed."""
+    """Create pods in growing batches (slow start). Raises Failed after the batch in which a creation failed."""
     made: list[Obj] = []
 
     async def create(pod: Obj) -> None:
@@ -85,7 +85,7 @@ async def _create(c: Ctx, owner: Obj, pod: Obj, words: Words) -> Obj:
 
 
 async def delete_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: Words = PLAIN) -> None:
-    """Delete all. Raises Failed when a deletion failed; a pod that is gone already is a success."""
+    """Delete the pods. Raises Failed when a deletion failed; a pod that is gone already is a success."""
     errors: list[ApiError] = []
     for at in range(0, len(pods), PARALLEL_MAX):
         batch = pods[at : at + PARALLEL_MAX]
@@ -113,7 +113,7 @@ def with_disruption(pod: Obj, now: datetime, status: str, **texts: str) -> list[
 
 
 async def _all(calls: Sequence[Callable[[], Awaitable[None]]]) -> list[ApiError]:
-    """Run together, wait for all; ApiErrors are returned, everything else is raised."""
+    """Run the calls concurrently and wait for all. ApiErrors are returned, and other errors are raised."""
     errors: list[ApiError] = []
 
     async def one(call: Callable[[], Awaitable[None]]) -> None:

@@ -33,7 +33,7 @@ DEFAULT_LIMIT = 10
 
 
 def data_of(owner: Obj) -> Obj:
-    """What a revision of `owner` as it is now holds. kubectl compares its bytes with those that Go would write."""
+    """The `data` of a ControllerRevision for the owner's current template. kubectl compares its bytes with Go's."""
     data = {'spec': {'template': {**owner['spec']['template'], '$patch': 'replace'}}}
     in_order: Obj = orjson.loads(orjson.dumps(data, option=orjson.OPT_SORT_KEYS))
     return in_order
@@ -76,7 +76,10 @@ def equal_to(owner: Obj, revisions: Iterable[Obj]) -> Obj | None:
 
 
 def new_revision(owner: Obj, resource: Resource, number: int) -> Obj:
-    """The object to create. Its name follows from the template, so that creating it twice is harmless."""
+    """The ControllerRevision for the owner's current template.
+
+    Its name follows from the template, so that creating it twice is harmless.
+    """
     collisions = int(status_of(owner).get('collisionCount') or 0)
     template = owner['spec']['template']
     mark = template_hash(template, collisions)
@@ -98,7 +101,7 @@ def new_revision(owner: Obj, resource: Resource, number: int) -> Obj:
 
 
 def obsolete(owner: Obj, revisions: Iterable[Obj], live: Collection[str]) -> list[Obj]:
-    """Revisions beyond `revisionHistoryLimit` that no pod uses, oldest first. live: names in use."""
+    """The revisions beyond `revisionHistoryLimit` that no pod uses, oldest first. `live` names those in use."""
     limit = int(spec_of(owner).get('revisionHistoryLimit', DEFAULT_LIMIT))
     unused = [r for r in by_number(revisions) if name_of(r) not in live]
     return unused[: max(0, len(unused) - limit)] if limit >= 0 else []

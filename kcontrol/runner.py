@@ -41,7 +41,7 @@ REQUESTS_AT_ONCE = 64
 """The most concurrent requests of each controller, so that a burst of pods delays no other controller."""
 _VOLUMES = PERSISTENTVOLUMES, PERSISTENTVOLUMECLAIMS
 RECHECK_MIN_S = 0.05
-"""A reconcile that asks to be called again at once is called after this: it must not starve the event loop."""
+"""The shortest delay before a reconcile is repeated at its own request, so that it cannot starve the event loop."""
 
 BEHIND_S = 5.0
 """A fallback delay until a key is tried again.
@@ -50,11 +50,11 @@ The event that shows the controller its own write usually comes earlier.
 """
 
 IN_WORK_MAX_S = 600.0
-"""A reconcile that takes longer hangs: its requests have deadlines of 30 s. Shown by /healthz."""
+"""A reconcile that takes longer than this is reported as stuck by /healthz. Its requests have deadlines of 30 s."""
 
 
 class Runner:
-    """All controllers of one term."""
+    """Runs all controllers for one term of leadership."""
 
     def __init__(
         self,
@@ -104,14 +104,14 @@ class Runner:
         return all(not c.queue.busy for _, c in self._running)
 
     def stuck(self) -> dict[str, bool]:
-        """Controller → whether something has been in work for longer than IN_WORK_MAX_S."""
+        """For each controller, whether a reconcile has been running for longer than IN_WORK_MAX_S."""
         return {d.name: any(s > IN_WORK_MAX_S for s in c.queue.in_work_s()) for d, c in self._running}
 
     def debug(self) -> dict[str, object]:
         return {d.name: c.queue.snapshot() for d, c in self._running}
 
     def _volumes(self) -> tuple[list[Obj], list[Obj]]:
-        """(volumes, claims) of the caches, where a controller keeps such."""
+        """The cached PersistentVolumes and claims, if a running controller watches them."""
         volumes, claims = ([i.store for i in self._informers if i.resource == r] for r in _VOLUMES)
         return [v for s in volumes for v in s.list()], [x for s in claims for x in s.list()]
 
@@ -179,7 +179,10 @@ def _release(ctx: Ctx, key: str) -> None:
 
 
 async def _optional_synced(declared: Controller | Loop, ctx: Ctx) -> None:
-    """Each controller waits for its own optional resources, so that a broken definition stops no other."""
+    """Wait until a controller's optional resources have synced.
+
+    Each waits by itself, so a broken CRD stops no other.
+    """
     for informer in [ctx.informer(r) for r in declared.resources if r.optional]:
         await informer.synced()
 
@@ -218,7 +221,7 @@ async def _reconcile(declared: Controller, ctx: Ctx, key: str) -> Result | None:
 
 
 async def work_once(declared: Controller, ctx: Ctx, key: str) -> str:
-    """One reconcile with its consequences for the queue.
+    """Reconcile one key, and queue it again if its result or its error calls for that.
 
     Returns: success, requeue_after, behind, terminal, conflict or error.
     """
@@ -286,7 +289,7 @@ def component_of(name: str) -> str:
 
 
 def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
-    """Changes of the watched resources become keys in the queue."""
+    """Register the informer handlers that turn changes of the watched resources into keys in the controller's queue."""
 
     def follow(resource: Resource, keys: Keys) -> None:
         primary = resource == declared.primary

@@ -9,7 +9,7 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
 FEDERATION = 'federation'
-"""The controller that knows the templates."""
+"""The name of the controller that knows which workloads are templates for member clusters."""
 WORKLOAD_CONTROLLERS = frozenset(
     {
         'deployment',

@@ -16,7 +16,7 @@ class Trigger(NamedTuple):
 
 
 def trigger_of(resource: Resource, old: Obj | None, new: Obj | None, *, primary: bool) -> Trigger:
-    """The trigger for a change, with its weight.
+    """The trigger that describes a change, with a weight that ranks it against other changes of the same key.
 
     A new spec of the reconciled object outweighs a deletion, and a deletion outweighs all other changes.
     """

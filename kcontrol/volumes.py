@@ -150,7 +150,7 @@ def allows(storage: Obj, labels: Mapping[str, str]) -> bool:
 
 
 def reservation(volume: Obj, claim: Obj) -> Obj | None:
-    """The patch that reserves the volume for the claim; None when it is reserved."""
+    """The patch that reserves the volume for the claim; None if it is reserved already."""
     ref = get_path(volume, 'spec.claimRef') or {}
     if ref.get('uid') == uid_of(claim):
         return None

@@ -11,7 +11,10 @@ from kcore.contracts.addons import MANAGER as MANAGER
 from kcore.meta.objects import Obj, annotations_of, namespace_of
 
 NAMESPACES = ('', 'kube-system')
-"""Where built-in objects are. Elsewhere the name of the field manager means nothing, since any client can take it."""
+"""The namespaces of built-in objects.
+
+Elsewhere the name of the field manager means nothing, since any client can take it.
+"""
 REPLACES = 'kubeling.dev/replaces-built-in'
 """Annotation of a user's object that has replaced a built-in one: `default` if that was the default class."""
 DEFAULT_MARK = '/is-default-class'
@@ -34,7 +37,10 @@ def objects(name: str) -> list[Obj]:
 
 
 def marked(wanted: Obj, others: Iterable[Obj], *, default: bool) -> Obj:
-    """An object as it is stored. It keeps its default mark only with `default`, and if no other class has the mark."""
+    """The add-on's object as it is to be stored.
+
+    It stays marked as the default class only with `default`, and if none of `others` is.
+    """
     notes = {key: value for key, value in annotations_of(wanted).items() if key != NEW_CLUSTERS_ONLY}
     for mark in [key for key in notes if key.endswith(DEFAULT_MARK)]:
         if not default or any(annotations_of(other).get(mark) == 'true' for other in others):

@@ -89,7 +89,10 @@ class Decisions:
         return User(f'system:serviceaccount:{namespace}:{name}', groups)
 
     async def during(self, work: Callable[[], T]) -> T:
-        """Run `work`, and again after each decision that it lacked. Its warnings and annotations count once."""
+        """Run `work`, and repeat it after making each authorization decision that it lacked.
+
+        Its warnings and annotations count once.
+        """
         a = self._a
         warned = list(a.warnings)
         noted = dict(a.annotations)

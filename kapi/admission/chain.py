@@ -54,7 +54,7 @@ class Attributes:
     undo: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Callbacks that run if the write fails after admission, for example to release a quota reservation."""
     needs_defaults: bool = False
-    """A plugin may have added parts that lack their defaults or their normal form."""
+    """Whether a plugin may have added fields that are not yet defaulted or normalised."""
 
     async def failed(self) -> None:
         """Run the `undo` callbacks, because the write has failed."""

@@ -35,7 +35,7 @@ RELOAD_S = 5.0
 _BAD = (OSError, ApiError, *goyaml.ERRORS)
 
 Prepare = Callable[[Obj], Obj]
-"""Gives a manifest its defaults, and validates it as the API does. Raises ApiError."""
+"""A function that defaults and validates a manifest as the API does. It raises ApiError."""
 
 
 class Manifests:

@@ -36,7 +36,10 @@ LATER = {
         ('JobValidation', 'PodGroupProtection', 'PodGroupWorkloadExists'), 'admission has plugins for pod groups'
     ),
 }
-"""The rule from which on the flags accept a name. The plugins for pod groups would act only behind closed gates."""
+"""For each newer plugin, the release rule from which the flags accept its name.
+
+The plugins for pod groups would act only behind closed gates.
+"""
 
 
 @dataclass(frozen=True, slots=True)

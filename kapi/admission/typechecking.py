@@ -21,7 +21,7 @@ from kcore.meta.objects import Obj, spec_of
 from kcore.meta.schema import Node
 
 TYPES_MAX = 10
-"""Kinds against which a policy is checked; upstream's figure."""
+"""The most kinds against which a policy is type-checked (upstream's figure)."""
 _SCALARS = {
     'string': 'string',
     'int32': 'int',
@@ -56,7 +56,7 @@ class TypeChecking:
     def __init__(
         self, find: Callable[[str, str, str], Kind | None], node: Callable[[Resource], Node], gates: Gates = DEFAULT
     ) -> None:
-        """`find` gives the kind of a group, version and plural."""
+        """Set up the type checking of policies. `find` gives the kind of a group, version and plural."""
         self._find = find
         self._node = node
         self._libraries = of_release(gates)

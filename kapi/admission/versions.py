@@ -21,7 +21,7 @@ async def seen_as(a: Attributes, kind: Kind) -> Attributes:
     """
     if _version(kind) == _version(a.kind):
         return a
-    if a.shown is not None:  # a Scale, an Eviction: it has the type that it has
+    if a.shown is not None:  # a Scale, an Eviction: its type has no other version
         return replace(a, kind=kind, requested=a.asked)
     obj = await _converted(a.obj, a.kind, kind)
     old = await _converted(a.old, a.kind, kind)

@@ -29,7 +29,7 @@ class Remote:
     resources: list[Obj] = field(default_factory=list)
     """The remote's resources in the form of aggregated discovery, from the last successful probe."""
     openapi_url: str = ''
-    """`serverRelativeURL` of its OpenAPI v3 document, if it has one."""
+    """The `serverRelativeURL` of the remote server's OpenAPI v3 document, if it has one."""
 
 
 def backend_of(spec: Obj) -> Backend | None:
@@ -47,7 +47,10 @@ def backend_of(spec: Obj) -> Backend | None:
 
 
 class Aggregator:
-    """Remote versions by group and version; `generation` grows when what clients see of them changes."""
+    """The table of the group versions that aggregated servers serve.
+
+    `generation` grows when clients would see a change.
+    """
 
     def __init__(self, cache: Cache, transport: Transport) -> None:
         self._cache = cache
@@ -59,7 +62,7 @@ class Aggregator:
         self._remotes: dict[tuple[str, str], Remote] = {}
 
     def sync(self) -> None:
-        """Bring the table up to date; one comparison when nothing changed."""
+        """Update the table from the cached APIServices. This costs one comparison if nothing has changed."""
         resource = self._cache.resource(PREFIX)
         if resource.changes == self._changes:
             return

@@ -117,7 +117,7 @@ EVERYTHING = Policy(({'level': 'Metadata'},), frozenset({'RequestReceived'}))
 
 
 def secret(info: RequestInfo) -> bool:
-    """Whether bodies of the request may carry what must never be in a log."""
+    """Whether the bodies of the request or its response may hold secrets, and so must never be logged."""
     return (info.group, info.plural) in _SECRET or info.subresource == 'token'
 
 
@@ -212,7 +212,7 @@ class AuditLog:
         except OSError as e:
             raise BadPolicy(f'--audit-log-path {path}: {e.strerror}') from None
         self._torn = False
-        """The last line is not whole, because the disk was full."""
+        """Whether the log's last line is incomplete, because the disk was full."""
 
     def write(self, stage: str, request: Mapping[str, Any]) -> None:
         event = {

@@ -99,7 +99,7 @@ def check_front_proxy(config: ApiConfig, env: Env, gates: Gates) -> None:
 def _oidc(config: ApiConfig) -> OidcSettings:
     prefix = config.oidc_username_prefix
     if not prefix and config.oidc_username_claim != 'email':
-        prefix = f'{config.oidc_issuer_url}#'  # nobody else's user by accident
+        prefix = f'{config.oidc_issuer_url}#'  # so that it cannot collide with another user
     claims = (c.partition('=') for c in config.oidc_required_claim)
     return OidcSettings(
         config.oidc_issuer_url,

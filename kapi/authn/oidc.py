@@ -27,7 +27,7 @@ from kcore.meta.objects import Obj
 log = structlog.get_logger('kapi.authn.oidc')
 REFRESH_S = 10.0
 ISSUERS_MAX = 16
-"""Issuers of distributed claims whose keys are kept."""
+"""The most issuers of distributed claims whose keys are cached."""
 
 
 @dataclass(frozen=True, slots=True)

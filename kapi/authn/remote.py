@@ -27,7 +27,7 @@ from kcore.tasks import BadSetting
 log = structlog.get_logger('kapi.authn')
 TIMEOUT_S = 10.0
 ANSWER_BYTES_MAX = 1024 * 1024
-"""A longer answer is an error."""
+"""The size limit of a remote service's response. A longer one is an error."""
 CONNECTIONS_MAX = 32
 
 

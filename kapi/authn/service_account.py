@@ -34,7 +34,10 @@ class ServiceAccountTokens:
     def __init__(
         self, tokens: Tokens, cache: Cache, env: Env, note_use: Callable[[Obj], Awaitable[None]] = _nothing
     ) -> None:
-        """`note_use` is called with each Secret whose token is presented."""
+        """Set up the authenticator of service account tokens.
+
+        `note_use` is called with each Secret whose token is presented.
+        """
         self._note_use = note_use
         self._tokens = tokens
         self._cache = cache

@@ -52,7 +52,7 @@ class Claims:
     user: User
     bound: tuple[BoundObject, ...]
     audiences: list[str] | None = None
-    """None for the token of a Secret, which is valid for all audiences and at all times."""
+    """The token's audiences. None for the token of a Secret, which is valid for all audiences and at all times."""
     begins: float = -math.inf
     expires: float = math.inf
 

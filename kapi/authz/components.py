@@ -61,9 +61,9 @@ ROLES: Mapping[str, tuple[str, ...]] = {
 }
 """The components whose progress each user may report."""
 PUBLIC_PATHS = ('/version', '/healthz', '/livez', '/readyz')
-"""Open to all clients, also without credentials."""
+"""The paths that all clients may read, also without credentials."""
 DISCOVERY_PATHS = ('/api', '/apis', '/openapi')
-"""Open to authenticated users."""
+"""The paths that all authenticated users may read."""
 
 
 def _covers(rule: Allow, a: AccessRequest) -> bool:

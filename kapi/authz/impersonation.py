@@ -25,7 +25,7 @@ PLAIN = 'impersonate'
 NODE_NAME = 'authentication.kubernetes.io/node-name'
 NODE_KEYS = 'authentication.kubernetes.io/associated-node-keys'
 MANY = 4
-"""From this many groups or extra values on, a constrained mode first asks for all of them at once."""
+"""From this many groups or extra values on, constrained impersonation first tries one permission check for all."""
 
 
 async def impersonate(
@@ -50,7 +50,10 @@ async def impersonate(
 
 
 def _modes(requester: User, wanted: User) -> Iterator[str]:
-    """The modes that fit, the narrowest first. Of a node or a ServiceAccount, a request may give only the name."""
+    """The modes of constrained impersonation that apply, the narrowest first.
+
+    Of a node or a ServiceAccount, a request may give only the name.
+    """
     node = _node(wanted.name)
     account = _account(wanted.name)
     if not node and not account:
@@ -87,7 +90,7 @@ async def _constrained(authz: Authorizers, mode: str, wanted: User, asked: Seque
 
 
 def _identity(base: AccessRequest, wanted: User) -> list[AccessRequest]:
-    """One question for each part of the identity."""
+    """The permission checks for impersonating a user: one for the name, the uid, each group and each extra value."""
     account = _account(wanted.name)
     if account:
         found = [base._replace(resource='serviceaccounts', namespace=account[0], name=account[1])]
@@ -123,7 +126,7 @@ async def _need(authz: Authorizers, questions: Sequence[AccessRequest]) -> None:
 
 
 def _with_groups(wanted: User) -> User:
-    """The user with the groups that such a user always has."""
+    """The impersonated user with the implicit groups added, such as those of a ServiceAccount."""
     groups = wanted.groups
     if not groups:
         account = _account(wanted.name)

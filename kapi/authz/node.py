@@ -65,7 +65,7 @@ def node_of(groups: tuple[str, ...], user: str) -> str:
 
 
 class NodeGraph:
-    """Which node's pods refer to what, kept current from the cache."""
+    """An index of the objects that each node's pods refer to, kept current from the watch cache."""
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
@@ -119,7 +119,7 @@ class NodeGraph:
 
 
 def references(pod: Obj) -> Iterator[Ref]:
-    """What a bound pod refers to. Mirror pods refer to nothing: the agent itself has made them up."""
+    """The objects that a bound pod refers to. A mirror pod counts as having none, because its node has written it."""
     spec = spec_of(pod)
     meta = pod['metadata']
     node = spec.get('nodeName')

@@ -30,7 +30,7 @@ EVERYWHERE = ''
 MISSING_ROLES_MAX = 10
 """The reason of a refusal names at most this many missing roles."""
 TARGETS_KEPT = 256
-"""Combinations of verb, group and resource whose names one escalation check remembers."""
+"""The most combinations of verb, group and resource for which one escalation check caches the allowed names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ def _subject_key(subject: Obj, namespace: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """What a binding gives to one of its subjects."""
+    """The rules that a role binding grants to one of its subjects."""
 
     rules: Sequence[PolicyRule]
     binding: Obj
@@ -120,7 +120,7 @@ class Rbac:
         self._sources = tuple(cache.resource(prefix) for prefix in _ALL)
         self._seen = -1
         self._grants: dict[str, dict[str, list[Grant]]] = {}
-        """subject → namespace (or EVERYWHERE) → what bindings give it."""
+        """The grants of all bindings, by subject and then by namespace (or EVERYWHERE)."""
         self._verdicts: Memo[tuple[str | tuple[str, ...], ...], Verdict] = Memo()
         self._rules: dict[str, list[PolicyRule]] = {}
         """The rules of each role, by its key. All bindings of a role share one list."""

@@ -38,7 +38,7 @@ class _Model(BaseModel):
 
 
 class Answer(_Model):
-    """What a component lacks to have applied a revision."""
+    """A component's report on a revision, which lists the parts of the component that have not applied it yet."""
 
     revision: int
     lags: Annotated[list[Name], Field(max_length=LAGS_MAX)]
@@ -86,7 +86,7 @@ class Channel:
             await self._write(message)
 
     async def send_answer(self, component: str, answer: Answer) -> None:
-        """Send an answer, in one message with the others that wait for their turn. Raises StorageError."""
+        """Send a component's catch-up answer, batched with the other waiting ones. Raises StorageError."""
         self._unsent[component] = answer
         async with self._writing:
             if self._unsent:

@@ -1,4 +1,4 @@
-"""Passes each question on to the components that watch through this API server."""
+"""Forwards each catch-up question ("have you applied this revision?") to the components that watch this server."""
 
 from __future__ import annotations
 
@@ -18,18 +18,21 @@ from kcore.env import Env
 log = structlog.get_logger('kapi.catchup')
 
 OPEN_S = 60.0
-"""Answers are accepted for this long after a question."""
+"""How long after a catch-up question the components' answers are accepted."""
 
 
 class Question(NamedTuple):
-    """One asking about a revision. `serial` tells it from its repetitions."""
+    """A request to the components to report whether they have applied a revision.
+
+    Each repetition has a new `serial`.
+    """
 
     serial: int
     revision: int
 
 
 class Stream(Protocol):
-    """The watch of a component."""
+    """The open watch through which a component receives catch-up questions."""
 
     def is_connected(self) -> bool: ...
 
@@ -37,7 +40,7 @@ class Stream(Protocol):
 
 
 class Relay:
-    """One API server's share of all waits, wherever their clients are connected."""
+    """Forwards the catch-up questions of all API servers to the components that are connected to this one."""
 
     def __init__(self, cache: Cache, env: Env, address: str) -> None:
         self.channel = Channel(cache, env)
@@ -48,12 +51,15 @@ class Relay:
         self._env = env
         self._streams: dict[Stream, str] = {}
         self._revision = 0
-        """The highest revision that was asked about. An answer about it also serves the waits for lower ones."""
+        """The highest revision that a catch-up question has named.
+
+        An answer about it also serves the waits for lower ones.
+        """
         self._open_until = float('-inf')
 
     @property
     def takes_answers(self) -> bool:
-        """Whether a question was asked recently."""
+        """Whether components may send answers now, because a catch-up question was asked recently."""
         return self._env.clock.monotonic() < self._open_until
 
     @contextmanager
@@ -67,7 +73,7 @@ class Relay:
             self._streams.pop(stream, None)
 
     async def run(self) -> NoReturn:
-        """Follow the questions of all API servers."""
+        """Receive the catch-up questions of all API servers, and forward them to the components."""
         with self.channel.subscription() as watcher:
             while True:
                 messages = await receive(watcher)
@@ -77,7 +83,7 @@ class Relay:
                     await self._pass_on(Question(max(asked), self._revision))
 
     async def _pass_on(self, question: Question) -> None:
-        """Send the roster and then the question, so that no answer overtakes the roster."""
+        """Publish the list of this server's components, and then ask them, so that no answer overtakes the list."""
         self._open_until = self._env.clock.monotonic() + OPEN_S
         connected = {name for stream, name in self._streams.items() if stream.is_connected()}
         names = sorted(name for name in connected if not name.startswith(f'{NODE}/'))  # their Nodes list those

@@ -29,7 +29,7 @@ NO_ANSWER = 'no answer (it is down, cut off, or of an older release)'
 
 
 class Wait:
-    """The state of one client's wait."""
+    """The state of one client's wait until all components have applied the latest writes."""
 
     def __init__(self, relay: Relay, cache: Cache, clock: Clock) -> None:
         self._relay = relay
@@ -38,7 +38,7 @@ class Wait:
         self._began = clock.monotonic()
         self._revision = 0
         self._changes: dict[str, int] = {}
-        """The number of changes of each resource at that revision."""
+        """The number of changes of each resource at the awaited revision."""
         self._changed: list[str] = []
         """The resources that changed during the latest round."""
         self._required: set[str] = set()
@@ -62,7 +62,7 @@ class Wait:
         return False
 
     def obstacles(self) -> list[str]:
-        """What the wait is waiting for, as text for its client."""
+        """A description, for the client, of the servers and components that have not caught up."""
         if self._store_error or not self._rosters:
             return [f'the store: {self._store_error or "no answer"}']
         # While objects change, the answers to the latest question are always on their way.
@@ -72,7 +72,7 @@ class Wait:
         return found or ['the store: no answer']
 
     async def _round(self, watcher: Watcher) -> bool:
-        """Ask once, and return whether the cluster has caught up."""
+        """Ask the components for their progress once, and return whether the cluster has caught up."""
         await self._relay.channel.send(Message(question=self._revision))
         self._store_error = ''
         with suppress(TimeoutError):
@@ -108,7 +108,7 @@ class Wait:
         self._heard_at |= dict.fromkeys(message.answers, self._clock.monotonic())
 
     def _awaited(self) -> set[str]:
-        """The components whose answers count."""
+        """The components that must report their progress before the wait can end."""
         since = self._clock.monotonic() - SILENT_S
         connected = {name for roster in self._rosters.values() for name in roster.components}
         alive = {name for name in connected if self._heard_at.get(name, self._began) > since}

@@ -116,7 +116,10 @@ def _elements(a: _Value, b: _Value) -> Size | None:
 
 
 def estimate(tree: Typed, root: Decl, *, rule: bool = True) -> int:
-    """The most that an expression over one variable may cost. Only a `rule` sizes computed elements like `self`."""
+    """Estimate the worst-case cost of a CEL expression over one variable.
+
+    In a validation `rule`, computed elements are assumed to be as large as `self`.
+    """
     try:
         return _Estimate(root, root if rule else _LOST).of(tree).cost
     except RecursionError:
@@ -313,8 +316,8 @@ def _element_size(target: _Value) -> Size:
 
 
 def _replaced(whole: Size, old: Size, new: Size) -> Size:
-    """The longest and the shortest result of a replacement."""
-    if old.min == 0:  # nothing is found between all characters
+    """The bounds on the length of the result of CEL's `replace`."""
+    if old.min == 0:  # the empty string matches between all characters
         most = _add(_times(_add(whole.max, 1), new.max), whole.max)
     elif new.max <= old.min:
         most = whole.max

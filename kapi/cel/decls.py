@@ -1,4 +1,4 @@
-"""What a schema says of the sizes of values: how many elements or bytes at most, how few bytes of JSON at least.
+"""The size bounds that a schema implies for its values, from which the cost of CEL expressions is estimated.
 
 Limits that are not declared follow from the largest request. Source: apiserver pkg/cel/common/schemas.go.
 """
@@ -32,7 +32,7 @@ class Decl:
     """The type's name in CEL: int, string, list, map, …; `object` has named fields, `dyn` is anything."""
     max: int = 0
     least: int = 2
-    """Bytes of the shortest JSON."""
+    """The size in bytes of the value's shortest possible JSON."""
     items: Decl | None = None
     """The type of a list's elements or a map's values."""
     properties: Mapping[str, Props] | None = None
@@ -40,7 +40,7 @@ class Decl:
     keys: Decl | None = None
     """The type of a map's keys, if their length has a limit."""
     short_names: bool = False
-    """Whether the names of the objects below have a limit."""
+    """Whether the names of objects nested in this value have a length limit."""
 
     def child(self, name: str) -> Decl | None:
         """The declaration of a field. It is built on demand, because a rule on a large schema reads few fields."""

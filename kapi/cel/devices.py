@@ -31,7 +31,10 @@ class Problem(NamedTuple):
 
 
 class _Attributes(Decl):
-    """The attributes of one domain. Unlike those of other maps, their size is also known after `.name`."""
+    """The CEL declaration of a device's attributes in one domain.
+
+    Unlike in other maps, a value's size is also known when it is selected as `.name`.
+    """
 
     def field(self, identifier: str) -> Decl | None:
         return self.items

@@ -25,7 +25,7 @@ from kapi.schemas.structural import EMBEDDED, LIST_TYPE, PRESERVE, TYPE_META, Pr
 from kcore.features.gates import DEFAULT, Gates
 
 SCHEMA_DEPTH_MAX = 100
-"""Nesting of a schema; deeper ones are refused."""
+"""The deepest nesting of a schema; a deeper one is refused."""
 _PLAIN_LEAF = frozenset({
     'description', 'enum', 'format', 'maxItems', 'maxLength', 'maximum', 'minItems', 'minLength', 'minimum', 'nullable',
     'required', 'title', 'type',
@@ -77,12 +77,15 @@ class _Walk:
         self.structure: list[Invalid] = []
         self.keywords: list[Invalid] = []
         self.unsupported = False
-        """A keyword was seen that a structural schema cannot express."""
+        """Whether the schema has a keyword that a structural schema cannot express."""
         self.defaults: list[tuple[Props, str, bool]] = []
         self.ruled: list[Ruled] = []
 
     def visit(self, props: Props, at: str, level: str, context: _Context, decl: Decl | None, *, depth: int) -> None:
-        """Check one schema and its children. `decl` is how a rule further up sees this place."""
+        """Check one schema and its children.
+
+        `decl` is its CEL declaration, as a rule on an enclosing schema sees it.
+        """
         if depth > SCHEMA_DEPTH_MAX:
             self.keywords.append(forbidden(at, f'the schema is nested deeper than {SCHEMA_DEPTH_MAX} levels'))
             self.unsupported = True
@@ -140,7 +143,10 @@ class _Walk:
 
 
 def _unsupported_parts(props: Props, at: str) -> Iterator[tuple[Props, str]]:
-    """Schemas that are refused whatever they hold. Upstream reports their errors as well."""
+    """Check the subschemas under unsupported keywords.
+
+    They are refused anyway, but upstream reports their errors too.
+    """
     for word in ('definitions', 'dependencies', 'items'):
         parts = props.get(word) or {}
         if word != 'items' or isinstance(parts, list):
@@ -175,7 +181,7 @@ def _default(props: Props, at: str, in_metadata: bool, rules: Compilation, gates
 
 
 def _default_rules(props: Props, value: Any, at: str, gates: Gates) -> list[Invalid]:
-    """The CEL rules that a default value breaks. It must pass both on a create and on an update that keeps it."""
+    """The CEL rules that a default value breaks. The default must pass on a create, and on an update that keeps it."""
     try:
         tree = compile_tree(props)
     except RuleError:  # of a rule that was not compiled because of another error, which is reported

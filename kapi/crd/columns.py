@@ -59,7 +59,7 @@ def cell(path: Path, kind: str) -> CellOf:
 
 
 def columns_of(declared: Any) -> tuple[Col, ...]:
-    """The Table of a version; without a declaration just the age."""
+    """The Table columns of a CRD version. Without declared columns there is only the age."""
     columns = tuple(
         Col(
             c['name'],

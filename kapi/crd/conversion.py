@@ -74,7 +74,7 @@ class VersionView:
         return [e for e in found if e is not None]
 
     async def stored(self, obj: Obj) -> Obj:
-        """What to store for an object of this version."""
+        """Convert an object of this version to the storage version."""
         return await self.converted(obj, self.storage_version)
 
     async def converted(self, obj: Obj, api_version: str) -> Obj:
@@ -95,7 +95,7 @@ class VersionView:
         return schema.settled(obj) if schema is not None else obj
 
     def _keep(self, entry: Entry, obj: Obj | None) -> Entry:
-        """Remember that this version shows the entry as `obj`; None if it shows it as it is stored."""
+        """Cache `obj` as the entry's form in this version. None means that the stored form needs no conversion."""
         kept = 'selfLink' if entry.rv else 'resourceVersion'
         made = entry if obj is None else Entry(entry.key, unstored(obj, kept), entry.rv)
         entry.keep_served(self, made)

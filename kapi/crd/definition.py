@@ -26,7 +26,7 @@ TERMINATING_VERBS = tuple(v for v in STANDARD_VERBS if v != 'create')
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """One version of a definition: what the catalog gets when it is served, and the schema beside it."""
+    """One version of a CustomResourceDefinition: its `Kind` for the catalog, and its schema."""
 
     kind: Kind
     schema: Structural

@@ -60,7 +60,10 @@ def _is_unknown(props: Props, gates: Gates) -> bool:
 
 
 def _all(props: Props) -> Iterator[Props]:
-    """The schemas with a format or a list type. A stack spares large schemas a chain of generators."""
+    """Yield each nested schema that has a format or a list type.
+
+    It uses a stack, because nested generators are slow on large schemas.
+    """
     todo = [props]
     while todo:
         found = todo.pop()

@@ -73,7 +73,7 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -
 
 
 def has_bad_bundle(crd: Obj) -> bool:
-    """Whether its conversion webhook has a `caBundle` without a certificate, such as a placeholder."""
+    """Whether the CRD's conversion webhook has a `caBundle` without a certificate, such as a placeholder."""
     bundle = get_path(crd, 'spec.conversion.webhook.clientConfig.caBundle')
     if not bundle:
         return False

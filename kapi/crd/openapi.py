@@ -21,7 +21,7 @@ _NUMBER_OR_TEXT = [{'type': 'integer'}, {'type': 'string'}]
 
 
 def component_name(resource: Resource) -> str:
-    """`com.example.stable.v1.CronTab` of `stable.example.com/v1` CronTab."""
+    """The OpenAPI name of a custom resource, such as `com.example.stable.v1.CronTab` for `stable.example.com/v1`."""
     return '.'.join((*reversed(resource.group.split('.')), resource.version, resource.kind))
 
 

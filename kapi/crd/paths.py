@@ -18,7 +18,7 @@ class BadPath(ValueError):
 
 
 def follow(path: str, props: Props, *, brackets: bool = True) -> tuple[str, Props]:
-    """The path as errors show it, and the schema that it leads to. Raises BadPath."""
+    """Resolve a field path in a schema. Returns the path as errors show it, and the field's schema. Raises BadPath."""
     tokens = (found[0] for found in _TOKEN.finditer(path))
     shown = ''
     for mark in tokens:

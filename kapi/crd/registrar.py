@@ -1,4 +1,4 @@
-"""The definitions that the watch cache holds, as kinds in the catalog: brought up to date before every request.
+"""Registers the cached CustomResourceDefinitions as kinds in the catalog, and updates them before every request.
 
 `sync` compares one counter when nothing changed, so any API server serves what its cache knows, with no task in
 between. A request for a kind that is not known first makes the cache fresh: a client that saw `Established` through
@@ -28,7 +28,7 @@ log = structlog.get_logger('kapi.crd')
 
 PREFIX = '/registry/apiextensions.k8s.io/customresourcedefinitions/'
 WATCH_GRACE_S = 1.0
-"""Watches of a changed or removed kind may deliver what they have before they are cut and their clients start anew."""
+"""How long the watches of a changed or removed kind may still deliver events before they are closed."""
 
 
 @dataclass(slots=True)

@@ -122,7 +122,10 @@ def _compiled(props: Props) -> RuleNode | None:
 
 
 class _Once:
-    """A test that runs at most once. Most are never run, and `functools.cache` takes as long to set up as a rule."""
+    """A lazy predicate that is evaluated at most once.
+
+    Most are never run, and `functools.cache` takes as long to set up as a rule.
+    """
 
     __slots__ = ('_result', '_test')
 
@@ -211,7 +214,7 @@ class Evaluation:
         self._broken.append(Invalid(at or NO_FIELD, f'Invalid value: "{kind}": {why}'))
 
     def _subject(self, kind: str, value: Any) -> str:
-        """What an error says of the value that broke a rule, with its colon."""
+        """The part of a failed rule's error that shows the value or its type, with a leading colon."""
         if not self._gates.is_open('errors of CEL rules show the value'):
             return f': "{kind}"'
         return '' if kind in {'array', 'object'} else f': {printed(value)}'

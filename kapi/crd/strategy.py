@@ -55,7 +55,7 @@ class CustomStrategy(Strategy):
         *,
         terminating: Resource | None = None,
     ) -> None:
-        """`terminating` is the resource, if its definition is being deleted."""
+        """Set up the strategy of one CRD version. `terminating` is the resource, if its definition is being deleted."""
         self.gates = gates
         if gates.is_open('status writes own no metadata of custom resources'):
             self.unowned = STATUS_OWNS_NO_METADATA
@@ -76,7 +76,7 @@ class CustomStrategy(Strategy):
         self._schema.default(obj)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
-        """metadata.generation counts every change outside of metadata (and of status, when that is a subresource)."""
+        """Raise `metadata.generation` for any change outside the metadata and the status subresource."""
         meta = new['metadata']
         if old is None:
             if self._terminating and self.gates.is_open(FORBIDDEN_CREATES):

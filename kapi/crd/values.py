@@ -92,7 +92,7 @@ def _is_unique(props: Props) -> bool:
 
 
 def _repeats(towards: Props, value: Any) -> bool:
-    """Whether `_repeated` finds something. That walk visits all fields, and takes 5 % of a create."""
+    """Quickly test whether a set or keyed list has duplicates. The full walk of `_repeated` takes 5 % of a create."""
     if isinstance(value, dict):
         named = towards['properties']
         others = towards.get('additionalProperties')
@@ -146,7 +146,7 @@ def json_schema(props: Props, formats: dict[str, Callable[[str], bool]], gates: 
 
 
 def _is_odd(props: Props) -> bool:
-    """Whether the two validators might disagree about this schema, so that only the slow walk may decide."""
+    """Whether the fast JSON Schema validator might disagree with `Judge` here, so that only `Judge` may decide."""
     limits = [props[word] for word in ('minimum', 'maximum') if word in props]
     negated = [props['not']] if 'not' in props else []
     return (
@@ -158,7 +158,7 @@ def _is_odd(props: Props) -> bool:
 
 
 def _misfits(props: Props, limits: tuple[float, float], value: float = 0) -> Iterator[str]:
-    """Which of a value and of the schema's own numbers its type cannot hold, by upstream's names for them."""
+    """Yield upstream's label for the value and for each bound, if the schema's type cannot hold that number."""
     for name, number in (('Checked', value), *((name, props.get(word, 0)) for word, name in _BOUNDS.items())):
         if not limits[0] <= number <= limits[1] or (props['type'] == 'integer' and number % 1):
             yield name
@@ -172,7 +172,7 @@ def _has_odd(props: Props) -> bool:
 def _matches(pattern: str, text: str) -> bool:
     try:
         return patterns.matches(pattern, text)
-    except patterns.BadPattern:  # stored by a release that had another engine
+    except patterns.BadPattern:  # stored by a Kubeling version with another regex engine
         return True
 
 
@@ -392,7 +392,7 @@ def step(props: Props, at: str, key: str) -> str:
 
 
 def places(props: Props, value: Any, at: str = '') -> Iterator[tuple[Props, Any, str]]:
-    """`value` and every list and map in it that has a schema."""
+    """Yield `value` and each list and map nested in it for which there is a schema."""
     yield props, value, at
     if isinstance(value, dict):
         for key, item in value.items():

@@ -1,4 +1,4 @@
-"""Strategy Webhook: another server converts, all objects of a request in one ConversionReview.
+"""The conversion strategy Webhook, which sends all objects of a request to another server in one ConversionReview.
 
 Source: apiextensions-apiserver pkg/apiserver/conversion/webhook_converter.go.
 """

@@ -25,7 +25,7 @@ class Faults:
         self._rng = rng
         self.rules: list[Rule] = []
         self.exempt: list[Callable[[Request], bool]] = [manages_rules]
-        """No rule applies to a request that one of these accepts."""
+        """Predicates for the requests to which no fault rule applies."""
         self.counted = asyncio.Event()
         """Set when the counts of a rule have changed."""
         self._watches: dict[Watcher, Request] = {}
@@ -66,7 +66,10 @@ class Faults:
             self._ending.pop(watcher, None)
 
     async def disturb(self, watcher: Watcher, events: list[Delivery]) -> list[Delivery] | None:
-        """The events to send, or None to close the watch. Raises Expired."""
+        """Apply the fault rules to a watch's events.
+
+        Returns those to send, or None to close the watch. Raises Expired.
+        """
         request = self._watches[watcher]
         sent = []
         delaying = []

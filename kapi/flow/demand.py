@@ -14,7 +14,7 @@ from dataclasses import dataclass
 ADJUSTMENT_S = 10.0
 """The interval at which unused seats are lent anew."""
 SMOOTHING = 0.977
-"""How much of a lower demand is carried over for one adjustment (upstream's figure)."""
+"""The share of a level's smoothed demand that remains at each adjustment when demand falls (upstream's figure)."""
 TARGET_MIN = 0.001
 _STEPS = 100
 
@@ -32,7 +32,10 @@ class Demand:
         self.now = self.highest = 0
         self.average = self.deviation = self.smoothed = 0.0
         self.high = 0
-        """The peak of the last complete period. The average and the deviation are also of that period."""
+        """The peak demand for seats in the last complete period.
+
+        The average and the deviation are also of that period.
+        """
 
     def note(self, seats: int, now: float = 0.0) -> None:
         """Record that `seats` are wanted from now on. The clock is read if `now` is not given."""
@@ -46,7 +49,7 @@ class Demand:
         self.highest = max(self.highest, seats)
 
     def look(self) -> None:
-        """End the period: its figures are kept, the next one begins."""
+        """End the measuring period: compute its average, deviation and peak demand, and begin the next period."""
         self.note(self.now)
         took = self._since - self._start
         if took > 0:

@@ -40,7 +40,7 @@ REQUESTS = (
 )
 NONE = '<none>'
 Counts = Mapping[str, Mapping[str, int]]
-"""Level → `dispatched` or the reason of refusals → number."""
+"""The number of requests by priority level, and then by outcome: `dispatched` or the reason of the refusal."""
 
 
 def levels(all_levels: Iterable[Level], counts: Counts) -> Iterator[Row]:

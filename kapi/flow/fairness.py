@@ -99,7 +99,7 @@ class Fairness:
         self._schemas: list[Obj] = []
 
     async def enter(self, ticket: Ticket, width: int) -> Seat:
-        """Wait for seats and for a place in a turn. Raises Refused."""
+        """Wait until the request has its seats and may start in an event-loop turn. Raises Refused."""
         level = ticket.level
         stats = ticket.stats
         begun = self._monotonic()

@@ -25,7 +25,7 @@ QUEUE_WAIT_S_MAX = 15.0
 """A request that found no seat by then gets 429 (a quarter of the request deadline, as upstream)."""
 RETRY_AFTER_S = 1
 HANDS_MAX = 4_096
-"""The most flows whose hand of queues is cached. Beyond it, hands are dealt again with the same result."""
+"""The most flows whose shuffle-sharded queues are cached. Others are computed again, with the same result."""
 
 
 @dataclass(slots=True, eq=False)
@@ -168,7 +168,7 @@ class Level:
         return True
 
     def ready(self) -> bool:
-        """Whether a request waits and has a seat."""
+        """Whether a request is waiting for which a seat is free."""
         if not self.waiting or self.exempt:
             return False
         if self.busy + self.width_max <= self.limit:
@@ -213,7 +213,7 @@ class Level:
             self._flows.clear()
 
     def _shortest(self, flow: str) -> tuple[int, int]:
-        """(index, length) of the queue of `flow` with the fewest requests."""
+        """The index and the length of the shortest queue among those of `flow`."""
         hand = dealt(flow, self.queue_count, self.hand)
         queues = self.queues
         for index in hand:
@@ -244,12 +244,12 @@ class Refused(TooManyRequests):
 
 @lru_cache(HANDS_MAX)
 def dealt(flow: str, queues: int, hand: int) -> tuple[int, ...]:
-    """The queues of a flow: `hand` different ones of `queues`, always the same for the same flow."""
+    """Shuffle sharding: choose `hand` distinct queues out of `queues` for a flow, always the same ones."""
     value = int.from_bytes(hashlib.blake2b(flow.encode(), digest_size=16).digest())
     found: list[int] = []
     for dealt_before in range(min(hand, queues)):
         value, card = divmod(value, queues - dealt_before)
-        for other in sorted(found):  # the card is counted among those that are left
+        for other in sorted(found):  # the index counts only the queues not chosen yet
             card += other <= card
         found.append(card)
     return tuple(found)

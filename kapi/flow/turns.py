@@ -31,17 +31,23 @@ PLACES_BESIDE_WATCHERS = 4
 READS_OF_FLOW = 2
 """How many requests of one flow are parsed on arrival in a turn. This is more than usually start in a turn."""
 READS_HELD = 2
-"""How many held requests, of all flows together, are also parsed in a turn."""
+"""How many requests from held connections, of all flows together, are parsed in a turn besides new arrivals."""
 MANY_WATCHERS = 50
-"""Notifying this many watchers costs more than four ordinary requests."""
+"""The number of watcher notifications from which a turn counts as expensive.
+
+So many cost more than four ordinary requests.
+"""
 PLACES_ALONE = 8
 """How many units of work may start in a turn while only one flow is active."""
 COMPANY_TURNS = 300
 """A flow counts as alone after this many turns (about 0.1 s) without another flow."""
 READS_ALONE = 7
-"""Replaces both limits on reads while a flow is alone. It is less than PLACES_ALONE, so that no request is queued."""
+"""How many requests are parsed in a turn while only one flow is active.
+
+It replaces both other limits on reads, and is less than PLACES_ALONE, so that no request is queued.
+"""
 NEWCOMERS = 1
-"""The extra places of a turn for flows that had nothing queued."""
+"""How many extra requests may start in a turn for flows that had nothing queued."""
 
 T = TypeVar('T')
 
@@ -89,7 +95,7 @@ class Round(Generic[T]):
 
 
 class TurnQueue(Protocol):
-    """A queue of work that waits for places in a turn."""
+    """A queue of work that waits to start in an event-loop turn."""
 
     def begin(self) -> bool:
         """Start one waiting unit of work. Returns whether one started."""
@@ -99,10 +105,13 @@ class TurnQueue(Protocol):
 
 
 class LoopBudget:
-    """The places of the current turn, and the queue for those of the next."""
+    """Limits how many units of work ("places") start in one event-loop turn, and queues the rest for later turns."""
 
     def __init__(self, notified: Callable[[], int]) -> None:
-        """`notified` returns the number of watcher notifications since the start."""
+        """Set up the budget of the first turn.
+
+        `notified` returns the number of watcher notifications since the start.
+        """
         self.deadlines = Deadlines()
         self.refusals = Line(self)
         """The queue of refusals to send."""
@@ -129,7 +138,7 @@ class LoopBudget:
         return asyncio.get_running_loop()
 
     def take(self, *, newcomer: bool = False) -> bool:
-        """Take a place in this turn, if there is one."""
+        """Claim the right to start one unit of work in this event-loop turn. Returns whether the budget allowed it."""
         if self._places and not self._line:
             self._places -= 1
         elif newcomer and self._newcomers:
@@ -161,7 +170,7 @@ class LoopBudget:
             self.loop.call_soon(self._next)
 
     def _next(self) -> None:
-        """Begin a turn: renew its places, and give them to the waiting queues."""
+        """Begin an event-loop turn: renew the budget of work, and let the waiting queues use it."""
         self._open = False
         places = self._shared_out()
         self.reads.next(alone=not (self._company or self._line))  # fewer reads let a queue drain
@@ -180,7 +189,7 @@ class LoopBudget:
             self.soon()
 
     def _shared_out(self) -> int:
-        """The number of places in the turn that begins."""
+        """How many units of work may start in the event-loop turn that begins."""
         notified = self._notified()
         before = self._notified_before
         self._notified_before = notified
@@ -191,14 +200,14 @@ class LoopBudget:
 
 
 class Line:
-    """A first-in, first-out queue for work that needs a place in a turn but no seat."""
+    """A FIFO queue for work that counts against the event loop's budget but needs no flow-control seat."""
 
     def __init__(self, turns: LoopBudget) -> None:
         self._turns = turns
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def turn(self) -> None:
-        """Wait for a place in a turn."""
+        """Wait until the event loop's budget lets this work start."""
         self._turns.note_request('')
         if not self._waiting and self._turns.take():
             return

@@ -35,7 +35,7 @@ def width(info: RequestInfo, stored: int, most: int) -> int:
 
 
 def _looked_at(info: RequestInfo, stored: int) -> int:
-    """Objects that are read to answer: all for a list from the cache, pages of an older version from the store."""
+    """Estimate how many objects a list reads, from its limit, selectors and resourceVersion."""
     query = info.query
     if text(query, 'fieldSelector').startswith('metadata.name='):
         return 1

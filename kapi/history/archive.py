@@ -29,7 +29,7 @@ log = structlog.get_logger('kapi.history')
 PARTS = 8
 """A segment ends when it reaches 1/PARTS of the size limit or of the retention."""
 SEGMENTS_MAX = 256
-"""Every start of the server adds a segment."""
+"""The most segments that are kept. Every start of the server adds a segment."""
 FREE_BYTES_MIN = 128 * 2**20
 """The history leaves this much of its file system free, because the store may need it."""
 CLOCK_STEP_MAX = 300 * SECOND
@@ -52,7 +52,7 @@ class Archive:
         self._directory = directory
         self._running = RunningTime(env.clock)
         self._begun_s = self._verified_s = 0.0
-        """The running times at which the active segment began, and at which all checks became due."""
+        """The server's running times at which the active segment began, and all verifications became due."""
         self.is_durable = directory is not None
         self._bytes_max = bytes_max
         self._retention = retention
@@ -66,7 +66,7 @@ class Archive:
 
     @property
     def failure(self) -> str:
-        """The error message if the newest changes were lost with their segment."""
+        """The error message if the newest changes were lost because their segment is damaged."""
         return _LOST if self._active is not None and not self._active.usable else ''
 
     async def run(self, call: Callable[[], T]) -> T:

@@ -38,7 +38,7 @@ class Ref(NamedTuple):
 
     @property
     def args(self) -> str:
-        """How a command line names the object."""
+        """The arguments that name the object on a command line, with `-n NAMESPACE` if it has one."""
         return f'{self.label} -n {self.namespace}' if self.namespace else self.label
 
     def json(self) -> Obj:
@@ -51,7 +51,10 @@ class Change:
     def __init__(
         self, ref: Ref, record: Record, previous: Record | None, opened: Callable[[Record], bytes | None]
     ) -> None:
-        """`opened` gives a record's value in clear text, or None if its encryption key is gone."""
+        """Describe the change from the `previous` record to `record`.
+
+        `opened` gives a record's value in clear text, or None if its encryption key is gone.
+        """
         self.ref = ref
         self.record = record
         self._opened = opened

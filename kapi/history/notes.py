@@ -30,7 +30,7 @@ PUBLISH_S = 0.5
 """The pause after publishing a batch of notes."""
 KEY_TTL_S = 1200
 NOTES_MAX = 20_000
-"""The limit for notes that wait for their change, and for those that wait for the store.
+"""The most notes of authors that may wait for their change, and the most that may wait to be published.
 
 Beyond it, changes lose their author.
 """
@@ -38,7 +38,10 @@ Beyond it, changes lose their author.
 
 class Notes:
     def __init__(self, storage: Storage, name: str) -> None:
-        """`name` must be unique to this process. It is empty if no other process can read the store."""
+        """Set up the sharing of notes through the store.
+
+        `name` must be unique to this process. It is empty if no other process can read the store.
+        """
         self._storage = storage
         self.key = NOTES + name if name else ''
         self.by_revision: dict[int, tuple[int, tuple[str, ...]]] = {}
@@ -48,7 +51,7 @@ class Notes:
         self._stored: Versioned | None = None
 
     def add(self, rv: int, at: int) -> None:
-        """Note that the current request wrote revision `rv`."""
+        """Record the current request as the author of revision `rv`."""
         note = REQUEST.get()
         if len(self.by_revision) < NOTES_MAX:
             self.by_revision[rv] = at, note

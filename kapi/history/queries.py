@@ -18,10 +18,10 @@ from kapi.storage.cache import REGISTRY
 from kcore.meta.objects import Obj, uid_of
 
 ANSWER_BYTES_MAX = 16 * 2**20
-"""An answer ends with `more` before its JSON exceeds this size. It holds at least one item."""
+"""The size limit of a history response. A longer one is cut and marked with `more`, but holds at least one item."""
 DIFF_ITEMS_MAX = 2_000
 MILESTONES_MAX = 50_000
-"""The newest ones in the period are searched for those that the user may see."""
+"""The most milestones that a timeline query examines, newest first, to find those that the user may see."""
 
 
 async def history(reader: Reader, ref: Ref, *, since: int, before: int, limit: int, status: bool, objects: bool) -> Obj:
@@ -87,7 +87,7 @@ def _difference(reader: Reader, ref: Ref, old: Record | None, new: Record | None
 
 
 def _author(reader: Reader, ref: Ref, item: Obj, start: int, end: int) -> Obj:
-    """Who created the object, asked for its deletion, or last changed the item's first field."""
+    """The author of an item of a diff: who created the object, asked to delete it, or last changed its first field."""
     last: Change | None = None
     for change in islice(reader.changes(ref, 0, end), SEARCH_VERSIONS_MAX):
         if change.record.at <= start:

@@ -20,7 +20,7 @@ from kcore.meta.objects import Obj, split_key, uid_of
 from kcore.meta.times import human_duration
 
 SEARCH_VERSIONS_MAX = 5_000
-"""`last_change` looks at this many versions."""
+"""The most versions of an object that `last_change` searches."""
 REMARKS_MAX = 200
 
 
@@ -144,7 +144,7 @@ class Reader:
         )
 
     async def remarks(self, ref: Ref, kind: Type, since: int) -> list[Record]:
-        """The remarks of one kind about an object, newest first."""
+        """The history's remarks of one kind about an object, such as refused writes, newest first."""
         if not await self.may(ref):
             return []
         since = max(since, await self.earliest(ref)) - 1

@@ -31,14 +31,14 @@ FLUSH_S = 5.0
 FLUSH_BYTES = 2 * 2**20
 """The queue is written when it reaches this size, after FLUSH_S, or before a query."""
 QUEUE_BYTES_MAX = 128 * 2**20
-"""Beyond this the queue is dropped, which leaves a gap."""
+"""The size limit of the queued changes. Beyond it the queue is dropped, which leaves a gap in the history."""
 PROGRESS = 30 * SECOND
 """An idle server saves its revision this often, so that the store still has it after a crash."""
 NOTE_WAIT = 3 * SECOND
-"""A change waits this long for the note of its author."""
+"""How long the recording of a change waits for the note that names its author."""
 NOTE_POLL_S = 0.05
 RETRY_S = 30.0
-"""A recording that has paused is tried again after this time."""
+"""The pause before the recording is tried again after a failure."""
 REPLAY_S = 60.0
 REPLAY_ITEMS = 2_000
 STOP_S = 1.0
@@ -275,7 +275,7 @@ class Recorder(Observer):
         return None
 
     def _dated(self, items: Iterable[Queued]) -> list[Queued]:
-        """The replayed items, with the times that their notes state."""
+        """The replayed changes, each dated with the time that the writing server has noted."""
         notes = self._notes.by_revision
         now = self.now()
         return [

@@ -50,7 +50,7 @@ class Record(NamedTuple):
     rv: int
     value: bytes
     note: tuple[str, ...] | None = None
-    """The fields of a `Note`."""
+    """The fields of the `Note` that describes the request behind this record, if it is known."""
 
 
 class Gap(NamedTuple):

@@ -58,14 +58,14 @@ class Span(NamedTuple):
 
 class Segment:
     def __init__(self, number: int, path: Path | None) -> None:
-        """Without a `path`, the segment is kept in memory."""
+        """Refer to the segment with this number. Without a `path`, the segment is kept in memory."""
         self.number = number
         self.path = path
         self.span = Span(0, 0, 0, '')
         self.size = 0
         self.usable = True
         self.ran_s: float | None = None
-        """The server's running time at the last write. None: a release without checksums has written the file."""
+        """The server's running time at the last write; None if a Kubeling version without checksums wrote the file."""
         self.verified = False
         self._blocks_sum = 0
         self._lock = threading.RLock()
@@ -124,7 +124,7 @@ class Segment:
         self.size = self._rows('SELECT page_count * page_size FROM pragma_page_count, pragma_page_size')[0][0]
 
     def verify(self) -> None:
-        """Check the index, unless that has been done. Raises Damaged."""
+        """Verify the database's structure and the checksum of its index, unless that has been done. Raises Damaged."""
         if self.verified:
             return
         with self._using() as db:

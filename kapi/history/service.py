@@ -1,4 +1,4 @@
-"""The history of one API server: its parts, wired once."""
+"""Assembles the parts of one API server's history of objects."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class History:
         return self.recorder in self._cache.observers
 
     def remark(self, key: str, kind: Type, value: bytes) -> None:
-        """Record something that the current request says about an object, without a change of the object."""
+        """Record a remark about an unchanged object, such as a refused write or the scheduler's verdicts."""
         now = self.recorder.now()
         note = REQUEST.get()
         minute = now // (60 * SECOND)
@@ -87,7 +87,7 @@ class History:
             raise Unavailable(f'the history cannot be read: {e}') from e
 
     def opened(self, record: Record) -> bytes | None:
-        """The value in clear text; None if its encryption key is gone."""
+        """The record's value in clear text; None if its encryption key is gone."""
         try:
             return self._sealer.open(record.key, record.value) if record.key.startswith(SEALED) else record.value
         except Sealed:
@@ -95,7 +95,7 @@ class History:
 
     @property
     def since(self) -> int:
-        """The earliest time that can be asked for."""
+        """The earliest time that the history covers."""
         segments = self.archive.segments
         return min((segment.span.start for segment in segments), default=self.recorder.now())
 

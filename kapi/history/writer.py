@@ -34,7 +34,7 @@ class Writer:
         self._archive = archive
         self._seal = seal
         self.latest = 0
-        """The time of the last record. No later record gets an earlier time."""
+        """The time of the last written record. No later record gets an earlier time."""
 
     def write(self, items: Sequence[Queued], notes: Noted, end: int, rv: int) -> None:
         """Write items that complete the history up to time `end` and revision `rv`.

@@ -31,25 +31,25 @@ class BuiltinStrategy(Strategy):
     rechecks_name = True
     """Whether an update that changes `generateName` has it checked as a create does."""
     rechecks_name_until = ''
-    """The rule that ends `rechecks_name`."""
+    """The release rule from which `rechecks_name` no longer applies."""
     checks_prefix_until = ''
-    """The rule from which only the name is checked, and `generateName` no longer."""
+    """The release rule from which only the name is validated, and no longer `generateName`."""
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         drop_gated(new, old, self.gates)
         return []
 
     def check(self, obj: Field) -> None:
-        """Rules for every version of the object."""
+        """Validate the object, both on a create and on an update."""
 
     def check_create(self, obj: Field) -> None:
-        """Further rules for a new object."""
+        """Validate the rules that apply only to a new object."""
 
     def check_update(self, obj: Field) -> None:
-        """Rules that compare the object with the stored one."""
+        """Validate an update against the stored object."""
 
     def check_status(self, status: Field) -> None:
-        """Rules for a write through /status."""
+        """Validate a write through /status."""
 
     def warn(self, obj: Field) -> None:
         """Report what is accepted but deprecated or probably a mistake."""
@@ -75,7 +75,7 @@ class BuiltinStrategy(Strategy):
         return self._run(new, old, checks) and self._run(new, self._defaulted(old), checks)
 
     def new_errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> Iterator[Invalid]:
-        """The errors of an update, except those that an update without changes would have too."""
+        """The errors of an update, except those that the unchanged stored object would have too."""
         found = self.errors(new, old, *checks)
         if found:
             old = self._defaulted(old)

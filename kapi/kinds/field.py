@@ -305,7 +305,7 @@ class Field:
 
 
 class MapEntry(Field):
-    """An entry of a map: `limits[cpu]`."""
+    """A cursor on an entry of a map, whose path is written as in `limits[cpu]`."""
 
     __slots__ = ()
 
@@ -320,7 +320,7 @@ class Root(Field):
     __slots__ = ('_gates', '_old', 'errors')
 
     def __init__(self, value: Obj, old: Obj | None = None, gates: Gates | None = None) -> None:
-        """gates: needed if any check asks for a gate."""
+        """Start the validation of `value` against the stored `old`. `gates` is needed if any check asks for a gate."""
         self.value = value
         self._old = old
         self._gates = gates
@@ -358,12 +358,12 @@ def repeated(fields: Iterable[Field], *keys: str) -> Iterator[Field]:
 
 
 def repeats(items: Sequence[Obj], key: str) -> bool:
-    """Whether `repeated` would find any of these plain items by `key`. It needs no cursors."""
+    """Whether two of the plain `items` have the same value at `key`. Unlike `repeated`, this needs no cursors."""
     return len(items) > 1 and len({item.get(key) or None for item in items}) < len(items)
 
 
 def unique(items: Iterable[Field], key: str = '') -> None:
-    """Report each repeated item, or each repetition of the non-empty child `key`."""
+    """Report each repeated item of a list as a duplicate, or each repetition of the items' non-empty field `key`."""
     if isinstance(items, (Field, tuple)) and len(items) < 2:
         return
     for field in repeated([item[key] for item in items if item.get(key)] if key else items):

@@ -105,7 +105,7 @@ def host_name(text: str) -> Complaints:
 
 
 def search_domain(text: str) -> Complaints:
-    """A subdomain that may have underscores and a final dot, or the root."""
+    """Check a DNS search domain: a subdomain that may have underscores and a final dot, or the root."""
     name = text.removesuffix('.')
     relaxed = len(name) <= names.DNS_SUBDOMAIN_MAX and all(map(_SEARCH_LABEL.fullmatch, name.split('.')))
     found = () if relaxed or text == '.' else names.dns_subdomain(name)
@@ -143,7 +143,7 @@ def relative_path(path: str) -> Complaints:
 
 @names.remembered
 def volume_path(path: str) -> Complaints:
-    """The path of a file that the node writes into a volume, where names that start with `..` are reserved."""
+    """Check the path of a file that the node writes into a volume, where names that start with `..` are reserved."""
     reserved = path.startswith('..') and not path.startswith('../')
     return relative_path(path) + (("must not start with '..'",) if reserved else ())
 

@@ -38,19 +38,20 @@ _FILE_USERS = (
 @dataclass(frozen=True)
 class Gated:
     fields: Mapping[str, Sequence[str]]
-    """Paths by kind, or by `PodSpec` for all kinds that have one. A path passes through lists; `|` gives a choice,
-    and `*` stands for every key of a map.
+    """The paths of the gated fields by kind, or by `PodSpec` for all kinds that have one.
+
+    A path passes through lists; `|` gives a choice, and `*` stands for every key of a map.
     """
     drop: Callable[[Obj], None] | None = None
     """Drops the feature from the object or its pod spec, for gates that must remove more than their fields."""
     since: str = ''
-    """The rule with which the gate begins to drop fields that older releases refuse."""
+    """The release rule from which the closed gate drops its fields. Older Kubernetes releases refuse them instead."""
     kept: Mapping[str, str] = field(default_factory=dict)
-    """By the name of a field, a rule under which it stays although the gate is closed."""
+    """For some field names, the release rule under which the field is kept although the gate is closed."""
     is_ordinary: Callable[[Steps, Any], bool] | None = None
     """Whether a field's value is one that needs no gate."""
     kept_by: str = ''
-    """A field of the stored object that counts as a use of the gate."""
+    """A field whose presence in the stored object counts as a use of the feature, which keeps the gated fields."""
 
 
 def _drop_stop_signals(spec: Obj) -> None:
@@ -77,7 +78,7 @@ def _drop_foreign_source(claim: Obj) -> None:
 
 
 def _of_claims(*paths: str, status: Sequence[str] = ()) -> dict[str, list[str]]:
-    """Paths below `devices` in the spec of claims and of their templates, and paths in the status of claims."""
+    """Build the gated paths of ResourceClaims and their templates from paths below `spec.devices` and `status`."""
     return {
         'ResourceClaim': [*(f'spec.devices.{path}' for path in paths), *(f'status.{path}' for path in status)],
         'ResourceClaimTemplate': [f'spec.spec.devices.{path}' for path in paths],
@@ -266,7 +267,7 @@ def _closed(kind: str, gates: Gates) -> dict[str, list[Steps]]:
 
 @cache
 def _tree(kind: str, gates: Gates) -> Tree:
-    """All gated paths of a kind, so that one walk clears an object that has none."""
+    """The paths of a kind's closed gates as a tree, so that one walk shows whether an object uses any."""
     tree: Tree = {}
     for path in sorted((path for paths in _closed(kind, gates).values() for path in paths), key=len, reverse=True):
         level = [tree]
@@ -296,7 +297,7 @@ def _touches(value: Any, tree: Tree, old: Obj) -> bool:
 
 
 def _find(value: Any, path: Steps) -> Iterator[tuple[Obj, str]]:
-    """Each place that has the field: its holder and its key."""
+    """Yield each occurrence of the field at `path`, as the containing object and the key."""
     for holder in value if isinstance(value, list) else (value or {},):
         for key in holder if path[0] == ('*',) else path[0]:
             if len(path) > 1:

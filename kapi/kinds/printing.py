@@ -27,12 +27,12 @@ AGE = Col('Age', age_of, description='Time since the object was created.')
 
 
 def changed_by(rule: str, column: Col, cell: Cell) -> tuple[Col, Col]:
-    """The column until the rule holds, and its successor with another cell."""
+    """Two variants of a column: the given one before the release rule applies, and one with `cell` from then on."""
     return replace(column, until=rule), replace(column, value=cell, gate=rule)
 
 
 def text(path: str, default: str = '') -> Cell:
-    """The text at `path`; `default` when absent or empty."""
+    """A cell that shows the text at `path`, or `default` if that is absent or empty."""
 
     def cell(obj: Obj, _now: datetime) -> str:
         found = get_path(obj, path)

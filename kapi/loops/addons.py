@@ -36,7 +36,7 @@ class Addons:
         self._catalog = catalog
         self._registrar = registrar
         self._pending = {name: hashlib.sha256(addons.manifest(name)).hexdigest()[:16] for name in names}
-        """Name → digest of the add-ons that are not known to be complete."""
+        """The manifest digest of each add-on that is not known to be completely installed, by name."""
         self._parsed: dict[str, list[Obj]] = {}
 
     async def run(self) -> NoReturn:
@@ -86,7 +86,7 @@ class Addons:
         return True
 
     def _marked(self, kind: Kind, wanted: Obj) -> Obj:
-        """The object without its default mark, if the mark would change what the cluster's manifests mean."""
+        """The add-on's object, marked as the default class only if that cannot change what existing manifests mean."""
         # Controllers create service accounts, and they reach no API server before it has installed its add-ons.
         too_late = addons.NEW_CLUSTERS_ONLY in annotations_of(wanted) and self._all(SERVICEACCOUNTS)
         return addons.marked(wanted, self._all(kind.resource), default=not too_late)
@@ -106,7 +106,7 @@ def _notes(obj: Obj) -> Obj:
 
 
 def _contains(stored: object, wanted: object) -> bool:
-    """Whether the two are equal apart from fields that only `stored` has, such as defaults."""
+    """Whether `stored` equals `wanted`, apart from fields that only `stored` has, such as defaults."""
     if isinstance(stored, dict) and isinstance(wanted, dict):
         return all(_contains(stored.get(key), value) for key, value in wanted.items())
     return stored == wanted

@@ -89,7 +89,7 @@ class ApiServices:
     # — local groups —
 
     def _wanted(self) -> dict[str, Obj]:
-        """Name → APIService of every group and version in the catalog."""
+        """The APIService that each group and version in the catalog should have, by name."""
         found: dict[str, Obj] = {}
         for kind in self._catalog:
             r = kind.resource

@@ -30,11 +30,11 @@ from kcore.meta.objects import Obj, condition_is, deleting, finalizers_of, name_
 log = structlog.get_logger('kapi.crd')
 
 RETRY_S = 0.5
-"""Pause before what failed is tried again."""
+"""The pause before a failed pass over the definitions is repeated."""
 ESTABLISH_S = 0.02
 """The delay from accepted names to a served kind, about as long as upstream's. A client that does not wait gets 404."""
 DELETES_AT_ONCE = 16
-"""Custom resources that are deleted concurrently when their definition goes."""
+"""How many custom resources are deleted concurrently when their definition is deleted."""
 
 
 class DefinitionLoop:
@@ -49,7 +49,7 @@ class DefinitionLoop:
         self._installing: set[str] = set()
         """The uids of definitions whose pause before `Established` has begun."""
         self._due: set[str] = set()
-        """The uids of definitions whose pause has ended."""
+        """The uids of definitions whose pause before `Established` has ended."""
 
     async def run(self) -> NoReturn:
         """React to every change of a definition.

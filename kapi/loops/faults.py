@@ -28,7 +28,10 @@ log = structlog.get_logger('kapi.faults')
 REPORT_S = 0.25
 RETRY_S = 5.0
 START_S = 60.0
-"""Rules that a server finds at its start wait this long. A rule that made the start fail could not be deleted."""
+"""How long the fault rules that a server finds at its start stay inactive.
+
+Otherwise a rule that makes the start fail could never be deleted.
+"""
 PAUSED = f'existing rules wait {START_S:g}s after the start of an API server'
 
 Edition = tuple[str, int]
@@ -39,9 +42,9 @@ class Loaded:
     rule: Rule | None
     problem: str = ''
     announced: str = ''
-    """The last `reason` that this server wrote."""
+    """The `reason` that this server last wrote to the FaultRule's status."""
     reported: tuple[int, int] = (0, 0)
-    """The part of the rule's `matched` and `injected` that the status includes."""
+    """How many of this server's matches and injected faults it has already added to the rule's status."""
 
     @property
     def reason(self) -> str:

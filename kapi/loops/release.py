@@ -9,7 +9,10 @@ from kcore.features.choice import Choice
 
 
 async def next_choice(cache: Cache, served: Choice) -> Choice:
-    """Wait until the store has another choice than `served`, and return it. Raises BadSetting."""
+    """Wait until the stored Kubernetes release or API settings differ from `served`, and return them.
+
+    Raises BadSetting.
+    """
     with Changes(cache, RELEASE) as changes:
         while (entry := cache.peek(record.KEY)) is None or (choice := record.decode(entry.value)) == served:
             await changes.wait()

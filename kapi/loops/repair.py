@@ -36,9 +36,9 @@ class Mismatches:
     """The mismatches between claims and Services. Each pair is a claim's key and a Service."""
 
     orphans: frozenset[str] = frozenset()
-    """Claims that no Service has."""
+    """The keys of address claims that no Service uses."""
     lost: list[tuple[str, Obj]] = field(default_factory=list)
-    """Addresses in use without a claim; the oldest Service has the right to each."""
+    """The addresses in use that have no stored claim, each with the oldest Service that uses it."""
     doubles: list[tuple[str, Obj]] = field(default_factory=list)
     """Services whose address is claimed by another Service."""
     outside: list[tuple[str, Obj]] = field(default_factory=list)
@@ -74,7 +74,7 @@ class AddressRepair:
         self._own = own
         self._addresses = addresses
         self._since: dict[tuple[str, int], float] = {}
-        """Orphans (key, revision) and when they were first seen, in monotonic seconds."""
+        """The monotonic time at which each unused address claim was first seen, by its key and revision."""
 
     async def run(self) -> NoReturn:
         await every(REPAIR_S, 'address repair', self.run_once)

@@ -37,7 +37,7 @@ MANAGED_BY = 'ipaddress.kubernetes.io/managed-by'
 ALLOCATOR = 'ipallocator.k8s.io'
 _SINGLE_STACK = 'this cluster is not configured for dual-stack services'
 PICKS_MAX = 64
-"""Random picks before the range is searched from its start."""
+"""How many random addresses or ports are tried before the range is searched from its start."""
 
 
 class ServiceAddresses:
@@ -64,7 +64,10 @@ class ServiceAddresses:
         return found + [f'{PORTS}{n}' for n in sorted(numbers)]
 
     async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
-        """Reserve what `new` asks for and fill in what it leaves open. Raises InvalidObject, InternalError."""
+        """Reserve the addresses and ports that a Service names, and allocate the missing ones.
+
+        Raises InvalidObject, InternalError.
+        """
         spec = new.setdefault('spec', {})
         if spec.get('type') != 'ExternalName':
             self._families(new, spec_of(old or {}))
@@ -126,7 +129,10 @@ class ServiceAddresses:
             raise InvalidObject('Service', '', name_of(new), errors)
 
     async def _node_ports(self, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
-        """TCP and UDP of one port share a node port, unless another port has it for that protocol."""
+        """Allocate the missing node ports of a Service.
+
+        TCP and UDP of one port share a node port, unless another port has it for that protocol.
+        """
         if new['spec'].get('type') == 'LoadBalancer' and new['spec'].get('allocateLoadBalancerNodePorts') is False:
             return
         ports = new['spec'].get('ports') or ()
@@ -153,8 +159,9 @@ class ServiceAddresses:
                 yield str(network[i])
 
     def _networks(self, *, ready: bool) -> list[IPRange]:
-        """The ranges of the cluster's IP family, the own one first. `ready`: only those that give out addresses.
+        """The Service ranges of the cluster's IP family, the configured one first.
 
+        With `ready`, only those that give out addresses.
         As upstream, a range without the condition Ready counts as ready, since the controller may not be running.
         """
         stored = {name_of(entry.obj): entry.obj for entry in self._cache.resource(CIDRS).entries.values()}
@@ -225,7 +232,7 @@ class ServiceAddresses:
             await self._cache.create(_shown_key(key), encode(shown | {'spec': {'parentRef': parent}}))
 
     async def reserve(self, key: str, service: Obj) -> bool:
-        """Write the claim; False if it exists."""
+        """Store the claim of an address or node port for a Service. Returns False if it is claimed already."""
         claim = {'metadata': {'name': key.rpartition('/')[2]}, 'owner': key_of(service)}
         try:
             await self._cache.create(key, orjson.dumps(claim))
@@ -234,7 +241,7 @@ class ServiceAddresses:
         return True
 
     def gives(self, key: str, *, ready: bool = False) -> bool:
-        """Whether the claim under `key` is for an address within the ranges; with `ready`, within a ready one."""
+        """Whether the address of the claim `key` lies in a Service range; with `ready`, in a ready one."""
         prefix, _, address = key.rpartition('/')
         if f'{prefix}/' == PORTS:
             return int(address) in self._ports

@@ -1,4 +1,4 @@
-"""One stored object in several versions: what is stored is one kind, what is served may be another's view of it.
+"""Converts between a stored built-in kind and its aliases, which serve the same objects in another group or version.
 
 Everything below the handlers (strategy, admission, storage, cache) knows only the stored kind; a view is converted
 on its way in and out. The converted bytes of an entry are made once and shared by its readers.
@@ -26,7 +26,7 @@ def to_served(kind: Kind, obj: Obj) -> Obj:
 
 
 def served_entry(kind: Kind, entry: Entry) -> Entry:
-    """The entry as `kind` shows it."""
+    """The cache entry converted to the group and version of `kind`."""
     alias = kind.alias
     if kind.conversion is not None:
         return kind.conversion.seen(entry) or entry

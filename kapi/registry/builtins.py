@@ -1,4 +1,4 @@
-"""The rules of the two updates that exchange a built-in object: for a user's own, and back.
+"""The write rules for replacing a built-in object by a user's own, and for restoring the built-in one.
 
 Neither removes the object. So the custom resources of a definition stay, and are served all the time.
 
@@ -37,7 +37,7 @@ CLASSES = frozenset(
 @dataclass(frozen=True, slots=True)
 class ReplacementRules(Rules):
     identity: tuple[str, datetime] | None = None
-    """A new uid and time of creation, by which a client sees that its deletion has ended."""
+    """The new uid and creation time of the replacing object. They show a client that the old object is gone."""
 
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         return WHOLE.shape(kind, new, old)
@@ -59,7 +59,7 @@ class ReplacementRules(Rules):
 
 
 def rules_for(new: Obj, old: Obj, write: Write) -> Rules:
-    """The rules of an update. If it replaces a built-in object, or has one's replacement as `old`, it marks `new`."""
+    """Choose the rules of an update. An object that replaces a built-in one gets an annotation, and later keeps it."""
     if write.rules is not WHOLE:
         return write.rules
     notes = annotations_of(new)

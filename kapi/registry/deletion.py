@@ -40,7 +40,10 @@ def check_preconditions(kind: Kind, obj: Obj, options: DeleteOptions) -> None:
 
 
 def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj:
-    """The object with the marks of this deletion. It can be removed if it is `finished` then."""
+    """The object with the deletion timestamp, grace period and finalizers of this DELETE.
+
+    If it is then `finished`, it can be removed.
+    """
     metadata = dict(obj['metadata'])
     marked = obj | {'metadata': metadata}
     if not metadata.get('deletionTimestamp') and _ends_in_two_steps(kind):

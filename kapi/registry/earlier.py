@@ -1,4 +1,4 @@
-"""Objects that release 0.2.0 or an earlier one stored. They hold the client's JSON, and are read in the normal form.
+"""Objects that Kubeling 0.2.0 or earlier stored. They hold the client's JSON, and are read in the normal form.
 
 Such a value begins with `apiVersion`; `kapi.storage.codec` now writes `kind` first. The next write stores the normal
 form, except that a workload's pod template keeps its stored bytes until it really changes.
@@ -53,7 +53,7 @@ class EarlierObjects:
         self._keep_templates = keep_templates and not self._omits_null  # 0.2.0 serves only Kubernetes 1.33
         self._has_max_unavailable = any(k.strategy.gates.is_open(_MAX_UNAVAILABLE) for k in self._kinds.values())
         self._workloads: set[str] = set()
-        """Keys whose stored template may have the earlier form."""
+        """The keys of workloads whose stored pod template may still have the form of Kubeling 0.2.0."""
 
     async def start(self) -> None:
         await self._inner.start()
@@ -160,7 +160,7 @@ class EarlierObjects:
         return encode(obj)
 
     def _normal_revision(self, revision: Obj) -> None:
-        """Normalise the template of a ControllerRevision that an earlier release wrote.
+        """Normalise the template of a ControllerRevision that an earlier Kubeling version wrote.
 
         Only those have `$patch` as the last key of the template.
         """
@@ -201,7 +201,7 @@ def _keep_open(props: Obj) -> None:
 
 
 def _mended(node: Node | None, value: Any) -> Any:
-    """Replace each value that only earlier releases accepted by the nearest valid one."""
+    """Replace each value that only earlier Kubeling versions accepted by the nearest valid one."""
     if node is None or value is None:
         return value
     if isinstance(value, dict):
@@ -217,7 +217,10 @@ def _mended(node: Node | None, value: Any) -> Any:
 
 
 def _keeping_template(value: bytes, normal: bytes, stored: bytes) -> bytes:
-    """`value` in the earlier form and with the template of `stored`, unless the write changes the template."""
+    """The value to store for a workload of an earlier Kubeling version.
+
+    It keeps the earlier form and the template of `stored`, unless the write changes the template.
+    """
     new = orjson.loads(value)
     old = orjson.loads(stored)
     if new['kind'] == 'ControllerRevision':  # its data cannot change

@@ -1,4 +1,4 @@
-"""From an admitted object to the value that the store gets."""
+"""Encodes an admitted object as the value that is written to the store."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def unstored(obj: Obj, kept: str) -> bytes:
 
 
 def unless_same(value: bytes, stored: bytes, new: Obj, old: Obj) -> bytes:
-    """`stored` where `value` says the same in another order, as a protobuf client's does: that is no change.
+    """Return `stored` if `value` differs only in the order of its fields, as a protobuf client's does; else `value`.
 
     A heartbeat keeps the value's length too. Comparing the objects `new` and `old` rules that out without decoding.
     """

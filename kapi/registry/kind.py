@@ -22,13 +22,13 @@ STANDARD_VERBS = ('create', 'delete', 'deletecollection', 'get', 'list', 'patch'
 READ_WRITE = ('get', 'patch', 'update')
 
 CellOf = Callable[[Obj, datetime], Any]
-"""A printed cell: the object and the present moment in; text, number, boolean or None out."""
+"""A function that computes a Table cell (text, number, boolean or None) from an object and the current time."""
 
 RowConditionsOf = Callable[[Obj], list[Obj]]
-"""What a row of the Table says of its object besides the cells."""
+"""A function that computes the `conditions` of an object's Table row."""
 
 TextOf = Callable[[Obj], str]
-"""A field as a selector compares it, where that is not simply the text at a path."""
+"""A function that computes the text which a field selector compares, if that is not simply the value at a path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ class Alias:
     to_served: Callable[[Obj], Obj]
     to_stored: Callable[[Obj], Obj]
     replaces_rules: bool = False
-    """Whether only the view's strategy validates a write through it."""
+    """Whether a write through the alias is validated only by the alias's strategy, and not by the stored kind's."""
 
 
 @dataclass(frozen=True)
@@ -107,7 +107,10 @@ class Kind:
     """False for the rare Table (events) that declares its own Name column elsewhere."""
     row_conditions: RowConditionsOf | None = None
     row_omits: tuple[str, ...] = ()
-    """Annotations that rows and bare metadata lack: upstream shows its internal type, which has fields for them."""
+    """The annotations that are left out of Table rows and PartialObjectMetadata.
+
+    Upstream shows its internal type there, which has fields for them.
+    """
     row_order: Callable[[Obj], Any] | None = None
     """Sort key of the rows of a list; None: in the order of names."""
     list_columns: Callable[[Kind, Sequence[Obj]], tuple[Col, ...]] | None = None
@@ -126,7 +129,7 @@ class Kind:
     deprecation: str = ''
     """The warning that every request for the resource gets."""
     edition: str = ''
-    """Tells apart kinds of the same name over time: what was rendered for one must not be shown for another."""
+    """Identifies this definition of a custom kind, so that output cached for an earlier definition is not reused."""
     plural_kind: str = ''
     """Kind of a list of objects; `<kind>List` when empty."""
     gate: str = ''
@@ -136,7 +139,10 @@ class Kind:
     _gates: Gates | None = None
 
     def under(self, gates: Gates) -> Kind:
-        """The kind as a cluster with these gates has it. The catalog and the registry bind every kind."""
+        """The kind adapted to a cluster's feature gates.
+
+        The catalog and the resource registry do this for every kind.
+        """
         if self._gates is gates:
             return self
         if gates not in self._bound:

@@ -41,7 +41,7 @@ SUFFIX_LETTERS = 'bcdfghjklmnpqrstvwxz2456789'
 SUFFIX_LENGTH = 5
 _ENTRY_CHARS_MAX = (('manager', FIELD_MANAGER_CHARS_MAX), ('subresource', 256))
 GENERATED_BASE_CHARS_MAX = 63 - SUFFIX_LENGTH
-"""`generateName` is cut so that the result still is a label."""
+"""The length to which `generateName` is cut, so that the generated name is still a DNS label."""
 
 
 def generated_name(base: str, rng: random.Random) -> str:

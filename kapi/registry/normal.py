@@ -1,4 +1,4 @@
-"""The normal form (`kapi.schemas.normal`) for what the server itself puts into an object."""
+"""Normalises (see `kapi.schemas.normal`) the fields that the server itself adds to an object."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def _normalise_changes(node: Node, new: Obj, old: Obj) -> None:
 
 
 def keep_amounts(kind: Kind, new: Obj, old: Obj) -> None:
-    """Keep the stored text of an amount that release 0.2.0 rewrote, so that sending it again changes no spec.
+    """Keep the stored text of an amount that Kubeling 0.2.0 rewrote, so that sending it again changes no spec.
 
     That release stored `1.125` as `1125m`, and rounded `1.1Gi` up to whole bytes.
     """
@@ -95,7 +95,10 @@ def empties(node: Node, value: Any, path: Path = ()) -> Iterator[Path]:
 
 
 def dropped(obj: Obj, paths: Iterable[Path]) -> list[str]:
-    """The top-level fields in which one of the empty `paths` was dropped. A default may have filled the other paths."""
+    """The top-level fields in which normalisation has dropped an empty list or map of `paths`.
+
+    A default may have filled the other paths.
+    """
     return sorted({str(path[0]) for path in paths if reduce(_step, path, obj) is None})
 
 

@@ -55,7 +55,7 @@ class WriteOptions:
     field_validation: Validation = 'Warn'
     force: bool | None = None
     patches: bool = False
-    """The request's verb is `patch`."""
+    """Whether the request's verb is `patch`."""
 
 
 def write_options(query: Query, kind: str, user_agent: str, *, applies: bool = False) -> WriteOptions:
@@ -136,9 +136,9 @@ class DeleteOptions:
     resource_version: str | None = None
     dry_run: bool = False
     reports_waiting: bool = False
-    """An object that stays is answered with 202, as for `orphanDependents: false`."""
+    """Whether a DELETE that leaves the object in place for now gets 202, as with `orphanDependents: false`."""
     unsafe: bool = False
-    """The object is to be removed only if it cannot be read from the store."""
+    """Whether the object is to be removed only if it cannot be read from the store."""
 
 
 UNSAFE = 'ignoreStoreReadErrorWithClusterBreakingPotential'

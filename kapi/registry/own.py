@@ -21,7 +21,7 @@ from kcore.env import Clock
 from kcore.meta.objects import Obj, name_of, namespace_of
 
 Edit = Callable[[Obj], object]
-"""Changes a private copy of the stored object in place. It may run several times."""
+"""A function that changes a private copy of the stored object in place. It may run several times."""
 MANAGER = 'kube-apiserver'
 
 
@@ -34,7 +34,7 @@ class OwnWrites:
         self.clock = clock
 
     def of_additions(self) -> OwnWrites:
-        """A writer for the objects that upstream lacks. Those yield to a user's object of the same name."""
+        """A writer for the built-in objects that upstream lacks. A user's object of the same name may replace them."""
         return OwnWrites(self._registry, self.clock, addons.MANAGER)
 
     async def adopt(self, kind: Kind, wanted: Obj) -> None:

@@ -36,7 +36,10 @@ class Ownership:
         self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.Endpoint]] = {}
         """The cached schema and ownable fields of built-in kinds, by apiVersion, kind and subresource."""
         self._replicas: Memo[str, str] = Memo()
-        """The FieldsV1 of recent new pods without a name, by their JSON. For its gain, see `podspec.replicas`."""
+        """A cache of the managed fields of new pods without a name, by the pod's JSON.
+
+        For its gain, see `podspec.replicas`.
+        """
 
     def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write, sent: Obj | None = None) -> None:
         """Make the writer the manager of the fields that it changes.

@@ -102,7 +102,7 @@ def with_managers(scale: Scale, shown: Obj, obj: Obj) -> Obj:
 
 
 def take_managers(scale: Scale, written: Obj, obj: Obj) -> None:
-    """Give the replicas of `obj` to the managers that own those of the Scale. A new entry has no time."""
+    """Record the managers of the written Scale's replicas in the managed fields of `obj`. A new entry has no time."""
     path = _path(scale)
     owners = {
         replace(o.manager, api_version=''): o

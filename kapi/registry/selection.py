@@ -65,7 +65,7 @@ def select(kind: Kind, options: ListOptions) -> Selection:
 
 
 def _required(kind: Kind, fields: FieldSelector, paths: Mapping[str, str | TextOf]) -> tuple[str | TextOf | None, str]:
-    """The most selective field that must have one value in the stored object, and that value."""
+    """The most selective field that the field selector requires to equal one value, and that value."""
     required = {
         paths[r.field]: r.value
         for r in fields.requirements
@@ -78,7 +78,10 @@ def _required(kind: Kind, fields: FieldSelector, paths: Mapping[str, str | TextO
 
 
 def _paths(kind: Kind) -> dict[str, str | TextOf]:
-    """Field selector label → where it points. Without a namespace, kinds with labels of their own cannot select it."""
+    """The path or function behind each field selector label of a kind.
+
+    A cluster-scoped kind with labels of its own cannot select `metadata.namespace`.
+    """
     found: dict[str, str | TextOf] = {'metadata.name': 'metadata.name', **kind.selectable}
     if kind.resource.namespaced or not _own_labels(kind):
         found['metadata.namespace'] = 'metadata.namespace'

@@ -43,7 +43,7 @@ Transform = Callable[[Obj], Awaitable[Obj]]
 """Turns a draft of the stored object (see `Rules.draft`) into the wanted one. It may run several times."""
 
 GENERATE_ATTEMPTS_MAX = 8
-"""The names that are tried for a `generateName`, before the answer is 409."""
+"""How many names are tried for a `generateName` before the answer is 409."""
 DELETE_ATTEMPTS_MAX = 20
 """The attempts to delete an object that keeps changing, before the answer is 409."""
 
@@ -52,12 +52,15 @@ class Hooks(Protocol):
     """The steps that a kind runs against the store around a write, such as allocating a Service's addresses."""
 
     async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
-        """Fill in and reserve; returns the keys newly reserved, to be given back if the write fails."""
+        """Allocate what the object needs, such as addresses.
+
+        Returns the newly reserved keys, to release if the write fails.
+        """
 
     async def release(self, keys: list[str]) -> None: ...
 
     def held(self, obj: Obj) -> list[str]:
-        """Keys that a stored object holds."""
+        """The keys of the reservations that a stored object holds."""
 
 
 class _Finished(Exception):
@@ -88,7 +91,7 @@ class Registry:
         self.hooks: dict[str, Hooks] = {}
         """The hooks of each resource that has any, by its qualified name."""
         self.ttl_s: dict[str, int] = {}
-        """Seconds to live by qualified resource name (Events)."""
+        """The time to live of objects, by qualified resource name. Events have one."""
 
     def key(self, kind: Kind, namespace: str, name: str) -> str:
         prefix = key_prefix(kind.storage or kind.resource)
@@ -106,7 +109,7 @@ class Registry:
         return await _converted(kind, entry)
 
     async def _decoded(self, kind: Kind, current: Versioned) -> Obj:
-        """A stored value as an object in the version of `kind` that may be changed."""
+        """Decode a stored value into a private, mutable object in the version of `kind`."""
         if kind.conversion is None:
             return decode(current.value, current.rv)
         obj: Obj = orjson.loads((await _converted(kind, self.cache.entry_of(current))).raw)
@@ -247,7 +250,10 @@ class Registry:
     async def _updated(
         self, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, write: Write
     ) -> tuple[Obj, Attributes]:
-        """The valid object that an update asks for, and what admission sees of it. `place`: namespace and name."""
+        """Default, mutate and validate an update.
+
+        Returns the new object and its admission attributes. `place` is the namespace and the name.
+        """
         namespace, name = place
         metadata.place(kind, new, namespace)
         metadata.check_name(new, name)
@@ -283,7 +289,10 @@ class Registry:
         return new, attributes
 
     async def _remove(self, kind: Kind, key: str, done: _Finished, write: Write) -> Entry | None:
-        """Complete a deletion; None when the object moved on and the update must be computed again."""
+        """Remove an object whose deletion an update has completed.
+
+        Returns None if the object has changed meanwhile, so that the update must be computed again.
+        """
         value = encode(done.result)
         if write.options.dry_run:
             return Entry(key, value, done.current.rv)

@@ -58,37 +58,37 @@ class Strategy:
     gates: Gates = DEFAULT
     """The gates of the cluster. Each server has its own copy of a strategy; see `Kind.under`."""
     generation = True
-    """metadata.generation grows by one whenever `spec` changes."""
+    """Whether `metadata.generation` grows by one whenever `spec` changes."""
     generation_metadata: tuple[str, ...] = ()
     """Fields of the metadata whose change also raises the generation."""
     unconditional_update = True
-    """A PUT without resourceVersion overwrites."""
+    """Whether a PUT without a resourceVersion may overwrite the object."""
     create_through_status = False
     """Whether a write to /status creates a missing object where the same write to the resource would."""
     create_on_update = False
-    """A PUT of a missing object creates it (Lease, Event)."""
+    """Whether a PUT of a missing object creates it (Lease, Event)."""
     default_propagation: Literal['Background', 'Orphan', 'Unsupported'] = 'Background'
     """The propagation policy of a DELETE that names none. `Unsupported` ignores the request's policy (Event)."""
     graceful = False
-    """The object is marked before it is removed, even if it has nothing to wait for (Pod)."""
+    """Whether a deletion first stores the deletion timestamp, even if there is nothing to wait for (Pod)."""
     orphan_warning = ''
     """The warning for a DELETE without a propagation policy, if the kind orphans its dependants by default."""
     status_on_create = False
-    """A create may bring its status along (Node: the agent registers itself with one)."""
+    """Whether a create may set the status, as a node agent does when it registers its Node."""
     separates_status = True
-    """Whether an update leaves the status to /status, and each of the two owns only its part."""
+    """Whether only /status may change the status, so that it and the main resource own separate fields."""
     tells_empty: tuple[str, ...] = ()
     """Top-level fields in which an empty list or map differs from nil, because upstream uses reflect.DeepEqual."""
     keeps_normal_form = False
-    """Defaults and `prepare` leave a new object in its normal form, which saves a pass over it."""
+    """Whether defaults and `prepare` leave a new object normalised, which saves a pass over it."""
     spares_equal_parts = False
-    """An update never edits a spec or a status that equals the stored one, so the two objects may share them."""
+    """Whether an update never edits a spec or status that equals the stored one, so that both objects may share it."""
     status_keeps: tuple[str, ...] = ()
     """Fields of the metadata that a write through /status leaves as they were; `*` is all of them."""
     unowned: Mapping[str, Obj] = MappingProxyType({})
-    """Further fields, as in `fieldsV1` and by subresource, that a write through that subresource never comes to own."""
+    """For each subresource, further fields (as `fieldsV1`) that a write through it never adds to its managed fields."""
     returns_deleted_object = False
-    """DELETE answers with the object instead of a Status."""
+    """Whether a DELETE answers with the object instead of a Status."""
 
     deletion_finalizers: tuple[str, ...] = ()
     """Finalizers that are added when the object's deletion begins, for a cleanup by the server itself."""
@@ -113,7 +113,10 @@ class Strategy:
         self.default(obj)
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
-        """Fit any write to the served release, in place, before `prepare`. Returns warnings."""
+        """Adapt the object of any write to the served Kubernetes release, in place, before `prepare`.
+
+        Returns warnings.
+        """
         return []
 
     def prepare(self, new: Obj, old: Obj | None) -> None:

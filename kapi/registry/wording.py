@@ -1,4 +1,4 @@
-"""How later releases word an error. The checks use the words of the oldest release.
+"""Rewords validation errors for later Kubernetes releases. The checks themselves use the oldest release's words.
 
 Source: the differences between releases in pkg/apis/*/validation and in apimachinery.
 """
@@ -57,11 +57,11 @@ _CHANGES: dict[str, tuple[tuple[str, str, str], ...]] = {
         ('queuing$', ': must not be empty if limited.limitResponse.type is Limited', ''),
     ),
 }
-"""By rule: a pattern for the error's field, a part of its message, and the text that replaces this part."""
+"""The rewordings of each release rule: a pattern for the error's field, a part of its message, and its replacement."""
 
 
 def worded(error: Invalid, gates: Gates) -> Invalid:
-    """The error in the words of the served release."""
+    """The validation error as the served Kubernetes release words it."""
     message = error.message
     for rule, changes in _CHANGES.items():
         for field, old, new in changes if gates.is_open(rule) else ():

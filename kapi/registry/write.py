@@ -96,7 +96,7 @@ class Part(Rules):
     validate: Callable[..., Iterable[Invalid]] | None = None
     """Validates the new object against the old one, instead of the kind's own validation."""
     counts_generation: bool = True
-    """A change of the spec raises `metadata.generation`."""
+    """Whether a change of the spec raises `metadata.generation`."""
     fields: Obj = field(default_factory=dict)
     """The fields that an apply can own, as FieldsV1 with `*` for any item of a list. Empty means all."""
     takes_gates: bool = False
@@ -143,18 +143,18 @@ class Write:
     operation: Literal['Update', 'Apply'] = 'Update'
     """The operation, as the managed fields record it."""
     recorded: bool = False
-    """The handler has brought the managed fields up to date."""
+    """Whether the handler has already updated the managed fields."""
     admitted: bool = False
-    """Admission has already run on the request's own body (a Scale, an Eviction) instead of the object."""
+    """Whether admission has already run on the request's own body (a Scale, an Eviction) instead of the object."""
     replaces: bool = False
     """Whether the handler builds a new object and at most reads the stored one, so that it needs no draft."""
     asked: Kind | None = None
-    """The kind of the URL, where that is a view of the one that is written."""
+    """The kind that the request's URL names, which may be an alias of the stored kind."""
     empties: Sequence[Path] = ()
     """Where the request has an empty list or map in a field of `Strategy.tells_empty`."""
 
     def in_view(self, errors: Iterable[Invalid], new: Obj, old: Obj | None) -> Iterable[Invalid]:
-        """Add the errors under the rules of the requested view to those of the stored kind, or replace them."""
+        """Combine the stored kind's validation errors with those of the requested alias, which may replace them."""
         if self.asked is None or self.asked.alias is None:
             return errors
         return chain(() if self.asked.alias.replaces_rules else errors, self.asked.strategy.validate(new, old))

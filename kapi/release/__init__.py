@@ -1,1 +1,1 @@
-"""The release that a cluster serves: its record in the store, the kinds that it has, and the check before a move."""
+"""The Kubernetes release that a cluster serves: its stored record, its kinds, and the check before it changes."""

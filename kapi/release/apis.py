@@ -25,14 +25,17 @@ OPTIONAL_GROUPS = (
     'policy',
     'storagemigration.k8s.io',
 )
-"""The groups without which all components work."""
+"""The API groups that can be disabled, because no component needs them."""
 _EARLY = frozenset({mutatingadmissionpolicy.KIND.resource, mutatingadmissionpolicybinding.KIND.resource})
-"""Kinds that can be served before their release. Kubeling 0.2.0 served them, and `BETA`, at 1.33."""
+"""Kinds that can be served before the Kubernetes release that introduced them.
+
+Kubeling 0.2.0 served them, and `BETA`, at 1.33.
+"""
 _LEVELS = ('api/all', 'api/ga', 'api/beta', 'api/alpha')
 
 
 def served(choice: Choice) -> list[Kind]:
-    """The kinds of a cluster. Raises BadSetting."""
+    """The built-in kinds that a cluster with this release, gates and runtime config serves. Raises BadSetting."""
     gates = choice.gates
     settings = _settings(choice.runtime_config)
     found: list[Kind] = []
@@ -64,7 +67,10 @@ def served(choice: Choice) -> list[Kind]:
 
 
 def _is_kept(r: Resource, gates: Gates) -> bool:
-    """Whether an inherited cluster has this extra kind. Stored policies must stay in force in every release."""
+    """Whether a cluster from an earlier Kubeling version keeps serving this kind, which its Kubernetes release lacks.
+
+    Stored policies must stay in force in every release.
+    """
     return r in _EARLY or gates.is_open('inherited clusters list SelfSubjectReview v1beta1')
 
 
@@ -74,7 +80,7 @@ def _with_warning(kind: Kind, gates: Gates) -> Kind:
 
 
 def _names(r: Resource, *, is_early: bool) -> tuple[str, ...]:
-    """The keys of the flag that select a resource, the most specific first."""
+    """The keys of `--runtime-config` that select a resource, the most specific first."""
     version = r.api_version if r.group else 'api/v1'
     if is_early:  # its group and version are on anyway
         return f'{version}/{r.plural}', 'api/all'

@@ -1,4 +1,4 @@
-"""What another release would refuse or deprecate. Each stored object is shown to that release's own rules."""
+"""Finds the stored objects that another Kubernetes release would refuse or deprecate, by that release's validation."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ OBJECTS_PER_TURN = 20
 _COMPONENT_USERS = ('system:kube-', 'system:node:', 'system:apiserver', 'kubeling:')
 _COMPONENT_MANAGERS = frozenset({'kube-apiserver', 'kube-controller-manager', 'kubeling-controller-manager'})
 _STAMPED = frozenset({'Pod', 'ReplicaSet', 'Job'})
-"""Kinds that are made from a template. Its findings are those of the owner."""
+"""The kinds that controllers make from a template. Their problems are reported for the template's owner instead."""
 _OWNERS = ('apps/v1', 'batch/v1', 'v1')
 _STREAMS = ('pods/attach', 'pods/exec', 'pods/portforward')
 
@@ -34,14 +34,14 @@ _STREAMS = ('pods/attach', 'pods/exec', 'pods/portforward')
 class ReleaseFinding(NamedTuple):
     verdict: Verdict
     subject: str
-    """An object as `KIND NAMESPACE/NAME`, or a client as `user NAME`."""
+    """The subject of the finding: an object as `KIND NAMESPACE/NAME`, or a client as `user NAME`."""
     clients: list[str]
-    """The managers of the object, or the programs of the user."""
+    """The object's field managers, or for a finding about a user, the programs that sent the requests."""
     message: str
 
 
 async def of_objects(cache: Cache, kinds: Iterable[Kind], target: Gates, disk: Disk) -> AsyncIterator[ReleaseFinding]:
-    """The findings on all objects of `kinds`, which are bound to the present gates."""
+    """Check all stored objects of `kinds` against the `target` release. The kinds must have the present gates."""
     for kind in kinds:
         if kind.alias is not None or kind.resource.kind == 'Event' or 'watch' not in kind.verbs:
             continue
@@ -71,7 +71,10 @@ def of_clients(uses: DeprecatedUses, later: Iterable[Kind]) -> Iterator[ReleaseF
 
 
 def _verdicts(obj: Obj, kind: Kind, later: Kind) -> Iterator[tuple[Verdict, str]]:
-    """Judge the object as if it were created again, as its manifest or its controller may do at any time."""
+    """The errors and warnings that the target release would newly give if the object were created again.
+
+    Its manifest or its controller may do that at any time.
+    """
     now = kind.strategy
     then = later.strategy
     errors = [*then.validate(obj, None)]

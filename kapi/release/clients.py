@@ -8,7 +8,7 @@ from typing import NamedTuple
 from kcore.meta.gvk import Resource
 
 USES_MAX = 1_000
-"""Beyond this many different uses, the oldest is forgotten."""
+"""The most distinct uses of deprecated kinds that are remembered. The oldest is forgotten first."""
 TEXT_MAX = 200
 
 

@@ -1,4 +1,4 @@
-"""The cluster's `Choice` in the store. All API servers serve what it says, so they cannot disagree.
+"""The stored record of the cluster's Kubernetes release and gates (`Choice`). All API servers follow it.
 
 The record is the first thing that a new cluster writes. So a store with objects and without it is older than the
 record, and stays without it until its owner changes something.
@@ -26,13 +26,13 @@ KEY = f'{RELEASE}choice'
 
 
 def wish_of(config: ApiConfig) -> Wish:
-    """The wish in an API server's flags."""
+    """The Kubernetes release and API settings that an API server's flags request."""
     given = {name: getattr(config, name) for name in {'feature_gates', 'runtime_config'} & config.model_fields_set}
     return Wish(config.kubernetes_version or None, **given)
 
 
 def decode(value: bytes) -> Choice:
-    """Raises BadSetting for the record of a later Kubeling."""
+    """Parse the stored record. Raises BadSetting if its Kubernetes release needs a newer Kubeling."""
     choice = parse(Choice, orjson.loads(value))
     try:
         minor_of(choice.release)
@@ -42,7 +42,7 @@ def decode(value: bytes) -> Choice:
 
 
 async def read(storage: Storage) -> Choice | None:
-    """The cluster's choice; None for an empty store. Raises StorageError, BadSetting."""
+    """Read the cluster's Kubernetes release and gates; None for an empty store. Raises StorageError, BadSetting."""
     is_used = bool((await storage.list('/registry/namespaces/', limit=1)).items)  # first: the record precedes them
     try:
         return decode((await storage.get(KEY)).value)
@@ -51,7 +51,10 @@ async def read(storage: Storage) -> Choice | None:
 
 
 async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
-    """Fulfil the wishes of a starting server, and return the cluster's choice. Raises StorageError, BadSetting."""
+    """Store the release settings that are requested at a server's start, and return the cluster's resulting ones.
+
+    Raises StorageError, BadSetting.
+    """
     file = config.release_file
     flags = wish_of(config)
     address = config.advertise or config.listen
@@ -71,14 +74,17 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
 
 
 def note(choice: Choice, config: ApiConfig, disk: Disk) -> None:
-    """Copy the choice to `--release-file`, so that `kctl` knows it while the cluster is stopped."""
+    """Copy the release settings to `--release-file`, so that `kctl` knows them while the cluster is stopped."""
     if config.release_file and load(disk, config.release_file, Choice) != choice:
         with contextlib.suppress(OSError):  # the store decides, so a full disk must not stop the server
             write_state(disk, config.release_file, asdict(choice), sync=False)
 
 
 async def change(storage: Storage, wish: Wish, address: str) -> Choice:
-    """Fulfil a wish. `address` is this API server's. Raises StorageError, BadSetting."""
+    """Store a requested change of the release settings.
+
+    `address` is this API server's. Raises StorageError, BadSetting.
+    """
 
     async def changed(stored: Versioned) -> bytes:
         return _encode(await allowed(storage, decode(stored.value), wish, address))
@@ -95,7 +101,7 @@ async def change(storage: Storage, wish: Wish, address: str) -> Choice:
 
 
 async def allowed(storage: Storage, before: Choice, wish: Wish, address: str) -> Choice:
-    """The choice after a wish, if the cluster can follow it. Raises StorageError, BadSetting."""
+    """Check a requested change of the release settings, and return its result. Raises StorageError, BadSetting."""
     after = before.after(wish)
     if after == before:
         return before

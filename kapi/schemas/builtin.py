@@ -43,11 +43,11 @@ _TYPES: dict[str, NodeType] = {
 
 Json = dict[str, Any]
 Message = dict[int, tuple[str, str, str]]
-"""Protobuf field number → (JSON name, shape, flags)."""
+"""The JSON name, shape and flags of each field of a protobuf message, by field number."""
 
 
 class Definitions:
-    """All definitions of one release; nodes are made on first use and shared."""
+    """The schema definitions of one Kubernetes release. Their nodes are built on first use and shared."""
 
     def __init__(self, data: Json) -> None:
         self.kinds: dict[str, str] = data['kinds']
@@ -72,7 +72,10 @@ class Definitions:
 
     @cached_property
     def messages(self) -> dict[str, Message]:
-        """The structs as protobuf messages. Only the flags `r`, `m` and `p` are kept."""
+        """The protobuf layout of each struct.
+
+        Only the field flags `r` (repeated), `m` (map) and `p` (pointer) are kept.
+        """
         return {
             name: {number: (key, shape, flags.lstrip('oz')) for key, number, shape, flags, _ in rows}
             for name, rows in self._structs.items()

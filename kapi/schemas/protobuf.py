@@ -1,4 +1,4 @@
-"""Protobuf bodies in: `application/vnd.kubernetes.protobuf` → the object that JSON would have carried.
+"""Decodes `application/vnd.kubernetes.protobuf` request bodies into the objects that JSON would have carried.
 
 Clients built on client-go ≥ 0.32 send these for built-in kinds and do not fall back when refused; answers may stay
 JSON. The envelope is `k8s\\0` and a `runtime.Unknown{1 typeMeta{1 apiVersion, 2 kind}, 2 raw, 3 encoding, 4 type}`.
@@ -69,15 +69,15 @@ def wire_of(shape: str) -> int:
 
 
 class _Plan(NamedTuple):
-    """A message's fields by number, and its usual ones by tag."""
+    """The decoding tables of a protobuf message: all fields by number, and the common kinds of fields by tag."""
 
     entries: Message
     zeros: set[int]
     """The fields whose zero means "absent"."""
     texts: dict[int, str]
-    """The JSON name of each plain string."""
+    """The JSON name of each plain string field, by its protobuf tag."""
     structs: dict[int, tuple[str, str, bool]]
-    """The JSON name and the type of each message, and whether it is repeated."""
+    """For the tag of each nested message: its JSON name, its type, and whether it is repeated."""
 
 
 @cache

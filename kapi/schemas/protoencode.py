@@ -1,4 +1,4 @@
-"""Protobuf out: the bytes that Go writes for an object. The reverse of `kapi.schemas.protobuf`.
+"""Encodes objects as the protobuf bytes that Go writes. It is the reverse of `kapi.schemas.protobuf`.
 
 Go writes fields by ascending number and maps by sorted key. It leaves out nil pointers and nil bytes, and writes all
 other fields, also when they are zero. An object has few of its message's fields, so the encoder starts from the bytes
@@ -27,9 +27,9 @@ Writer = Callable[[Any], bytes]
 """Encodes a value, without its tag and its length."""
 META = 'io.k8s.apimachinery.pkg.apis.meta.v1.'
 ENVELOPE_END = b'\x1a\x00\x22\x00'
-"""An empty content encoding and content type."""
+"""The last bytes of a protobuf envelope: an empty content encoding and an empty content type."""
 HEADS_KEPT = 256
-"""The heads of shorter values are remembered."""
+"""The encoded tag and length of a field are cached for values shorter than this."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _ESCAPES = [(character.encode(), b'\\u%04x' % ord(character)) for character in '<>&\u2028\u2029']
@@ -65,7 +65,7 @@ def list_meta(meta: Obj, gates: Gates) -> bytes:
 
 @lru_cache(2048)
 def field_start(number: int, size: int) -> bytes:
-    """What precedes the bytes of a string or a message."""
+    """The encoded tag and length that precede a string or a nested message."""
     return _heads(number)[size]
 
 
@@ -88,7 +88,7 @@ def _type_meta(api_version: str, kind: str) -> bytes:
 
 
 class _Heads(dict[int, bytes]):
-    """What precedes a field's value, by the value's size: the tag, and for a string or a message also the size."""
+    """A cache of the tag and length that precede a field's value, by the value's size. Numbers have no length."""
 
     def __init__(self, tag: bytes, *, is_sized: bool) -> None:
         self._tag = tag
@@ -102,7 +102,7 @@ class _Heads(dict[int, bytes]):
 
 
 _NO_HEADS = _Heads(b'', is_sized=False)
-"""For lists and maps, whose writers give each element its head."""
+"""An empty field prefix, for lists and maps. Their writers put a tag before each element themselves."""
 
 
 @cache

@@ -1,4 +1,4 @@
-"""One kind's schema, ready to check objects: one pass for the usual case, a walk for the exact message.
+"""Checks objects against one kind's schema: a fast pass for valid objects, and a slower walk for exact errors.
 
 Only what fails the pass is walked again, to say what a Go server would say and to drop what is unknown.
 """
@@ -54,11 +54,11 @@ class Schema:
         self.kind = kind
 
     def normalise(self, obj: Any) -> bool:
-        """Normalise in place. False if `inspect` would find something, or `prune` would remove something."""
+        """Normalise an object in place. Returns False if it has a wrong type, or an unknown or duplicate field."""
         return normalise(self.root, obj)
 
     def inspect(self, obj: Any) -> SchemaErrors:
-        """Everything wrong with `obj`; changes nothing."""
+        """Find the wrong types and the unknown or duplicate fields of `obj`, without changing it."""
         found = SchemaErrors()
         for error in _walk(self.root, obj, '', '', self.root):
             if isinstance(error, _Fatal):
@@ -70,7 +70,7 @@ class Schema:
         return found
 
     def merged(self, obj: Any) -> Any:
-        """`obj`, which has no wrong type, without `Pairs`. Go decodes a repeated field into what it already holds."""
+        """Merge the repeated fields of a well-typed object as Go does, which decodes each into the value before it."""
         if not isinstance(obj, Pairs):
             return obj
         return _merged(self.root, None, obj) | {key: obj[key] for key in ('apiVersion', 'kind') if key in obj}
@@ -81,7 +81,7 @@ class Schema:
 
 
 def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[str]:
-    """Errors under one value. `at` is the exact path, `owner` the struct that holds the value."""
+    """Yield the schema errors in one value. `at` is its exact path, and `owner` the struct that holds it."""
     if value is None:
         return
     match node.type:
@@ -164,7 +164,7 @@ def _merged(node: Node, before: Any, value: Any) -> Any:
 
 
 def _pairs(value: dict[str, Any]) -> Iterator[tuple[str, Any, bool]]:
-    """(key, value, whether the key came before), in document order."""
+    """Yield each key and value of an object in document order, and whether the key is a repetition."""
     if not isinstance(value, Pairs):
         for key, item in value.items():
             yield key, item, False

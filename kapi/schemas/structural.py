@@ -58,7 +58,7 @@ class Structural:
 
     @cached_property
     def _written(self) -> Shape:
-        """The schema that applies to requests.
+        """The schema against which request bodies are checked.
 
         Objects that were stored with more than it allows are still read whole.
         """
@@ -111,7 +111,7 @@ class Structural:
         self._shape.default(obj)
 
     def settled(self, obj: Obj) -> Obj:
-        """`obj` as it is read from storage: pruned and with defaults. The same object when nothing is to do."""
+        """A stored custom resource, pruned and with defaults. It is `obj` itself if nothing has to change."""
         if self._shape.is_clean(obj, defaulted=True):
             return obj
         if (
@@ -161,7 +161,7 @@ class Shape:
         return None if props is None else Shape(props)
 
     def is_clean(self, value: Any, *, defaulted: bool = False) -> bool:
-        """Whether `unknown`, `tidy` and, with `defaulted`, `default` surely have nothing to do.
+        """Quickly test that a value needs no pruning, no `tidy` and, with `defaulted`, no defaults.
 
         False means that they may.
         """
@@ -225,7 +225,7 @@ def children(props: Props) -> Iterator[Props]:
 
 
 def child(props: Props, key: str) -> Props | None:
-    """Schema of the value under `key`; None when nothing is known of it."""
+    """The schema of the field `key`; None if the schema does not describe it."""
     found = (props.get('properties') or {}).get(key)
     if isinstance(found, dict):
         return found
@@ -259,7 +259,7 @@ def allowed(props: Props, key: str, *, root: bool) -> bool:
 
 
 def unknown(meta: Schema | None, props: Props | None, value: Any, at: str, *, root: bool = False) -> Iterator[str]:
-    """`unknown field "…"` and `duplicate field "…"`, in document order. Under no schema only duplicates count."""
+    """Yield an error for each unknown or duplicate field, in document order. Without a schema only duplicates count."""
     if isinstance(value, dict):
         seen: set[str] = set()
         for key, item in value.pairs if isinstance(value, Pairs) else value.items():
@@ -369,7 +369,7 @@ def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True) -> None:
 
 
 def node_of(meta: Schema, props: Props, *, root: bool = False) -> Node:
-    """The graph that server-side apply and `managedFields` read."""
+    """Convert a CRD's schema to the `Node` graph that server-side apply and `managedFields` use."""
     kind = props.get('type')
     if props.get(INT_OR_STRING):
         return Node('int-or-string', nullable=bool(props.get('nullable')))

@@ -76,7 +76,7 @@ def answered(ctx: Context, reply: Reply | web.StreamResponse, *, crashed: bool =
 
 
 def _begin(ctx: Context, user: User) -> bool:
-    """Whether the request is audited at all."""
+    """Decide the request's audit level and prepare its event. Returns whether the request is audited."""
     audit_log = ctx.server.audit_log
     if audit_log is None:
         return False
@@ -132,7 +132,7 @@ def _bodies(ctx: Context, reply: Reply | web.StreamResponse) -> Iterator[tuple[s
 
 
 def _shown(ctx: Context, body: bytes, media: str) -> bytes:
-    """The body as JSON, which may be larger (YAML has aliases); empty for an unreadable one."""
+    """A body converted to JSON for the audit log; empty if it is unreadable. YAML aliases can make it larger."""
     try:
         if media == PROTOBUF:
             value = ctx.server.schemas.decode_protobuf(body)

@@ -89,7 +89,7 @@ async def yaml_value(ctx: Context, data: bytes) -> tuple[Any, str]:
 
 
 def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
-    """A body that must be one object, and what `parse_yaml` says of repeated keys. Raises BadRequest."""
+    """Parse a body that must be one object. Returns it and the YAML error about repeated keys. Raises BadRequest."""
     plain = _plain_json(data) if media == YAML else None
     if plain is not None:
         return plain, ''
@@ -105,7 +105,10 @@ def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
 
 
 def _plain_json(data: bytes) -> Obj | None:
-    """YAML that is JSON with no key repeated, as kubectl applies it: read a hundred times as fast."""
+    """Parse a YAML body as JSON, which is 100 times as fast; None unless it is JSON without repeated keys.
+
+    kubectl sends such bodies when it applies.
+    """
     if not data.startswith(b'{'):
         return None
     try:

@@ -62,7 +62,7 @@ class Connection(RequestHandler):
         reads: Reads | None = None,
         **options: Any,
     ) -> None:
-        """`multiplex` takes the transport of a client that has chosen HTTP/2."""
+        """Set up an HTTP/1.1 connection. `multiplex` takes the transport of a client that has chosen HTTP/2."""
         super().__init__(manager, loop=loop, **options | {'access_log': None})
         self._serve = serve
         self._multiplex = multiplex
@@ -124,7 +124,10 @@ class Connection(RequestHandler):
         super().pause_reading()
 
     def resume_reading(self, resume_parser: bool = True) -> None:
-        """aiohttp calls this twice for each body, and runs the parser again. Only a large body has paused anything."""
+        """Resume reading, but only if a large body has paused it.
+
+        aiohttp calls this twice for each body, and would run the parser again each time.
+        """
         if self._has_paused:
             super().resume_reading(resume_parser)
 

@@ -53,13 +53,13 @@ class Context:
     impersonator: str = ''
     """The authenticated user, if `user` is impersonated."""
     constraint: str = ''
-    """The verb of the constrained mode that allowed the impersonation."""
+    """The verb of the constrained impersonation mode that allowed the request, if one did."""
     new_name: str = ''
     """The name in the body of a create."""
     verdicts: str = ''
     """The scheduler's verdicts on nodes, from the cause header."""
     as_of: datetime | None = None
-    """The past time that the answer shows."""
+    """The past time whose objects the response shows, for a request with `asOf`."""
     remote: Remote | None = None
     """The aggregated API server that serves the path."""
     hides_built_ins: bool = False

@@ -44,7 +44,7 @@ async def read_object(
 
 
 async def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[Obj, str]:
-    """The object, and what a strict YAML parser says of it."""
+    """Parse a request body. Returns the object, and a strict YAML parser's error about repeated keys."""
     try:
         strict_error = ''
         if media == JSON:
@@ -113,7 +113,7 @@ def _says_what_it_is(kind: Kind, obj: Obj, data: bytes) -> None:
 
 
 def check_type(kind: Kind, obj: Obj) -> None:
-    """apiVersion and kind, where given, must be the URL's; fills them in. Raises BadRequest."""
+    """Fill in an object's apiVersion and kind from the URL. Raises BadRequest if it names other ones."""
     r = kind.resource
     version = obj.get('apiVersion')
     name = obj.get('kind')

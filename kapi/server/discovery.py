@@ -43,7 +43,7 @@ def unknown_path(path: str) -> ApiError:
 
 
 def groups_of(kinds: Iterable[Kind]) -> dict[str, dict[str, list[Kind]]]:
-    """group → version → kinds, groups by priority, versions best first, kinds by plural."""
+    """Group kinds by API group and version. Groups are sorted by priority, versions best first, and kinds by plural."""
     found: dict[str, dict[str, list[Kind]]] = {}
     for kind in kinds:
         found.setdefault(kind.resource.group, {}).setdefault(kind.resource.version, []).append(kind)
@@ -85,7 +85,7 @@ def _response_kind(kind: Kind, body: Resource) -> Obj:
 
 
 class Discovery:
-    """The documents, by path; rebuilt when the catalog's generation has moved."""
+    """The discovery documents by path. They are rebuilt when the catalog has changed."""
 
     def __init__(self, catalog: Catalog, aggregator: Aggregator, subresources_of: SubresourcesOf) -> None:
         self._subresources_of = subresources_of
@@ -100,7 +100,7 @@ class Discovery:
         return self._documents.get(path)
 
     def aggregated(self, path: str, version: str) -> tuple[bytes, str]:
-        """(document, ETag) for `/api` or `/apis` in version v2 or v2beta1."""
+        """The aggregated discovery document of `/api` or `/apis`, in version v2 or v2beta1, and its ETag."""
         self._refresh()
         key = f'{path};{version}'
         if key not in self._documents:
@@ -109,7 +109,11 @@ class Discovery:
         return body, f'"{hashlib.sha512(body).hexdigest().upper()}"'
 
     def _groups(self) -> dict[str, dict[str, list[Kind]]]:
-        """The local groups. While a metrics-server has one version of its group, clients must not prefer our other."""
+        """The API groups that this server serves itself.
+
+        While a metrics-server serves a version of the metrics group, the other built-in version is hidden, so that
+        clients do not prefer it.
+        """
         groups = groups_of(self._catalog)
         taken = {remote.version for remote in self._aggregator.remotes() if remote.group == _METRICS}
         if taken:

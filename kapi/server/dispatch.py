@@ -1,4 +1,4 @@
-"""From a parsed request to its handler: verbs and subresources by table, everything unknown a 404 or 405."""
+"""Routes a parsed request to the handler of its verb or subresource. Unknown ones get 404 or 405."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from aiohttp import web
 from kcore.env import Env
 
 STORED_BYTES_MAX = 16 * 1024
-"""A write up to this size, such as the event of one object, is sent as it is."""
+"""A write up to this size, such as the event of one object, is sent without compression."""
 _HEADER = b'\x1f\x8b\x08\0\0\0\0\0\0\xff'
 _SYNC = b'\0\0\0\xff\xff'
 """An empty deflate block that makes the client's decompressor release its output."""

@@ -17,7 +17,7 @@ CONNECTIONS_MAX = 1024
 class HelmClients:
     def __init__(self) -> None:
         self._discovered: dict[object, str] = {}
-        """The path of a connection's latest request, if that was for no resource."""
+        """The path of each connection's latest request, if that was a non-resource request such as discovery."""
 
     def hides(self, peer: object, info: RequestInfo) -> bool:
         """Note a request of Helm, and return whether its answer leaves the built-in objects out."""

@@ -166,7 +166,7 @@ def when_left(request: web.BaseRequest, callback: Callable[[], None]) -> None:
 
 
 def outlet_of(request: web.BaseRequest) -> Callable[[bytes], bool] | None:
-    """A function that adds a chunk to the request's begun and chunked response, without waiting.
+    """A function that writes a chunk to the request's started, chunked response without waiting.
 
     It returns False and sends nothing if the client is behind or has left.
     """

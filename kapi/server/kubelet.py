@@ -25,15 +25,15 @@ from kcore.network.tls import Identity
 
 KUBELET_PORT = 10250
 CONNECTIONS_MAX = 256
-"""Concurrent streams to all node agents; further ones wait for a free connection."""
+"""The most concurrent streams to all node agents. Further ones wait for a free connection."""
 IDLE_S = 2 * PERIOD_S
 """An unused connection outlasts the pause between two samples of usage, so that these need no TLS handshake."""
 SUMMARY_BYTES_MAX = 16 * 1024 * 1024
-"""A larger summary counts as no answer."""
+"""The size limit of a node's usage summary. A larger one counts as no answer."""
 READ_BYTES_MAX = 256 << 10
 SEARCH_BYTES_MAX = 64 << 20
 SEARCH_SILENCE_S = 5.0
-"""An agent sends a byte each second while it searches its logs."""
+"""How long an agent may be silent during a log search. It sends a byte each second while it searches."""
 
 
 class Kubelets:
@@ -59,7 +59,7 @@ class Kubelets:
         return self._pool.request(method, url, **{'ssl': self._identity.client(), **options})
 
     async def summary(self, node: Obj) -> Obj:
-        """What a node and its pods use. Raises Unreachable."""
+        """Fetch the usage summary of a node and its pods. Raises Unreachable."""
         try:
             url = f'{url_of(node)}/stats/summary'
             async with self.request('GET', url, params={'only_cpu_and_memory': 'true'}) as answer:
@@ -71,7 +71,10 @@ class Kubelets:
         return found
 
     async def read(self, node: Obj, path: str, params: Mapping[str, str]) -> bytes | None:
-        """A short answer of a node's agent. None if the agent refuses, or the node has none. Raises Unreachable."""
+        """Fetch a short response from a node's agent; None if it refuses, or the node has no agent.
+
+        Raises Unreachable.
+        """
         if is_simulated(node):
             return None
         try:
@@ -81,7 +84,7 @@ class Kubelets:
             raise Unreachable(str(e)) from e
 
     async def search_logs(self, node: Obj, search: Search) -> Obj:
-        """The answer of a node's log store. Raises Unreachable."""
+        """Send a search to a node's log store, and return the response. Raises Unreachable."""
         timeout = aiohttp.ClientTimeout(total=2 * SEARCH_S, sock_connect=SEARCH_SILENCE_S, sock_read=SEARCH_SILENCE_S)
         try:
             url = url_of(node) + AGENT_PATH

@@ -28,7 +28,10 @@ log = structlog.get_logger('kapi.listener')
 CONNECTIONS_MAX = 10_000
 """The most open connections; a further one is closed at once."""
 REQUEST_S = 30.0
-"""A request whose head is not whole by then ends its connection, and so does a first one that does not come."""
+"""The time within which a request's headers must be complete, and a connection's first request must come.
+
+Otherwise the connection is closed.
+"""
 KEEPALIVE_S = 90.0
 """Idle connections stay open this long (upstream's figure); clients close theirs earlier or try again."""
 HANDSHAKES = 16
@@ -59,7 +62,7 @@ class Listener(web.Server):
         keepalive_timeout: float = KEEPALIVE_S,
         **options: Any,
     ) -> None:
-        # Upstream takes no compressed bodies either; unpacking one would cost the loop what its sender likes.
+        # Upstream takes no compressed bodies either; unpacking one would cost the loop any time its sender chose.
         super().__init__(cast(Any, handler), auto_decompress=False, keepalive_timeout=keepalive_timeout, **options)
         self._serve = handler
         self._reads = turns.reads if turns is not None else None
@@ -187,7 +190,7 @@ class ListeningSockets:
         self._arrived.discard(connection)
         try:
             await connection.serve(self._listener, self._tls, REQUEST_S)
-        except OSError as e:  # also TLS and time-outs: the client's affair
+        except OSError as e:  # also TLS and time-outs: the client's fault
             log.debug('a connection was not made', err=str(e))
         except Exception as e:  # one connection must not end all others
             log.error('a handshake crashed', exc_info=e)

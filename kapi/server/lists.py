@@ -25,9 +25,9 @@ from kcore.meta.objects import Obj
 T = TypeVar('T')
 
 SLICE_ITEMS = 20
-"""Items that are rendered in one event-loop iteration: about half a millisecond."""
+"""How many items of a list are rendered in one event-loop iteration: about half a millisecond of work."""
 ITEM_BYTES = 2048
-"""A larger item counts as several when it is encoded as protobuf."""
+"""When a list is encoded as protobuf, an item counts against SLICE_ITEMS once more per this many bytes."""
 CHUNK_BYTES = 128 * 1024
 """About this much of a long list is joined and sent in one event-loop iteration."""
 
@@ -62,7 +62,7 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
 
 
 async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Reply:
-    """A list of objects that are not stored."""
+    """The response to a list of computed objects, which are not in the store."""
     if ctx.form.media == PROTOBUF:
         form = ctx.form
         gates = ctx.server.gates
@@ -185,7 +185,7 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
 
 
 def _fragments(ctx: Context, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes]:
-    """The text of a list of at least one item, one fragment an item."""
+    """The text of a non-empty list response, in one fragment for each item."""
     form = ctx.form
     gates = ctx.server.gates
     if form.media == YAML:

@@ -16,7 +16,7 @@ YAML = 'application/yaml'
 PROTOBUF = 'application/vnd.kubernetes.protobuf'
 ACCEPTED = f'{JSON}, {YAML}, {PROTOBUF}'
 STREAMED = f'{JSON};stream=watch, {PROTOBUF};stream=watch'
-"""What upstream says it accepts for a watch; YAML has no frames."""
+"""The media types that upstream lists as acceptable for a watch. YAML is missing because it cannot be framed."""
 ACCEPT_CHARS_MAX = 4_096
 """Longer Accept headers are refused unread."""
 
@@ -52,7 +52,7 @@ class Form:
 
     @property
     def meta_version(self) -> str:
-        """The apiVersion of a transformed answer."""
+        """The apiVersion of a response that is a Table or PartialObjectMetadata."""
         return f'meta.k8s.io/{self.version}'
 
 
@@ -80,7 +80,7 @@ def clauses(accept: str) -> tuple[Clause, ...]:
 
 @lru_cache(maxsize=256)
 def negotiate(accept: str, *, watch: bool = False, protobuf: Protobuf = 'anything', tables: bool = True) -> Form:
-    """The first alternative that we can serve. Raises NotAcceptable."""
+    """The first form in the Accept header that this server can send. Raises NotAcceptable."""
     if not accept or accept == '*/*':
         return PLAIN
     if not any(clause.media in {JSON, YAML, PROTOBUF, '*/*'} for clause in clauses(accept)):

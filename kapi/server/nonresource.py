@@ -84,7 +84,7 @@ def _version(gates: Gates) -> Obj:
 
 
 def _dump(ctx: Context, what: str) -> Reply:
-    """State of priority and fairness. Raises UnknownPath."""
+    """Serve one of the debug tables of API Priority and Fairness. Raises UnknownPath."""
     fair = ctx.server.fairness
     clock = ctx.server.env.clock
     fair.refresh()

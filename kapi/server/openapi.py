@@ -19,7 +19,7 @@ from kcore.meta.objects import Obj
 
 
 class OpenApi:
-    """Documents by path below /openapi/v3/, rebuilt when the catalog has changed."""
+    """The OpenAPI documents by their path below /openapi/v3/. They are rebuilt when the catalog has changed."""
 
     def __init__(
         self,
@@ -50,12 +50,12 @@ class OpenApi:
         return orjson.dumps({'paths': paths})
 
     def document(self, name: str) -> tuple[bytes, str] | None:
-        """(document, hash) of `api/v1` or `apis/apps/v1`."""
+        """The OpenAPI v3 document of a name such as `api/v1` or `apis/apps/v1`, and its hash."""
         self._refresh()
         return self._document(name) if name in self._kinds else None
 
     def v2(self, *, protobuf: bool) -> tuple[bytes, str]:
-        """(the v2 document, hash)."""
+        """The OpenAPI v2 document, as protobuf or JSON, and its hash."""
         self._refresh()
         if protobuf not in self._v2:
             swagger = openapiv2.swagger(self._build(kinds) for kinds in self._kinds.values())
@@ -88,7 +88,11 @@ class OpenApi:
         return found
 
     def _narrowed(self, kinds: list[Kind]) -> Obj:
-        """A v3 document. DeleteOptions and WatchEvent belong to every group; later releases name only two of them."""
+        """Build the OpenAPI v3 document of one group and version.
+
+        DeleteOptions and WatchEvent belong to every group, but later Kubernetes releases list only the core group and
+        the document's own.
+        """
         document = self._build(kinds)
         r = kinds[0].resource
         schemas = document['components']['schemas']

@@ -82,7 +82,7 @@ _TEXT = {'type': 'string'}
 
 
 def discovery_path(r: Resource) -> Obj:
-    """The list of the resources in a built-in group and version."""
+    """The OpenAPI path that describes the discovery of a built-in group and version."""
     group, tag = _names(r)
     answer = _responses('get', reference(f'{META}.APIResourceList'), (_JSON, _YAML, _PROTOBUF))
     root = f'/apis/{r.api_version}/' if r.group else f'/api/{r.version}/'

@@ -131,7 +131,7 @@ def swagger(documents: Iterable[Obj]) -> Obj:
 
 
 def v2_schema(schema: Mapping[str, Any]) -> Obj:
-    """One schema in v2's words, without what v2 has none for."""
+    """Convert an OpenAPI v3 schema to v2, dropping the keywords that v2 cannot express."""
     ref = next((s['$ref'] for s in (schema, *schema.get('allOf', ())) if isinstance(s.get('$ref'), str)), None)
     found = {k: v for k, v in schema.items() if k not in _ONLY_V3}
     if ref is not None:

@@ -39,7 +39,7 @@ log = structlog.get_logger('kapi.request')
 Stage = Callable[[Context], Awaitable[None] | None]
 EXTRA = 'impersonate-extra-'
 REFUSED = 'refused'
-"""The flow that limits the parsing of requests from connections without a known user."""
+"""The flow-control flow of connections without a known user. It limits how many of their requests are parsed."""
 _WIDE = frozenset({'list', 'watch', 'deletecollection'})
 
 
@@ -55,7 +55,7 @@ def time_limit(ctx: Context) -> float:
 
 
 def go_duration(value: str) -> float:
-    """`32s`, `1m30s`, `500ms` in seconds. Raises BadRequest."""
+    """Parse a Go duration such as `32s`, `1m30s` or `500ms` into seconds. Raises BadRequest."""
     try:
         seconds = parse_duration(value).total_seconds()
     except ValueError as e:

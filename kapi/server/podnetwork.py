@@ -32,7 +32,10 @@ _NODES = '/registry/nodes/'
 
 class PodNetwork(RealNetwork):
     def __init__(self, net: Network, agent: upgrade.Address, target: str, scheme: str) -> None:
-        """target: `NAMESPACE/POD`, or a private address. With the `scheme` https, the agent speaks TLS to it."""
+        """Set up connections through an agent to `target`, which is `NAMESPACE/POD` or a private address.
+
+        With the `scheme` https, the agent speaks TLS to the target.
+        """
         self._net = net
         self._agent = agent
         self._path = f'/connect/{target}/{scheme}'
@@ -80,7 +83,7 @@ class NamedPods(RealNetwork):
         return await self.network_of(host, 'http').dial(port)
 
     def network_of(self, host: str, scheme: str) -> PodNetwork:
-        """The way to a host, through the agent that is nearest to it. Raises OSError."""
+        """The network that reaches a host through the node agent nearest to it. Raises OSError."""
         if host in self.private:
             return self._through(self._node_for(ip_address(host)), host, scheme)
         name, _, namespace = host.rpartition('.')

@@ -45,7 +45,10 @@ async def pass_back(
 
 
 async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink, *, begun: bytes = b'') -> None:
-    """Pass the body on as it comes; if the other server breaks off, so does our connection to the client."""
+    """Stream another server's response body to the client.
+
+    If that server breaks off, so does the client's connection.
+    """
     audit.started(ctx, sink.status)
     await sink.prepare(ctx.raw)
     try:

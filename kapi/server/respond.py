@@ -77,7 +77,7 @@ def _has_table(ctx: Context) -> bool:
 
 
 def narrow_form(ctx: Context, kind: Kind) -> None:
-    """Choose again if the kind or the connection cannot carry protobuf. Raises NotAcceptable."""
+    """Negotiate the response's form again if the kind or the connection cannot carry protobuf. Raises NotAcceptable."""
     if websockets.wanted(ctx.raw):
         choose_form(ctx, 'nothing')
     elif not protoencode.can_encode(kind.resource.api_version, kind.resource.kind, ctx.server.gates):
@@ -96,7 +96,7 @@ def shown(kind: Kind, obj: Obj, form: Form) -> Obj:
 
 
 def protobuf_view(form: Form) -> str:
-    """The name under which entries keep their `protobuf_message`."""
+    """The key under which a cache entry keeps its protobuf encoding in this form."""
     return 'protobuf/metadata' if form.transform else 'protobuf'
 
 
@@ -125,7 +125,7 @@ def in_form(ctx: Context, kind: Kind, obj: Obj) -> Obj:
 
 
 def obj_reply(ctx: Context, kind: Kind, obj: Obj, status: int = 200) -> Reply:
-    """One object that is not in the cache (a Scale, a review, a dry run)."""
+    """The response with one object that is not in the cache, such as a Scale, a review or the result of a dry run."""
     form = ctx.form
     if form.transform == PARTIAL_LIST:
         raise NotAcceptable(f'you requested {PARTIAL_LIST}, but the requested object is not a list ({obj["kind"]})')
@@ -163,7 +163,10 @@ def not_found_text() -> Reply:
 
 
 def warning_headers(messages: Iterable[str]) -> list[str]:
-    """Values of `Warning`, each text once. When all would be too long, long ones are cut, and the last left out."""
+    """The values of the `Warning` headers, without duplicates.
+
+    If they are too long together, long ones are cut and the last ones are left out.
+    """
     texts = list(dict.fromkeys(m for m in messages if m))
     if sum(map(len, texts)) <= WARNINGS_CHARS_MAX:
         return [_warning(t) for t in texts]
@@ -232,7 +235,7 @@ def takes_gzip(ctx: Context) -> bool:
 
 
 def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
-    """Build a usual response without aiohttp's slower classes; None for an unusual one.
+    """Build a common response as bytes, without aiohttp's slower classes; None if the response needs them.
 
     On HTTP/2 it is sent at once.
     """

@@ -83,7 +83,7 @@ class Schemas:
         return schema.root.name
 
     def builtin(self, resource: Resource) -> bool:
-        """Whether strategic merge patches are taken: for every kind but custom resources."""
+        """Whether the resource is built in. Only those accept strategic merge patches."""
         return self.custom(resource) is None
 
     def components(self, kind: Kind) -> Obj:

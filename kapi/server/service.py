@@ -75,7 +75,10 @@ class ApiServer(Services):
     """Builds the services and owns their lifetime. `cache.start` and `bootstrap` make it ready."""
 
     def __init__(self, config: ApiConfig, env: Env, storage: Storage, choice: Choice | None = None) -> None:
-        """choice: what the store's record says; by default what `config` says. Raises BadSetting."""
+        """Build the server's parts.
+
+        `choice` is the stored release settings; by default those of `config` apply. Raises BadSetting.
+        """
         self.config = config
         self.env = env
         self.started = env.clock.wall()

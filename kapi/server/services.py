@@ -87,7 +87,7 @@ class Services:
     fairness: Fairness
     in_flight: InFlight
     streams: int = 0
-    """Upgraded connections that are being relayed."""
+    """The number of upgraded connections that are being relayed."""
 
     # tests of clients
     faults: Faults

@@ -23,7 +23,7 @@ ANSWER_TIMEOUT_S = 30.0
 REFUSAL_BYTES_MAX = 64 * 1024
 """The longest refusal that is passed on; the rest is cut."""
 STREAMS_MAX = 2_000
-"""Upgraded connections at once; each holds two sockets and two bounded buffers."""
+"""The most upgraded connections at once. Each holds two sockets and two bounded buffers."""
 UPGRADES = frozenset({'websocket', 'spdy/3.1'})
 """The only protocols for which an upgrade is requested on a client's behalf. `h2c` is hop-by-hop."""
 

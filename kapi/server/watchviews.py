@@ -30,7 +30,7 @@ class View:
 
     render: Render | None
     name: str = ''
-    """Views of one resource that have the same name give the same bytes."""
+    """The view's cache key. Views of one resource that have the same name give the same bytes."""
     frame: Callable[[str, bytes], bytes] = frame
 
     def event(self, kind: str, entry: Entry) -> bytes:
@@ -58,7 +58,7 @@ class View:
 
 @lru_cache(CHUNKS_KEPT)
 def _texts(deliveries: Deliveries) -> dict[str, bytes]:
-    """The chunks that were made of these deliveries, by view. The next members of their group need the same."""
+    """The cache of the bytes rendered for these deliveries, by view. The other watchers of their group reuse them."""
     return {}
 
 

@@ -101,7 +101,10 @@ class Chunks(Messages):
 
 
 class Lines(Messages):
-    """One text message a line: events of a watch. Whatever single subprotocol the client names is agreed to."""
+    """Sends each line of a watch as one WebSocket text message.
+
+    It accepts any single subprotocol that the client names.
+    """
 
     def __init__(self, raw: web.BaseRequest, on_left: Callable[[], None] | None) -> None:
         super().__init__(raw, (offered(raw) or [''])[0], on_left)

@@ -9,7 +9,7 @@ import yaml
 from kcore import goyaml, yamltree
 
 NODES_MAX = 100_000
-"""Values of a document with its aliases written out. JSON has no such limit."""
+"""The most values of a YAML document, with its aliases expanded. JSON has no such limit."""
 
 
 class NotYaml(ValueError):

@@ -17,7 +17,7 @@ TEXT = 'text/plain'
 
 
 def zpage(ctx: Context, path: str) -> Reply:
-    """Raises NotAcceptable."""
+    """Serve `/statusz` or `/flagz`. Raises NotAcceptable."""
     name = path.removeprefix('/')
     content = _content(ctx, name)
     for clause in clauses(ctx.raw.headers.get('Accept', '').strip() or TEXT):

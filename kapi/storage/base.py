@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 VALUE_BYTES_MAX = 1536 * 1024
-"""The largest value that the store takes, as etcd's default."""
+"""The largest value that the store accepts. It is etcd's default."""
 
 
 class StorageError(Exception):
@@ -25,7 +25,7 @@ class KeyMissing(StorageError):
 
 
 class KeyExists(StorageError):
-    """`create` found a value."""
+    """The key that `create` was to write exists already."""
 
 
 class RevisionConflict(StorageError):
@@ -49,7 +49,7 @@ class FutureRevision(StorageError):
 
 
 class StorageUnavailable(StorageError):
-    """No quorum, no connection or a deadline passed; nothing is known to have been written."""
+    """The store has no quorum, cannot be reached or has timed out. Nothing is known to have been written."""
 
 
 class StorageFull(StorageError):
@@ -98,11 +98,11 @@ class Page:
     items: Sequence[Versioned]
     rv: int
     remaining: int = 0
-    """Keys after the last item; 0 on the last page."""
+    """The number of keys after the page's last item; 0 on the last page."""
 
 
 Change = Callable[[Versioned], Awaitable[bytes]]
-"""Computes the new value; may run several times, so it must be repeatable. What it raises passes through."""
+"""A function that computes a key's new value. It may run several times, and its errors reach the caller."""
 
 Check = Callable[[Versioned], None]
 """A function that checks the current value before a deletion, and raises to refuse it."""
@@ -128,15 +128,19 @@ class Storage(Protocol):
         """Write a new key. Raises KeyExists. With `ttl_s` the store deletes the key after about that time."""
 
     async def update(self, key: str, change: Change, *, ttl_s: int = 0, origin: Versioned | None = None) -> Versioned:
-        """Read, change, write if unchanged; again on a conflict. An equal value is not written and keeps its rv.
+        """Read a key, compute its new value with `change`, and write it, retrying on a conflict.
 
+        An equal value is not written and keeps its revision.
         origin:  a possibly stale value to try first, saving the read. Whatever `change` raises for a stale origin is
                  retried once with a fresh value.
         Raises:  KeyMissing, RevisionConflict.
         """
 
     async def delete(self, key: str, *, check: Check | None = None, origin: Versioned | None = None) -> Versioned:
-        """Remove, returning the last value with the deletion's revision. `origin` as for update. Raises KeyMissing."""
+        """Delete a key, and return its last value with the deletion's revision.
+
+        `origin` is as for `update`. Raises KeyMissing.
+        """
 
     def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
         """Changes with revision > `from_rv`, for ever. Raises Compacted when that is too old."""
@@ -145,4 +149,4 @@ class Storage(Protocol):
         """The store's revision, which is at least that of every write acknowledged before the call."""
 
     def nudge(self) -> None:
-        """Ask the watch for its progress: a reader waits for a revision that may concern no key of ours."""
+        """Ask the store for the watch's progress. A reader waits for a revision that may touch no watched key."""

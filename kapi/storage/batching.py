@@ -17,7 +17,7 @@ WRITES_MAX = 32
 WAIT_S_MAX = 0.03
 """A batch is sent when it has waited this long."""
 QUIET_TURNS_MAX = 8
-"""A batch is also sent after so many iterations without a new write."""
+"""A batch is sent after this many event-loop iterations without a new write."""
 
 
 class WriteBatches:

@@ -48,15 +48,19 @@ DOTLESS_GROUPS = frozenset({'apps', 'autoscaling', 'batch', 'policy'})
 FUTURE_WAIT_S = 3.0
 """How long a read waits for a revision that the cache has not seen (upstream's blockTimeout)."""
 NUDGE_S = 0.05
-"""A revision not seen by then may be one outside of the registry: the store is asked how far its watch is."""
+"""How long a reader waits for a revision before the store is asked for the watch's progress.
+
+The revision may belong to a key that the cache does not watch.
+"""
 RETRY_S = 0.1
 LOAD_PAGE_KEYS = 5_000
-"""Keys per read of the first load: bounds one reply, not the total."""
+"""The page size, in keys, with which the cache is loaded. It bounds one reply, not the total."""
 
 
 def resource_prefix(key: str) -> str:
-    """`/registry/pods/` or `/registry/apps/deployments/` of a key; groups are the first parts that are no core plural.
+    """The resource prefix of a store key, such as `/registry/pods/` or `/registry/apps/deployments/`.
 
+    A first segment that is not a core resource is a group.
     Core plurals never contain a dot, and the dotless groups are few and fixed, so the key alone tells.
     """
     parts = key.split('/', 4)
@@ -66,20 +70,20 @@ def resource_prefix(key: str) -> str:
 
 
 class Observer:
-    """Follows all resources. Its methods neither block nor raise."""
+    """A listener to the changes of all resources in the cache. Its methods neither block nor raise."""
 
     def changed(self, events: Iterable[Event]) -> None:
-        """The cache has applied these events."""
+        """Called after the cache has applied these events."""
 
     def reloaded(self) -> None:
-        """The cache has missed events and has read everything again."""
+        """Called after the cache has missed events and has loaded all objects again."""
 
     def wrote(self, stored: Versioned, replaced: bytes | None) -> None:
         """Called after a write, in the task that made it. `replaced` is the value before an update."""
 
 
 class Cache:
-    """A `Storage` that answers reads from memory. `run` must be running for it to move."""
+    """A `Storage` that answers reads from memory. It follows the store only while `run` is running."""
 
     def __init__(self, storage: Storage, env: Env, history_bytes: int = HISTORY_BYTES_MAX) -> None:
         self.storage = storage
@@ -104,7 +108,7 @@ class Cache:
     # — keeping up —
 
     async def start(self) -> None:
-        """Read everything once; the cache answers from here on."""
+        """Start the storage and load all objects. The cache can answer reads afterwards."""
         await self.storage.start()
         await self.load()
 
@@ -131,7 +135,7 @@ class Cache:
                 watcher.wake()
 
     async def load(self) -> None:
-        """Read everything from a storage that has been started."""
+        """Load all objects from a storage that has been started."""
         fresh: dict[str, dict[str, Entry]] = {}
         page = await self.storage.list(REGISTRY, limit=LOAD_PAGE_KEYS)
         rv = page.rv
@@ -262,8 +266,9 @@ class Cache:
         return cache.entries.get(key) if cache is not None else None
 
     def entry_of(self, stored: Versioned) -> Entry:
-        """The entry of a stored value: the cache's own, also if its event is still to come.
+        """The cache entry for a value that was just read or written.
 
+        The cache shares it, even if its event is yet to come.
         So the answer to a write, its event and later reads are converted and encoded once. Encoding a pod as protobuf
         takes 15 % of its creation.
         """

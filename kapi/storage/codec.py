@@ -1,4 +1,4 @@
-"""Objects as bytes, encoded once: the store's value plus one splice is what every reader and watcher gets.
+"""Encodes objects for the store. Readers and watchers get the same bytes, with the resourceVersion spliced in.
 
 The store cannot know an object's resourceVersion before it is written, so the stored JSON has none. `encode` puts
 `kind`, `apiVersion` and `metadata` first; `stamp` then inserts the version right after `"metadata":{`, whose first
@@ -38,13 +38,13 @@ def escaped(value: bytes) -> bytes:
 
 
 def stamp(value: bytes, rv: int) -> bytes:
-    """The served form of a stored value."""
+    """Splice the resourceVersion into a stored value, which gives the JSON that clients get."""
     at = value.index(_METADATA) + len(_METADATA)
     return b'%b"resourceVersion":"%d",%b' % (value[:at], rv, value[at:])
 
 
 def unstamp(raw: bytes, rv: int) -> bytes:
-    """The inverse of `stamp`."""
+    """Remove the resourceVersion that `stamp` has spliced in, which gives the stored value."""
     return raw.replace(b'%b"resourceVersion":"%d",' % (_METADATA, rv), _METADATA, 1)
 
 
@@ -63,7 +63,7 @@ def copies(obj: Obj) -> Iterator[Obj]:
 
 
 def decode(value: bytes, rv: int) -> Obj:
-    """A fresh object that the caller may change."""
+    """Decode a stored value into a new object with its resourceVersion. The caller may change it."""
     obj: Obj = orjson.loads(value)
     obj['metadata']['resourceVersion'] = str(rv)
     return obj

@@ -1,4 +1,4 @@
-"""Secrets at rest: a storage driver over a driver that seals what lies under certain prefixes.
+"""Encryption of Secrets at rest: a storage driver that wraps another, and encrypts the values under certain prefixes.
 
 Envelope: a data key seals values (AES-256-GCM, a fresh nonce each, the storage key as associated data, so that a value
 cannot be moved to another name); the data key itself is sealed by a key of the operator's file and travels with every
@@ -33,12 +33,12 @@ NONCE_BYTES = 12
 KEY_BYTES = 32
 TAG_BYTES = 16
 DATA_KEY_USES_MAX = 1 << 24
-"""Values sealed with one data key, far below what random nonces allow; then a new one is drawn."""
+"""The most values that one data key encrypts before a new one is drawn. It is far below what random nonces allow."""
 OPENED_KEYS_MAX = 1_024
-"""Data keys kept open, so that a list opens each once."""
+"""The most decrypted data keys that are cached, so that a list decrypts each only once."""
 RESEAL_PAGE_KEYS = 500
 KEYS_LOOK_S = 2.0
-"""How often the key file is looked at; besides, whenever a value names a key that we do not know."""
+"""The interval at which the key file is checked. It is also checked whenever a value names an unknown key."""
 
 
 class BadKeyFile(BadSetting):
@@ -46,11 +46,11 @@ class BadKeyFile(BadSetting):
 
 
 class Sealed(StorageError):
-    """A value that none of our keys opens."""
+    """A stored value cannot be decrypted with any of this server's keys."""
 
 
 class UnknownKey(Sealed):
-    """A value is sealed by a key that this server does not have."""
+    """A value is encrypted with a key that this server does not have."""
 
 
 def _nonce() -> bytes:
@@ -84,7 +84,7 @@ class _DataKey:
 
 
 class Sealer:
-    """Seals and opens values. Pure but for the randomness of keys."""
+    """Encrypts ("seals") and decrypts ("opens") stored values. It is pure, apart from drawing random keys."""
 
     def __init__(self, keys: Mapping[str, bytes]) -> None:
         self._keys = {name: AESGCM(key) for name, key in keys.items()}
@@ -103,7 +103,7 @@ class Sealer:
         return MAGIC + self._name.encode() + b':'
 
     def current(self, value: bytes) -> bool:
-        """Whether the value is sealed by the first key."""
+        """Whether the value is encrypted with the first key, which is the one for new writes."""
         return value.startswith(self._head)
 
     def seal(self, key: str, value: bytes) -> bytes:
@@ -181,7 +181,7 @@ class KeyFile:
 
 
 class EncryptedStorage:
-    """A `Storage` whose values under PREFIXES are sealed below it and clear above it.
+    """A `Storage` that encrypts the values under PREFIXES on writes, and decrypts them on reads.
 
     `renewed` gives a new sealer when there are other keys. With `skips`, lists leave out the values that do not open.
     """
@@ -237,7 +237,7 @@ class EncryptedStorage:
         return False
 
     async def discard(self, key: str, *, dry_run: bool) -> bool:
-        """Delete a value if it is skipped, and return whether it is."""
+        """Delete a value that reads skip because it cannot be decrypted. Returns whether the key has such a value."""
         try:
             found = await self._inner.get(key)
             if not self._is_skipped(key, found.value):
@@ -354,7 +354,7 @@ def _covered(key: str) -> bool:
 
 
 def encrypted(storage: Storage, key_file: Path | None, env: Env, *, skips: bool = False) -> Storage:
-    """`storage`, sealed when there is a key file. Raises BadKeyFile, OSError."""
+    """Wrap `storage` in encryption if there is a key file. Raises BadKeyFile, OSError."""
     if key_file is None:
         return storage
     keys = KeyFile(key_file, env)

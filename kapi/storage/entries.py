@@ -1,4 +1,4 @@
-"""What the watch cache holds: one entry an object version, one event a change."""
+"""The contents of the watch cache: an `Entry` for each version of an object, and a `CacheEvent` for each change."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from kcore.meta.objects import Obj, get_path
 
 EventType = Literal['ADDED', 'MODIFIED', 'DELETED']
 VIEWS_MAX = 16
-"""Versions in which one custom resource is kept; definitions that change leave old ones behind."""
+"""The most converted forms that are cached of one custom resource. A definition that changes leaves old ones behind."""
 Render = Callable[['Entry'], bytes]
-"""Another representation of an entry, for example a Table row."""
+"""A function that renders an entry in another form, for example as a Table row."""
 FieldPath = str | Callable[[Obj], str]
 """A dotted path, or a function that computes the field."""
 
@@ -45,7 +45,7 @@ class Entry:
 
     @property
     def raw(self) -> bytes:
-        """JSON with resourceVersion; shared by all readers."""
+        """The object's JSON with its resourceVersion. All readers share it."""
         value = self._value
         if value is not None:
             self._raw = stamp(value, self.rv)
@@ -67,7 +67,7 @@ class Entry:
         return obj
 
     def glance(self) -> Obj:
-        """The decoded object, for a pass over many.
+        """The decoded object for a brief use, as in a scan of many entries.
 
         Unlike `obj` it is not kept, because it takes several times the text's memory.
         """
@@ -106,11 +106,11 @@ class Entry:
         return Versioned(self.key, self.value, self.rv)
 
     def rendered(self, name: str) -> bytes | None:
-        """The form that `view` has made under this name, if any."""
+        """The rendered form that `view` has cached under this name, if any."""
         return None if self._views is None else self._views.get(name)
 
     def view(self, name: str, render: Render) -> bytes:
-        """A rendered form, made once per `name`."""
+        """Render the entry with `render`, and cache the result under `name`."""
         views = self._views
         if views is None:
             views = self._views = {}
@@ -159,7 +159,7 @@ class CacheEvent:
         self.prev = prev
         self.rv = entry.rv
         self.size = entry.size + (prev.size if prev is not None else 0)
-        """Stored bytes of both versions."""
+        """The stored size in bytes of the new and the previous version together."""
         self._gone: Entry | None = None
 
     @property
@@ -173,10 +173,10 @@ class CacheEvent:
 
 
 def frame(kind: str, body: bytes) -> bytes:
-    """One line of a watch."""
+    """Encode a watch event as one line of JSON."""
     return b'{"type":"%b","object":%b}\n' % (kind.encode(), body)
 
 
 def within(scope: str, key: str) -> bool:
-    """A scope is a prefix that ends in a slash, or the key of one object."""
+    """Whether a key lies in a scope, which is a prefix that ends in a slash, or the key of one object."""
     return key == scope or (key.startswith(scope) and scope[-1] == '/')

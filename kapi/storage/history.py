@@ -15,7 +15,7 @@ from kapi.storage.entries import CacheEvent, within
 HISTORY_EVENTS_MAX = 10_000
 """The most changes that are kept for one resource. A watch with an older start gets 410 and lists again."""
 HISTORY_BYTES_MAX = 64 * 1024 * 1024
-"""Stored bytes of all changes of all resources, by default."""
+"""The default size limit of the recent changes of all resources together, in stored bytes."""
 
 
 @dataclass(slots=True)

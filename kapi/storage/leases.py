@@ -1,4 +1,4 @@
-"""Leases of the drivers that have them.
+"""Shares store leases among writes with a time to live, for the drivers that have leases.
 
 Keys with a time to live share leases: one lease serves the writes of a short while, so that a flood of Events does
 not become a flood of leases. The lease lives a little longer than asked, so that no key goes too early.
@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from kcore.env import Env
 
 LEASE_SHARE_S_MAX = 60.0
-"""Longest time during which writes join one lease."""
+"""The longest time during which new writes share one store lease."""
 LEASE_SHARE_FRACTION = 0.05
-"""Writes also join one lease for at most this fraction of the time to live."""
+"""New writes share one store lease for at most this fraction of their time to live."""
 LEASE_KEYS_MAX = 1_000
-"""Keys of one lease: what its expiry deletes at one revision."""
+"""The most keys that share one store lease. Its expiry deletes them all in one revision."""
 
 
 @dataclass(slots=True)
@@ -33,7 +33,7 @@ class Leases:
         self._leases: dict[int, _Lease] = {}
 
     async def lease(self, ttl_s: int) -> int:
-        """A lease with at least `ttl_s` to live, shared with other writes of about now; 0 for none."""
+        """A store lease with at least `ttl_s` to live, shared with other recent writes; 0 without a time to live."""
         if not ttl_s:
             return 0
         now = self._env.clock.monotonic()

@@ -29,7 +29,10 @@ from kcore.env import Env
 
 LOG_EVENTS_MAX = 100_000
 LOG_BYTES_MAX = 256 * 1024 * 1024
-"""Changes kept for watches and old revisions; beyond, the older half is forgotten and readers of it get Compacted."""
+"""The size limit of the changes kept for watches and old revisions.
+
+Beyond it the older half is dropped, and its readers get Compacted.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +49,10 @@ class Saved:
 
 
 class MemoryStorage:
-    """One log, one map, one sorted list of keys. Single event loop only."""
+    """A `Storage` in memory: a log of changes, a map of values and a sorted list of keys.
+
+    It serves one event loop only.
+    """
 
     def __init__(self, url: SplitResult, env: Env) -> None:
         self._env = env
@@ -75,7 +81,7 @@ class MemoryStorage:
         return Saved(self._rv, self._first, self._held, self._log.copy(), self._map.copy(), self._keys.copy(), ttls)
 
     def load(self, saved: Saved) -> None:
-        """Fill a new storage."""
+        """Fill a new storage with the saved state of another."""
         self._rv = saved.rv
         self._first = saved.first
         self._held = saved.held
@@ -103,7 +109,7 @@ class MemoryStorage:
         return Page([get[k] for k in keys[lo:end]], rv or self._rv, remaining=max(0, hi - end))
 
     def _at(self, rv: int) -> dict[str, Versioned]:
-        """The map as it stood at `rv`, by undoing newer changes."""
+        """The keys and values at revision `rv`, found by undoing the newer changes."""
         if rv > self._rv:
             raise FutureRevision(current=self._rv)
         if rv < self._first:

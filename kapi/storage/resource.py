@@ -12,7 +12,7 @@ from kapi.storage.history import WatchHistory
 from kapi.storage.watchers import Filter, Hub
 
 NODE_NAME = 'spec.nodeName'
-"""The indexed field: every node lists its own pods."""
+"""The only field that the cache indexes, because every node lists its own pods."""
 _LAST = '\U0010ffff'
 
 
@@ -28,7 +28,7 @@ class ResourceCache:
         self.hub = Hub()
         self.history = history
         self.changes = 0
-        """Grows with every change, so that what is derived from the entries can be kept until then."""
+        """A counter of the resource's changes. Data derived from the entries stay valid until it grows."""
         self._by_node: dict[str, set[str]] | None = None
         """The keys of the objects on each node; built at the first use."""
 

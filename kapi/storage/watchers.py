@@ -22,13 +22,13 @@ from dataclasses import dataclass, field
 from kapi.storage.entries import CacheEvent, Entry, EventType, FieldPath
 
 WATCH_BUFFER_EVENTS_MAX = 10_000
-"""Events one watcher may lag behind before it is cut; a few seconds of the busiest resource."""
+"""The most events by which a watcher may lag before it is closed: a few seconds of the busiest resource."""
 WATCH_BUFFER_BYTES_MAX = 64 * 1024 * 1024
-"""Stored bytes of the objects in these events."""
+"""The most stored bytes by which a watcher may lag before it is closed."""
 SMALL_GROUP = 16
 """A group of up to this many watchers gets each change at once."""
 SERVED_AT_ONCE = 64
-"""How many members of large groups are served in one event-loop iteration."""
+"""How many watchers of large groups get their deliveries in one event-loop iteration."""
 GATHER_S_EACH = 50e-6
 """How long a round of deliveries waits for further changes, for each of its watchers."""
 GATHER_S_MAX = 0.025
@@ -48,7 +48,7 @@ class Filter:
     matches: Matches = field(compare=False)
     path: FieldPath | None = None
     value: str = ''
-    """All selected objects have this value at `path`, if there is a path."""
+    """The value that all selected objects have at `path`, if the filter has a path."""
 
 
 @dataclass(eq=False, slots=True)
@@ -79,7 +79,10 @@ class Watcher:
         self.filter = only
         self.groups: list[Group] = []
         self.push: Callable[[Deliveries, int], bool] | None = None
-        """Sends deliveries of the given size in place of a waiting `take`, and returns whether it could."""
+        """A function that sends deliveries directly, without waking `take`.
+
+        It gets their size, and returns whether it could.
+        """
         self._loop: asyncio.AbstractEventLoop | None = None
         self._buffer: list[Delivery] = []
         self._size = 0
@@ -117,7 +120,7 @@ class Watcher:
 
     @property
     def pending(self) -> bool:
-        """Whether something waits to be taken."""
+        """Whether the watcher has deliveries to get, from its buffer or from its groups."""
         return bool(self._buffer) or any(group.members[self] < group.end for group in self.groups)
 
     def wake(self) -> None:
@@ -157,14 +160,17 @@ class Group:
 
     def __init__(self) -> None:
         self.log: list[Delivery] = []
-        """The latest deliveries, which some members may lack."""
+        """The latest deliveries, which some watchers of the group have not received yet."""
         self.end = 0
         """How many deliveries have entered the log."""
         self.members: dict[Watcher, int] = {}
-        """How many of these each member has got."""
+        """For each watcher of the group, how many of the logged deliveries it has received."""
 
     def serve(self, watchers: Iterable[Watcher]) -> None:
-        """Give each of these members what it lacks. Those that lack the same get one tuple."""
+        """Give each watcher the logged deliveries that it has not received.
+
+        Watchers at the same position share one tuple.
+        """
         members = self.members
         end = self.end
         size = 0
@@ -204,14 +210,14 @@ def _transition(matches: Matches, event: CacheEvent) -> EventType | None:
 
 
 def replay(matches: Matches | None, events: Iterable[CacheEvent]) -> list[Delivery]:
-    """What a watcher with this filter would have got."""
+    """The deliveries that a watcher with this filter would have received for past events."""
     if matches is None:
         return [Delivery(e.type, e) for e in events]
     return [Delivery(kind, e) for e in events if (kind := _transition(matches, e)) is not None]
 
 
 Route = tuple[str, FieldPath | None, str]
-"""A scope, and a field with its value."""
+"""The key under which watchers are indexed: their scope, and the field and value that their selector requires."""
 
 
 def _route(scope: str, only: Filter | None) -> Route:
@@ -228,7 +234,7 @@ class Hub:
         self._paths: dict[str, Counter[FieldPath | None]] = {}
         """By scope: the number of watchers that are routed by each field."""
         self._due: dict[Group, None] = {}
-        """The groups of the next round."""
+        """The groups of watchers that the next round of deliveries serves."""
         self._round: Iterator[bool] | None = None
         self._gathering: asyncio.TimerHandle | None = None
 
@@ -291,7 +297,10 @@ class Hub:
         return notified
 
     def flush(self) -> None:
-        """Begin the next round, now or after the expected writes. Call it after publishing a batch of events."""
+        """Begin the next round of deliveries, now or after this server's pending writes.
+
+        Call it after publishing a batch of events.
+        """
         if not self._due or self._round is not None:
             return
         if not self.expected:
@@ -320,7 +329,7 @@ class Hub:
 
 
 def _steps(groups: Iterable[Group]) -> Iterator[bool]:
-    """One round, in steps of an event-loop iteration."""
+    """Serve the groups' watchers in steps. Each step is meant for one event-loop iteration."""
     for group in groups:
         members = [*group.members]
         end = group.end

@@ -42,7 +42,7 @@ POLICY = (
 `script-src 'self'` would admit scripts of pods, which the proxy subresources serve from this origin.
 """
 NO_MARKUP_FROM_STRINGS = "; require-trusted-types-for 'script'; trusted-types 'none'"
-"""The policy's demand for Trusted Types.
+"""The Content-Security-Policy directive that requires Trusted Types.
 
 Swagger UI does not get it, because it renders Markdown through a sanitizer.
 """
@@ -91,7 +91,7 @@ def _files() -> dict[str, Path]:
 
 @cache
 def _content(file: Path, *, zipped: bool) -> tuple[bytes, str]:
-    """The body and its ETag."""
+    """The body of a static file, compressed if `zipped`, and its ETag."""
     body = b'export default %s;\n' % orjson.dumps(RULE) if file == LEVELS else file.read_bytes()
     if zipped != (file.suffix == '.gz'):
         body = gzip.compress(body, mtime=0) if zipped else gzip.decompress(body)

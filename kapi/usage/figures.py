@@ -40,7 +40,7 @@ class _Asked:
 
 class Figures:
     def __init__(self, fetch: Fetch, clock: Clock) -> None:
-        """`fetch` gives the summary of a Node, or raises Unreachable."""
+        """Set up the cache of usage summaries. `fetch` gives the summary of a Node, or raises Unreachable."""
         self._fetch = fetch
         self._clock = clock
         self._asked: dict[str, _Asked] = {}

@@ -32,7 +32,7 @@ def _usage(stats: Obj) -> Obj | None:
 
 
 def go_duration(seconds: float) -> str:
-    """`15.042s`, `1m0.5s`: as Go prints a duration of at least a second."""
+    """Format a duration of at least a second as Go does, such as `15.042s` or `1m0.5s`."""
     minutes, rest = divmod(round(seconds, 3), 60)
     text = f'{rest:.3f}'.rstrip('0').rstrip('.') + 's'
     hours, minutes = divmod(int(minutes), 60)

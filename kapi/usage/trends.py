@@ -33,7 +33,7 @@ _LEASES = '/registry/coordination.k8s.io/leases/kube-node-lease/'
 
 
 class Subject(NamedTuple):
-    """A pod, or a node if it has no namespace."""
+    """The pod whose usage is recorded, or the node if there is no namespace."""
 
     namespace: str
     name: str
@@ -61,7 +61,7 @@ class Trends:
         self._clock = clock
         self._series: dict[Subject, _Series] = {}
         self._times = [(0, 0.0)] * SAMPLES
-        """The number and the monotonic time of each round. All rings have the same position for one round."""
+        """The number and the monotonic time of each sampling round. A round has the same index in all ring buffers."""
         self._rounds = 0
 
     async def run(self) -> NoReturn:
@@ -103,7 +103,10 @@ class Trends:
         return uid_of(entry.obj) if entry else ''
 
     def _record(self, subject: Subject, labels: Mapping[str, str], parts: Sequence[Obj], slot: int) -> None:
-        """Record the sum of the parts. As in the metrics API, there is none until each has a CPU rate."""
+        """Record a sample of a pod or node as the sum of its `parts`, such as containers.
+
+        As in the metrics API, there is no sample until each part has a CPU rate.
+        """
         rates = [(part.get('cpu') or {}).get('usageNanoCores') for part in parts]
         is_full = subject not in self._series and len(self._series) >= SERIES_MAX
         if None in rates or is_full or sum(len(k) + len(v) for k, v in labels.items()) > LABEL_CHARS_MAX:
@@ -114,7 +117,7 @@ class Trends:
         series.memory[slot] = sum((part.get('memory') or {}).get('workingSetBytes') or 0 for part in parts)
 
     def total(self, wanted: Callable[[Subject, Mapping[str, str]], bool]) -> list[Obj]:
-        """The sums over the wanted subjects, also over deleted ones, oldest first."""
+        """The summed usage of the wanted pods or nodes at each sample, oldest first. Deleted ones count too."""
         chosen = [
             series
             for subject, series in self._series.items()

@@ -13,7 +13,7 @@ from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, get_path, namespace_of, spec_of, status_of
 
 _USUAL_CLASSES = frozenset({'', 'kubeling', 'nginx'})
-"""The built-in proxy serves these, unless an IngressClass says otherwise."""
+"""The ingress class names that the built-in proxy serves, unless an IngressClass says otherwise."""
 
 
 class RouteBackend(NamedTuple):

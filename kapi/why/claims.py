@@ -46,7 +46,7 @@ async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
 
 
 async def _unbound(reader: Reader, spec: Obj, event: Obj) -> tuple[str, list[str]]:
-    """Why a claim is unbound, as a clause, and the advice. There is none while the built-in provisioner works."""
+    """Why a claim is unbound, as a clause, and the advice. There is no advice while the built-in provisioner works."""
     name = spec.get('storageClassName')
     said = event.get('message', '')
     volume = spec.get('volumeName')

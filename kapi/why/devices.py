@@ -48,7 +48,7 @@ def _allocated(ref: Ref, obj: Obj) -> Finding:
 
 
 async def of_pod(reader: Reader, ref: Ref, pod: Obj) -> Findings:
-    """What the claims and extended resources of a pod without a node wait for."""
+    """The findings about the ResourceClaims and extended resources that an unscheduled pod waits for."""
     if not reader.serves(RESOURCECLAIMS):
         return
     survey = Survey(reader, ref.namespace)

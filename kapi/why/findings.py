@@ -31,7 +31,7 @@ class Finding:
     reason: str
     message: str
     details: Sequence[str | None] = ()
-    """The evidence. Empty items are left out, here and in `advice`."""
+    """The lines of evidence for the finding. Empty items are left out, here and in `advice`."""
     advice: Sequence[str] = ()
     severity: Severity = 'problem'
     table: Sequence[Sequence[str]] = ()
@@ -58,7 +58,7 @@ Findings = AsyncIterator[Finding]
 
 
 async def events_of(reader: Reader, obj: Obj) -> list[Obj]:
-    """Newest first."""
+    """The Events about an object, newest first."""
     found = await reader.objects(EVENTS, namespace_of(obj) or 'default', containing=uid_of(obj))
     own = (event for event in found if get_path(event, 'involvedObject.uid') == uid_of(obj))
     return sorted(own, key=lambda event: -int(event['metadata']['resourceVersion']))

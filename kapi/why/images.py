@@ -62,11 +62,11 @@ async def _present(reader: Reader, node: Ref) -> set[str]:
 
 
 def _short(image: str) -> str:
-    """`app`, `app:latest` and `docker.io/library/app:latest` all become `app:latest`."""
+    """Normalise an image name: `app`, `app:latest` and `docker.io/library/app:latest` all become `app:latest`."""
     name = image.removeprefix('docker.io/').removeprefix('library/')
     return name if ':' in name.rpartition('/')[2] else f'{name}:latest'
 
 
 def _repository(image: str) -> str:
-    """The last part of the name, without registry and tag."""
+    """The last part of an image's name, without image registry and tag."""
     return image.rpartition('/')[2].partition(':')[0]

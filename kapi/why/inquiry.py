@@ -36,7 +36,7 @@ Sockets = list[tuple[str, int]]
 
 class Inquiry(Reader):
     def __init__(self, agents: Agents, *sources: Any, private: bool) -> None:
-        """`sources` are the arguments of `Reader`."""
+        """Set up the sources of one explanation. `sources` are the arguments of `Reader`."""
         super().__init__(*sources)
         self.private = private
         """Whether the cluster has `--pod-network private`."""

@@ -13,7 +13,10 @@ from kcore.meta.objects import Obj, is_pod_ready, spec_of, status_of
 
 _PRIVATE = 'a cluster that was created with --pod-network private'
 _NO_PRIVATE_ADDRESS = re.compile(r'no private IP|no use?able address found|resolves to 127\.\*', re.IGNORECASE)
-"""Sources: hashicorp/memberlist and Consul; grafana/dskit, for Loki, Mimir and Tempo; MinIO's cmd/endpoint.go."""
+"""Matches the output of programs that refuse to use a loopback address.
+
+Sources: hashicorp/memberlist and Consul; grafana/dskit, for Loki, Mimir and Tempo; MinIO's cmd/endpoint.go.
+"""
 _PORT_TAKEN = re.compile(r'address (already )?in use|EADDRINUSE', re.IGNORECASE)
 _PORT_REFUSED = re.compile(r'(bind|listen).{0,80}(permission denied|EACCES)', re.IGNORECASE)
 USER_PORTS = 1024
@@ -47,7 +50,10 @@ def host_path(reader: Inquiry) -> str:
 
 
 async def of_ready_pod(reader: Inquiry, ref: Ref, pod: Obj) -> Findings:
-    """A pod can be ready and still wait for a private address, or take ports from the machine."""
+    """The findings for a ready pod on a loopback address.
+
+    It may wait for a private address, or take the machine's ports.
+    """
     if not (is_pod_ready(pod) and _has_loopback_address(pod) and await reader.allowed(ref, 'log')):
         return
     name = spec_of(pod)['containers'][0]['name']

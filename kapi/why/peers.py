@@ -16,9 +16,9 @@ from kcore.meta.objects import Obj, is_pod_finished, labels_of, name_of, namespa
 from kcore.meta.selectors import from_label_selector
 
 EXAMINED_MAX = 50
-"""Peers that one explanation compares with the pods of the cluster."""
+"""The most NetworkPolicy peers that one explanation compares with the pods of the cluster."""
 Port = tuple[int, str]
-"""The number and the protocol."""
+"""A port, as its number and its protocol."""
 Peer = tuple[Obj, Obj]
 """A policy and one of its peers."""
 
@@ -40,7 +40,7 @@ def _covers(wanted: Obj, server: Obj, port: Port) -> bool:
 
 
 async def include(reader: Inquiry, peers: Iterable[Peer], part: Obj) -> bool:
-    """Whether a peer matches one of the `built_in` pods."""
+    """Whether any of the peers matches `part`, a pod that stands for the built-in DNS or ingress."""
     for policy, peer in peers:
         block = peer.get('ipBlock')
         if block:
@@ -58,7 +58,7 @@ def _in_block(block: Obj, address: str) -> bool:
     """Whether an ipBlock contains the address. An unknown address may be in any block."""
     try:
         whole, *exceptions = (ip_range(text, strict=False) for text in (block['cidr'], *(block.get('except') or ())))
-    except ValueError:  # an earlier release did not validate it, and the agents ignore it
+    except ValueError:  # an earlier Kubeling version did not validate it, and the agents ignore it
         return False
     return not address or (ip_address(address) in whole and not any(ip_address(address) in n for n in exceptions))
 

@@ -37,7 +37,7 @@ def _is_exempt(pod: Obj) -> bool:
 
 
 def _subject(policies: Sequence[Obj], verb: str) -> tuple[Ref, str]:
-    """The first of the policies, and the start of a sentence about all of them."""
+    """A reference to the first policy, and a sentence opening that names all, such as `NetworkPolicy a selects`."""
     names = listed(map(name_of, policies))
     text = f'NetworkPolicy {names} {verb}s' if len(policies) == 1 else f'The NetworkPolicies {names} {verb}'
     return Ref.of(NETWORKPOLICIES, policies[0]), text

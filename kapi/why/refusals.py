@@ -70,7 +70,10 @@ def refusal(ref: Ref, what: str, text: str) -> Finding:
 
 
 async def recent(reader: Reader, ref: Ref, obj: Obj | None) -> Findings:
-    """The last refusal of each kind, unless the same request has succeeded since, or the object is another one."""
+    """The findings for recently refused writes to an object, one for each reason.
+
+    A refusal is left out if the same request has succeeded since, or if it concerned an earlier object of that name.
+    """
     seen: set[str] = set()
     for record in await reader.remarks(ref, 'refused', reader.now - RECENT):
         note = note_of(record)

@@ -23,10 +23,10 @@ from kcore.meta.gvk import SECRETS, Resource
 from kcore.meta.objects import Obj, annotations_of, name_of, spec_of, status_of
 
 BACKENDS_MAX = 200
-"""Further backends are not checked."""
+"""The most backends of an Ingress or route that are checked."""
 _HARMLESS = frozenset({'IgnoredAnnotation', 'InvalidAnnotation'})
 _EXPLAINED = frozenset({'BackendNotFound', 'UnknownClass', 'UnknownParent'})
-"""The warnings whose causes are found in the objects, unless the user may not read those."""
+"""The reasons of warning events that other findings explain already, if the user may read the objects involved."""
 _NOT_RUNNING = 'If this lasts, check that the controller runs. For the built-in one: `kctl cluster status`.'
 _CONDITIONS = {
     'Pending': _NOT_RUNNING,

@@ -152,7 +152,10 @@ class Survey:
         ]
 
     async def _shortage(self, request: Request) -> Cause | None:
-        """Narrow all devices down step by step, and report the first step that leaves too few."""
+        """Explain why a request finds too few devices.
+
+        Its conditions are applied in turn, and the first that leaves too few is reported.
+        """
         pools = {pool.id: pool for pool in self._inventory.pools()}
         left = [device for pool in pools.values() for device in pool.devices]
         if not left:
@@ -241,7 +244,7 @@ class Step(NamedTuple):
     title: str
     passes: Callable[[Device], bool]
     cause: Callable[[list[Device]], Cause]
-    """Explains why the given devices do not pass."""
+    """A function that explains why the given devices fail this condition."""
 
 
 async def _turn(count: int) -> None:

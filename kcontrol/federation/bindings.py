@@ -16,7 +16,7 @@ from kcore.meta.podrefs import named_in
 from kcore.meta.times import format_time, parse_time
 
 GRACE = timedelta(minutes=5)
-"""The longest time that a member keeps a share which has moved to others."""
+"""The longest time that a member cluster keeps running replicas which have moved to other members."""
 RETRY_S = 30.0
 _BUILT_IN = re.compile(r'[a-z]*|.*\.k8s\.io')
 
@@ -29,7 +29,7 @@ class Decision:
 
 
 def binding_of(ref: Ref) -> Ref:
-    """NAME-KIND, with a hash where that could be invalid or ambiguous."""
+    """The name of an object's ResourceBinding: NAME-KIND, with a hash where that could be invalid or ambiguous."""
     name = f'{ref.name}-{ref.resource.kind.lower()}'
     plain = re.sub(r'[^a-z0-9-]', '-', name).lstrip('-')[:200]
     if plain != name or not _BUILT_IN.fullmatch(ref.resource.group):
@@ -51,7 +51,7 @@ def running(spec: Obj) -> Shares:
 
 
 def frozen(spec: Obj, records: Mapping[str, Obj]) -> Obj:
-    """The same placement, without the members that are leaving."""
+    """A binding's spec with its placement kept as it is, except that members which are leaving are removed."""
     staying = [e for e in spec.get('clusters', ()) if e['name'] in records and not deleting(records[e['name']])]
     passing = ('requiredIn', 'evicting', 'evictAt', 'inputs')
     return {key: value for key, value in spec.items() if key not in passing} | {'clusters': staying}

@@ -89,7 +89,7 @@ def is_current(live: Obj, wanted: Obj) -> bool:
 
 
 def update(live: Obj, wanted: Obj) -> Obj | None:
-    """The merge patch for exactly this version of the copy; None if it needs none."""
+    """The merge patch that updates exactly this version of a member's copy; None if it is up to date."""
     patch = deepcopy({key: value for key, value in wanted.items() if key != 'status'})
     if labels_of(wanted).get(RETAIN_REPLICAS) == 'true' and live.get('spec', {}).get('replicas'):
         patch['spec']['replicas'] = live['spec']['replicas']

@@ -33,7 +33,10 @@ class Hub:
 
 
 def kinds_in(record: Obj) -> list[Resource]:
-    """The kinds that were ever sent to a member. They lead to the copies whose template was deleted meanwhile."""
+    """The kinds that were ever sent to a member.
+
+    They are needed to find copies whose template was deleted meanwhile.
+    """
     return [Resource(**kind) for kind in status_of(record).get('kinds', ())]
 
 

@@ -44,7 +44,7 @@ from kcore.meta.objects import (
 
 KINDS = (IMPORTS, SERVICES, ENDPOINTSLICES)
 ROSTERS = 'rosters'
-"""The queue's key for the rosters of all members. The other keys are those of Services."""
+"""The queue's key for updating the lists of node agents in all members. The other keys are those of Services."""
 OWNER_LABEL = 'kubernetes.io/service-name'
 MANAGED = {'endpointslice.kubernetes.io/managed-by': GROUP}
 AUTHORITY = 'metadata.namespace=kube-system,metadata.name=kube-root-ca.crt'
@@ -70,7 +70,7 @@ class Imports:
         self._wanted: dict[tuple[str, str], set[Ref]] = {}
 
     def review(self) -> None:
-        """Queue every key."""
+        """Queue all keys of this controller for another reconcile."""
         self.queue.add(ROSTERS)
         for member in self._hub.members.values():
             made = (key for kind in KINDS for obj in member.labelled(kind).store.list() for key in key_for(obj))
@@ -222,7 +222,10 @@ def _traits(source: Source) -> dict[str, object]:
 
 
 def _exported(source: Source) -> Obj:
-    """Metadata for the ServiceImport. The derived Service gets none, since labels and annotations control a Service."""
+    """The labels and annotations that a ServiceExport gives its ServiceImport.
+
+    The derived Service gets none, since labels and annotations control a Service.
+    """
     spec = spec_of(source.export)
     return {field: dict(spec.get(f'exported{field.title()}') or {}) for field in ('labels', 'annotations')}
 
@@ -246,7 +249,10 @@ def _clash(port: Obj, other: Obj) -> bool:
 
 
 def _service(member: Member, key: str, sources: Sequence[Source]) -> tuple[Ref, Wanted]:
-    """The derived Service, which allocates the address, and the ServiceImport. sources: the oldest first."""
+    """The derived Service, which allocates the address, and the ServiceImport.
+
+    `sources` are the exports, oldest first.
+    """
     (namespace, name) = split_key(key)
     oldest = sources[0].service['spec']
     headless = oldest.get('clusterIP') == 'None'

@@ -34,7 +34,10 @@ class Member:
     def __init__(
         self, name: str, client: Client, hub: str, *, on_copy: Observer, on_object: Observer, namespace: HubNamespace
     ) -> None:
-        """`on_copy` is called when a copy or its error has changed, and `on_object` when an object of `watch` has."""
+        """Set up the caches of one member cluster.
+
+        `on_copy` is called when a copy or its error has changed, and `on_object` when an object of `watch` has.
+        """
         self.name = name
         self.client = client
         self._hub = hub
@@ -42,7 +45,7 @@ class Member:
         self._on_object = on_object
         self._namespace = namespace
         self.answers = asyncio.Event()
-        """Set while the last probe reached the cluster that joined. Writes wait for it."""
+        """Set while the last probe has reached the same cluster that once joined. Writes wait for it."""
         self.errors: dict[Ref, str] = {}
         self._wanted: dict[Ref, Obj | None] = {}
         self._informers = InformerSet(client, transform=strip_managed_fields)
@@ -83,7 +86,7 @@ class Member:
         return live is not None and wanted is not None and copies.is_current(live, wanted)
 
     def want(self, ref: Ref, obj: Obj | None) -> None:
-        """Bring the copy to this state; None deletes it."""
+        """Set the wanted state of an object's copy in this member; None deletes the copy."""
         self._wanted[ref] = obj and copies.marked(ref, obj, self._hub)
         self._queue.add(ref)
 

@@ -73,7 +73,7 @@ def _failure(server: str, error: Exception) -> str:
 
 class Membership:
     def __init__(self, hub: Hub, connect: Callable[[str, Client], Member], changed: Callable[[], None]) -> None:
-        """`changed` is called when `hub.members` has changed."""
+        """Set up the tracking of the hub's members. `changed` is called when `hub.members` has changed."""
         self._hub = hub
         self._c = hub.c
         self._connect = connect

@@ -60,7 +60,7 @@ def pod_spec_of(obj: Obj) -> Obj:
 
 
 def conditions(obj: Obj, now: datetime, **verdicts: Verdict) -> list[Obj]:
-    """The object's conditions with these set."""
+    """The object's conditions, with the given ones added or updated."""
     found: list[Obj] = deepcopy(status_of(obj).get('conditions') or [])
     holder = {'status': {'conditions': found}}
     for kind, (holds, reason, message) in verdicts.items():

@@ -1,4 +1,4 @@
-"""A namespace of the hub in a member. Its labels confine its workloads, so they arrive first. Pure."""
+"""Copies a namespace of the hub to a member. Its labels restrict its workloads, so they must arrive first. Pure."""
 
 from __future__ import annotations
 

@@ -45,7 +45,10 @@ def tolerated_s(placement: Obj, member: Obj, now: datetime, *, placed: bool) -> 
 
 
 def candidates(placement: Obj, members: Iterable[Obj]) -> dict[str, int]:
-    """Static weights of the first affinity group that has enough of these members. Raises Unschedulable."""
+    """The members that may get an object, with their static weights.
+
+    They come from the first affinity group that has enough of `members`. Raises Unschedulable.
+    """
     weighted = [(member, _weight(placement, member)) for member in members]
     least = _spread(placement).get('minGroups') or 1
     most_found = 0

@@ -43,7 +43,7 @@ from kcore.meta.patch import PatchError, two_way_merge_patch
 
 DEPENDENCY_INDEX = 'dependency'
 STAY = CONTAINERS | {PERSISTENTVOLUMECLAIMS.qualified}
-"""Copies that a change of placement does not delete."""
+"""The resources whose copies stay in a member when the placement changes."""
 UNFINISHED = 'status.phase!=Succeeded,status.phase!=Failed'
 NO_POLICY = (
     f'no policy selects it, so its copies are not updated; remove its annotation {POLICY_ANNOTATION} to delete them'
@@ -54,7 +54,7 @@ Records = dict[str, Obj]
 
 class Propagation:
     def __init__(self, hub: Hub, shared: InformerSet) -> None:
-        """`shared` holds the caches of the other controllers."""
+        """Set up the propagation of templates to members. `shared` holds the caches of the other controllers."""
         self._hub = hub
         self._c = hub.c
         self._shared = shared

@@ -12,7 +12,7 @@ from kcore.ip import IPV4, split_address
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of, status_of
 
 NODES_MAX = 100
-"""Nodes whose node ports are used."""
+"""The most nodes whose node ports become endpoints of an exported Service."""
 
 Pieces = dict[str, Obj]
 """The ports and endpoints of EndpointSlices, by a stable name."""

@@ -35,7 +35,7 @@ POLICY_KINDS = (POLICIES, CLUSTER_POLICIES, OVERRIDES, CLUSTER_OVERRIDES)
 DEPENDENCIES = (CONFIGMAPS, SECRETS, SERVICEACCOUNTS, PERSISTENTVOLUMECLAIMS)
 WORKERS = 4
 POLICIES_S = 30.0
-"""The longest time that the workload controllers wait for the policies."""
+"""The longest time that the workload controllers wait for the propagation policies to be read."""
 
 
 async def run(c: Ctx) -> None:
@@ -180,7 +180,7 @@ class Service:
 
 
 def _standing(record: Obj | None) -> object:
-    """The parts of a MemberCluster on which placement and imports depend."""
+    """The fields of a MemberCluster on which placement and Service imports depend."""
     if record is None:
         return None
     leaving = record['metadata'].get('deletionTimestamp')

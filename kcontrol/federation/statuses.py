@@ -32,7 +32,7 @@ def is_finished(obj: Obj) -> bool:
 
 
 def health(copy: Obj) -> str:
-    """Healthy, Unhealthy, or Unknown while no controller of the member has seen it."""
+    """The health of a copy: Healthy, Unhealthy, or Unknown while no controller of the member has seen it."""
     status = status_of(copy)
     if kind_of(copy) not in COUNTERS:
         return 'Unhealthy' if condition_is(copy, 'Ready', 'False') or condition_is(copy, 'Failed') else 'Healthy'
@@ -48,7 +48,10 @@ def _observed(copy: Obj) -> bool:
 
 
 def gathered(template: Obj, copies: Sequence[Obj], now: datetime, *, complete: bool) -> Obj:
-    """The fields to set in the template's status. complete: each chosen member has the template's present version."""
+    """The template's status fields, aggregated from its copies.
+
+    `complete` says that each chosen member has the template's present version.
+    """
     kind = kind_of(template)
     if kind == 'Job.batch':
         return _job(template, copies, complete=complete)

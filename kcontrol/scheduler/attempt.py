@@ -51,7 +51,10 @@ class Attempt:
                 self.filters[name] = made
 
     def feasible(self, start: int = 0) -> tuple[NodeSet, int]:
-        """Enough feasible nodes from slot `start` on, and where the next search starts. A nominated node is first."""
+        """Find enough nodes that pass the filters, from slot `start` on.
+
+        Returns them and the slot at which the next search starts. A nominated node is tried first.
+        """
         table = self.table
         kept = table.by_name.get(self.pod.nominated)
         if kept is not None and self.check(kept) is None:
@@ -147,7 +150,10 @@ class Attempt:
         return self._check_each(nodes and nodes & self._reserved())
 
     def message(self, refusals: Iterable[Refusal]) -> str:
-        """`0/3 nodes are available: 1 Insufficient cpu, 2 node(s) …`, sorted as text like kube-scheduler's."""
+        """The message that says why no node fits.
+
+        `0/3 nodes are available: 1 Insufficient cpu, 2 node(s) …`, sorted as text like kube-scheduler's.
+        """
         reasons = Counter[str]()
         for refusal in refusals:
             for reason in refusal.rejection.reasons:

@@ -31,7 +31,7 @@ class Cache:
         """Placed pods by uid, assumed ones included."""
         self.assumed: set[str] = set()
         self.nominated: PodsByNode = {}
-        """Pods that preempted others and wait for their room."""
+        """The pods that have preempted others and wait for them to leave, by nominated node."""
         self.namespaces: dict[str, Labels] = {}
         self.workloads = Workloads()
         self.volumes = Volumes()
@@ -51,7 +51,7 @@ class Cache:
         return self._table
 
     def set_node(self, node: NodeInfo) -> None:
-        """Add or update. `node` comes without pods and gets those that are placed under its name."""
+        """Add or update a node. `node` comes without pods, and gets those that are placed under its name."""
         old = self.nodes.get(node.name)
         for pod in (old.pods if old else self._homeless.pop(node.name, {})).values():
             node.add(pod)
@@ -98,7 +98,7 @@ class Cache:
         return pod
 
     def confirm(self, pod: PodInfo) -> None:
-        """Replace a placed or assumed pod by the informer's version of it, which must change no sum and no count."""
+        """Replace a placed or assumed pod by the informer's version. It must not differ in anything that is counted."""
         self._end_assumption(pod.uid)
         node = self.nodes.get(pod.node)
         self.pods[pod.uid] = (node.pods if node else self._homeless[pod.node])[pod.uid] = pod

@@ -223,7 +223,7 @@ class Core:
             self._wake()
 
     def devices_settled(self, uses: Sequence[Use]) -> None:
-        """Stop counting the allocations of a decision. The informer shows those that were written."""
+        """Stop counting a decision's device allocations as pending. The informer now shows those that were written."""
         if self.cache.devices.hold(uses, -1):
             self._happened(Happening.DEVICES)
         for use in uses:
@@ -362,7 +362,7 @@ class Core:
             self._happened(Happening.DEVICE_CLASS if kind == 'class' else Happening.DEVICES)
 
     def devices_loaded(self) -> None:
-        """Release the pods that have waited for `cache.devices.load`."""
+        """Record that the device informers have synced, and wake the pods that have waited for that."""
         self.cache.devices.load = None
         self._happened(Happening.DEVICE_CLASS)
 

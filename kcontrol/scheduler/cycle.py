@@ -76,13 +76,13 @@ OPTIONAL = frozenset(
 """Kinds that a server need not have."""
 
 WRITERS = 64
-"""Bindings and reports under way at once. The store commits concurrent writes together."""
+"""The most bindings and failure reports that are written at once. The store commits concurrent writes together."""
 EVENTS_WAITING_MAX = 20_000
-"""In a burst, events fall behind the bindings. Beyond this many they are dropped."""
+"""The most Events that wait to be sent while bindings take precedence. Further ones are dropped."""
 INSTANCE_MAX = 128
 """The length limit of an Event's `reportingInstance`."""
 WRITES_WAITING_MAX = 256
-"""Decisions not yet written; at the limit deciding pauses until the API has caught up."""
+"""The most decisions that wait to be written. At the limit, scheduling pauses until the API has caught up."""
 QUIET_S = 1.0
 """After this long without a binding, the waiting events are sent at full speed."""
 TURN_S = 0.005
@@ -360,7 +360,11 @@ class Scheduler:
             self.core.volumes_written(pod)
 
     async def _select_node(self, claim: Obj, node: str) -> None:
-        """Ask for a claim's volume on a node. A newer status, which the pod itself causes from 1.37, may pass."""
+        """Annotate a claim with the node for its volume.
+
+        A concurrent change of only the claim's status, which the pod itself causes from Kubernetes 1.37 on, is
+        tolerated.
+        """
         mark = {'metadata': {'annotations': {SELECTED_NODE: node}}}
         try:
             await self._change(PERSISTENTVOLUMECLAIMS, claim, mark)

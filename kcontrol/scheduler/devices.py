@@ -33,19 +33,19 @@ from kcore.meta.objects import Obj, annotations_of, controller_of, deleting, get
 LOOKS_MAX = 50_000
 """How often the search on one node may look at a device. An attempt starts no search after about as many looks."""
 SELECTOR_STEPS_MAX = 100_000
-"""What one attempt may spend on selectors whose result is not known yet."""
+"""The most evaluation steps that one scheduling attempt may spend on device selectors without a cached result."""
 LOOKS_PER_DEVICE = 5
 """Each device of the cluster raises an attempt's limit of examined devices by this much."""
 STEPS_PER_DEVICE = 60
 """Each device of the cluster raises an attempt's SELECTOR_STEPS_MAX by this much."""
 MEMOS_MAX = 64
-"""For this many different sets of claims, the outcomes of searches are kept."""
+"""The most distinct sets of claims for which the outcomes of device searches are cached."""
 ALTERNATIVES_MAX = 8
 TIMED_OUT = 'timed out trying to allocate devices'
 
 
 class Outcome(NamedTuple):
-    """The result of a search on one node."""
+    """The result of a search for devices on one node."""
 
     refusal: str = ''
     """Why the claims cannot be allocated; empty if they can."""
@@ -53,7 +53,7 @@ class Outcome(NamedTuple):
     error: bool = False
     """Whether `refusal` is an error, which ends the attempt."""
     unfinished: bool = False
-    """Whether the attempt had no steps left for the node."""
+    """Whether the search on this node is incomplete, because the attempt had used up its budget."""
 
 
 class Use(NamedTuple):
@@ -75,7 +75,7 @@ def _pod_of_extended(claim: Obj) -> tuple[str, ...]:
 
 
 class Devices:
-    """What the informers show, and the allocations that are being written."""
+    """The scheduler's view of ResourceClaims, classes and devices, including the allocations that are being written."""
 
     def __init__(self, table: NodeTable, gates: Gates) -> None:
         self.table = table
@@ -85,7 +85,10 @@ class Devices:
         self.inventory = Inventory()
         self.usage = Usage()
         self.load: Callable[[], object] | None = None
-        """Set while the informers have not shown everything. A pod that needs them calls it, and waits."""
+        """A function that starts the device informers; None once they have synced.
+
+        A pod that needs them calls it, and waits.
+        """
         self.expired: set[str] = set()
         """The keys of allocated claims whose binding conditions were not met in time."""
         self.chosen: dict[str, tuple[Use, ...]] = {}
@@ -143,7 +146,7 @@ class Devices:
         return self._memos[key]
 
     def forget(self, nodes: Iterable[str]) -> None:
-        """Drop the outcomes for these nodes."""
+        """Drop the cached outcomes of device searches on these nodes."""
         if not self._memos:
             return
         names = set(nodes)
@@ -163,7 +166,10 @@ class Devices:
         self.hold(uses, 1)
 
     def hold(self, uses: Iterable[Use], sign: int) -> bool:
-        """Count the new allocations of a decision, or with -1 stop counting them. Returns whether use has changed."""
+        """Count a decision's new allocations as used, or with `sign` -1 stop counting them.
+
+        Returns whether usage changed.
+        """
         changed = False
         for use in uses:
             if use.is_new:
@@ -226,7 +232,7 @@ class DeviceNeeds:
 
     @cached_property
     def outcomes(self) -> dict[Outcome, NodeSet]:
-        """The nodes whose outcome is known, by their outcome."""
+        """The nodes on which the result of the device search is cached, grouped by that result."""
         if not self._open and not self._backed:
             return {Outcome(): self._devices.table.all}
         extended, mappings = claim_for(self._pod.obj, self._backed)
@@ -255,7 +261,7 @@ class DeviceNeeds:
         return found
 
     def on(self, node: NodeInfo, new_id: Callable[[], str]) -> tuple[Use, ...]:
-        """The pod's claims with their allocations on a node whose outcome has no refusal."""
+        """Allocate the pod's claims on a node that has passed the filter. Returns each claim with its allocation."""
         extended, mappings = self._extended(node)
         picks = self._pick(node, extended, Effort(), Effort())
         assert picks is not None, f'{self._pod.key} was placed on {node.name}, which lacks its devices'

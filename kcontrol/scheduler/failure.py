@@ -35,13 +35,16 @@ class Failure(NamedTuple):
     outranked: tuple[PodInfo, ...] = ()
     reason: str = UNSCHEDULABLE
     released: Obj | None = None
-    """A claim that keeps the pod from all nodes. The caller deallocates it, or deletes that of extended resources."""
+    """A ResourceClaim whose allocation keeps the pod off all nodes.
+
+    The caller deallocates it, or deletes it if it was made for extended resources.
+    """
     was_placed: bool = False
     """Whether the pod had been given a node, which its status may still name."""
 
 
 def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) -> tuple[Failure, list[Refusal]]:
-    """The failure of an attempt, and the refusals whose end could change it."""
+    """Decide what follows when no node fits. Returns the failure, and the refusals that the pod must wait to end."""
     pod = attempt.pod
     gates = attempt.cache.gates
     if attempt.error:
@@ -78,7 +81,10 @@ def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) 
 
 
 def _release(attempt: Attempt, refusals: Sequence[Refusal]) -> tuple[str, Obj | None]:
-    """A claim that no other pod uses and whose allocation is in the way, and the words for that."""
+    """Find a claim whose allocation blocks the pod and that no other pod uses.
+
+    Returns a message, and the claim or None.
+    """
     pod = attempt.pod
     cache = attempt.cache
     needs = cache.devices.needs(pod) if pod.wants_devices else None

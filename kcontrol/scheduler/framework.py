@@ -42,7 +42,7 @@ class Happening(StrEnum):
 
 
 Hint = Callable[[PodInfo, Any, Cache], bool]
-"""Whether a change to the subject may end the plugin's rejection of the pod. The cache includes the change."""
+"""A queueing hint: whether a changed object may end the plugin's rejection of a pod. The cache includes the change."""
 
 
 def always(_pod: PodInfo, _subject: object, _cache: Cache) -> bool:
@@ -75,7 +75,10 @@ class Filter(NamedTuple):
 
     rejected: Rejections = MappingProxyType({})
     check: Callable[[NodeInfo], Rejection | None] | None = None
-    """The whole verdict on one node. Required if it depends on pods: preemption passes copies with other pods."""
+    """A function that runs the filter on one node.
+
+    It is required if the result depends on the node's pods, because preemption passes copies of nodes with other pods.
+    """
     undecided: NodeSet = 0
     """The nodes whose verdict only `check` can give. The search checks no more of them than it needs."""
     foremost: Rejections = MappingProxyType({})

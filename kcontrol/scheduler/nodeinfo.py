@@ -64,7 +64,7 @@ class NodeInfo:
             self.ports.remove(port)
 
     def running(self, pods: Iterable[PodInfo]) -> NodeInfo:
-        """A copy that has `pods` instead of its own."""
+        """A copy of the node that runs `pods` instead of its own."""
         twin = NodeInfo(
             self.name,
             self.labels,
@@ -81,7 +81,7 @@ class NodeInfo:
 
 
 def parse_node(obj: Obj) -> NodeInfo:
-    """The view of `obj`, a node as the API server stores it, without pods."""
+    """Parse a Node object into a `NodeInfo` without pods."""
     meta = obj['metadata']
     spec = spec_of(obj)
     status = status_of(obj)

@@ -29,7 +29,7 @@ def members(nodes: NodeSet, by_slot: Sequence[T]) -> Iterator[T]:
 
 
 def nth(nodes: NodeSet, n: int) -> int:
-    """The slot of member `n`, counted from 0."""
+    """The slot of the `n`th node of a set, counted from 0."""
     slot = 0
     while n > 8:  # halving costs as much as dropping several members one by one
         if not nodes & (nodes + 1):  # no gaps
@@ -62,7 +62,7 @@ def take(nodes: NodeSet, start: int, count: int) -> tuple[NodeSet, int]:
 
 
 def regroup(groups: Mapping[A, NodeSet], key: Callable[[A], T]) -> dict[T, NodeSet]:
-    """The same nodes under new keys."""
+    """Map the keys of `groups` through `key`, and unite the node sets that get the same new key."""
     found: dict[T, NodeSet] = {}
     for old, nodes in groups.items():
         new = key(old)
@@ -71,7 +71,10 @@ def regroup(groups: Mapping[A, NodeSet], key: Callable[[A], T]) -> dict[T, NodeS
 
 
 def refine(groups: Mapping[A, NodeSet], by: Mapping[B, NodeSet], merge: Callable[[A, B], A]) -> dict[A, NodeSet]:
-    """Split `groups` along `by` and merge the keys. A node's first group in `by` counts. Other nodes keep their key."""
+    """Split each node set of `groups` by the sets of `by`, and combine their keys with `merge`.
+
+    A node's first set in `by` counts. Nodes in none keep their key.
+    """
     found: dict[A, NodeSet] = {}
     for old, nodes in groups.items():
         rest = nodes
@@ -100,7 +103,7 @@ class Column:
         return bool(self._planes)
 
     def change(self, nodes: NodeSet, old: int, new: int) -> None:
-        """Give `new` to `nodes`, which all have `old`."""
+        """Set the number of `nodes` to `new`. All of them must have the number `old`."""
         planes = self._planes
         differing = old ^ new
         planes += [0] * (differing.bit_length() - len(planes))
@@ -146,7 +149,7 @@ class Column:
         return number
 
     def groups(self, nodes: NodeSet) -> dict[int, NodeSet]:
-        """`nodes` by their number."""
+        """Group `nodes` by the number that each has in this column."""
         found = {0: nodes} if nodes else {}
         for i, plane in enumerate(self._planes):
             for number, group in [*found.items()]:

@@ -24,7 +24,7 @@ from kcore.meta.podresources import long_running
 
 DEFAULT_SCHEDULER = 'default-scheduler'
 NOT_STARTED = '~'
-"""Sorts after every time: a pod that has not started is the youngest."""
+"""The start time of a pod that has not started. It sorts after every real time, so such a pod is the youngest."""
 
 
 class HostPort(NamedTuple):
@@ -49,7 +49,7 @@ class PodInfo(NamedTuple):
     labels: Labels
     priority: int
     preempts: bool
-    """preemptionPolicy is not Never."""
+    """Whether the pod may preempt others: its preemptionPolicy is not Never."""
     nominated: str
     """The node on which room is reserved for the pod. status.nominatedNodeName follows this."""
     gated: bool
@@ -76,15 +76,15 @@ class PodInfo(NamedTuple):
         return f'{self.namespace}/{self.name}'
 
     def at(self, node: str) -> PodInfo:
-        """The same pod on `node`."""
+        """A copy of the pod that is placed on `node`."""
         return PodInfo(node, *self[1:])
 
     def with_room_on(self, node: str) -> PodInfo:
-        """The same pod, waiting for room on `node` (empty: on none)."""
+        """A copy of the pod that is nominated for `node`. An empty name clears the nomination."""
         return self._replace(nominated=node)
 
     def unchanged_in(self, obj: Obj) -> PodInfo | None:
-        """This placed pod with its newer version `obj`; None if that must be parsed again.
+        """Reuse this parsed pod for its newer version `obj`; None if that differs so much that it must be parsed again.
 
         Most updates need no parsing.
         """
@@ -100,7 +100,7 @@ class PodInfo(NamedTuple):
 
 
 def parse_pod(obj: Obj) -> PodInfo:
-    """The view of `obj`, a pod as the API server stores it."""
+    """Parse a Pod object into a `PodInfo`."""
     meta = obj['metadata']
     spec = spec_of(obj)
     status = status_of(obj)

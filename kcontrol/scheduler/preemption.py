@@ -80,7 +80,10 @@ def ineligible(attempt: Attempt, refusals: Iterable[Refusal]) -> str:
 def preempt(
     attempt: Attempt, refusals: Iterable[Refusal], budgets: Sequence[Budget], rng: random.Random
 ) -> Candidate | list[Refusal]:
-    """What to evict for the pod, or for each node why that does not help. The search begins at a random node."""
+    """Find the node and the victims that make room for the pod, or else why preemption helps on no node.
+
+    The search begins at a random node.
+    """
     table = attempt.table
     profile = attempt.profile
     hopeful = sum(refusal.nodes for refusal in refusals if not refusal.rejection.helpless)
@@ -106,7 +109,7 @@ def preempt(
 
 
 def cheapest(candidates: Sequence[Candidate]) -> Candidate:
-    """The candidate that disturbs least."""
+    """The preemption candidate whose evictions disturb the least."""
     costs = [candidate.cost() for candidate in candidates]
     least = min(costs)
     return max((c for c, cost in zip(candidates, costs, strict=True) if cost == least), key=Candidate.youngest_start)
@@ -135,7 +138,7 @@ def _make_room(attempt: Attempt, node: NodeInfo, budgets: Sequence[Budget]) -> C
 
 
 def split_by_budget(pods: Sequence[PodInfo], budgets: Sequence[Budget]) -> tuple[list[PodInfo], list[PodInfo]]:
-    """(those whose eviction breaks a budget, the others), in the given order."""
+    """Split pods into those whose eviction would break a disruption budget and the others, keeping their order."""
     if not budgets:
         return [], list(pods)
     left = [b.allowed for b in budgets]

@@ -19,7 +19,7 @@ from kcontrol.scheduler.framework import Happening, Hint
 from kcontrol.scheduler.podinfo import PodInfo
 
 UNSCHEDULABLE_MAX_S = 300.0
-"""After this long an unschedulable pod is tried even if nothing relevant was seen: a net under missed wake-ups."""
+"""After this long an unschedulable pod is tried again without any relevant change, in case a wake-up was missed."""
 
 
 class Place(Enum):
@@ -56,9 +56,9 @@ class SchedulingQueue:
         self._turns = 0
         self.last_popped: Entry | None = None
         self._in_flight: dict[str, tuple[PodInfo, list[tuple[Happening, object]]]] = {}
-        """The version of the pod that is being tried, and the changes since."""
+        """For each pod that is being tried, by uid: the version that is tried, and the cluster's changes since."""
         self._parked: OrderedDict[str, Entry] = OrderedDict()
-        """The unschedulable pods, oldest first."""
+        """The pods that were found unschedulable, oldest first."""
         self._waiting_for: dict[Happening, dict[str, Entry]] = {what: {} for what in Happening}
 
     def __len__(self) -> int:
@@ -122,7 +122,7 @@ class SchedulingQueue:
         return None
 
     def unfit(self, uid: str, hints: Sequence[Mapping[Happening, Hint]]) -> None:
-        """Park the pod in flight, which fits nowhere, unless a change during the attempt may help."""
+        """Mark the pod that was just tried as unschedulable, unless a change during the attempt may help it."""
         if uid not in self._in_flight:
             return
         entry = self._entries[uid]
@@ -132,7 +132,7 @@ class SchedulingQueue:
         self._move(entry, Place.BACKOFF if missed else Place.UNSCHEDULABLE)
 
     def hold(self, uid: str, hints: Mapping[Happening, Hint]) -> None:
-        """Put the pod in flight aside without counting the attempt, until it changes or a hint says so."""
+        """Set the popped pod aside without counting an attempt, until it changes or one of the `hints` wakes it."""
         entry = self._entries[uid]
         entry.attempts = entry.attempts - 1
         entry.hints = (hints,)
@@ -154,7 +154,7 @@ class SchedulingQueue:
         return bool(helped)
 
     def next_due(self) -> float | None:
-        """When (monotonic seconds) `pop` may have something without further calls; None: never."""
+        """The monotonic time at which the next waiting pod becomes ready by time alone; None if no pod will."""
         if self._active:
             return self._now()
         due = [self._backoff[0][0]] if self._backoff else []
@@ -199,7 +199,7 @@ class SchedulingQueue:
                 waiting.pop(uid, None)
 
     def _release(self) -> None:
-        """Move what is due to the active heap."""
+        """Move the pods whose waiting time has ended to the active heap."""
         now = self._now()
         while self._backoff and self._backoff[0][0] <= now:
             _, turn, uid = heapq.heappop(self._backoff)

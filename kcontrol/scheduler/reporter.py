@@ -27,7 +27,7 @@ class Reporter:
     def __init__(
         self, client: Client, env: Env, core: Core, recorders: Mapping[str, EventRecorder], reserver: Reserver
     ) -> None:
-        """`recorders` has one for each profile."""
+        """Set up the reporting of failures. `recorders` has an event recorder for each profile."""
         self._client = client
         self._env = env
         self._core = core

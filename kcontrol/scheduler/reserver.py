@@ -48,7 +48,7 @@ AT_ONCE = 64
 """The most pods whose claims are written at once."""
 CONFLICTS_MAX = 5
 RECHECK_S = 5.0
-"""A wait for a claim also looks again after this long, because a relist or the pod's end need not change the claim."""
+"""The interval at which a wait for a claim checks again. A relist or the pod's end need not change the claim."""
 _UNANSWERED = (Unavailable, Timeout, ServerFailed, TooManyRequests)
 
 
@@ -66,11 +66,14 @@ class Reserver:
         self.informer.on_change(self._wake)
         self._turns = asyncio.Semaphore(AT_ONCE)
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
-        """Pods that share a claim write it in turn, because otherwise all but one would conflict."""
+        """A lock for each claim.
+
+        Pods that share a claim write it in turn, because otherwise all but one would conflict.
+        """
         self._changes = WeakValueDictionary[str, asyncio.Event]()
 
     async def void_earlier_writes(self) -> None:
-        """Make sure that no allocation of an earlier leader can still arrive."""
+        """Invalidate the claim allocations that an earlier leader may still have in flight."""
         for claim in self.informer.store.list():
             if FINALIZER in finalizers_of(claim) and allocation_of(claim) is None:
                 await self._void(claim)
@@ -192,7 +195,10 @@ class Reserver:
         return await self._patch(claim, {'metadata': {'finalizers': others or None}})
 
     async def _void(self, claim: Obj) -> None:
-        """Return when no write onto this version of a claim can succeed any more, and the informer shows if one did."""
+        """Invalidate all writes in flight that are based on this version of a claim, by changing its version.
+
+        Returns when the informer shows the claim's outcome.
+        """
         pause = Backoff(0.1, RECHECK_S, self._env.rng)
         while True:
             try:
@@ -230,7 +236,7 @@ class Reserver:
         return await self._client.get(RESOURCECLAIMS, name_of(claim), namespace_of(claim))
 
     async def _patch(self, claim: Obj, change: Obj) -> Obj:
-        """Change this version of a claim, or its status."""
+        """Patch a claim or its status, on the condition that it still has this version."""
         pin = {'uid': uid_of(claim), 'resourceVersion': claim['metadata']['resourceVersion']}
         body = {**change, 'metadata': {**change.get('metadata', {}), **pin}}
         part = 'status' if 'status' in change else None

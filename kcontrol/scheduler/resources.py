@@ -1,4 +1,4 @@
-"""What a pod asks for, in the integers that nodes are filled with (`kcore.meta.podresources.in_integers`)."""
+"""Computes a pod's resource requests as integers (see `kcore.meta.podresources.in_integers`)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DEFAULT_MEMORY = 200 * 1024 * 1024
 WHOLE_POD = ''
 """The key of the pod's own resources among those of its containers."""
 DEMANDS_MAX = 1_024
-"""Parsed requests that are kept. A cluster has far fewer sizes of pods than pods."""
+"""The most parsed resource requests that are cached. A cluster has far fewer sizes of pods than pods."""
 
 
 class Demand(NamedTuple):

@@ -22,7 +22,7 @@ _NOTHING: Mapping[Any, Any] = {}
 _VACANT = NodeInfo('', {}, False, (), {}, {})
 _PRIORITY = attrgetter('priority')
 FEW_LOADS = 50
-"""Up to this many loads, testing each against a set is faster than listing the set's members."""
+"""Up to this many `Load` groups, testing each against a node set is faster than listing the set's nodes."""
 
 
 def _toggle(sets: dict[K, NodeSet], key: K, bit: NodeSet) -> None:
@@ -34,7 +34,7 @@ def _toggle(sets: dict[K, NodeSet], key: K, bit: NodeSet) -> None:
 
 
 class Groups(dict[V, NodeSet]):
-    """Nodes by one property. Nodes for which it is None are left out."""
+    """An index of node sets by one property of a node. Nodes whose property is None are left out."""
 
     def __init__(self) -> None:
         self._of: dict[int, V | None] = {}
@@ -49,7 +49,7 @@ class Groups(dict[V, NodeSet]):
 
 
 class Index(Generic[K, V]):
-    """Nodes by the entries of a mapping that each has, such as its labels."""
+    """An index of node sets by the keys and values of a mapping that each node has, such as its labels."""
 
     def __init__(self) -> None:
         self._of: dict[int, Mapping[K, V]] = {}
@@ -139,13 +139,13 @@ class NodeTable:
         self.layout = 0
         """Increases when slots or labels change. Sets that were derived from an earlier layout are invalid."""
         self.marked: set[int] = set()
-        """Slots whose node or pods changed."""
+        """The slots whose node or pods have changed since the indexes were last updated."""
         self._replaced: set[int] = set()
-        """The marked slots whose node changed."""
+        """The slots whose Node object itself has changed since the indexes were last updated."""
         self.labels = Index[str, str]()
         self.images = Index[str, int]()
         self.ports = Index[tuple[str, int], tuple[str, ...]]()
-        """(protocol, port) → the addresses on which it is taken."""
+        """An index of nodes by used host ports: (protocol, port), and the addresses on which the port is taken."""
         self.taints = Groups[tuple[Taint, ...]]()
         self.cordoned = Groups[bool]()
         self.features = Groups[frozenset[str]]()
@@ -156,7 +156,7 @@ class NodeTable:
         self._load_by_slot: list[Load | None] = []
 
     def put(self, node: NodeInfo) -> None:
-        """Add a node, or replace its namesake."""
+        """Add a node, or replace the node of the same name."""
         old = self.by_name.get(node.name)
         self.by_name[node.name] = node
         if old is None:  # one step of a Fisher-Yates shuffle
@@ -185,7 +185,7 @@ class NodeTable:
         return sum(nodes for lowest, nodes in self._lowest_priority.items() if lowest < priority)
 
     def loads(self, nodes: NodeSet) -> list[Load]:
-        """The distinct loads of `nodes`."""
+        """The groups of equal capacity and usage (`Load`) that `nodes` belong to."""
         if len(self._loads) <= FEW_LOADS:
             return [load for load in self._loads.values() if load.nodes & nodes]
         return [*filter(None, dict.fromkeys(members(nodes, self._load_by_slot)))]

@@ -1,4 +1,4 @@
-"""Running counts of pods by node and by topology domain, one `Tally` per distinct question.
+"""Running counts of pods by node and by topology domain, with one `Tally` for each distinct selection of pods.
 
 Inter-pod affinity and topology spread ask "how many pods that match S are in each zone?". A tally is filled once and
 then follows each pod that comes or goes. *Matching* tallies count the pods that a term of the incoming pod selects.
@@ -18,9 +18,9 @@ from kcontrol.scheduler.table import NodeTable
 from kcontrol.scheduler.terms import Label, Labels, PodSelector, PodTerm, SelectorIndex
 
 TALLIES_MAX = 1_024
-"""Matching tallies kept; the least recently used one is dropped and would be counted anew."""
+"""The most pod counts by selector that are kept. The least recently used is dropped, and recounted when needed."""
 VIEWS_MAX = 16
-"""Sums by domain that one tally keeps; the oldest is dropped."""
+"""The most sums by topology domain that one tally keeps. The oldest is dropped."""
 
 
 class Question(NamedTuple):
@@ -50,7 +50,7 @@ class Domains:
         self.counts: dict[str, int] = {}
         """The number of pods for each value of the label, without zeros."""
         self.column = Column()
-        """For each node, the count of its domain."""
+        """For each node, the number of counted pods in its topology domain."""
         self._behind: dict[str, int] = {}
         """For each changed label value, the old count that `column` still has."""
 
@@ -148,7 +148,10 @@ class Tallies:
                 self._held.discard(term)
 
     def matching(self, question: Question) -> Tally:
-        """The tally for a question. A new one costs one pass over the pods that have its rarest label."""
+        """The running count of the pods that `question` selects.
+
+        A new one costs a pass over the pods with its rarest label.
+        """
         tally = self._recent.get(question)
         if tally is not None:
             self._recent.move_to_end(question)
@@ -166,7 +169,7 @@ class Tallies:
         return tally
 
     def selecting(self, pod: PodInfo) -> list[tuple[PodTerm, Tally]]:
-        """The terms of placed pods that select `pod`, each with the count of its holders."""
+        """The affinity terms of placed pods that select `pod`, each with the tally of the pods that have the term."""
         found = self._held.candidates(pod.labels)
         return [pair for pair in found if pair[0].selector.matches(pod.namespace, pod.labels, self._namespaces)]
 

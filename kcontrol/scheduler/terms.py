@@ -25,7 +25,7 @@ V = TypeVar('V')
 REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
 PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
 SELECTORS_MAX = 1_024
-"""Parsed label selectors that are kept, because the replicas of a workload share theirs."""
+"""The most parsed label selectors that are cached. The replicas of a workload share theirs."""
 
 
 class Taint(NamedTuple):
@@ -157,7 +157,7 @@ def _requirements(items: Iterable[Obj] | None) -> tuple[Requirement, ...]:
 
 
 class PodSelector(NamedTuple):
-    """Which pods: a label selector within namespaces."""
+    """A selector of pods: a label selector within some namespaces."""
 
     needs: frozenset[Label]
     """Labels that every selected pod has. Most selectors have no other requirement."""
@@ -189,7 +189,7 @@ def pod_selector(selector: Obj | None, namespaces: Iterable[str], namespace_sele
 
 
 def _of_replica(selector: Obj | None, namespaces: Iterable[str], namespace_selector: Obj | None = None) -> PodSelector:
-    """`pod_selector` for a pod, which shares the result with its siblings."""
+    """Like `pod_selector`, but cached, so that the replicas of a workload share one result."""
     text = orjson.dumps((selector, namespace_selector)).decode()  # orjson's bytes take 4 KiB, however short they are
     return _shared_selector(text, frozenset(namespaces))
 

@@ -10,13 +10,22 @@ from kcontrol.scheduler.nodeset import members, refine, regroup
 from kcore.contracts.causes import Verdict
 
 NAMED = (200, 50, 10, 1)
-"""The numbers of nodes that a group may name. The first one with which the text fits is used."""
+"""The limits, tried in order, on how many nodes a group of verdicts names.
+
+The first with which the text fits is used.
+"""
 TEXT_CHARS_MAX = 6_000
-"""The verdicts travel in a header. Beyond this, groups name fewer nodes, and then the smallest groups are left out."""
+"""The length limit of the verdicts, which travel in a header.
+
+Beyond it, groups name fewer nodes, and then the smallest groups are left out.
+"""
 
 
 def verdicts(attempt: Attempt) -> str:
-    """Nodes with equal verdicts form a group. Empty if the pod's obstacle does not depend on the node."""
+    """Encode every filter's verdict on every node, grouping nodes with equal verdicts.
+
+    The text is empty if the pod's obstacle does not depend on the node.
+    """
     table = attempt.table
     if attempt.obstacle or not table.all:
         return ''

@@ -58,7 +58,7 @@ class Choice:
 
 @dataclass(frozen=True, slots=True)
 class Delayed:
-    """A claim that is bound with the placement of its pod."""
+    """A WaitForFirstConsumer claim, which is bound when its pod is placed."""
 
     claim: Obj
     node: str
@@ -68,7 +68,7 @@ class Delayed:
     free: Search
     storage: Obj
     rooms: Sequence[Obj] | None
-    """The CSIStorageCapacities in which it has room; None when capacity is not tracked."""
+    """The CSIStorageCapacities that have enough space for the claim; None if capacity is not tracked."""
 
     def volume_on(self, node: NodeInfo, taken: Container[str]) -> Obj | None:
         """The best existing volume that `node` can reach, apart from those named in `taken`."""
@@ -83,7 +83,7 @@ class VolumeNeeds:
     """What the claims of one pod ask of its node."""
 
     bound: tuple[Obj | None, ...]
-    """The volumes of its bound claims; None for one that does not exist."""
+    """The volumes of the pod's bound claims; None for one that does not exist."""
     delayed: tuple[Delayed, ...]
     """The claims that wait for this pod, smallest first, so that small ones do not take the large volumes."""
 
@@ -175,7 +175,7 @@ class _VolumeStore(Store):
 
 
 class Volumes:
-    """What the informers show, and what was chosen for pods that are not bound yet."""
+    """The scheduler's view of claims, volumes and classes, with the volumes chosen for pods that are not yet bound."""
 
     def __init__(self) -> None:
         self.claims, self.classes, self.drivers, self.capacities, self.csi_nodes = (Store({}) for _ in range(5))
@@ -185,7 +185,7 @@ class Volumes:
         """The choices for pods that are not bound yet, by the key of each of their claims and then by the pod's uid."""
 
     def obstacle(self, pod: PodInfo) -> str:
-        """Why no node whatever will do; empty when that depends on the node."""
+        """Why the pod's claims rule out every node; empty if that depends on the node."""
         for name, ephemeral in pod.claims:
             claim = self.claims.get(f'{pod.namespace}/{name}')
             if claim is None:

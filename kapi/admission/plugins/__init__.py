@@ -66,7 +66,7 @@ class Needs:
     tokens: Tokens
     find_kind: Find
     find_resource: Callable[[str, str, str], Kind | None]
-    """The kind of a group, version and plural."""
+    """A function that finds the kind of a group, version and plural."""
     equivalents: Equivalents
     webhooks: WebhookClient
     conform: Conform

@@ -1,5 +1,6 @@
-"""The rules for devices that need a clock, a namespace or the user. Upstream has them in its defaults and strategies.
+"""Admission rules for device resources that depend on the time, the namespace or the user.
 
+Upstream has them in its defaults and strategies.
 Source: pkg/registry/resource/{utils,resourceclaim/strategy,devicetaintrule/strategy}.go.
 """
 
@@ -58,7 +59,10 @@ class DeviceTaintTimes(Plugin):
 
 
 class DeviceRights(Plugin):
-    """Admin access needs a label on the namespace, and each part of a claim's status needs a right of its own."""
+    """Checks the permissions for writes to ResourceClaims.
+
+    Admin access needs a label on the namespace, and each part of a claim's status needs its own right.
+    """
 
     name = 'DeviceRights'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})

@@ -140,7 +140,7 @@ def _patched(obj: Obj, operations: Any) -> Obj:
 
 
 def _atomic(wanted: Any, node: Node, at: str) -> str:
-    """The first place where a configuration sets what can only be replaced as a whole; '' when there is none."""
+    """The first path at which an apply configuration sets an atomic list or map; '' if there is none."""
     if isinstance(wanted, list):
         if node.list_type == 'atomic':
             return at

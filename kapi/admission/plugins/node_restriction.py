@@ -69,7 +69,7 @@ class NodeRestriction(Plugin):
                 raise self._refusal(a, f'can only access CSINode with the same name as the requesting node "{node}"')
 
     def _simulated_node(self, a: Attributes) -> str:
-        """The simulator acts as the simulated node that the request is about."""
+        """The name of the simulated node that a request of the node simulator is about. Other nodes are refused."""
         node = spec_of(a.old or {}).get('nodeName', '') if a.kind.resource == PODS else a.name
         if a.is_for('resource.k8s.io', 'resourceslices'):
             node = spec_of(a.old or a.obj or {}).get('nodeName', '')
@@ -158,7 +158,7 @@ class NodeRestriction(Plugin):
             raise self._refusal(a, f'node {node} can only evict pods with spec.nodeName set to itself')
 
     async def _check_token(self, a: Attributes, node: str) -> None:
-        """A node gets tokens only for its own pods, bound to them."""
+        """Allow a node to request only tokens that are bound to its own pods."""
         ref = spec_of(a.obj or {}).get('boundObjectRef') or {}
         if (ref.get('apiVersion'), ref.get('kind')) != ('v1', 'Pod'):
             raise self._refusal(a, 'node requested token not bound to a pod')

@@ -41,7 +41,7 @@ class ClusterTrustBundleAttest(Plugin):
 
 
 class PodCertificateSigning(Plugin):
-    """The rules of a request's status that need the clock or the authorizer."""
+    """Validates the parts of a PodCertificateRequest's status that depend on the time or on permissions."""
 
     name = 'PodCertificateSigning'
     operations: frozenset[Operation] = frozenset({'UPDATE'})
@@ -101,7 +101,7 @@ async def check_node_request(a: Attributes, node: str, cache: Cache, authz: Auth
 
 
 def _named(cache: Cache, spec: Obj, what: str, folder: str) -> Obj:
-    """The object that a request gives by name and uid."""
+    """The cached object that a PodCertificateRequest names by name and uid. Raises InternalError if there is none."""
     name = spec[f'{what}Name']
     uid = spec[f'{what}UID']
     entry = cache.peek(f'/registry/{folder}/{name}')

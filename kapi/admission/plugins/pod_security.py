@@ -25,7 +25,7 @@ from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
 PREFIX = 'pod-security.kubernetes.io/'
 MODES = ('enforce', 'audit', 'warn')
 PODS_MAX = 3_000
-"""Pods of a namespace that are looked at when its level is raised (upstream's figure)."""
+"""The most pods that are checked when a namespace's security level is raised (upstream's figure)."""
 
 
 class PodSecurity(Plugin):
@@ -37,7 +37,7 @@ class PodSecurity(Plugin):
     def __init__(self, cache: Cache, gates: Gates) -> None:
         self._cache = cache
         self._latest: Version = (1, gates.minor)
-        """The standards are numbered as the releases, and `latest` names those of the served one."""
+        """The version of the Pod Security Standards that `latest` means: that of the served Kubernetes release."""
 
     async def validate(self, a: Attributes) -> None:
         if a.obj is None:

@@ -62,7 +62,10 @@ def _ends(pod: Obj) -> bool:
 
 
 def _added(resource: str, obj: Obj, counted: Obj | None, extended: ExtendedDevices | None) -> Amounts:
-    """What the write adds to a quota. `counted` is the stored object, if the quota's scopes select it."""
+    """The amounts that the write adds to a quota's usage.
+
+    `counted` is the stored object, if the quota's scopes select it.
+    """
     old = usage_of(resource, counted, extended) if counted is not None else {}
     return {name: amount - old.get(name, Decimal(0)) for name, amount in usage_of(resource, obj, extended).items()}
 
@@ -74,7 +77,7 @@ def _insist(a: Attributes, quota: str, lacking: dict[str, list[str]]) -> None:
 
 
 def _missing(hard: Mapping[str, str], spec: Obj) -> dict[str, list[str]]:
-    """Compute resources that the quota limits and containers do not state: resource → container names."""
+    """The names of the containers that lack each compute resource which the quota limits, by resource."""
     found: dict[str, list[str]] = {}
     for name in () if spec.get('resources') else hard:
         side, _, resource = name.rpartition('.')

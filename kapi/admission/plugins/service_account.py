@@ -22,7 +22,10 @@ DEFAULT = 'default'
 MOUNT_PATH = '/var/run/secrets/kubernetes.io/serviceaccount'
 VOLUME_PREFIX = 'kube-api-access-'
 TOKEN_LIFETIME_S = 3_607
-"""An hour and seven seconds. Auditors recognise tokens mounted by default by this odd figure, which is upstream's."""
+"""The lifetime of a pod's default token.
+
+Auditors recognise tokens mounted by default by this odd figure, which is upstream's.
+"""
 TOKEN_PROJECTION: Obj = {
     'sources': [
         {'serviceAccountToken': {'expirationSeconds': TOKEN_LIFETIME_S, 'path': 'token'}},
@@ -127,7 +130,7 @@ def _check_mirror(a: Attributes, spec: Obj) -> None:
 
 
 def _check_secrets(a: Attributes, spec: Obj, account: Obj) -> None:
-    """An account may restrict its pods to the Secrets that it lists."""
+    """Refuse a pod that uses a Secret which its ServiceAccount does not list, if the account enforces that."""
     if annotations_of(account).get(ENFORCE_SECRETS) not in {'1', 't', 'T', 'true', 'True', 'TRUE'}:
         return
     why = f'is not allowed because service account {name_of(account)} does not reference that'
@@ -143,7 +146,7 @@ def _check_secrets(a: Attributes, spec: Obj, account: Obj) -> None:
 
 
 def _secrets_used(spec: Obj, *, ephemeral: bool) -> Iterator[tuple[str, str | None]]:
-    """A description of each use, and the name of its Secret."""
+    """Each use of a Secret by the pod, as a description and the Secret's name."""
     lists = {'ephemeralContainers': 'ephemeral '} if ephemeral else {'initContainers': 'init ', 'containers': ''}
     for volume in () if ephemeral else spec.get('volumes') or ():
         if 'secret' in volume:

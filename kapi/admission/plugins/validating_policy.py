@@ -67,7 +67,7 @@ class ValidatingPolicies(Plugin):
         return super().concerns(phase, a)
 
     async def mutate(self, a: Attributes) -> None:
-        """Adds the warnings to a write that marks a new generation of a policy as type-checked."""
+        """Fill in `status.typeChecking` when a status write observes a new generation of a policy."""
         new = status_of(a.obj or {})
         old = status_of(a.old or {})
         observed = new.get('observedGeneration') != old.get('observedGeneration')

@@ -54,7 +54,7 @@ class Exceeded(Exception):
 
 @dataclass(frozen=True, slots=True)
 class QuotaCharge:
-    """A write that wants `amounts` more. `key` is where the object will be stored."""
+    """The `amounts` that a write adds to a quota. `key` is where the object will be stored."""
 
     resource: Resource
     key: str
@@ -67,7 +67,7 @@ class Ledger:
         self._gates = gates
         self._env = env
         self._locks: dict[str, asyncio.Lock] = {}
-        """One lock per quota, so that only different servers contend.
+        """One lock for each quota, so that only the writes of different API servers can conflict.
 
         A lock is dropped when no request waits for it.
         """
@@ -76,7 +76,7 @@ class Ledger:
         return [e.obj for e in self._cache.resource(QUOTAS).select(f'{QUOTAS}{namespace}/')]
 
     def extended(self, quota: Obj) -> ExtendedDevices | None:
-        """How claims count for the quota's extended resources; None if they do not."""
+        """How ResourceClaims count towards the quota's extended resources; None if they do not."""
         if not (self._gates.is_open('DRAExtendedResource') and limits_extended(spec_of(quota).get('hard') or ())):
             return None
         namespace = quota['metadata']['namespace']
@@ -173,7 +173,7 @@ class Ledger:
         return since >= history.floor and any(e.entry.key == key for e in history.since(since, key))
 
     def _stored(self, quota: Obj, hard: Iterable[str]) -> Amounts:
-        """What the namespace holds now, of the kinds that the quota limits."""
+        """The namespace's current usage of the resources that the quota limits."""
         namespace = quota['metadata']['namespace']
         extended = self.extended(quota)
         parts: list[Amounts] = []

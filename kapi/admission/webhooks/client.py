@@ -1,4 +1,4 @@
-"""One AdmissionReview to one webhook: HTTPS to a URL or to an endpoint of a Service, verified with its caBundle.
+"""Sends an AdmissionReview to a webhook over HTTPS, by URL or Service, and verifies the server with its caBundle.
 
 A Service is reached at one of its ready endpoints; the certificate must still be for `<service>.<namespace>.svc`.
 """
@@ -20,7 +20,7 @@ TIMEOUT_S = 10
 VERSIONS = ('v1', 'v1beta1')
 """The supported versions of AdmissionReview. A webhook gets the first one of its list that is supported."""
 ANSWER_BYTES_MAX = 3 * 1024 * 1024
-"""A longer answer is a failure of the webhook."""
+"""The size limit of a webhook's response. A longer one counts as a failure of the webhook."""
 USER_AGENT = 'kube-apiserver-admission'
 
 

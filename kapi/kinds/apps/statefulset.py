@@ -104,7 +104,10 @@ class StatefulSetStrategy(WorkloadStrategy):
 
 
 def _as_its_pods(spec: Field) -> Field:
-    """The template with a volume for each claim template, and without the names that the controller overwrites."""
+    """The pod template as the StatefulSet's pods will have it, for validation.
+
+    It gains a volume for each claim template, and loses the names that the controller overwrites.
+    """
     template = spec['template']
     pod = without(template.get('spec'), 'hostname', 'subdomain')
     claims = dict.fromkeys(claim['metadata']['name'].text for claim in spec['volumeClaimTemplates'])

@@ -127,7 +127,10 @@ def _metrics_as_v2(metrics: Any, side: str) -> Any:
 
 
 def _is_v2(fields: Obj, side: str) -> bool:
-    """Whether a metric in an annotation has v2's form. Earlier releases wrote that, and saved manifests may have it."""
+    """Whether a metric in an annotation has v2's form.
+
+    Earlier Kubeling versions wrote that, and saved manifests may have it.
+    """
     return 'metric' in fields or ('name' in fields and side in fields)
 
 

@@ -28,7 +28,10 @@ OLD_NAME_LABEL = 'job-name'
 
 
 class JobStrategy(BuiltinStrategy):
-    """Unless the client chose a selector itself, the job's uid becomes the label that finds its pods."""
+    """The write strategy of Jobs.
+
+    Unless the client chose a selector itself, the job's uid becomes the label that finds its pods.
+    """
 
     default_propagation = 'Orphan'
     orphan_warning = (
@@ -113,7 +116,11 @@ def _check_generated_labels(spec: Field, generated: dict[str, str]) -> None:
 
 
 def _check_template_update(template: Field, stored: Obj) -> None:
-    """A Job that has never run may move to other nodes. With the gates, one that is at rest may too, and may resize."""
+    """Validate a change of a Job's pod template.
+
+    A suspended Job that has never run may change its scheduling fields. With the gates, any suspended Job without
+    active pods may, and may also change its resources.
+    """
     suspended = spec_of(stored).get('suspend')
     started = get_path(stored, 'status.startTime')
     at_rest = suspended and (not started or condition_is(stored, 'Suspended')) and not get_path(stored, 'status.active')

@@ -98,7 +98,7 @@ def _success_rules(rules: Field, completions: int) -> None:
 
 
 def check_indexes(field: Field, completions: int) -> list[range]:
-    """The intervals of a text such as `0-2,5`; none if it has an error."""
+    """Validate a list of completion indexes such as `0-2,5`, and return its intervals; none if it has an error."""
     intervals: list[range] = []
     try:
         for part in field.text.split(',') if field else ():

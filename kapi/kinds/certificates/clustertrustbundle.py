@@ -24,7 +24,7 @@ BUNDLE_BYTES_MAX = 1 << 20
 
 
 class ClusterTrustBundleStrategy(PlainStrategy):
-    """Admission checks the right to attest for the signer."""
+    """Validates ClusterTrustBundles. Admission checks the right to attest for the signer."""
 
     name_check = staticmethod(names.path_segment)
     unconditional_update = False

@@ -37,7 +37,10 @@ _TIMES = ('notBefore', 'notAfter', 'beginRefreshAt')
 
 
 class PodCertificateRequestStrategy(PlainStrategy):
-    """Admission checks the right to sign, and that the certificate's validity begins now."""
+    """Validates PodCertificateRequests.
+
+    Admission checks the right to sign, and that the certificate's validity begins now.
+    """
 
     unconditional_update = False
     status_keeps = RESET_FOR_STATUS

@@ -71,7 +71,7 @@ def _prefixed_key(key: str) -> names.Complaints:
 
 
 def parsed_certificate(der: bytes) -> x509.Certificate | None:
-    """A certificate whose extensions can be read too, or None."""
+    """Parse a DER certificate; None if it or its extensions cannot be read."""
     try:
         with warnings.catch_warnings(action='ignore', category=CryptographyDeprecationWarning):
             certificate = x509.load_der_x509_certificate(der)  # some public authorities have the serial number 0

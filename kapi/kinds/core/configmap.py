@@ -52,7 +52,7 @@ def decoded_size(data: Field) -> int:
 
 
 def check_frozen(obj: Field) -> None:
-    """The data of an immutable ConfigMap or Secret never change, and it stays immutable."""
+    """Refuse a change of the data of an immutable ConfigMap or Secret, or of its `immutable` field."""
     for key in ('immutable', 'data', 'binaryData') if obj['immutable'].old else ():
         if (obj.get(key) or None) != (obj[key].old or None):
             obj[key].forbidden(_FROZEN)

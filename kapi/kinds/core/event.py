@@ -16,7 +16,10 @@ _BYTES_MAX = {'reportingInstance': 128, 'action': 128, 'reason': 128, 'message':
 
 
 class EventStrategy(PlainStrategy):
-    """An event with `eventTime` is of the newer style and has stricter rules. Source: core/validation/events.go."""
+    """The write strategy of Events.
+
+    An event with `eventTime` is of the newer style and has stricter rules. Source: core/validation/events.go.
+    """
 
     create_on_update = True
     keeps_normal_form = True

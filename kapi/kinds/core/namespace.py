@@ -14,7 +14,10 @@ FINALIZER = 'kubernetes'
 
 
 class NamespaceStrategy(PlainStrategy):
-    """`spec.finalizers` belongs to /finalize, and the name is repeated as a label so that selectors can use it."""
+    """The write strategy of Namespaces.
+
+    `spec.finalizers` belongs to /finalize, and the name is repeated as a label so that selectors can use it.
+    """
 
     name_check = staticmethod(names.dns_label)
     returns_deleted_object = True

@@ -118,7 +118,10 @@ def _is_resizable(name: Field) -> bool:
 
 
 def _link_data_sources(spec: Obj, before: Obj) -> None:
-    """`dataSource` and `dataSourceRef` mirror each other. Source: pkg/api/persistentvolumeclaim/util.go."""
+    """Make a claim's `dataSource` and `dataSourceRef` mirror each other.
+
+    Source: pkg/api/persistentvolumeclaim/util.go.
+    """
     source = spec.get('dataSource')
     ref = spec.get('dataSourceRef')
     if ref is not None:

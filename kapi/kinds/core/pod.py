@@ -1,4 +1,4 @@
-"""Pod: containers that live and die together on one node."""
+"""Pod: containers that run together on one node."""
 
 from __future__ import annotations
 
@@ -162,7 +162,7 @@ class PodStrategy(BuiltinStrategy):
 
 
 def _keep_generations(status: Obj, before: Obj) -> None:
-    """A writer that does not know `observedGeneration` does not clear it, in the status or in a condition."""
+    """Keep the stored `observedGeneration` of the status and its conditions if the writer has left it out."""
     generation = before.get('observedGeneration')
     if generation:
         fill_empty(status, observedGeneration=generation)

@@ -27,7 +27,7 @@ class Summary:
     total: int = 0
     restarts: int = 0
     last_restart: str = ''
-    """Finish time of the latest earlier run; RFC 3339 in UTC sorts as text."""
+    """The time at which a restarted container's last run ended. It is RFC 3339 in UTC, and so sorts as text."""
 
     def count_restart(self, container: Obj) -> None:
         self.restarts += int(container.get('restartCount') or 0)
@@ -36,7 +36,10 @@ class Summary:
 
 
 def summarize(pod: Obj, *, failures_first: bool = True) -> Summary:
-    """Everything that the columns READY, STATUS and RESTARTS say. `failures_first`: a failure outranks `Completed`."""
+    """Compute the columns READY, STATUS and RESTARTS of a pod.
+
+    With `failures_first`, a failure outranks `Completed`.
+    """
     spec = spec_of(pod)
     status = status_of(pod)
     phase = status.get('phase') or ''

@@ -13,7 +13,10 @@ COMPUTE = ('cpu', 'memory')
 
 
 def qos_class(pod: Obj, gates: Gates = DEFAULT) -> str:
-    """Guaranteed: limits = requests for cpu and memory everywhere; BestEffort: none anywhere; else Burstable."""
+    """The pod's quality-of-service class.
+
+    Guaranteed: limits = requests for cpu and memory everywhere; BestEffort: none anywhere; else Burstable.
+    """
     spec = spec_of(pod)
     guaranteed = True
     best_effort = True

@@ -26,7 +26,10 @@ TOLERATION_KEYS = ('key', 'operator', 'value', 'effect')
 
 
 def check_spec_update(spec: Field) -> None:
-    """Images may change, the deadline may shrink, tolerations may be added and gates removed."""
+    """Validate an update of a pod's spec.
+
+    Images may change, the deadline may shrink, tolerations may be added and gates removed.
+    """
     for containers in (spec['containers'], spec['initContainers']):
         if len(containers) != len(containers.stored):
             containers.forbidden('pod updates may not add or remove containers')
@@ -66,7 +69,7 @@ def _fixed(spec: Obj, *, gated: bool) -> Obj:
 
 
 def _narrowed_placement(spec: Field) -> None:
-    """A gated pod may be restricted to fewer nodes, never admitted to more."""
+    """Validate the placement of a pod with scheduling gates: an update may only restrict it to fewer nodes."""
     selector = spec['nodeSelector']
     terms = spec['affinity']['nodeAffinity'][REQUIRED]['nodeSelectorTerms']
     if (selector.old or {}).items() - (selector.value or {}).items():
@@ -83,7 +86,7 @@ def _narrowed_placement(spec: Field) -> None:
 
 
 def check_ephemeral_update(pod: Field) -> None:
-    """`pods/ephemeralcontainers` only adds containers."""
+    """Validate a write through `pods/ephemeralcontainers`, which may only add containers."""
     if MIRROR in annotations_of(pod.old):
         pod.entry('').forbidden('static pods do not support ephemeral containers')
     containers = pod['spec']['ephemeralContainers']
@@ -139,7 +142,7 @@ def _containers(statuses: Field) -> None:
 
 
 def _transitions(statuses: Field) -> None:
-    """A container that will not be restarted stays terminated."""
+    """Require that a terminated container which will not be restarted stays terminated."""
     if not [status for status in statuses.old or () if 'terminated' in status.get('state', ())]:
         return
     spec = statuses.parent.parent.get('spec')

@@ -32,7 +32,7 @@ SCOPES = {
 """Which of the standard resources each scope may limit. Source: pkg/apis/core/helper."""
 _CONFLICTING = ({'BestEffort', 'NotBestEffort'}, {'Terminating', 'NotTerminating'})
 _VALUED = frozenset({'PriorityClass', 'VolumeAttributesClass'})
-"""The scopes that select by names; the others only exist or do not."""
+"""The quota scopes that select by class name. The other scopes take no values."""
 
 
 class ResourceQuotaStrategy(PlainStrategy):

@@ -27,7 +27,7 @@ class SecretStrategy(FreezableStrategy):
     tells_empty = ('data',)
 
     def default(self, obj: Obj) -> None:
-        """`stringData` is write-only: it is folded into `data`, and wins."""
+        """Fill in a Secret's defaults. `stringData` is write-only: it is folded into `data`, and wins."""
         if not obj.get('type'):
             obj['type'] = OPAQUE
         plain = obj.pop('stringData', None)

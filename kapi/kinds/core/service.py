@@ -39,7 +39,10 @@ _USED_WHEN = (
 
 
 class ServiceStrategy(PlainStrategy):
-    """`kapi.registry.addresses` allocates addresses and node ports. Source: pkg/registry/core/service."""
+    """The write strategy of Services.
+
+    `kapi.registry.addresses` allocates addresses and node ports. Source: pkg/registry/core/service.
+    """
 
     rechecks_name_until = 'more updates take any generateName'
     returns_deleted_object = True
@@ -104,7 +107,7 @@ class ServiceStrategy(PlainStrategy):
 
 
 def _keep_allocated(spec: Obj, before: Obj) -> None:
-    """What the server allocated stays when the client does not send it, as in a PUT of the original manifest."""
+    """Keep the allocated addresses and ports that an update leaves out, as a PUT of the original manifest does."""
     kept = ['clusterIP', 'clusterIPs', 'ipFamilies', 'ipFamilyPolicy'] if has_cluster_ip(spec) else []
     if has_health_check(spec):
         kept.append('healthCheckNodePort')
@@ -123,7 +126,7 @@ def _node_ports(spec: Obj) -> set[int]:
 
 
 def _drop_unused(spec: Obj, before: Obj) -> None:
-    """A change of type drops the fields that only the old type used, unless the client changed them too."""
+    """Drop the fields that only the Service's previous type used, unless the client has changed them too."""
     for used, keys in _USED_WHEN:
         if used(before) and not used(spec) and all(spec.get(key) == before.get(key) for key in keys):
             for key in keys:

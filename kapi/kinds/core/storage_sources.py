@@ -89,7 +89,7 @@ def warn_storage_source(holder: Field) -> None:
 
 
 def only_source(holder: Field, order: Sequence[str]) -> Field | None:
-    """The source that comes first in `order`. Any other one is an error."""
+    """The volume source that is set and comes first in `order`. Any other that is set is reported as an error."""
     keys = [key for key in holder.value or () if key in order]
     if not keys:
         holder.required('must specify a volume type')

@@ -13,7 +13,7 @@ from kcore.meta.gvk import NETWORKPOLICIES
 from kcore.meta.objects import Obj
 
 SELECTORS_MAX = 1_000
-"""Peers with selectors in one policy. Each becomes an EndpointSlice that all nodes watch."""
+"""The most peers with selectors in one policy. Each becomes an EndpointSlice that all nodes watch."""
 
 
 class NetworkPolicyStrategy(BuiltinStrategy):

@@ -36,7 +36,7 @@ _INTERPRETED = (
     'scheduler.alpha.kubernetes.io/',
     'security.alpha.kubernetes.io/',
 )
-"""The beginnings of all annotations that a rule or a warning is about."""
+"""The key prefixes of all pod annotations that are validated or warned about."""
 
 
 def has_interpreted_annotation(pod: Obj | None) -> bool:
@@ -95,7 +95,7 @@ def _tolerations(notes: Field) -> None:
 
 
 def check_profiles_agree(pod: Field) -> None:
-    """An annotation and the field that replaced it must name the same profile."""
+    """Require that a seccomp or AppArmor annotation names the same profile as the field that replaced it."""
     if not has_interpreted_annotation(pod.value):
         return
     notes = pod['metadata']['annotations']
@@ -137,8 +137,9 @@ def check_annotation_update(pod: Field) -> None:
 
 
 def match_apparmor(pod: Obj, gates: Gates) -> Iterator[str]:
-    """Fill in a new pod's fields from its annotations, and at first the reverse too. Yields warnings.
+    """Fill in a new pod's AppArmor fields from its annotations, and yield warnings.
 
+    Older Kubernetes releases also fill in the annotations from the fields.
     Source: pkg/registry/core/pod/strategy.go.
     """
     notes = annotations_of(pod)

@@ -162,7 +162,7 @@ def _devices(container: Field, volumes: Mapping[str, Obj]) -> None:
 
 
 def _disjoint(items: Field, path_key: str, others: Field, other_path_key: str) -> None:
-    """Mounts and devices share neither a volume nor a path."""
+    """Require that a container's volume mounts and volume devices share neither a volume nor a path."""
     for key, other_key, how in (('name', 'name', 'in'), (path_key, other_path_key, 'as a path in')):
         taken = {other[other_key].text for other in others}
         for item in items:

@@ -49,7 +49,7 @@ def containers_of(spec: Obj) -> list[Obj]:
 
 
 def default_pod(pod: Obj, gates: Gates) -> None:
-    """Defaults of a Pod object; a superset of those of a template."""
+    """Fill in the defaults of a Pod, which include those of a template."""
     default_template(pod, gates)
     spec = pod['spec']
     spec.setdefault('enableServiceLinks', True)
@@ -65,7 +65,7 @@ def default_pod(pod: Obj, gates: Gates) -> None:
 
 
 def default_template(template: Obj | None, gates: Gates) -> None:
-    """Defaults of a PodTemplateSpec."""
+    """Fill in the defaults of a PodTemplateSpec."""
     if template is not None:
         default_pod_spec(ensure_spec(template), gates)
         drop_init_annotations(template)
@@ -98,7 +98,7 @@ def default_pod_spec(spec: Obj, gates: Gates) -> None:
 
 
 def _service_account(spec: Obj) -> None:
-    """`serviceAccount` is the older name of `serviceAccountName`; both are always shown, and the newer one wins."""
+    """Make `serviceAccount` and its successor `serviceAccountName` equal. If they differ, the successor wins."""
     name = spec.get('serviceAccountName') or spec.get('serviceAccount')
     if name:
         spec['serviceAccountName'] = spec['serviceAccount'] = name
@@ -171,7 +171,7 @@ _SOURCE_MODES = ('secret', 'configMap', 'downwardAPI', 'projected')
 
 
 def default_volume(volume: Obj) -> None:
-    """A volume without a source is an emptyDir."""
+    """Fill in the defaults of a volume. A volume without a source is an emptyDir."""
     if volume.keys() <= {'name'}:
         volume['emptyDir'] = {}
     for source in _SOURCE_MODES:

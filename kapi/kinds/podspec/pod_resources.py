@@ -26,7 +26,7 @@ def _stated(spec: Obj, side: Side, *lists: str) -> list[Obj]:
 
 
 def _of_containers(spec: Obj, side: Side) -> dict[str, str]:
-    """What the containers need at once, written as they write it. Raises QuantityError."""
+    """The containers' total requests or limits, in the containers' own notation. Raises QuantityError."""
     stated = _stated(spec, side, *_SUMMED)
     found = {}
     for name, total in pod_total({key: spec.get(key) for key in _SUMMED}, side, exactly).items():

@@ -18,12 +18,15 @@ from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
 SPECS_MAX = 2_048
-"""The most digests that a check keeps. It forgets them all when it has this many."""
+"""The most digests of valid pod specs that a check caches. A full cache is emptied."""
 _TOKEN_VOLUME = re.compile(f'{VOLUME_PREFIX}[a-z0-9]{{5}}')
 
 
 def once_for_replicas(check: Callable[[Field], None]) -> Callable[[Field], None]:
-    """Wrap the check of a whole pod that reads nothing but the spec and the gates. Only a pass is remembered."""
+    """Wrap a check of a pod so that it skips specs which have passed before.
+
+    The check may read only the spec and the gates.
+    """
     passed: set[tuple[bytes, Gates]] = set()
 
     def checked(pod: Field) -> None:

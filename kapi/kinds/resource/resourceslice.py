@@ -39,7 +39,7 @@ class ResourceSliceStrategy(BuiltinStrategy):
     returns_deleted_object = True
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
-        """A change of the spec raises the generation even if a closed gate then drops it."""
+        """Raise the generation if the spec has changed, even if a closed gate then drops the change."""
         if old is not None and new.get('spec') != old.get('spec'):
             new['metadata']['generation'] = old['metadata'].get('generation', 0) + 1
         return super().adapt(new, old)

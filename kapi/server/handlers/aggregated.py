@@ -1,4 +1,4 @@
-"""A request to an aggregated API, passed on with the caller's identity in headers that only we may set.
+"""Forwards a request to an aggregated API server, with the user's identity in the front proxy's headers.
 
 Source: kube-aggregator pkg/apiserver/handler_proxy.go; apimachinery pkg/util/proxy.
 """

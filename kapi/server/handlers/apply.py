@@ -75,7 +75,10 @@ def apply_options(ctx: Context) -> WriteOptions:
 
 
 async def read_part(ctx: Context, kind: Kind, options: WriteOptions, *, what: Kind) -> Obj:
-    """The configuration of type `what` for a subresource of `kind`. Raises NotFound rather than BadRequest."""
+    """Read the applied configuration of type `what` for a subresource of `kind`.
+
+    If the body is invalid and the object is missing too, this raises NotFound rather than BadRequest.
+    """
     try:
         return await _read_config(ctx, what, options)
     except BadRequest:
@@ -138,7 +141,7 @@ def as_create(write: Write) -> Write:
 
 
 async def may_create(ctx: Context) -> None:
-    """A PUT or PATCH that creates its object needs that right too. Raises Forbidden."""
+    """Raise Forbidden unless the user may create the object, as a PUT or PATCH of a missing object requires."""
     info = ctx.info
     question = AccessRequest(ctx.user, 'create', info.group, info.version, info.plural, '', info.namespace, info.name)
     if (await ctx.server.authz.decide(question)).verdict != 'allow':

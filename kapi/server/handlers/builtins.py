@@ -51,7 +51,7 @@ async def displace(ctx: Context, kind: Kind, namespace: str, obj: Obj, write: Wr
 async def delete(
     ctx: Context, kind: Kind, where: tuple[str, str], options: DeleteOptions, write: Write
 ) -> tuple[Entry, bool]:
-    """Like `Registry.delete`, but a replacement becomes the built-in object again. where: namespace and name."""
+    """Delete an object, or restore the built-in object that it has replaced. `where` is the namespace and the name."""
     registry = ctx.server.registry
     stored = registry.cache.peek(registry.key(kind, *where)) if where[0] in addons.NAMESPACES else None
     wanted = None if stored is None else _replaced_by(ctx, kind, stored.glance())

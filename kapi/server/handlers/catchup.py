@@ -22,7 +22,10 @@ SUCCESS = b'{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success"}
 
 
 async def route(ctx: Context) -> Reply:
-    """Serve the two paths. A wait that times out gets status 504, and a message that names what lags."""
+    """Serve a client's catch-up wait, or a component's answer.
+
+    A wait that times out gets 504, which names what lags.
+    """
     asked = ctx.raw.method, ctx.info.path
     if asked == ('GET', catchup.PATH):
         await _wait(ctx)

@@ -46,7 +46,7 @@ ATTEMPTS = 5
 
 _REFUSES = 'does not allow evicting pods currently'
 DISRUPTED_PODS_MAX = 2_000
-"""Evicted pods that a budget's controller has not counted yet; beyond them the eviction is refused."""
+"""The most evicted pods that a budget's controller may have left to count. Further evictions are refused."""
 
 
 async def evict(ctx: Context, kind: Kind) -> Reply:
@@ -82,7 +82,7 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
 
 
 def _is_over(pod: Obj) -> bool:
-    """Whether the pod's disruption has happened already."""
+    """Whether evicting the pod disrupts nothing more, so that no budget applies."""
     return is_pod_finished(pod) or deleting(pod)
 
 

@@ -83,7 +83,7 @@ async def _why(ctx: Context, path: str) -> Obj:
 
 
 async def _object(ctx: Context, reader: Reader, path: str) -> Ref:
-    """The object at an API path, if the user may get it."""
+    """The reference to the object at an API path, if the user may get that object."""
     info = requestinfo.parse('GET', f'/{path}', {})
     kind = ctx.server.catalog.find(info.group, info.version, info.plural)
     if kind is None or not info.name or info.subresource or (kind.resource.namespaced and not info.namespace):
@@ -101,7 +101,7 @@ def _recorded(reader: Reader, kind: Kind) -> Resource:
 
 
 def _time(ctx: Context, reader: Reader, name: str, default: int | None = None) -> int:
-    """A parameter that is a time or an age."""
+    """Parse a query parameter that is a time or an age into microseconds since the epoch. Raises BadRequest."""
     value = text(ctx.info.query, name)
     if not value and default is not None:
         return default
@@ -210,7 +210,10 @@ async def _timeline(ctx: Context) -> Obj:
 
 
 async def as_of(ctx: Context, kind: Kind) -> Reply:
-    """An authorized get or list, at a past time. Raises BadRequest, Expired, Forbidden, NotFound, Unavailable."""
+    """Serve an authorized get or list as of a past time.
+
+    Raises BadRequest, Expired, Forbidden, NotFound, Unavailable.
+    """
     info = ctx.info
     reader = _reader(ctx)
     if info.verb not in {'get', 'list'} or info.subresource not in {'', 'status'}:

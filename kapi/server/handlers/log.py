@@ -23,7 +23,7 @@ ERROR_TEXT_BYTES_MAX = 64 * 1024
 
 
 def pick_container(pod: Obj, query: Query) -> str:
-    """The container asked for, or the only one. Raises BadRequest with the choice."""
+    """The requested container, or the pod's only one. Raises BadRequest, which lists the pod's containers."""
     spec = spec_of(pod)
     groups = [[c['name'] for c in spec.get(k) or ()] for k in ('containers', 'initContainers', 'ephemeralContainers')]
     name = text(query, 'container')

@@ -177,7 +177,7 @@ class Patch:
 
 
 def _operations(data: bytes, loaded: Any) -> tuple[list[Any], list[str]]:
-    """A JSON patch, and what a strict decoder says of its fields. Raises BadRequest."""
+    """The operations of a JSON patch, and the strict decoding errors about unknown fields. Raises BadRequest."""
     body = loaded if type(loaded) is list else _parsed(data, list, '[]handlers.jsonPatchOp', _UNDECODED) or []
     unknown = []
     for i, operation in enumerate(body):
@@ -192,7 +192,7 @@ def _operations(data: bytes, loaded: Any) -> tuple[list[Any], list[str]]:
 
 
 def _fields(data: bytes, loaded: Any, media: str) -> tuple[Obj, list[str]]:
-    """A merge patch, and what a strict decoder says of its repeated keys. Raises BadRequest."""
+    """The fields of a merge patch, and the strict decoding errors about repeated keys. Raises BadRequest."""
     if media == MERGE_PATCH and data.strip() == b'null':
         raise BadRequest('Invalid JSON Patch')
     try:

@@ -106,7 +106,7 @@ def _at(ctx: Context, scheme: str, address: str, port: int | str) -> Target:
 
 
 def _is_direct(ctx: Context, address: str, port: int) -> bool:
-    """Whether this machine's network has a pod's port."""
+    """Whether a pod's port can be dialled directly on this machine's network, without its node agent."""
     return is_served(port) and address not in ctx.server.pods.private
 
 

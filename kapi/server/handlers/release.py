@@ -1,4 +1,4 @@
-"""`/kubeling/release`: show the cluster's release, check a move to another one, and make it."""
+"""`/kubeling/release`: shows the cluster's Kubernetes release, checks a change to another one, and carries it out."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from kcore.features.choice import CHECK_PATH, PATH, Wish, parse
 from kcore.tasks import BadSetting
 
 FINDINGS_MAX = 2_000
-"""The findings that a check lists. The rest is only counted."""
+"""The most findings that a release check lists. The rest is only counted."""
 
 
 async def route(ctx: Context) -> Reply:
-    """Raises BadRequest for a wish that cannot be fulfilled."""
+    """Show, check or change the cluster's release settings. Raises BadRequest for a change that is not possible."""
     server = ctx.server
     asked = (ctx.raw.method, ctx.info.path)
     address = server.config.advertise or server.config.listen

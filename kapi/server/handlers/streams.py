@@ -56,7 +56,7 @@ async def stream(ctx: Context, kind: Kind) -> web.StreamResponse:
 
 
 def _headers(ctx: Context) -> list[tuple[str, str]]:
-    """What the agent has to know of the client's request; credentials stay here."""
+    """The headers of the client's request that are passed on to the node agent. Credentials are left out."""
     found = [(name, value) for name, value in ctx.raw.headers.items() if name.lower() in _PASSED]
     protocols = offered(ctx.raw)
     return [*found, ('Sec-WebSocket-Protocol', ', '.join(protocols))] if protocols else found

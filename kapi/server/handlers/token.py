@@ -21,7 +21,7 @@ from kcore.meta.times import format_time
 
 TOKEN_REQUESTS = Kind(Resource('authentication.k8s.io', 'v1', 'tokenrequests', 'TokenRequest'))
 _BY_KIND = Resource('authentication.k8s.io', 'v1', 'TokenRequest', '')
-"""How upstream's conflict names the resource."""
+"""The resource that a TokenRequest's Conflict error names. Upstream uses the kind there, not the plural."""
 LIFETIME_S = 3_600
 LIFETIME_S_MIN = 600
 LIFETIME_S_MAX = 1 << 32

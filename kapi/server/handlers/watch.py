@@ -133,7 +133,7 @@ def _subscribe(
 
 
 async def _converted(conversion: Conversion, selection: Selection, entries: list[Entry]) -> list[Entry]:
-    """The entries as readers see them; a selector that needs the converted form is applied here."""
+    """Convert entries to the watch's version, and apply a selector that needs the converted form."""
     served = await conversion.served(entries)
     matches = selection.matches
     return [e for e in served if matches is None or matches(e)] if selection.asks else served
@@ -205,12 +205,12 @@ class _Stream:
         return catchup.is_connected(self.ctx)
 
     def ask(self, question: Question) -> None:
-        """Send a question to the client, after all events up to its revision."""
+        """Send a catch-up question to the watching component, after all events up to the question's revision."""
         self._question = question
         self.watcher.wake()
 
     async def _write_question(self) -> None:
-        """Write the open question as a bookmark, unless earlier events are still buffered."""
+        """Write the pending catch-up question as a bookmark, unless earlier events are still buffered."""
         while self._question is not None and self._sent_revision() >= self._question.revision:
             annotations = {QUESTION: f'{self._question.serial}/{self._question.revision}'}
             self._question = None
@@ -222,7 +222,10 @@ class _Stream:
 
     @contextlib.contextmanager
     def _seated(self) -> Iterator[None]:
-        """Hold the seat during this block, for SEAT_S_MAX at most. Later events are charged to their writers."""
+        """Hold the watch's flow-control seat during this block, for SEAT_S_MAX at most.
+
+        Later events are charged to their writers.
+        """
         if self.ctx.seat is None:
             yield
             return
@@ -281,8 +284,9 @@ class _Stream:
                 return
 
     def _push(self, outlet: Callable[[bytes], bool], deliveries: Deliveries, size: int) -> bool:
-        """Send events while `_follow` waits, unless that may take a wait too. Returns whether they were sent.
+        """Send events directly, without waking the watch's task, unless that could block.
 
+        Returns whether they were sent.
         Not waking each watcher's task, and sharing its chunk, halve the server's time for an event with 500 watchers.
         """
         if size > CHUNK_BYTES or self.ctx.server.faults.active:
@@ -319,7 +323,7 @@ class _Stream:
         return taken if self.late is None else replay(self.late, [d.event for d in taken])
 
     def _arm(self) -> None:
-        # Also without bookmarks: a client that left is noticed when the stream looks round.
+        # Also without bookmarks: a client that left is noticed when the stream wakes up.
         self.due = min(self.end, self.bookmark_at)
         # Some clients take a watch without bookmarks for broken, so only those of very long watches are routine work.
         settle_s = 0 if (self.options.timeout_s or 0) > LONG_WATCH_S else math.inf

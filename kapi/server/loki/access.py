@@ -49,7 +49,7 @@ async def grants(ctx: Context, queries: Sequence[LogQuery]) -> dict[str, Grant] 
 
 
 async def _pods(ctx: Context, question: AccessRequest) -> list[str] | None:
-    """The readable pods of a namespace; None: all."""
+    """The names of the pods in a namespace whose logs the user may read; None means all."""
     if await _allowed(ctx, question):
         return None
     rules = ctx.server.rbac.rules_for(ctx.user, question.namespace)

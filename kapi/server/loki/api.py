@@ -120,7 +120,7 @@ class _Request:
         return [found[key] for key in sorted(found)]
 
     async def _fields(self) -> dict[str, dict[str, str]]:
-        """The values of each field, each with the parser that extracts it."""
+        """The values of each field that is detected in the log lines, each with the parser that extracts it."""
         search = replace(self._search, query=self._search.query or '{}', limit=SAMPLED_LINES)
         entries, _ = await self._nodes(parse_logs(search.query)).lines(search)
         found: dict[str, dict[str, str]] = defaultdict(dict)

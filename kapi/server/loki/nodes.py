@@ -26,7 +26,7 @@ class Nodes:
     """The nodes that a request searches, with the user's rights."""
 
     def __init__(self, ctx: Context, queries: Sequence[LogQuery], warnings: set[str]) -> None:
-        """warnings: a list to which `ask_all` and `lines` add."""
+        """Prepare a log search for a request. `ask_all` and `lines` append their warnings to `warnings`."""
         self._ctx = ctx
         self._queries = queries
         self.warnings = warnings
@@ -82,7 +82,10 @@ class Nodes:
             await stop(*(task for task in tasks if not task.done()))
 
     async def lines(self, search: Search) -> tuple[list[Entry], dict[str, dict[str, int]]]:
-        """The first lines in the direction of the search, and for a tail the positions of each node."""
+        """Search all nodes, and return the first log lines in the search's direction.
+
+        For a tail, also each node's positions.
+        """
         entries: list[Entry] = []
         positions = {}
         horizons = []

@@ -16,7 +16,10 @@ SAMPLES_MAX = 500_000
 
 
 async def samples(nodes: Nodes, metric: Metric, search: Search) -> dict[Key, list[tuple[float, str]]]:
-    """Seconds and value of each point, by series. Raises QueryError, Forbidden, Unavailable."""
+    """Evaluate a metric query.
+
+    Returns the time in seconds and the value of each point, by series. Raises QueryError, Forbidden, Unavailable.
+    """
     counts: dict[Range, Vector] = {part: {} for part in ranges(metric)}
     changes: dict[int, Counter[tuple[Range, Key]]] = defaultdict(Counter)
 

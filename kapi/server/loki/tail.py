@@ -30,7 +30,7 @@ CHECK_S = 1.0
 """How often a tail looks for new nodes and for its client, and retries a node."""
 BATCH_S = 0.2
 LATE = 3600 * SECOND
-"""A line that is stored after the tail began may be this much older. Streams that ended earlier need no position."""
+"""How much older than a tail's start a newly stored line may be. Log streams that ended before that are not tracked."""
 
 
 class Tail:

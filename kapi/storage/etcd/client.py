@@ -127,7 +127,10 @@ class Client:
         raise StorageUnavailable(f'etcd is unavailable ({problems or "no reply in time"})')
 
     async def watch(self, key: bytes, end: bytes, revision: int) -> AsyncGenerator[list[messages.KeyChange], None]:
-        """Changes from `revision` on. Ends when the member fails or a login was due. Raises Compacted, EtcdDenied."""
+        """Yield etcd's changes from `revision` on, until the member fails or a login is due.
+
+        Raises Compacted, EtcdDenied.
+        """
         channel = None
         token = None
         request = messages.watch_request(key, end, revision)

@@ -30,7 +30,10 @@ REWATCH_S = 0.05
 class State(BaseModel, frozen=True):
     uid: str
     offset: int = 0
-    """resourceVersion minus etcd's revision, which a client cannot raise."""
+    """The number that is added to etcd's revision to get a resourceVersion.
+
+    A client cannot raise etcd's own revision.
+    """
     phase: Literal['copying', 'ready', 'left'] = 'ready'
     mover: str = ''
     """The data directory that may overwrite these objects, because it is copying them or has moved away from them."""
@@ -45,7 +48,7 @@ class Keyspace:
         self._head, self._state, self._objects, self._end = (registry + s for s in (b'.head', b'.state', b'/', b'0'))
         self.state: State | None = None
         self.floor = 0
-        """The revision of the state. Earlier history may belong to another copy."""
+        """The revision at which the cluster's state record was written. Earlier history may belong to another copy."""
         self._seen = 0
 
     async def load(self) -> State | None:
@@ -63,7 +66,7 @@ class Keyspace:
         return self.state
 
     async def declare(self, state: State, *, erase: bool = False) -> None:
-        """Replace the state. Other clients cannot write until they have loaded it."""
+        """Replace the cluster's state record in etcd. Other clients cannot write until they have loaded it."""
         erasure = messages.delete(self._objects, self._end) if erase else b''
         revision = await self.commit(erasure + messages.put(self._state, state.model_dump_json().encode()))
         assert revision is not None
@@ -74,7 +77,7 @@ class Keyspace:
         return await self._client.count(self._objects, self._end)
 
     async def is_alone(self) -> bool:
-        """Whether etcd is known to have no other keys."""
+        """Whether etcd is known to hold no keys but this cluster's."""
         try:
             return not (await self._client.count(b'\0', self._head) or await self._client.count(self._end, b'\0'))
         except EtcdDenied:
@@ -122,7 +125,10 @@ class Keyspace:
         return head.revision if head.value == mark else None
 
     async def _heads(self, after: int) -> AsyncGenerator[messages.KeyValue, None]:
-        """All later versions of the head key, across failures of members."""
+        """Yield the versions of the head key, which marks each write, after a revision.
+
+        Failures of members are bridged.
+        """
         while True:
             async with aclosing(self._client.watch(self._head, b'', after + 1)) as watch:
                 async for changes in watch:
@@ -132,7 +138,10 @@ class Keyspace:
             await asyncio.sleep(REWATCH_S)
 
     async def changes(self, after: int) -> AsyncGenerator[list[messages.KeyChange], None]:
-        """All later changes, across failures of members. Raises Compacted, Replaced, StorageUnavailable."""
+        """Yield the cluster's changes after a revision, across failures of members.
+
+        Raises Compacted, Replaced, StorageUnavailable.
+        """
         while True:
             await self.head()
             # One revision early: a watch that starts at the compacted revision misses its deletions (etcd issue 19179).
@@ -149,4 +158,7 @@ class Keyspace:
 
 
 class Replaced(StorageError):
-    """The keys no longer continue what this client has read. An API server exits, and loads them at its next start."""
+    """The cluster's data in etcd were replaced since this client read them.
+
+    An API server exits, and loads them at its next start.
+    """

@@ -68,7 +68,7 @@ def watch_request(key: bytes, end: bytes, revision: int) -> bytes:
 
 
 def login_request(user: str, password: bytes) -> bytes:
-    """An AuthenticateRequest. etcd takes any bytes as a password, and the library only UTF-8."""
+    """Encode an AuthenticateRequest. etcd takes any bytes as a password, but the protobuf library only UTF-8."""
     return protobuf.message((1, user.encode()), (2, password))
 
 
@@ -78,7 +78,7 @@ def range_reply(data: bytes) -> Range:
 
 
 def txn_reply(data: bytes) -> int | None:
-    """The revision of the write; None if a comparison failed."""
+    """Decode a transaction's reply into the revision of its write; None if a comparison failed."""
     reply = pb.TxnResponse.FromString(data)
     return int(reply.header.revision) if reply.succeeded else None
 

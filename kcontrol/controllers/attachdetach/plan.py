@@ -16,7 +16,10 @@ Lookup = Callable[[str], Obj | None]
 
 
 def wanted(pods: Iterable[Obj], claim: Lookup, volume: Lookup, drivers: Mapping[str, Obj]) -> dict[str, Obj]:
-    """Name → VolumeAttachment, for every CSI volume that a pod on some node uses. drivers: CSIDrivers by name."""
+    """The VolumeAttachments that should exist, by name: one for each CSI volume that a pod uses on a node.
+
+    `drivers` holds the CSIDrivers by name.
+    """
     found: dict[str, Obj] = {}
     for pod in pods:
         node = spec_of(pod).get('nodeName')
@@ -131,6 +134,6 @@ def attached(node: str, attachments: Iterable[Obj], volume: Lookup) -> list[Obj]
 
 
 def node_name_of(volume: Obj) -> str:
-    """What nodes call a CSI volume; empty for others."""
+    """The name of a CSI volume in a node's status; empty for other volumes."""
     source = get_path(volume, 'spec.csi')
     return unique_name(source['driver'], source['volumeHandle']) if source else ''

@@ -21,7 +21,7 @@ CLUSTER_INFO = 'cluster-info'
 
 
 def field(secret: Obj, name: str) -> str:
-    """A data entry as text; '' when it is missing or no text."""
+    """Decode an entry of a Secret's data as text; '' if it is missing or is not text."""
     try:
         return base64.b64decode(str((secret.get('data') or {}).get(name) or '')).decode('utf-8')
     except ValueError:
@@ -44,7 +44,7 @@ def expires_in_s(secret: Obj, now: datetime) -> float | None:
 
 
 def signatures(content: str, secrets: Iterable[Obj], now: datetime) -> dict[str, str]:
-    """Entries of cluster-info: one for each token that may sign and has not expired."""
+    """The signature entries of the ConfigMap cluster-info: one for each unexpired bootstrap token that may sign."""
     found: dict[str, str] = {}
     for secret in secrets:
         token_id = field(secret, 'token-id')

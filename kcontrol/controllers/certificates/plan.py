@@ -148,8 +148,9 @@ def serves_only(request: x509.CertificateSigningRequest, taken: Collection[str])
 
 
 def expired_in_s(csr: Obj, certificate: x509.Certificate | None, now: datetime) -> float | None:
-    """Seconds until the request is cleared away, 0 or less for now; None for an approved one that waits for its signer.
+    """The seconds until the request is deleted; zero or less means now.
 
+    It is None for an approved request that waits for its signer.
     certificate: what was issued.
     """
     conditions = status_of(csr).get('conditions') or ()
@@ -170,7 +171,7 @@ def expired_in_s(csr: Obj, certificate: x509.Certificate | None, now: datetime) 
 
 
 def last_changed(csr: Obj) -> datetime:
-    """The time of its last condition, or else of its creation."""
+    """The time of the request's last condition, or else of its creation."""
     last = (status_of(csr).get('conditions') or [{}])[-1]
     at = last.get('lastUpdateTime') or last.get('lastTransitionTime')
     return parse_time(at or csr['metadata']['creationTimestamp'])

@@ -20,7 +20,7 @@ from kcore.network import pem
 
 SIGNER = 'kubernetes.io/kube-apiserver-serving'
 KEY = bundle_prefix(SIGNER)
-"""The publisher's only key."""
+"""The only key in the queue of the trust bundle's publisher."""
 REQUEST_AGE_S_MAX = 15 * 60.0
 
 
@@ -29,13 +29,16 @@ def _of_bundle(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _of_root_ca(_: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The root CA publisher writes this ConfigMap in a new cluster, and whenever the authority changes."""
+    """Queue the trust bundle when the root CA's ConfigMap in kube-system changes.
+
+    That happens in a new cluster, and whenever the authority changes.
+    """
     return (KEY,) if new is not None and name_of(new) == ROOT_CA and namespace_of(new) == 'kube-system' else ()
 
 
 @controller('trustbundlepublisher', primary=BUNDLES, concerns=_of_bundle, watches=[Watching(CONFIGMAPS, _of_root_ca)])
 async def publish(c: Ctx, _key: str) -> Result | None:
-    """Keep one bundle of the signer, with the authority that our own kubeconfig trusts."""
+    """Keep one ClusterTrustBundle for the API server's signer, with the CA that the manager's kubeconfig trusts."""
     if c.client.config.ca_data is None:
         return None
     anchors = pem.merged([c.client.config.ca_data.decode(errors='replace')])

@@ -82,7 +82,7 @@ async def _allowed(c: Ctx, csr: Obj, attributes: Obj) -> bool:
 
 
 async def _of_others(c: Ctx, request: x509.CertificateSigningRequest) -> set[str]:
-    """Addresses of other nodes, the API servers and Services."""
+    """The addresses of other nodes, the API servers and Services, which a node's certificate must not name."""
     name = p.names(request)[0].removeprefix(NODE_USER)
     nodes = [n for n in (await c.client.list(NODES)).items if n['metadata']['name'] != name]
     taken = {a['address'] for n in nodes for a in status_of(n).get('addresses') or ()}

@@ -111,7 +111,7 @@ def authority(certificate: bytes, key: bytes) -> Authority:
         raise BadAuthority(f'--cluster-signing-key-file: {e}') from None
     if not isinstance(private, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey):
         raise BadAuthority('--cluster-signing-key-file: must be an RSA or an elliptic curve key')
-    for found in listed:  # after a rotation the file also lists those before
+    for found in listed:  # after a rotation the file also lists the earlier authorities
         if private.public_key() == found.public_key():
             return Authority(found, private)
     raise BadAuthority('--cluster-signing-key-file: does not belong to --cluster-signing-cert-file')

@@ -1,4 +1,4 @@
-"""Nodes → the Service of the cluster's name servers and its Endpoints. Pure.
+"""Computes the Service and the Endpoints of the cluster's name servers from the nodes. Pure.
 
 Names, labels and ports are those of upstream's deployments (cluster/addons/dns/coredns), but no selector: the servers
 are no pods.

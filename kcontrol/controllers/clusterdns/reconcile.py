@@ -48,5 +48,5 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         elif held is not None and (held.get('subsets') or []) != wanted:
             await c.patch(ENDPOINTS, held, {'subsets': wanted})
     except AlreadyExists:
-        return None  # the cache will show it, and that brings us back
+        return None  # the cache will show it, which queues the key again
     return None

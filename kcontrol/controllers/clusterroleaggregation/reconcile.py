@@ -16,7 +16,7 @@ def aggregates(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
 
 
 def rules_of(role: Obj, roles: Iterable[Obj]) -> list[Obj]:
-    """Pure. The union of the selected roles' rules, each once, in the order of names."""
+    """The union of the rules of the roles that `role` aggregates, in the order of the roles' names. Pure."""
     selectors = [from_label_selector(s) for s in role['aggregationRule'].get('clusterRoleSelectors') or ()]
     found: list[Obj] = []
     for selector in selectors:

@@ -19,9 +19,9 @@ MISSED_MAX = 100
 """A CronJob that has missed more start times than this gets a warning."""
 SCHEDULED_AT = 'batch.kubernetes.io/cronjob-scheduled-timestamp'
 SLACK_S = 0.1
-"""The next pass comes this long after the next time, so that it does not come a moment too early."""
+"""How long after a scheduled time the next pass runs, so that it is never a moment too early."""
 Note = tuple[str, str, str]
-"""(type, reason, message) of an event."""
+"""An Event to emit, as its type, reason and message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ def job_for(cron: Obj, due: datetime) -> Obj:
 
 
 def reference(job: Obj) -> Obj:
-    """How `status.active` names a Job."""
+    """The reference to a Job for the CronJob's `status.active`."""
     return {
         'apiVersion': JOBS.api_version,
         'kind': JOBS.kind,

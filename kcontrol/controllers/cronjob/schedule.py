@@ -33,7 +33,7 @@ class Schedule:
             raise BadSchedule(f'unparseable schedule: "{text}" : {e}') from None
 
     def after(self, start: datetime) -> Iterator[datetime]:
-        """Times strictly after `start`, in order; ends when there is none for years."""
+        """Yield the scheduled times strictly after `start`, in order. It ends when there is none for years."""
         at = self.next(start)
         while at is not None:
             yield at
@@ -43,7 +43,7 @@ class Schedule:
         return self._times.next(start)
 
     def last(self, start: datetime, end: datetime) -> datetime | None:
-        """The latest time in (start, end]."""
+        """The latest scheduled time in (start, end]."""
         first = self.next(start)
         if first is None or first > end:
             return None
@@ -62,7 +62,7 @@ class Schedule:
         return self.next(before)
 
     def missed(self, start: datetime, end: datetime, most: int) -> int:
-        """How many times lie in (start, end], counted no further than `most`."""
+        """How many scheduled times lie in (start, end], counted no further than `most`."""
         count = 0
         for at in self.after(start):
             if at > end or count >= most:

@@ -83,7 +83,7 @@ def _tied(affinity: Obj, node: str) -> Obj:
 
 
 def node_of(pod: Obj) -> str:
-    """Where a pod is, or where its affinity ties it to; '' when neither says."""
+    """The node to which a daemon pod is bound, or tied by its affinity; '' if there is none."""
     spec = spec_of(pod)
     if spec.get('nodeName'):
         return str(spec['nodeName'])

@@ -19,7 +19,7 @@ from kcontrol.revisions import HASH_LABEL
 from kcore.meta.objects import Obj, deleting, is_pod_finished, is_pod_ready, labels_of, name_of, spec_of, status_of
 
 BURST_MAX = 250
-"""Pods created or deleted in one pass; the rest follows once the cache shows these."""
+"""The most pods that one pass creates or deletes. The rest follows once the cache shows these writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ def by_age(pods: Iterable[Obj]) -> list[Obj]:
 
 
 def group(pods: Iterable[Obj]) -> dict[str, list[Obj]]:
-    """Node name → its pods."""
+    """Group daemon pods by the name of their node."""
     found: dict[str, list[Obj]] = {}
     for pod in pods:
         found.setdefault(node_of(pod), []).append(pod)
@@ -65,7 +65,7 @@ def group(pods: Iterable[Obj]) -> dict[str, list[Obj]]:
 
 
 def bounds(ds: Obj, desired: int) -> tuple[int, int]:
-    """(maxSurge, maxUnavailable) as counts; maxUnavailable is 1 when both come out as nothing."""
+    """The DaemonSet's maxSurge and maxUnavailable as counts. If both would be 0, maxUnavailable is 1."""
     rolling = (ds['spec'].get('updateStrategy') or {}).get('rollingUpdate') or {}
     surge = resolve(rolling.get('maxSurge', 0), desired, up=True)
     unavailable = resolve(rolling.get('maxUnavailable', 1), desired, up=True)

@@ -83,7 +83,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 def _paced(c: Ctx, ds: Obj, failed: Sequence[Obj]) -> tuple[list[Obj], float | None]:
-    """(failed pods whose pause is over, seconds until the next one's is)."""
+    """The failed pods whose back-off has ended, and the seconds until the next back-off ends."""
     now = c.env.clock.monotonic()
     pauses: dict[tuple[str, str], tuple[Backoff, float]] = c.state.setdefault('pauses', {})
     for at in [at for at, (_, until) in pauses.items() if now - until > 2 * FAILED_CAP_S]:

@@ -54,7 +54,7 @@ class DeploymentPlan:
     scale: tuple[Scale, ...] = ()
     delete: tuple[Obj, ...] = ()
     note: Text | None = None
-    """A Progressing condition that this pass brings."""
+    """The Progressing condition that this pass sets, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class DeploymentView:
     sets: tuple[Obj, ...]
     """All ReplicaSets that the Deployment controls."""
     old_pods_left: bool = False
-    """A pod of an old set has not finished (for Recreate)."""
+    """Whether a pod of an old ReplicaSet has not finished. A Recreate rollout waits for that."""
     gates: Gates = DEFAULT
 
     @property
@@ -230,7 +230,7 @@ def _forgettable(rs: Obj) -> bool:
 
 
 def next_status(view: DeploymentView, now: datetime, note: Text | None) -> Obj:
-    """The status after the pass, from what was seen before it."""
+    """The Deployment's status after a pass, computed from the objects as they were before it."""
     status = plan_status(view.deployment, view.new, view.sets, now, note=note)
     status.pop('terminatingReplicas', None)
     if view.gates.is_open('DeploymentReplicaSetTerminatingReplicas'):

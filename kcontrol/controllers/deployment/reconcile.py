@@ -58,7 +58,7 @@ def _old_pods_left(c: Ctx, old: Iterable[Obj]) -> bool:
 
 
 async def _write(c: Ctx, view: DeploymentView, step: DeploymentPlan) -> Obj | None:
-    """Carry the pass out. Returns the Deployment as it is now; None when the pass must start over."""
+    """Make the writes of a plan. Returns the updated Deployment, or None if the pass must start over."""
     d = view.deployment
     new = view.new
     updated = await c.patch(REPLICASETS, new, step.update_new) if new is not None and step.update_new else None

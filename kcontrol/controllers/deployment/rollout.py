@@ -15,7 +15,7 @@ from kcontrol.numbers import rollout_bounds
 from kcore.meta.objects import Obj, annotations_of, name_of, spec_of, status_of
 
 Sizes = dict[str, int]
-"""ReplicaSet name → replicas it should have."""
+"""The wanted replicas of each ReplicaSet, by name."""
 
 
 def size(rs: Obj) -> int:
@@ -35,7 +35,7 @@ def strategy(deployment: Obj) -> str:
 
 
 def bounds(deployment: Obj) -> tuple[int, int]:
-    """(maxSurge, maxUnavailable) as counts; a Recreate never surges."""
+    """The Deployment's maxSurge and maxUnavailable as counts. A Recreate rollout never surges."""
     if strategy(deployment) != 'RollingUpdate':
         return 0, 0
     rolling = (spec_of(deployment).get('strategy') or {}).get('rollingUpdate') or {}
@@ -166,7 +166,7 @@ def _spread(deployment: Obj, ordered: Sequence[Obj], add: int, surge: int) -> Si
     added = 0
     for rs in ordered:
         share = _share(deployment, rs, surge)
-        # Nonsense in the annotations must not move a set against the whole.
+        # Wrong annotations must not scale a set in the opposite direction to its Deployment.
         share = max(0, min(share, add - added)) if add > 0 else min(0, max(share, add - added))
         if add == 0 or size(rs) == 0:
             share = 0

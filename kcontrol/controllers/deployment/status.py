@@ -19,7 +19,7 @@ FAILURE = 'ReplicaFailure'
 DONE = 'NewReplicaSetAvailable'
 TIMED_OUT = 'ProgressDeadlineExceeded'
 Text = tuple[str, str, str]
-"""(status, reason, message) of a condition."""
+"""A condition's status, reason and message."""
 
 
 def deadline_s(deployment: Obj) -> int | None:
@@ -97,7 +97,7 @@ def plan_status(
 
 
 def with_note(deployment: Obj, note: Text, now: datetime) -> Obj:
-    """The status as it is, but for this Progressing condition."""
+    """The Deployment's current status, with `note` as its Progressing condition."""
     if deadline_s(deployment) is None:
         return status_of(deployment)
     conditions = _Conditions(status_of(deployment).get('conditions') or (), now)
@@ -155,7 +155,10 @@ class _Conditions:
         self.items = [c for c in self.items if c.get('type') != kind]
 
     def set(self, kind: str, text: Text, *, touch: bool = False) -> None:
-        """`lastTransitionTime` moves with the status; `lastUpdateTime` with status or reason, or by `touch`."""
+        """Set a condition.
+
+        `lastTransitionTime` moves with the status; `lastUpdateTime` with status or reason, or by `touch`.
+        """
         status, reason, message = text
         held = self.get(kind)
         if held is not None and held.get('status') == status and held.get('reason') == reason and not touch:

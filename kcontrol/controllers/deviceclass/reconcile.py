@@ -17,7 +17,10 @@ def new_own_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 @controller('deviceclass', primary=RESOURCESLICES, concerns=new_own_slice)
 async def reconcile(c: Ctx, key: str) -> Result | None:
-    """A class that exists is never changed, so that users can edit it."""
+    """Create the DeviceClass for a ResourceSlice's driver.
+
+    An existing class is never changed, so that users can edit it.
+    """
     done: set[str] = c.state.setdefault('drivers', set())
     driver = spec_of(c.get(RESOURCESLICES, key) or {}).get('driver')
     if driver and driver not in done:

@@ -54,7 +54,10 @@ def progress(pending: Collection[Obj], evicted: int) -> tuple[str, str, str]:
 
 
 def forecast(published: int, allocated: int, pods: Collection[Obj]) -> tuple[str, str, str]:
-    """The same for a rule with the effect None, which says once what NoExecute would do."""
+    """The status, reason and message of the condition of a rule with the effect None.
+
+    It reports once what NoExecute would evict.
+    """
     message = (
         f'{_counted(published, "published device")} selected. {_counted(allocated, "allocated device")} selected. '
         f'{_counted(len(pods), "pod")} would be evicted in {_namespaces(pods)} if the effect was NoExecute. '

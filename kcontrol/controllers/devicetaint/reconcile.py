@@ -31,7 +31,7 @@ from kcore.meta.times import parse_time
 EVENT = 'DeviceTaintManagerEviction'
 BEHIND = Result(5.0)
 Doomed = dict[str, tuple[Obj, float]]
-"""Pods by uid, each with the seconds that it has left."""
+"""The pods to evict by uid, each with the seconds until its eviction."""
 
 
 def slice_by_pool(part: Obj) -> Iterable[str]:

@@ -27,7 +27,7 @@ from kcore.meta.selectors import go_selector
 from kcore.meta.times import parse_time
 
 GRANT_S = 120.0
-"""The time after which a granted eviction that the pod does not show counts as not having happened."""
+"""How long a granted eviction counts against the budget while its pod is not seen terminating."""
 
 
 STALE_S = 120.0

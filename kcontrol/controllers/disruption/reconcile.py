@@ -97,7 +97,10 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 async def _scales(c: Ctx, pods: Sequence[Obj]) -> dict[str, int]:
-    """Uid of each top owner → its replicas. Pods without a controller do not count. Raises CannotCount."""
+    """The replicas of each top-level owner of the pods, by uid.
+
+    Pods without a controller do not count. Raises CannotCount.
+    """
     found: dict[str, int] = {}
     seen: set[str] = set()
     for pod in pods:
@@ -113,7 +116,7 @@ async def _scales(c: Ctx, pods: Sequence[Obj]) -> dict[str, int]:
 
 
 async def _owner_scale(c: Ctx, ref: Obj, namespace: str) -> tuple[str, int] | None:
-    """(uid, replicas) of the owner, or of the Deployment above; None when it is gone. Raises CannotCount."""
+    """The uid and replicas of a pod's owner, or of that owner's Deployment; None if it is gone. Raises CannotCount."""
     known = next((r for r in _KNOWN if r.kind == ref['kind'] and r.api_version == ref['apiVersion']), None)
     if known is None:
         return await _foreign_scale(c, ref, namespace)

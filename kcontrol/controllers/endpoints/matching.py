@@ -26,7 +26,7 @@ def services_of_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _shown(pod: Obj) -> tuple[object, ...]:
-    """What a Service's endpoints show of a pod."""
+    """The fields of a pod that affect a Service's endpoints."""
     spec = spec_of(pod)
     status = status_of(pod)
     meta = pod['metadata']

@@ -1,4 +1,7 @@
-"""Service and its pods → subsets. Pure. Source: pkg/controller/endpoint/endpoints_controller.go."""
+"""Computes the subsets of Endpoints from a Service and its pods.
+
+Pure. Source: pkg/controller/endpoint/endpoints_controller.go.
+"""
 
 from __future__ import annotations
 
@@ -21,14 +24,14 @@ from kcore.meta.objects import (
 from kcore.meta.podresources import long_running
 
 CAPACITY = 1_000
-"""Addresses in one Endpoints object; more are cut off and the object says so."""
+"""The most addresses of one Endpoints object. Further ones are cut off, and the object says so."""
 OVER_CAPACITY = 'endpoints.kubernetes.io/over-capacity'
 MANAGED_LABEL = 'endpoints.kubernetes.io/managed-by'
 MANAGER = 'endpoint-controller'
 _FIELDS = ('addresses', 'notReadyAddresses')
 
 Port = tuple[str, int, str, str]
-"""(name, number, protocol, appProtocol)."""
+"""A port of Endpoints, as its name, number, protocol and appProtocol."""
 
 
 def eligible(pod: Obj, service: Obj) -> bool:
@@ -93,7 +96,10 @@ def hostname_of(pod: Obj, service: Obj) -> str:
 
 
 def subsets(service: Obj, pods: Iterable[Obj]) -> tuple[list[Obj], bool]:
-    """(subsets in canonical order, whether addresses had to be cut off). Source: pkg/api/v1/endpoints/util.go."""
+    """The Service's subsets in canonical order, and whether addresses were cut off.
+
+    Source: pkg/api/v1/endpoints/util.go.
+    """
     fit = [pod for pod in pods if eligible(pod, service)]
     found = [_subset(service, ports, members) for ports, members in _groups(service, fit) if members]
     truncated = _cut(found)

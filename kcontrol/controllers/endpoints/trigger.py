@@ -1,4 +1,4 @@
-"""When the change happened that a write of Endpoints or slices reports (the trigger time).
+"""Computes the trigger time of Endpoints and EndpointSlices: when the change happened that caused their update.
 
 kube-proxy measures its delay from it.
 

@@ -1,4 +1,4 @@
-"""Service, its pods and its present slices → the fewest writes. Pure.
+"""Plans the fewest writes that bring a Service's EndpointSlices up to date with its pods. Pure.
 
 Endpoints stay in the slice where they are; new ones fill slices that change anyway, then those with room, then new
 slices. Source: staging/src/k8s.io/endpointslice/reconciler.go. Differs: slices are not merged when they become sparse.
@@ -26,7 +26,7 @@ from kcore.meta.objects import (
 )
 
 SLICE_MAX = 100
-"""Endpoints in one slice."""
+"""The most endpoints in one slice."""
 SERVICE_LABEL = 'kubernetes.io/service-name'
 MANAGED_LABEL = 'endpointslice.kubernetes.io/managed-by'
 MANAGER = 'endpointslice-controller.k8s.io'

@@ -104,7 +104,7 @@ def _count(c: Ctx, key: str, there: Iterable[Obj], step: SlicePlan) -> None:
 
 
 def _tally(c: Ctx, key: str, counts: tuple[int, int, int] | None) -> None:
-    """Replace one Service's share of the totals."""
+    """Replace one Service's contribution to the totals that the metrics report."""
     shares = c.state.setdefault('shares', {})
     totals = c.state.setdefault('totals', [0, 0, 0])
     before = shares.pop(key, (0, 0, 0))

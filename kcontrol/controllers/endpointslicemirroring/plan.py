@@ -1,4 +1,4 @@
-"""Endpoints of a Service without a selector → slices. Pure.
+"""Plans the EndpointSlices that mirror the Endpoints of a Service without a selector. Pure.
 
 Source: pkg/controller/endpointslicemirroring/reconciler.go.
 """
@@ -17,7 +17,7 @@ MANAGER = 'endpointslicemirroring-controller.k8s.io'
 SKIP = 'endpointslice.kubernetes.io/skip-mirror'
 LEADER = 'control-plane.alpha.kubernetes.io/leader'
 SUBSET_MAX = 1000
-"""Addresses of one subset that are mirrored; more are left out."""
+"""The most addresses of one subset that are mirrored. Further ones are left out."""
 _NOT_COPIED = frozenset({TRIGGER_TIME, 'kubectl.kubernetes.io/last-applied-configuration'})
 
 

@@ -26,7 +26,7 @@ RETRY_S = 60.0
 
 
 def pod_of_claim(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The pod whose claim went away."""
+    """The key of the pod whose claim was deleted."""
     ref = controller_of(old) if old is not None and new is None else None
     return (f'{namespace_of(old)}/{ref["name"]}',) if old is not None and ref and ref.get('kind') == 'Pod' else ()
 
@@ -49,7 +49,7 @@ def claims_for(pod: Obj) -> list[Obj]:
 
 
 def pod_with_templates(_: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod that wants claims of its own."""
+    """The key of a changed pod, if it has ephemeral volumes."""
     volumes = spec_of(new).get('volumes') or () if new is not None else ()
     return (key_of(new),) if new is not None and any(v.get('ephemeral') for v in volumes) else ()
 

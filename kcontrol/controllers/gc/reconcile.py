@@ -28,7 +28,7 @@ log = structlog.get_logger('kcontrol.gc')
 WORKERS = 10
 SYNC_S = 30.0
 ABSENT_MAX = 500
-"""Owners known to be absent (a uid never comes back); at the limit the cache is emptied."""
+"""The most cached uids of owners that are known to be gone; a uid never comes back. A full cache is emptied."""
 SYNC_PATIENCE_S = 30.0
 """How long the start waits for all kinds to be listed; owners are verified with the server in any case."""
 VERBS = ('delete', 'list', 'watch')
@@ -64,7 +64,7 @@ class Collector:
         raise AssertionError('unreachable: the workers never end')
 
     async def sync(self) -> None:
-        """Watch what is served now, and no more."""
+        """Start watching the resources that the server serves now, and stop watching the others."""
         try:
             self._found = await discover(self._c.client)
         except ClientError:

@@ -24,7 +24,7 @@ UP_POLICIES = (
 )
 DOWN_POLICIES = ({'type': 'Percent', 'value': 100, 'periodSeconds': 15},)
 Verdict = tuple[str, str, str]
-"""(status, reason, message) of a condition."""
+"""A condition's status, reason and message."""
 
 
 @dataclass(slots=True)
@@ -44,7 +44,7 @@ class Past:
             self.recommendations.append((now, current))
 
     def renew(self, now: datetime) -> None:
-        """Date the last recommendation to now, after passes were missed.
+        """Move the time of the last recommendation to now, after passes were missed.
 
         It held meanwhile, so its window begins now.
         """
@@ -55,7 +55,7 @@ class Past:
         return all(min(max(count, least), most) == current for _, count in self.recommendations)
 
     def scaled(self, before: int, after: int, now: datetime, behavior: Obj) -> None:
-        """Remember a change for as long as a policy asks for it."""
+        """Record a change of the scale, and keep it for as long as a rate policy looks back."""
         if after > before:
             self.ups.append((now, after - before))
         else:

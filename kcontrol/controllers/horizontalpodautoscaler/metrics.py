@@ -47,7 +47,7 @@ _FIELDS = {
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What is scaled, as its scale subresource tells it, and its pods."""
+    """An autoscaler's target, as its scale subresource describes it, with its pods."""
 
     namespace: str
     replicas: int
@@ -166,7 +166,7 @@ def _resource(
 
 
 async def resource_samples(client: Client, target: Target, resource: str, container: str) -> dict[str, Sample]:
-    """Pod name → usage. Raises ApiError, NoMetric."""
+    """Fetch each pod's usage of a resource, by pod name. Raises ApiError, NoMetric."""
     path = f'{RESOURCE}/namespaces/{target.namespace}/pods'
     samples: dict[str, Sample] = {}
     what = f'unable to get metrics for resource {resource}: '
@@ -224,7 +224,10 @@ async def _external_usage(client: Client, target: Target, source: Obj) -> int:
 
 
 async def _items(client: Client, path: str, trouble: str, selector: str, metric: Obj | None = None) -> list[Obj]:
-    """What a metrics API lists. trouble: the beginning of the error up to the API's name. Raises NoMetric."""
+    """Fetch the items of a list from a metrics API.
+
+    `trouble` is the start of the error message, up to the API's name. Raises NoMetric.
+    """
     try:
         return (await _get(client, path, selector, metric)).get('items') or []
     except ApiError as e:

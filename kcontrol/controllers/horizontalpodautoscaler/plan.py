@@ -1,4 +1,4 @@
-"""One pass of an autoscaler: proposals of its metrics → replicas, conditions, status. Pure.
+"""Plans one pass of an autoscaler: its replicas, conditions and status from its metrics' proposals. Pure.
 
 Source: pkg/controller/podautoscaler/horizontal.go (reconcileAutoscaler, computeReplicasForMetrics).
 """

@@ -46,7 +46,7 @@ class PodGroups:
 
 @dataclass(frozen=True, slots=True)
 class Tolerances:
-    """How far the ratio may be from 1 without a change."""
+    """How far the ratio of a metric to its target may differ from 1 without causing a rescale."""
 
     up: float = TOLERANCE
     down: float = TOLERANCE
@@ -57,7 +57,7 @@ class Tolerances:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """What a metric asks for, and its figures for the status."""
+    """The replica count that one metric proposes, and its values for the status."""
 
     replicas: int
     average: int
@@ -99,7 +99,10 @@ def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
 
 
 def requests_of(pod: Obj, resource: str, container: str = '', gates: Gates = DEFAULT) -> int:
-    """What the pod, or one container, asks for. Raises NoMetric when a container asks for nothing."""
+    """The amount of a resource that the pod, or one container, requests.
+
+    Raises NoMetric if a container requests none.
+    """
     own = not container and get_path(pod, 'spec.resources.requests')
     if own and gates.is_open('autoscalers use the requests of the pod'):
         whole = pod_total(spec_of(pod), 'requests', exactly).get(resource)

@@ -21,7 +21,7 @@ def pause_left_s(failures: int, last: datetime, now: datetime) -> float:
 
 
 def backoff_left_s(pods: Sequence[Obj], now: datetime, lost: Iterable[datetime] = ()) -> float:
-    """Seconds until a replacement may be created. lost: when the pods failed that were deleted."""
+    """The seconds until a failed pod may be replaced. `lost` holds the failure times of pods that were deleted."""
     failures = [*lost, *(ended_at(p) for p in pods if status_of(p).get('phase') == 'Failed' and not deleting(p))]
     if failures:
         success = last_success(pods)

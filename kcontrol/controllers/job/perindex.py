@@ -31,7 +31,7 @@ def _number(pod: Obj, annotation: str) -> int:
 
 
 def failures_of(job: Obj, pod: Obj) -> tuple[int, int]:
-    """(failures, ignored failures) of the pod's index once this pod is counted."""
+    """The numbers of failures and of ignored failures of the pod's completion index, including this pod."""
     failed = _number(pod, FAILURES)
     ignored = _number(pod, IGNORED)
     if action_of(job, pod)[0] == 'Ignore':
@@ -53,7 +53,10 @@ def failed_indexes(job: Obj, failed: Iterable[Obj]) -> set[int]:
 
 
 def waiting(job: Obj, failed: Iterable[Obj], over: set[int], active: Iterable[Obj]) -> dict[int, Obj]:
-    """Index → the failed pod whose count its replacement takes over. over: indexes that need no replacement."""
+    """For each index that waits for a replacement, the failed pod whose count it takes over.
+
+    `over` holds the indexes that need no replacement.
+    """
     taken = over | {i for p in active if (i := index_of(p)) is not None}
     found: dict[int, Obj] = {}
     for pod in failed:
@@ -71,7 +74,7 @@ def _rank(job: Obj, pod: Obj) -> tuple[int, str]:
 
 
 def replacement(job: Obj, pod: Obj | None) -> Counts:
-    """Annotations of the pod that follows `pod`, or of the first one of its index."""
+    """The failure-count annotations for the pod that replaces `pod`, or for the first pod of an index."""
     failed, ignored = failures_of(job, pod) if pod is not None else (0, 0)
     return {FAILURES: str(failed)} | ({IGNORED: str(ignored)} if ignored else {})
 

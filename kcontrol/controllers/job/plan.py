@@ -41,7 +41,7 @@ from kcore.meta.times import format_time, parse_time
 
 FINALIZER = 'batch.kubernetes.io/job-tracking'
 CREATE_MAX = 500
-"""Pods created in one pass."""
+"""The most pods that one pass creates."""
 Verdict = tuple[str, str]
 """The reason and the message with which a Job ends."""
 Ending = tuple[str, str, Verdict, datetime]
@@ -57,12 +57,12 @@ class JobPlan:
     """Pods whose finalizer may go: their uid is in the status now, or they need no counting."""
     delete: tuple[Obj, ...] = ()
     create: tuple[int | None, ...] = ()
-    """One entry a pod: its completion index, None for a Job without indexes."""
+    """The completion index of each pod to create; None for the pods of a Job without indexes."""
     recheck_s: float | None = None
     note: tuple[str, str, str] | None = None
-    """(type, reason, message) of an event."""
+    """The type, reason and message of the Event that this pass emits, if any."""
     annotations: dict[int, dict[str, str]] = field(default_factory=dict)
-    """Completion index → what its new pod is annotated with."""
+    """The annotations of each new pod, by its completion index."""
 
 
 @dataclass(slots=True)
@@ -399,7 +399,7 @@ def _deadline_left_s(job: Obj, now: datetime) -> float | None:
 
 
 def ttl_left_s(job: Obj, now: datetime) -> float | None:
-    """Seconds until a finished Job is to be deleted; 0 or less for now."""
+    """The seconds until a finished Job is to be deleted. Zero or less means now."""
     ttl = job['spec'].get('ttlSecondsAfterFinished')
     ended = (finished(job) or {}).get('lastTransitionTime')
     return None if ttl is None or not ended else float(ttl) - (now - parse_time(ended)).total_seconds()

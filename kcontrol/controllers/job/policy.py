@@ -16,7 +16,7 @@ ACTIONS: dict[str, Action] = {'Ignore': 'Ignore', 'FailJob': 'FailJob', 'FailInd
 
 
 def action_of(job: Obj, pod: Obj) -> tuple[Action, str]:
-    """(action of the first rule that matches the failed pod, message for the Job's condition)."""
+    """The action of the first podFailurePolicy rule that matches a pod, and the message for the Job's condition."""
     policy = spec_of(job).get('podFailurePolicy') or {}
     for number, rule in enumerate(policy.get('rules') or ()):
         message = _exit_code_match(rule, pod, number) or _condition_match(rule, pod, number)

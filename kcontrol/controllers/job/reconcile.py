@@ -32,7 +32,7 @@ CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 OURS = 'kubernetes.io/job-controller'
 GENERATED_PREFIX_MAX = 58
-"""The server cuts a longer `generateName`, which would lose the index."""
+"""The longest `generateName` of a Job's pod. The server cuts a longer one, which would lose the index."""
 
 
 @controller('job', primary=JOBS, owns=[PODS], workers=5)
@@ -83,7 +83,10 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
 
 
 def _lost(c: Ctx, key: str, job: Obj, pods: Sequence[Obj]) -> list[datetime]:
-    """When the Job's deleted pods failed, since its last success. They are remembered, because they leave no trace."""
+    """The failure times of the Job's deleted pods since its last success.
+
+    They are kept in memory, since the pods are gone.
+    """
     memory: dict[str, dict[tuple[str, str], datetime]] = c.state.setdefault('lost', {})
     lost = {(uid_of(job), uid_of(p)): ended_at(p) for p in pods if deleting(p) and tracked(p) and failed(job, p)}
     lost = lost | memory.pop(key, {})

@@ -1,4 +1,4 @@
-"""Which tokens are called invalid, and which are deleted. Pure.
+"""Decides which unused legacy token Secrets are marked as invalid, and which are deleted. Pure.
 
 Only auto-generated tokens are affected: their Secret is listed in the ServiceAccount. A token that is unused for one
 period is marked invalid. It is deleted after a second period.
@@ -19,7 +19,10 @@ Step = Literal['leave', 'mark', 'delete']
 
 
 def tracked_long_enough(tracking: Obj | None, now: datetime, period: timedelta) -> bool:
-    """Whether a use within the period would have been noted; the day on which tracking began does not count."""
+    """Whether the use of tokens has been tracked for the whole period.
+
+    The day on which tracking began does not count.
+    """
     since = parse_day((tracking.get('data') or {}).get(SINCE)) if tracking is not None else None
     return since is not None and now >= since + timedelta(days=1) + period
 

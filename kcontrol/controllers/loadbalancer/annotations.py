@@ -22,7 +22,10 @@ _PREFIXES = (
     'loadbalancer.openstack.org/',
 )
 _FULFILLED = ('/allow-shared-ip', '/sharing-key', '/ip-allocated-from-pool', '/load-balancer-source-ranges')
-"""Ends of keys that need no warning. Services may always share an address, and the proxies apply the ranges."""
+"""The suffixes of annotation keys that need no warning.
+
+Services may always share an address, and the proxies apply the ranges.
+"""
 
 
 class AnnotatedAddress(NamedTuple):

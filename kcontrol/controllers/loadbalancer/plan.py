@@ -28,12 +28,12 @@ LISTED_MAX = 20
 @dataclass(frozen=True, slots=True)
 class Settings:
     loopback: Pool
-    """The cluster's own range. `spec.loadBalancerIP` may always name one of these."""
+    """The cluster's own range of loopback addresses. `spec.loadBalancerIP` may always name one of them."""
     pool: Pool
     whole: bool = False
-    """Whether the pool is the nodes' addresses, of which each Service then gets all."""
+    """Whether the pool consists of the nodes' addresses. Each Service then gets all of them."""
     lowest_port: int = 0
-    """The agents may not bind the ports below it."""
+    """The lowest port that the node agents may bind."""
     reserved: frozenset[str] = frozenset()
     """The IP:PORT pairs on which the cluster's own components listen."""
 
@@ -108,7 +108,10 @@ class _Book:
         return self._take(service, [preferred])
 
     def ignored(self, service: Obj) -> Iterator[str]:
-        """What the Service asks for in vain, once all addresses are assigned."""
+        """Yield a warning for each annotation of the Service that has no effect.
+
+        Call it after all addresses are assigned.
+        """
         preferred = self._preferred(service)
         for address, annotation in annotated.addresses(service)[:LISTED_MAX]:
             if _demanded(service):
@@ -156,7 +159,7 @@ class _Book:
         return ''
 
     def _ports(self, service: Obj) -> Iterator[tuple[Port, Port]]:
-        """Each port, and the port on which the machine reaches it."""
+        """Yield each port of the Service with its port on the machine. They differ if agents may not bind it."""
         ports = dict.fromkeys((p['port'], p.get('protocol') or 'TCP') for p in service['spec'].get('ports') or ())
         for port in ports:
             shifted = port[0] + PORT_SHIFT, port[1]

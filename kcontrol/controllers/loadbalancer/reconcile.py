@@ -94,7 +94,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     except ValueError as e:  # a typing error takes no address away
         assigned = {key_of(s): Assignment(entries_of(s), f'ConfigMap {SETTINGS} is invalid: {e}') for s in ours}
     for service in services:
-        with contextlib.suppress(Conflict, NotFound):  # that change brings the key back
+        with contextlib.suppress(Conflict, NotFound):  # that change queues the key again
             if await _write(c, service, assigned.get(key_of(service))):
                 written.append(key_of(service))
     return None

@@ -53,7 +53,10 @@ def check_room(c: Ctx, store: str, name: str, size: int) -> None:
 
 
 def choose_node(c: Ctx, name: str, size: int, storage: Obj, *, selected: str, store: str) -> Obj:
-    """The selected node, or else the ready one with the fewest volumes. store: the only one that will do, if any."""
+    """Choose the node for a volume: the selected one, or else the ready one with the fewest volumes.
+
+    If `store` is given, the node must serve that volume store.
+    """
     if selected:
         node = c.get(NODES, selected)
         nodes = [node] if node else []

@@ -130,7 +130,7 @@ async def _provision(c: Ctx, name: str, claim: Obj, local: Obj | None) -> Result
 
 
 async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
-    """Check a claim, choose its node, and order its LocalVolume.
+    """Check a claim, choose its node, and create its LocalVolume.
 
     The checks also run before a pod is scheduled, because the scheduler's events do not say what is wrong with a claim.
     """

@@ -94,7 +94,10 @@ def _only_store(c: Ctx, volume: Obj) -> list[str]:
 
 
 def _places(c: Ctx, volume: Obj, store: str) -> dict[str, str]:
-    """The nodes of a store that have the directory, by a unique name. An empty one stands for any node of the store."""
+    """The nodes of a volume store on which a volume's directory must be emptied, keyed by a unique id.
+
+    An empty node name stands for any node of the store.
+    """
     nodes = [] if store_of(volume) else [n for n in nodes_of(c, store) if OWN_ROOT in annotations_of(n)]
     return {uid_of(n): name_of(n) for n in nodes if admits(volume, name_of(n), labels_of(n))} or {store: ''}
 

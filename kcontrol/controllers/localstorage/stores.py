@@ -1,4 +1,4 @@
-"""Volume stores and the LocalVolumes in them: which node serves them, and how much room is left."""
+"""Volume stores and the LocalVolumes in them: which node serves them, and how much space is left."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ async def assign(c: Ctx, key: str) -> Result | None:
     ],
 )
 async def publish(c: Ctx, store: str) -> Result | None:
-    """Tell schedulers the room in a store, by one CSIStorageCapacity for each class."""
+    """Publish a volume store's free space to schedulers, as one CSIStorageCapacity for each class."""
     c.pace(store, len(nodes_of(c, store)) + usage(c).in_store[store])
     room = quantity.format(max(capacity(c, store) - usage(c).taken[store], 0), 'BinarySI')
     held = {name_of(x): x for x in selected(c, CSISTORAGECAPACITIES, NAMESPACE, from_labels({STORE: store}))}

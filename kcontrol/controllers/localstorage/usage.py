@@ -18,10 +18,10 @@ class Usage:
         self._shown: dict[str, tuple[str, int]] = {}
         """The store and bytes of each LocalVolume of the cache."""
         self._promised: dict[str, tuple[str, int]] = {}
-        """The same for writes that the cache does not show yet."""
+        """The store and bytes of each LocalVolume whose last write the cache does not show yet."""
 
     def changed(self, old: Obj | None, new: Obj | None) -> None:
-        """A handler for an informer of LocalVolumes."""
+        """Update the sums for a changed LocalVolume. This is an informer's handler."""
         for local, step in ((old, -1), (new, 1)):
             if local is not None:
                 _add(self.in_store, local['spec']['store'], step)
@@ -57,7 +57,7 @@ class Usage:
 
 
 def _bytes(local: Obj) -> int:
-    """A snapshot cannot grow, so it counts with what it uses."""
+    """The bytes that a LocalVolume takes of its store. A snapshot cannot grow, so only its actual use counts."""
     return int(status_of(local).get('used', 0) if local['spec'].get('snapshot') else local['spec']['size'])
 
 

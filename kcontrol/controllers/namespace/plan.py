@@ -41,7 +41,7 @@ def stages(resources: Iterable[Resource]) -> tuple[list[Resource], list[Resource
 def problems(
     remaining: Mapping[Resource, Sequence[Obj]], failed: Mapping[str, str], discovery: Mapping[str, str]
 ) -> dict[str, tuple[str, str]]:
-    """Condition type → (reason, message) of what is wrong."""
+    """The reason and message of each obstacle to a namespace's deletion, by condition type."""
     found: dict[str, tuple[str, str]] = {}
     if discovery:
         text = ', '.join(f'{version}: {error}' for version, error in sorted(discovery.items()))

@@ -14,7 +14,7 @@ from kcore.meta.objects import Obj, deleting, name_of, namespace_of, spec_of, st
 
 FINALIZER = 'kubernetes'
 PAGE = 500
-"""Objects deleted by one request."""
+"""The most objects that one request deletes."""
 RECHECK_S = 2.0
 """The interval of passes while content remains. The events of pods start a pass earlier."""
 
@@ -52,7 +52,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 async def _empty(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:
-    """Delete everything of one kind; returns what is there afterwards."""
+    """Delete all objects of one resource in a namespace, and return those that remain."""
     try:
         if not (await c.client.list(resource, namespace, limit=1, metadata_only=True)).items:
             return []

@@ -1,4 +1,4 @@
-"""A peer group and the pods of its namespaces → its EndpointSlices. Pure."""
+"""Computes the EndpointSlices that list the pods of a NetworkPolicy's peer group. Pure."""
 
 from __future__ import annotations
 

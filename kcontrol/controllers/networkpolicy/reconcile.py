@@ -34,7 +34,7 @@ PODS_NAMED = 5
 
 
 class _Groups:
-    """The groups of all policies by name, indexed by the labels that they need."""
+    """The peer groups of all NetworkPolicies by name, indexed by the labels that their pods must have."""
 
     def __init__(self) -> None:
         self.by_namespace = SelectorIndex[str, Group]()
@@ -111,7 +111,7 @@ async def publish(c: Ctx, key: str) -> Result | None:
     for wanted in slices(group, pods) if group else ():
         piece = held.pop(name_of(wanted), None)
         if piece is None:
-            with contextlib.suppress(AlreadyExists):  # the cache will show it, which brings the key back
+            with contextlib.suppress(AlreadyExists):  # the cache will show it, which queues the key again
                 await c.create(ENDPOINTSLICES, wanted)
         elif [{'addresses': e['addresses']} for e in piece.get('endpoints') or ()] != wanted['endpoints']:
             await c.patch(ENDPOINTSLICES, piece, {'endpoints': wanted['endpoints']}, conditional=False)

@@ -1,4 +1,4 @@
-"""Which network a node gets. Pure; nothing is stored but the nodes themselves, so a restart forgets nothing."""
+"""Chooses the pod CIDR of a node. Pure; the nodes are the only record, so a restart forgets nothing."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PREFIX = 24
 
 
 def capacity(cluster_cidr: str) -> int:
-    """How many nodes can have a network."""
+    """How many nodes can get a pod CIDR from the cluster's range."""
     return int(2 ** (PREFIX - IPV4.range(cluster_cidr).prefixlen))
 
 

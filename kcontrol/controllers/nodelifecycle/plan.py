@@ -30,9 +30,9 @@ _OURS = frozenset({NOT_READY, UNREACHABLE, UNSCHEDULABLE, *_PRESSURE.values()})
 _WATCHED = ('Ready', 'MemoryPressure', 'DiskPressure', 'PIDPressure')
 
 EVICTIONS_PER_S = 0.1
-"""Nodes a second and zone that get their NoExecute taint in normal times."""
+"""How many nodes per second get their NoExecute taint in a healthy zone."""
 SLOW_EVICTIONS_PER_S = 0.01
-"""The rate in a large zone that is partially disrupted. In a small one it is 0."""
+"""The eviction rate, in nodes per second, of a large zone that is partially disrupted. In a small one it is 0."""
 UNHEALTHY_SHARE = 0.55
 LARGE_ZONE_NODES = 50
 
@@ -44,7 +44,7 @@ class Heartbeat:
     """The time of a node's last heartbeat, by this process's monotonic clock."""
 
     beat: tuple[str, str] = ('', '')
-    """(Lease renewTime, Ready heartbeat) as last seen."""
+    """The renewTime of the node's Lease and the heartbeat time of its Ready condition, as last seen."""
     since: float = 0.0
     lease_s: float = 0.0
     """The duration of a simulated node's lease, for which it may be silent."""
@@ -196,7 +196,7 @@ def all_down(nodes: Sequence[Obj]) -> bool:
 
 
 def eviction_rates(nodes: Sequence[Obj]) -> dict[str, float]:
-    """Zone → NoExecute taints a second. When all nodes are down nothing is evicted anywhere."""
+    """How many nodes per second may get a NoExecute taint, by zone. When all nodes are down, none may."""
     zones: dict[str, list[Obj]] = {}
     for node in nodes:
         zones.setdefault(zone_of(node), []).append(node)

@@ -61,11 +61,11 @@ class Monitor:
     """What is remembered of the nodes during one term of leadership."""
 
     hearts: dict[str, Heartbeat] = field(default_factory=dict)
-    """Node uid → its heartbeat."""
+    """The last heartbeat of each node, by uid."""
     ready: dict[str, str] = field(default_factory=dict)
-    """Node uid → its readiness when last looked at."""
+    """The readiness of each node at the last pass, by uid."""
     names: dict[str, Obj] = field(default_factory=dict)
-    """Node uid → the version that the last pass saw."""
+    """Each Node object as the last pass saw it, by uid."""
     failed: set[str] = field(default_factory=set)
     """Uids of nodes for which a write of the last pass failed."""
     rates: dict[str, float] = field(default_factory=dict)
@@ -195,7 +195,10 @@ def _note_comings_and_goings(c: Ctx, monitor: Monitor, nodes: list[Obj]) -> None
 
 
 async def _listen(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
-    """The node, with its conditions Unknown if it has been silent for too long."""
+    """Check a node's heartbeat, and return the node.
+
+    Its conditions become Unknown if it has been silent for too long.
+    """
     began = c.env.clock.monotonic()
     try:
         return await _hear(c, monitor, node, now)

@@ -26,7 +26,7 @@ class Doomed:
 
     @property
     def label(self) -> str:
-        """The label for `why` in upstream's metrics."""
+        """The reason of the deletion, as the label of upstream's metrics."""
         return _LABELS[self.why]
 
 

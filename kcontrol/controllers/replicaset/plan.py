@@ -31,7 +31,7 @@ from kcore.meta.podresources import long_running
 from kcore.meta.times import format_time, parse_time
 
 BURST_MAX = 500
-"""Creations or deletions in one pass; the rest follows once the cache shows these."""
+"""The most pods that one pass creates or deletes. The rest follows once the cache shows these writes."""
 COST_ANNOTATION = 'controller.kubernetes.io/pod-deletion-cost'
 _PHASES = {'Pending': 0, 'Unknown': 1, 'Running': 2}
 
@@ -70,7 +70,7 @@ def plan_replicas(owner: Obj, pods: Iterable[Obj], siblings: Iterable[Obj], now:
 
 
 class _Victim(NamedTuple):
-    """What the ranking compares, read from the pod once."""
+    """The properties of a pod that rank it for deletion in a scale-down. They are read once."""
 
     pod: Obj
     rank: tuple[float, ...]
@@ -80,7 +80,7 @@ class _Victim(NamedTuple):
 
 
 def rank_victims(pods: Sequence[Obj], siblings: Iterable[Obj], now: datetime) -> list[Obj]:
-    """The pods in the order in which they should go."""
+    """Sort pods in the order in which a scale-down deletes them."""
     on_node = Counter(_node(p) for p in siblings if is_active(p) and _node(p))
     victims = [
         _Victim(p, _rank(p, on_node), _ready_since(p) if is_pod_ready(p) else None, _restarts(p), _created(p))

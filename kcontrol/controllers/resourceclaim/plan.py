@@ -18,7 +18,7 @@ from kcore.meta.objects import (
 )
 
 PREFIX_CHARS_MAX = 57
-"""A generated name then fits a label's value."""
+"""The longest `generateName` of a claim, so that the generated name fits a label's value."""
 
 
 def is_done(pod: Obj) -> bool:

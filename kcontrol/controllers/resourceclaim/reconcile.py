@@ -97,7 +97,10 @@ async def provide(c: Ctx, key: str) -> Result | None:
 
 
 def _claim(c: Ctx, pod: Obj, entry: Obj) -> Obj | None:
-    """The claim of an entry. One that should be generated for the pod and belongs to another does not count."""
+    """The ResourceClaim behind an entry of a pod's `spec.resourceClaims`, or None.
+
+    A generated claim that belongs to another pod does not count.
+    """
     claim = c.get(RESOURCECLAIMS, f'{namespace_of(pod)}/{claim_name(pod, entry) or ""}')
     return claim if claim is not None and ('resourceClaimName' in entry or is_made_for(claim, pod)) else None
 

@@ -23,11 +23,11 @@ from kcore.meta.quota import (
 )
 
 Counted = Mapping[str, Iterable[Obj]]
-"""`pods`, `services`, `deployments.apps`, … → the namespace's objects."""
+"""A namespace's objects by resource name, such as `pods`, `services` or `deployments.apps`."""
 
 
 def resource_of(name: str) -> str:
-    """The resource whose objects a limited name needs: `requests.cpu` → `pods`, `count/jobs.batch` → `jobs.batch`."""
+    """The resource that a quota's entry counts: `pods` for `requests.cpu`, `jobs.batch` for `count/jobs.batch`."""
     if name.startswith('count/'):
         return name.removeprefix('count/')
     if name in PLAIN:
@@ -40,7 +40,7 @@ def resource_of(name: str) -> str:
 
 
 def used(quota: Obj, counted: Counted, extended: ExtendedDevices | None = None) -> dict[str, str]:
-    """`status.used`: every limited name with what there is of it."""
+    """Compute a quota's `status.used`: the current usage of each resource that it limits."""
     hard = spec_of(quota).get('hard') or {}
     total: Amounts = {name: Decimal(0) for name in hard}
     formats: dict[str, quantity.Format] = {}

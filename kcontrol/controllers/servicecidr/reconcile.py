@@ -30,7 +30,7 @@ def deleted_ranges(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
 
 
 def own_and_deleted(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A changed range, and the deleted ones whose addresses it may take over."""
+    """The keys of a changed ServiceCIDR, and of the deleted ones whose addresses it may take over."""
     return {*own_key(c, old, new), *deleted_ranges(c, old, new)}
 
 

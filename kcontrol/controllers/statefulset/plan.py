@@ -19,7 +19,7 @@ from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, deleting, get_path, is_pod_finished, is_pod_ready, status_of
 
 CREATE_MAX = 500
-"""Pods created in one pass."""
+"""The most pods that one pass creates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class StatefulSetPlan:
 
 @dataclass(frozen=True, slots=True)
 class StatefulSetView:
-    """The set, the names of its two revisions, its pods by ordinal, and the time."""
+    """The input of one pass: the StatefulSet, its current and update revisions, its pods by ordinal, and the time."""
 
     owner: Obj
     current: str

@@ -34,7 +34,7 @@ PATIENCE_S = 60.0
 LOOK_S = 5.0
 """The interval at which a waiting migration checks whether its resource is served."""
 PATCHES_MAX = 500
-"""Objects patched in one pass. Then other resources have their turn."""
+"""The most objects that one pass patches, before other migrations get their turn."""
 VERBS = ('update', 'patch', 'list')
 FINAL_CODES = frozenset({400, 403, 405, 413, 415, 422})
 """The refusals of a patch that end a migration. After any other error it goes on."""
@@ -52,7 +52,7 @@ def _by_resource(migration: Obj) -> Iterable[str]:
 
 
 def next_in_line(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A changed migration, and the one whose turn it is for that resource."""
+    """The keys of a changed migration, and of the migration that is next for the same resource."""
     changed = new or old or {}
     return {name_of(one) for one in (changed, _turn(c, changed)) if one}
 

@@ -14,7 +14,7 @@ from kcore.meta.times import format_micro, parse_time
 from kcore.meta.tolerations import tolerates
 
 Seen = dict[tuple[str, str], str]
-"""(key, value) of a NoExecute taint → when it was first seen on its node."""
+"""When each NoExecute taint was first seen on its node, by the taint's key and value."""
 
 
 def no_execute(node: Obj) -> list[Obj]:

@@ -44,7 +44,10 @@ def _wait_s(c: Ctx, pod: Obj) -> float | None:
 
 
 def pod_that_may_go(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod that came to a tainted node, changed what it tolerates, or ended. `pods_of_node` follows the taints."""
+    """The key of a pod that came to a tainted node, changed what it tolerates, or ended.
+
+    `pods_of_node` follows the taints.
+    """
     pod = new or old or {}
     name = pod['spec'].get('nodeName')
     node = c.get(NODES, name) if name else None

@@ -18,7 +18,7 @@ from kcore.meta.objects import Obj, annotations_of, deleting, key_of, name_of, n
 
 LASTS_S = 10 * 365 * 86400
 WAIT_S = 10.0
-"""A Secret whose account does not exist may have come before it; after this it is removed."""
+"""How long a token Secret may wait for its ServiceAccount to appear before it is deleted."""
 
 
 def secrets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:

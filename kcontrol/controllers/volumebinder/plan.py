@@ -39,7 +39,7 @@ BUILT_IN = 'kubernetes.io/'
 """The prefix of in-tree provisioners. They would be part of the controller manager, which has none here."""
 Phase = Literal['Available', 'Bound', 'Released', 'Failed', 'Pending', 'Lost']
 Note = tuple[str, str, str]
-"""(type, reason, message) of an event."""
+"""An Event to emit, as its type, reason and message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +195,7 @@ def _policy(volume: Obj) -> str:
 
 def _released(volume: Obj) -> VolumePlan:
     """Plan a volume that has lost its claim. Its provisioner deletes it if the reclaim policy is Delete."""
-    # Failed is final, so that an upgrade empties no volume that an earlier release had given up on.
+    # Failed is final, so that an upgrade empties no volume that an earlier Kubeling version had given up on.
     if _policy(volume) == 'Recycle' and (not directory_of(volume) or get_path(volume, 'status.phase') == 'Failed'):
         return VolumePlan('Failed', note=('Warning', 'VolumeFailedRecycle', 'No recycler plugin found for the volume!'))
     if _policy(volume) == 'Delete' and not annotations_of(volume).get(PROVISIONED_BY):

@@ -113,7 +113,10 @@ def _bypasses_scheduler(claim: Obj, storage: Obj | None, volume: Obj) -> bool:
 
 
 def _candidates(c: Ctx, claim: Obj, node: Obj | None) -> list[Obj | None]:
-    """The volume that the claim names. Or else those reserved for it, the best free one, and the best for the node."""
+    """The volumes to consider for a claim: the one that it names, if any.
+
+    Otherwise they are those reserved for it, the best free one, and the best for the node.
+    """
     name = get_path(claim, 'spec.volumeName')
     if name:
         return [c.get(PERSISTENTVOLUMES, name)]
@@ -189,7 +192,7 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
 
 
 async def _claim(c: Ctx, volume: Obj, ref: Obj) -> Obj | None:
-    """The claim of a reference. Before it counts as gone the server is asked: data may depend on it."""
+    """The claim that a volume's `claimRef` names. An absence is confirmed with the server, since it can delete data."""
     name = str(ref.get('name'))
     namespace = str(ref.get('namespace'))
     held = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace}/{name}')

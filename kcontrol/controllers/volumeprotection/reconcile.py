@@ -45,7 +45,7 @@ def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def in_use(claim: Obj, pods: Iterable[Obj]) -> bool:
-    """Pure. Whether a pod that is bound to a node uses the claim. A pod that has ended still does."""
+    """Whether a pod that is bound to a node uses the claim, even if that pod has ended. Pure."""
     users = (pod for pod in pods if name_of(claim) in claims_of(pod) and spec_of(pod).get('nodeName'))
     return not all(_foreign(claim, pod) for pod in users)
 
@@ -78,7 +78,7 @@ async def protect_claims(c: Ctx, key: str) -> Result | None:
 
 
 async def _mark_use(c: Ctx, claim: Obj) -> None:
-    """Keep the condition Unused. Here a pod counts from its creation until it ends."""
+    """Update the claim's Unused condition. For this, a pod is a user from its creation until it ends."""
     pods = c.indexed(PODS, by_used_claim, key_of(claim))
     if any(not is_pod_finished(pod) and not _foreign(claim, pod) for pod in pods):
         status = 'False'

@@ -33,7 +33,7 @@ from kcore.meta.times import duration_ns
 ApiVersion = Literal['kubescheduler.config.k8s.io/v1']
 Percent = Annotated[int, Field(ge=0, le=100)]
 FILTER_TIMEOUT_S = 10.0
-"""Upstream's default, which stands for `LOOKS_MAX` here."""
+"""Upstream's default timeout of the device filter. Here it corresponds to a search of `LOOKS_MAX` steps."""
 
 
 class Section(BaseModel):

@@ -96,7 +96,10 @@ def out_of_reach(claim: Obj, cache: Cache) -> NodeSet:
 
 
 def waits_for(pod: PodInfo, cache: Cache) -> Mapping[Happening, Hint] | None:
-    """The changes that a pod needs before it is tried at all; None if it can be tried. Its own changes always count."""
+    """The queueing hints for a pod whose claims are not ready for an attempt; None if it can be tried.
+
+    A change of the pod itself always wakes it.
+    """
     devices = cache.devices
     entries = spec_of(pod.obj).get('resourceClaims') or ()
     if devices.load is not None and (entries or cache.gates.is_open('DRAExtendedResource')):

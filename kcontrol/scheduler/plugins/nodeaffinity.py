@@ -57,7 +57,7 @@ def admitted(rules: NodeRules, table: NodeTable) -> NodeSet:
 
 
 def _named(rules: NodeRules, table: NodeTable) -> NodeSet:
-    """The nodes that the alternatives name, as a DaemonSet's pods do. All nodes if one alternative names none."""
+    """The nodes that the affinity terms select by name, as a DaemonSet's pods do. All nodes if one term names none."""
     terms = [NodeTerm((), tuple(r for r in term.fields if r.operator == 'In')) for term in rules.required or ()]
     return admitted(NodeRules({}, tuple(terms), ()), table) if terms and all(t.fields for t in terms) else table.all
 

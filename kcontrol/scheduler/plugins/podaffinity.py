@@ -27,7 +27,10 @@ UNWANTED = Rejection(("node(s) didn't satisfy existing pods anti-affinity rules"
 
 
 class _Presence:
-    """The topology domains of `key` that hold certain pods. `counts` says whether `tally` counts a pod."""
+    """The topology domains of the label `key` that hold the pods of a tally.
+
+    `counts` tests whether a pod belongs to it.
+    """
 
     def __init__(self, tally: Tally, counts: Callable[[PodInfo], bool], key: str, cache: Cache) -> None:
         self._tally = tally

@@ -66,7 +66,7 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
 
 
 def _shortage(requests: Amounts, backed: Container[str], final: bool, node: NodeInfo) -> Rejection | None:
-    """What a node lacks. Devices stand in for a `backed` resource that it does not have at all.
+    """The resources that a node lacks for the requests. Devices may provide a `backed` resource that it does not have.
 
     If `final`, a request beyond the node's size is helpless.
     """

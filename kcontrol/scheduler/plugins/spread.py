@@ -95,7 +95,7 @@ def _eligible(rule: Spread, pod: PodInfo, table: NodeTable, nodes: NodeSet) -> N
 
 
 class _Limit:
-    """A hard constraint of one pod."""
+    """A DoNotSchedule topology spread constraint of one pod."""
 
     def __init__(self, rule: Spread, pod: PodInfo, cache: Cache, labelled: NodeSet) -> None:
         self.key = rule.topology_key
@@ -150,7 +150,10 @@ def _filter(rules: Sequence[Spread], pod: PodInfo, cache: Cache) -> Filter:
 
 
 def _scores(rules: Sequence[Spread], pod: PodInfo, cache: Cache, nodes: NodeSet, labelled: NodeSet) -> Scores:
-    """Fewest pods → highest score. A pod weighs more in a topology that has more domains."""
+    """Score highest the nodes whose domains have the fewest matching pods.
+
+    A pod weighs more in a topology that has more domains.
+    """
     table = cache.table
     sums = {0.0: nodes}
     for rule in rules:

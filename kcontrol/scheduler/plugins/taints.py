@@ -21,7 +21,10 @@ SOFT = 'PreferNoSchedule'
 
 
 def untolerated(pod: PodInfo, table: NodeTable, *, named: bool = True) -> dict[Rejection, NodeSet]:
-    """The nodes that keep the pod off, by their first such taint. Unless it is `named`, only `kctl why` learns it."""
+    """The nodes with a taint that the pod does not tolerate, grouped by their first such taint.
+
+    Without `named`, the taint appears only in `kctl why`, not in Events.
+    """
     found = {}
     for label, nodes in regroup(table.taints, partial(_first_barrier, pod)).items():
         if label:

@@ -30,7 +30,7 @@ DISKS = {
     'iscsi': ('iqn',),
     'rbd': ('pool', 'image'),
 }
-"""Volume type → the fields that identify a disk."""
+"""The fields that identify a disk, by volume type."""
 
 
 def check_restrictions(pod: PodInfo, cache: Cache) -> Filter | None:

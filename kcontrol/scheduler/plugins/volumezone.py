@@ -19,7 +19,7 @@ LABELS = {
     'failure-domain.beta.kubernetes.io/zone': ZONE,
     'failure-domain.beta.kubernetes.io/region': REGION,
 }
-"""Label of a volume → the label that a node may have instead."""
+"""For each zone or region label of a volume, the equivalent label that a node may have instead."""
 
 
 def check_zones(pod: PodInfo, cache: Cache) -> Filter | None:
