@@ -106,7 +106,10 @@ class ServiceAddresses:
         manual = _is_manual(spec)
         policy = spec.setdefault('ipFamilyPolicy', 'RequireDualStack' if manual else 'SingleStack')
         for i, address in enumerate(addresses):
-            if i >= named and address != 'None' and (family := family_of(address).name) != own:
+            if i < named or address == 'None':
+                continue
+            family = family_of(address).name
+            if family != own:
                 raise _refusal(new, f'spec.clusterIPs[{i}]', addresses, f'{family} is not configured on this cluster')
         if (families, policy, manual) == (before.get('ipFamilies'), before.get('ipFamilyPolicy'), _is_manual(before)):
             return

@@ -121,7 +121,8 @@ class _TlsConnector(aiohttp.BaseConnector):
 
     async def _create_connection(self, req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
         assert isinstance(req.ssl, ssl.SSLContext)
-        protocol, name = self._factory(), req.server_hostname or req.host  # without a name, none would be verified
+        protocol = self._factory()
+        name = req.server_hostname or req.host  # without a name, none would be verified
         try:
             plain = (await self._pods.dial(req.host, req.port or 0)).hand_over(asyncio.Protocol())
             secure = await self._loop.start_tls(plain, protocol, req.ssl, server_hostname=name)

@@ -63,7 +63,9 @@ async def of_ready_pod(reader: Inquiry, ref: Ref, pod: Obj) -> Findings:
         yield Finding(ref, 'LoopbackAddress', message, (), [advice(reader, pod, output)], output=output)
     address = status_of(pod)['podIP']
     sockets = await reader.sockets(pod) or ()
-    if ports := sorted({port for ip, port in sockets if port >= USER_PORTS and ip in (address, '0.0.0.0', '::')}):  # noqa: S104
+    reachable = (address, '0.0.0.0', '::')  # noqa: S104
+    ports = sorted({port for ip, port in sockets if port >= USER_PORTS and ip in reachable})
+    if ports:
         message = f'The machine reaches the pod at {listed(join_address(address, port) for port in ports)}.'
         detail = f'So its programs cannot listen at such a port on all addresses. They can beside {_PRIVATE}.'
         yield Finding(ref, 'MachinePorts', message, [detail], severity='info')

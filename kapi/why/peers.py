@@ -46,7 +46,9 @@ async def include(reader: Inquiry, peers: Iterable[Peer], part: Obj) -> bool:
         if block:
             if _in_block(block, status_of(part)['podIP']):
                 return True
-        elif (group := Group.of(peer, namespace_of(policy))).pods.matches(labels_of(part)):
+            continue
+        group = Group.of(peer, namespace_of(policy))
+        if group.pods.matches(labels_of(part)):
             by_name = all(rule.key == NAME_LABEL for rule in group.namespaces.requirements)
             system = None if by_name else await reader.get(Ref(NAMESPACES, '', NAMESPACE))
             if not (by_name or system) or group.namespaces.matches(labels_of(system or {}) | {NAME_LABEL: NAMESPACE}):

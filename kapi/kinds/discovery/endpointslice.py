@@ -87,8 +87,8 @@ def _ip(address: Field, family: str) -> None:
         check_ip(address)
     elif family == 'IPv6' and formats.ambiguous_ip(address.text):
         address.matches(formats.ambiguous_ip)
-    elif family == 'IPv6' and (canonical := str(parse_ip(address.text))) != address.text:
-        address.invalid(f'must be in canonical form ("{canonical}")')
+    elif family == 'IPv6' and str(parse_ip(address.text)) != address.text:
+        address.invalid(f'must be in canonical form ("{parse_ip(address.text)}")')
     else:
         if family_of(address.text).name != family:
             address.parent.holding(address.value).invalid(f'must be an {family} address')

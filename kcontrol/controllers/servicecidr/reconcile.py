@@ -50,10 +50,15 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
             await _set_ready(c, found, 'True', '', 'Kubernetes Service CIDR is ready')
     elif _is_needed(c, found):
         await _set_ready(c, found, 'False', 'Terminating', IN_USE)
-    elif (left_s := GRACE_S - (c.now() - parse_time(found['metadata']['deletionTimestamp'])).total_seconds()) > 0:
-        return Result(left_s)
-    elif FINALIZER in held:
-        await c.patch(SERVICECIDRS, found, {'metadata': {'finalizers': [f for f in held if f != FINALIZER] or None}})
+    else:
+        deleted_at = parse_time(found['metadata']['deletionTimestamp'])
+        left_s = GRACE_S - (c.now() - deleted_at).total_seconds()
+        if left_s > 0:
+            return Result(left_s)
+        if FINALIZER in held:
+            await c.patch(
+                SERVICECIDRS, found, {'metadata': {'finalizers': [f for f in held if f != FINALIZER] or None}}
+            )
     return None
 
 
