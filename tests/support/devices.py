@@ -35,19 +35,19 @@ def taint_rule(**selector: str) -> Obj:
     )
 
 
-def wish(expression: str = '', *, of: str = 'gpu', **more) -> Obj:
+def device_request(expression: str = '', *, of: str = 'gpu', **more) -> Obj:
     """A request. In the expression, `A.` stands for the driver's attributes."""
     selector = {'cel': {'expression': expression.replace('A.', f'device.attributes["{DRIVER}"].')}}
     return {'deviceClassName': of, **({'selectors': [selector]} if expression else {}), **more}
 
 
-def claim(name: str, *wishes: Obj | list[Obj], **more) -> Obj:
+def claim(name: str, *wanted: Obj | list[Obj], **more) -> Obj:
     """A claim with the requests r0, r1, …. A list is one of alternatives, which are named a, b, …."""
     requests = [
         {'name': f'r{i}', 'exactly': one}
         if isinstance(one, dict)
         else {'name': f'r{i}', 'firstAvailable': [{'name': 'abc'[j], **each} for j, each in enumerate(one)]}
-        for i, one in enumerate(wishes)
+        for i, one in enumerate(wanted)
     ]
     return _make('ResourceClaim', name, {'devices': {'requests': requests, **more}}, namespace='default')
 

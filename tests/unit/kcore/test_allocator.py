@@ -12,7 +12,18 @@ from kcore.allocator.requests import Effort, OutOfSteps, requests_of
 from kcore.allocator.results import allocation
 from kcore.allocator.search import AllocationError, Search
 from kcore.features.gates import gates_of
-from tests.support.devices import ALL, DRIVER, claim, device, device_class, device_slice, gpus, same, taint_rule, wish
+from tests.support.devices import (
+    ALL,
+    DRIVER,
+    claim,
+    device,
+    device_class,
+    device_request,
+    device_slice,
+    gpus,
+    same,
+    taint_rule,
+)
 
 
 def opaque(text, *requests):
@@ -73,64 +84,74 @@ LATE = device_slice([device('late', {'bindingConditions': ['Attached']})], pool=
 
 
 def some(amount):
-    return wish(capacity={'requests': {'m': amount}})
+    return device_request(capacity={'requests': {'m': amount}})
 
 
 CASES = {
-    'the first free one': (FOUR, claim('c', wish()), [held('g0')], 'g1'),
-    'too few': (FOUR, claim('c', wish(count=4)), [held('g2')], None),
-    'an administrator holds nothing': (FOUR, claim('c', wish()), [held('g0', adminAccess=True)], 'g0'),
-    'an administrator gets what is held': (FOUR, claim('c', *[wish(adminAccess=True)] * 2), [held('g0')], 'g0 g1'),
-    'all that match': (FOUR, claim('c', wish('A.model == "b"', **ALL)), [held('g0')], 'g1 g3'),
-    'all, but one is held': (FOUR, claim('c', wish(**ALL)), [held('g3')], None),
-    'all of none': (FOUR, claim('c', wish('false', **ALL)), [], None),
+    'the first free one': (FOUR, claim('c', device_request()), [held('g0')], 'g1'),
+    'too few': (FOUR, claim('c', device_request(count=4)), [held('g2')], None),
+    'an administrator holds nothing': (FOUR, claim('c', device_request()), [held('g0', adminAccess=True)], 'g0'),
+    'an administrator gets what is held': (
+        FOUR,
+        claim('c', *[device_request(adminAccess=True)] * 2),
+        [held('g0')],
+        'g0 g1',
+    ),
+    'all that match': (FOUR, claim('c', device_request('A.model == "b"', **ALL)), [held('g0')], 'g1 g3'),
+    'all, but one is held': (FOUR, claim('c', device_request(**ALL)), [held('g3')], None),
+    'all of none': (FOUR, claim('c', device_request('false', **ALL)), [], None),
     'all against a constraint': (
         FOUR,
-        claim('c', wish(**ALL), constraints=[same('numa')]),
+        claim('c', device_request(**ALL), constraints=[same('numa')]),
         [],
         'claim default/c, request r0: cannot add device gpu.io/n/g2 because a claim constraint would not be satisfied',
     ),
-    'distinct': (FOUR, claim('c', wish(count=2), constraints=[{'distinctAttribute': 'gpu.io/numa'}]), [], 'g0 g2'),
+    'distinct': (
+        FOUR,
+        claim('c', device_request(count=2), constraints=[{'distinctAttribute': 'gpu.io/numa'}]),
+        [],
+        'g0 g2',
+    ),
     'more than a claim can list': (
         FOUR,
-        claim('c', wish(count=33)),
+        claim('c', device_request(count=33)),
         [],
         'claim default/c: number of requested devices 33 exceeds the claim limit of 32',
     ),
     'a smaller alternative within the limit': (
         [device_slice(gpus(40))],
-        claim('c', wish('A.numa > 0', count=31), [wish(count=2), wish()]),
+        claim('c', device_request('A.numa > 0', count=31), [device_request(count=2), device_request()]),
         [],
         ' '.join(f'g{i}' for i in (*range(2, 33), 0)),
     ),
     'an error that is never met': (
         [device_slice([*gpus(2), device('bare')])],
-        claim('c', wish('A.numa == 0', count=2)),
+        claim('c', device_request('A.numa == 0', count=2)),
         [],
         'g0 g1',
     ),
     'the newest generation': (
         [*FOUR, device_slice([device('new')], name='z', pool={'generation': 2})],
-        claim('c', wish()),
+        claim('c', device_request()),
         [],
         'new',
     ),
     'pools by name, late ones last': (
         [LATE, *FOUR, device_slice([device('m')], pool={'name': 'm'})],
-        claim('c', wish(count=6)),
+        claim('c', device_request(count=6)),
         [],
         'm g0 g1 g2 g3 late',
     ),
-    'another zone': ([device_slice(gpus(1), '', nodeSelector=zone('b'))], claim('c', wish()), [], None),
+    'another zone': ([device_slice(gpus(1), '', nodeSelector=zone('b'))], claim('c', device_request()), [], None),
     'nodes by device': (
         [device_slice(SCATTERED, '', perDeviceNodeSelection=True)],
-        claim('c', wish(**ALL)),
+        claim('c', device_request(**ALL)),
         [],
         'near',
     ),
-    'parts of one card': (PARTS, claim('c', wish(count=2)), [], 'left right'),
-    'a held part blocks the whole': (PARTS, claim('c', wish()), [held('left')], 'right'),
-    'the held whole blocks its parts': (PARTS, claim('c', wish()), [held('whole')], None),
+    'parts of one card': (PARTS, claim('c', device_request(count=2)), [], 'left right'),
+    'a held part blocks the whole': (PARTS, claim('c', device_request()), [held('left')], 'right'),
+    'the held whole blocks its parts': (PARTS, claim('c', device_request()), [held('whole')], None),
     'shares use counters once': (
         [CARD, device_slice([part('s', '4', **SHAREABLE)], pool=TWO_SLICES)],
         claim('c', some('5'), some('5')),
@@ -150,13 +171,18 @@ CASES = {
         None,
     ),
     'a capacity that no device has': (FOUR, claim('c', some('1')), [], None),
-    'a taint': (HOT, claim('c', wish()), [], 'None'),
-    'a toleration': (HOT, claim('c', wish(tolerations=[{'key': 'hot', 'operator': 'Exists'}])), [], 'NoExecute'),
-    'a taint rule': ([*FOUR, taint_rule(device='g0')], claim('c', wish()), [], 'g1'),
-    'one request too many': ([device_slice(gpus(31))], claim('c', *[wish()] * 32), [], None),
+    'a taint': (HOT, claim('c', device_request()), [], 'None'),
+    'a toleration': (
+        HOT,
+        claim('c', device_request(tolerations=[{'key': 'hot', 'operator': 'Exists'}])),
+        [],
+        'NoExecute',
+    ),
+    'a taint rule': ([*FOUR, taint_rule(device='g0')], claim('c', device_request()), [], 'g1'),
+    'one request too many': ([device_slice(gpus(31))], claim('c', *[device_request()] * 32), [], None),
     'one device too many for any group': (
         [device_slice([device(f'g{i}', numa=i // 16) for i in range(32)])],
-        claim('c', wish(count=17), constraints=[same('numa')]),
+        claim('c', device_request(count=17), constraints=[same('numa')]),
         [],
         None,
     ),
@@ -175,17 +201,17 @@ ERROR = 'claim default/c: selector #0%s: CEL runtime error: no such key: speed'
 @pytest.mark.parametrize(
     ('objects', 'wanted', 'release', 'before', 'after'),
     [
-        ([device_slice(gpus(1), pool=TWO_SLICES)], wish(), 35, 'g0', None),
+        ([device_slice(gpus(1), pool=TWO_SLICES)], device_request(), 35, 'g0', None),
         (
             [device_slice(gpus(1), name=name, pool=TWO_SLICES) for name in 'ab'],
-            wish(),
+            device_request(),
             35,
             'pool n is invalid: duplicate device name g0',
             None,
         ),
         (
             FOUR,
-            wish('A.speed > 1', count=5),
+            device_request('A.speed > 1', count=5),
             37,
             ERROR % '',
             ERROR % ' on device gpu.io/n/g0' + '. consider using CEL optional chaining (.? followed by orValue()) '
@@ -224,7 +250,9 @@ def test_the_search_finds_the_first_solution_of_a_plain_enumeration():
             if len({*(chosen := [d['name'] for group in groups for d in group]), *taken}) == len(chosen) + len(taken)
             and len({d['attributes']['numa']['int'] for i in bound for d in groups[i]}) <= 1
         )
-        wishes = [[wish(model and f'A.model == "{model}"', count=count) for model, count in each] for each in asked]
+        wishes = [
+            [device_request(model and f'A.model == "{model}"', count=count) for model, count in each] for each in asked
+        ]
         wanted = claim('c', *wishes, constraints=[same('numa', *(f'r{i}' for i in bound))] if bound else [])
         expected = next(solutions, None)
         assert names([device_slice(devices)], wanted, [*map(held, taken)]) == expected
@@ -234,14 +262,17 @@ def test_the_search_finds_the_first_solution_of_a_plain_enumeration():
 
 def test_a_search_with_too_many_dead_ends_is_given_up():
     with pytest.raises(OutOfSteps):
-        allocate([device_slice(gpus(32))], claim('c', wish(count=8), wish(count=3), constraints=[same('numa', 'r1')]))
+        allocate(
+            [device_slice(gpus(32))],
+            claim('c', device_request(count=8), device_request(count=3), constraints=[same('numa', 'r1')]),
+        )
 
 
 def test_an_allocation_names_the_nodes_that_can_use_all_its_devices():
     def selector(more=None, **where):
-        return allocate([device_slice([device('a', more), device('b')], '', **where)], claim('c', wish(count=2))).get(
-            'nodeSelector'
-        )
+        return allocate(
+            [device_slice([device('a', more), device('b')], '', **where)], claim('c', device_request(count=2))
+        ).get('nodeSelector')
 
     assert selector(allNodes=True) is None
     assert selector(nodeSelector=zone('a')) == zone('a')
@@ -257,7 +288,9 @@ def test_an_allocation_names_the_nodes_that_can_use_all_its_devices():
 )
 def test_an_allocation_has_the_configuration_of_the_requests_that_were_served(release, expected):
     config = [opaque('both', 'r0', 'r1'), opaque('unused', 'r1/a'), opaque('used', 'r1/b')]
-    wanted = claim('c', wish(of='tuned'), [wish(count=9), wish(of='tuned')], config=config)
+    wanted = claim(
+        'c', device_request(of='tuned'), [device_request(count=9), device_request(of='tuned')], config=config
+    )
     found = allocate(FOUR, wanted, release=release)['devices']['config']
     assert [(one['opaque']['parameters'], one.get('requests')) for one in found] == expected
 

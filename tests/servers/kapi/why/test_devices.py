@@ -2,29 +2,39 @@
 
 import pytest
 
-from tests.support.devices import claim, device, device_class, device_slice, gpus, same, taint_rule, using, wish
+from tests.support.devices import (
+    claim,
+    device,
+    device_class,
+    device_request,
+    device_slice,
+    gpus,
+    same,
+    taint_rule,
+    using,
+)
 from tests.support.kapi.why.stage import Stage, make, pod
 
 pytestmark = pytest.mark.kubeling
 
 SHAREABLE = {'allowMultipleAllocations': True, 'capacity': {'m': {'value': '4'}}}
 CLAIMS = {
-    'class': ([wish(of='tpu')], 'the DeviceClass tpu of request r0 does not exist', 'The cluster has gpu'),
+    'class': ([device_request(of='tpu')], 'the DeviceClass tpu of request r0 does not exist', 'The cluster has gpu'),
     'selector': (
-        [wish('A.?model.orValue("") == "h"')],
+        [device_request('A.?model.orValue("") == "h"')],
         'needs 1 device, and selector #0 of the request excludes 7 devices', 'have model: a, b', 'published 7',
     ),
-    'count': ([wish(count=8)], 'needs 8 devices, and the cluster has no more'),
+    'count': ([device_request(count=8)], 'needs 8 devices, and the cluster has no more'),
     'taken': (
-        [wish('A.?numa.orValue(9) == 0 && A.model == "a"', count=2)],
+        [device_request('A.?numa.orValue(9) == 0 && A.model == "a"', count=2)],
         'are free', 'gpu.io/node-1/g0 belongs to claim default/user, which is reserved for x',
     ),
-    'taint': ([wish('A.?numa.orValue(9) == 1', count=2)], 'Device gpu.io/node-1/g3 has the taint hot:NoSchedule'),
-    'capacity': ([wish(capacity={'requests': {'m': '5'}})], 'too few have enough capacity left'),
-    'spread': ([wish(count=4)], 'no single node can serve all its requests'),
-    'error': ([wish('A.speed > 1')], 'ends with an error', 'no such key: speed', 'has()'),
-    'alternatives': ([[wish(count=9), wish('false')]], 'r0/a needs 9 devices', 'r0/b needs 1 device'),
-    'idle': ([wish(count=3)], 'gets its devices when a pod', 'Node node-2 has free devices'),
+    'taint': ([device_request('A.?numa.orValue(9) == 1', count=2)], 'Device gpu.io/node-1/g3 has the taint hot:NoSchedule'),
+    'capacity': ([device_request(capacity={'requests': {'m': '5'}})], 'too few have enough capacity left'),
+    'spread': ([device_request(count=4)], 'no single node can serve all its requests'),
+    'error': ([device_request('A.speed > 1')], 'ends with an error', 'no such key: speed', 'has()'),
+    'alternatives': ([[device_request(count=9), device_request('false')]], 'r0/a needs 9 devices', 'r0/b needs 1 device'),
+    'idle': ([device_request(count=3)], 'gets its devices when a pod', 'Node node-2 has free devices'),
 }  # fmt: skip
 
 
@@ -34,12 +44,14 @@ async def cluster():
         first = device_slice(gpus(4), 'node-1')
         second = device_slice([*gpus(2), device('s', SHAREABLE)], 'node-2')
         user = pod({**using('user'), 'nodeSelector': {'kubernetes.io/hostname': 'node-1'}})
-        await stage.set_up(device_class(), first, second, taint_rule(device='g3'), claim('user', wish()), user)
+        await stage.set_up(
+            device_class(), first, second, taint_rule(device='g3'), claim('user', device_request()), user
+        )
         yield stage
 
 
 async def test_a_claim_is_explained_by_the_first_step_that_leaves_too_few_devices(cluster):
-    paired = claim('paired', wish(count=2), constraints=[same('model')])
+    paired = claim('paired', device_request(count=2), constraints=[same('model')])
     await cluster.set_up(paired, *(claim(name, *case[0]) for name, case in CLAIMS.items()), wait='1s')
     for name, (_, *phrases) in CLAIMS.items():
         await cluster.says(f'resourceclaim/{name}', *phrases)
@@ -52,7 +64,7 @@ async def test_a_pod_is_explained_by_its_claims_and_extended_resources(cluster):
         return pod(spec, **container) | {'metadata': {'name': name}}
 
     await cluster.set_up(
-        claim('many', wish(count=8)),
+        claim('many', device_request(count=8)),
         named('hungry', using('many')),
         named('early', using('absent')),
         named('templated', {'resourceClaims': [{'name': 'a', 'resourceClaimTemplateName': 'absent'}]}),
@@ -70,7 +82,7 @@ async def test_an_unfinished_pool_an_overlap_and_a_binding_condition_are_explain
         return device(name, {'consumesCounters': counted, **more}, kind='part')
 
     def of_kind(name):
-        return wish(f'A.?kind.orValue("") == "{name}"')
+        return device_request(f'A.?kind.orValue("") == "{name}"')
 
     pool = {'name': 'card', 'resourceSliceCount': 2}
     counters = [{'name': 'card', 'counters': {'m': {'value': '1'}}}]

@@ -6,7 +6,7 @@ from kclient.errors import Conflict
 from kcore.meta.devices import FINALIZER, RESOURCECLAIMS, results_of
 from kcore.meta.objects import get_condition, name_of
 from kubeling.testing import Cluster
-from tests.support.devices import DRIVER, claim, device, device_class, device_slice, gpus, using, wish
+from tests.support.devices import DRIVER, claim, device, device_class, device_request, device_slice, gpus, using
 
 pytestmark = pytest.mark.kubeling
 
@@ -41,7 +41,7 @@ async def said(cluster):
 
 
 async def test_a_device_is_not_given_again_while_the_answer_to_its_allocation_is_lost(cluster):
-    await add(cluster, device_slice(gpus(1), 'node-1'), claim('a', wish()), claim('b', wish()))
+    await add(cluster, device_slice(gpus(1), 'node-1'), claim('a', device_request()), claim('b', device_request()))
     await add(cluster, pod('first', **using('missing')))
     cluster.faults.add(resource='resourceclaims/status', status=504, applied=True, count=1)
     cluster.faults.add(resource='resourceclaims', watch='delay', delay='5s')
@@ -51,9 +51,9 @@ async def test_a_device_is_not_given_again_while_the_answer_to_its_allocation_is
 
 
 async def test_an_allocation_that_an_earlier_leader_has_sent_cannot_arrive_any_more(cluster):
-    begun = claim('old', wish())
+    begun = claim('old', device_request())
     begun['metadata']['finalizers'] = [FINALIZER]
-    await add(cluster, device_slice(gpus(1), 'node-1'), begun, claim('new', wish()))
+    await add(cluster, device_slice(gpus(1), 'node-1'), begun, claim('new', device_request()))
     version = (await cluster.get('resourceclaim/old'))['metadata']['resourceVersion']
     await add(cluster, pod('new', **using('new')))
     allocation = {'devices': {'results': [{'request': 'r0', **ONLY}]}}
@@ -77,7 +77,7 @@ async def report(cluster, kind):
 
 
 async def test_a_pod_is_nominated_until_its_device_is_attached_and_starts_over_after_a_failure(cluster):
-    await add(cluster, device_slice([LATE], 'node-1'), claim('c', wish()), pod('p', **using('c')))
+    await add(cluster, device_slice([LATE], 'node-1'), claim('c', device_request()), pod('p', **using('c')))
     waiting = await cluster.get('pod/p')
     assert (waiting['status']['nominatedNodeName'], waiting['spec'].get('nodeName')) == ('node-1', None)
     await report(cluster, 'Broken')
@@ -91,7 +91,9 @@ async def test_a_pod_is_nominated_until_its_device_is_attached_and_starts_over_a
 
 
 async def test_a_device_that_is_not_attached_in_time_is_released(cluster):
-    await add(cluster, device_slice([LATE], 'node-1'), claim('c', wish()), pod('p', **using('c')), wait='599s')
+    await add(
+        cluster, device_slice([LATE], 'node-1'), claim('c', device_request()), pod('p', **using('c')), wait='599s'
+    )
     assert await said(cluster) == []
     await cluster.clock.advance('5s')
     assert [('device binding timeout' in one, 'deallocation' in one) for one in await said(cluster)] == [

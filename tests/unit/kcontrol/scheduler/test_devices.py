@@ -7,10 +7,20 @@ from kcontrol.scheduler.core import Bind, Failure
 from kcontrol.scheduler.queue import Place
 from kcore.allocator.search import Search
 from kcore.meta.devices import reservation
-from tests.support.devices import claim, device, device_class, device_slice, gpus, same, taint_rule, using, wish
+from tests.support.devices import (
+    claim,
+    device,
+    device_class,
+    device_request,
+    device_slice,
+    gpus,
+    same,
+    taint_rule,
+    using,
+)
 from tests.support.kcontrol.scheduler.fixtures import Bench, make_node, make_pod
 
-HARD = claim('hard', wish(count=8), wish(count=3), constraints=[same('numa', 'r1')])
+HARD = claim('hard', device_request(count=8), device_request(count=3), constraints=[same('numa', 'r1')])
 NOT_HELPFUL = 'preemption: 0/2 nodes are available: 2 Preemption is not helpful for scheduling.'
 
 
@@ -50,8 +60,8 @@ def chosen(decision):
 
 def test_a_device_is_taken_from_the_decision_on_and_free_again_after_a_failed_write():
     bench = DeviceBench(n=gpus(1))
-    first = bench.ask(claim('first', wish()))
-    assert isinstance(bench.ask(claim('second', wish())), Failure)
+    first = bench.ask(claim('first', device_request()))
+    assert isinstance(bench.ask(claim('second', device_request())), Failure)
     bench.now += 2
     assert bench.core.next() is None
     bench.core.devices_settled(first.uses)
@@ -60,13 +70,13 @@ def test_a_device_is_taken_from_the_decision_on_and_free_again_after_a_failed_wr
 
 def test_only_freed_or_new_devices_and_its_own_claim_wake_a_pod():
     bench = DeviceBench(n=gpus(1))
-    first = bench.ask(claim('first', wish()))
-    bench.ask(claim('second', wish()))
+    first = bench.ask(claim('first', device_request()))
+    bench.ask(claim('second', device_request()))
     bench.write(first)
-    bench.put(claim('other', wish()))
+    bench.put(claim('other', device_request()))
     bench.core.devices_changed('slice', device_slice(gpus(1)), device_slice(gpus(1)))
     assert bench.core.queue.place_of('uid-second') is Place.UNSCHEDULABLE
-    bench.put(claim('first', wish()))
+    bench.put(claim('first', device_request()))
     bench.now += 2
     assert chosen(bench.core.next()) == ['n/g0']
 
@@ -75,7 +85,7 @@ def test_a_pod_is_not_tried_while_its_claim_is_missing_or_being_allocated():
     bench = DeviceBench(a=gpus(1), b=gpus(1))
     bench.pods(make_pod('first', **using('c')), make_pod('second', **using('c')))
     assert bench.core.next() is None
-    bench.put(claim('c', wish()))
+    bench.put(claim('c', device_request()))
     first = bench.core.next()
     assert bench.core.next() is None
     bench.write(first)
@@ -88,7 +98,7 @@ def test_a_pod_is_not_tried_while_its_claim_is_missing_or_being_allocated():
 )
 def test_a_claim_on_the_wrong_node_is_released_unless_another_pod_uses_it(user, note):
     bench = DeviceBench('1.34', a=gpus(1), b=[])
-    [use] = bench.ask(claim('c', wish())).uses
+    [use] = bench.ask(claim('c', device_request())).uses
     bench.put(use.claim, allocation=use.allocation, reservedFor=[{'uid': f'uid-{user}'}])
     bench.core.devices_settled([use])
     failure = bench.failure(make_pod('p', nodeSelector={'kubernetes.io/hostname': 'b'}, **using('c')))
@@ -98,7 +108,7 @@ def test_a_claim_on_the_wrong_node_is_released_unless_another_pod_uses_it(user, 
 
 def test_an_error_on_one_node_ends_the_attempt_and_is_retried():
     bench = DeviceBench('1.34', a=gpus(1), b=[device('bare')])
-    failure = bench.ask(claim('c', wish('A.numa == 0')))
+    failure = bench.ask(claim('c', device_request('A.numa == 0')))
     assert (failure.reason, failure.message) == (
         'SchedulerError',
         'running "DynamicResources" filter plugin: claim default/c: selector #0: CEL runtime error: no such key: numa',
@@ -110,22 +120,22 @@ def test_an_error_on_one_node_ends_the_attempt_and_is_retried():
 def test_the_node_with_the_earlier_alternative_wins_from_1_35_on(release, nodes):
     bench = DeviceBench(release, a=gpus(2), b=gpus(1))
     bench.pods(make_pod('load', cpu='200m', nodeName='a'))
-    assert bench.ask(claim('c', [wish('A.model == "b"'), wish()])).pod.node == nodes
+    assert bench.ask(claim('c', [device_request('A.model == "b"'), device_request()])).pod.node == nodes
 
 
 @pytest.mark.parametrize(
     'change',
     [
         ('rule', None, taint_rule(pool='n')),
-        ('class', device_class(), device_class(selectors=wish('false')['selectors'])),
+        ('class', device_class(), device_class(selectors=device_request('false')['selectors'])),
         ('slice', device_slice(gpus(1)), None),
     ],
 )
 def test_what_is_known_of_a_node_ends_with_a_change_of_its_devices(change):
     bench = DeviceBench(n=gpus(1))
-    bench.core.new_verdicts(bench.ask(claim('large', wish()), cpu='99').pod)
+    bench.core.new_verdicts(bench.ask(claim('large', device_request()), cpu='99').pod)
     bench.core.devices_changed(*change)
-    assert '1 cannot allocate all claims' in bench.ask(claim('c', wish())).message
+    assert '1 cannot allocate all claims' in bench.ask(claim('c', device_request())).message
 
 
 @pytest.mark.parametrize('release', ['1.35', '1.36'])
@@ -167,9 +177,9 @@ def test_replicas_fill_many_nodes_with_two_searches_each(monkeypatch):
     bench = DeviceBench(**{f'n{i}': gpus(8) for i in range(30)})
     taken = []
     for i in range(60):
-        decision = bench.ask(claim(f'c{i}', wish('A.numa < 4', count=4)))
+        decision = bench.ask(claim(f'c{i}', device_request('A.numa < 4', count=4)))
         bench.write(decision)
         taken += chosen(decision)
     assert len(set(taken)) == 240
-    assert '30 cannot allocate all claims' in bench.ask(claim('late', wish('A.numa < 4', count=4))).message
+    assert '30 cannot allocate all claims' in bench.ask(claim('late', device_request('A.numa < 4', count=4))).message
     assert len(searches) == 30 + 2 * 60
