@@ -250,10 +250,7 @@ class Registry:
     async def _updated(
         self, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, write: Write
     ) -> tuple[Obj, Attributes]:
-        """Default, mutate and validate an update.
-
-        Returns the new object and its admission attributes. `place` is the namespace and the name.
-        """
+        """Mutate and validate an update at `place` (namespace, name). Returns the object and its attributes."""
         namespace, name = place
         metadata.place(kind, new, namespace)
         metadata.check_name(new, name)
@@ -289,10 +286,7 @@ class Registry:
         return new, attributes
 
     async def _remove(self, kind: Kind, key: str, done: _Finished, write: Write) -> Entry | None:
-        """Remove an object whose deletion an update has completed.
-
-        Returns None if the object has changed meanwhile, so that the update must be computed again.
-        """
+        """Remove an object whose deletion an update has completed; None if it has changed, and needs a new attempt."""
         value = encode(done.result)
         if write.options.dry_run:
             return Entry(key, value, done.current.rv)

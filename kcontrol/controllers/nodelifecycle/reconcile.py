@@ -89,7 +89,7 @@ async def run(c: Ctx) -> NoReturn:
     def renewed(_old: Obj | None, lease: Obj | None) -> None:
         node = c.get(NODES, name_of(lease)) if lease and namespace_of(lease) == LEASE_NAMESPACE else None
         heart = monitor.hearts.get(node['metadata']['uid']) if node else None
-        if heart:
+        if node and heart:
             heart.observe(node, lease, c.env.clock.monotonic())
 
     c.informer(LEASES).on_change(renewed)

@@ -22,20 +22,30 @@ CLAIMS = {
     'class': ([device_request(of='tpu')], 'the DeviceClass tpu of request r0 does not exist', 'The cluster has gpu'),
     'selector': (
         [device_request('A.?model.orValue("") == "h"')],
-        'needs 1 device, and selector #0 of the request excludes 7 devices', 'have model: a, b', 'published 7',
+        'needs 1 device, and selector #0 of the request excludes 7 devices',
+        'have model: a, b',
+        'published 7',
     ),
     'count': ([device_request(count=8)], 'needs 8 devices, and the cluster has no more'),
     'taken': (
         [device_request('A.?numa.orValue(9) == 0 && A.model == "a"', count=2)],
-        'are free', 'gpu.io/node-1/g0 belongs to claim default/user, which is reserved for x',
+        'are free',
+        'gpu.io/node-1/g0 belongs to claim default/user, which is reserved for x',
     ),
-    'taint': ([device_request('A.?numa.orValue(9) == 1', count=2)], 'Device gpu.io/node-1/g3 has the taint hot:NoSchedule'),
+    'taint': (
+        [device_request('A.?numa.orValue(9) == 1', count=2)],
+        'Device gpu.io/node-1/g3 has the taint hot:NoSchedule',
+    ),
     'capacity': ([device_request(capacity={'requests': {'m': '5'}})], 'too few have enough capacity left'),
     'spread': ([device_request(count=4)], 'no single node can serve all its requests'),
     'error': ([device_request('A.speed > 1')], 'ends with an error', 'no such key: speed', 'has()'),
-    'alternatives': ([[device_request(count=9), device_request('false')]], 'r0/a needs 9 devices', 'r0/b needs 1 device'),
+    'alternatives': (
+        [[device_request(count=9), device_request('false')]],
+        'r0/a needs 9 devices',
+        'r0/b needs 1 device',
+    ),
     'idle': ([device_request(count=3)], 'gets its devices when a pod', 'Node node-2 has free devices'),
-}  # fmt: skip
+}
 
 
 @pytest.fixture
