@@ -238,4 +238,4 @@ def test_mirrored_slices_hold_each_address_once_and_never_too_many(ready, not_re
     held = [a for s in made for e in s['endpoints'] for a in e['addresses']]
     assert held == [a['ip'] for a in both][: mirroring.SUBSET_MAX]
     assert mirroring.skipped(endpoints(subset)) == len(both) - len(held)
-    assert mirroring.plan(endpoints(subset), SERVICE, made) == mirroring.Plan((), (), ())
+    assert mirroring.plan(endpoints(subset), SERVICE, made) == mirroring.SlicePlan((), (), ())
