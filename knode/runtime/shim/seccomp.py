@@ -21,7 +21,11 @@ _EQUAL = 0x15
 _GREATER = 0x25
 _ANY_BIT = 0x45
 _RETURN = 0x06
-_NUMBER, _ARCH, _FIRST_ARGUMENT = 0, 4, 16
+_JUMP = 0x05
+_NUMBER = 0
+_ARCH = 4
+_ADDRESS = 8
+_FIRST_ARGUMENT = 16
 """Offsets in struct seccomp_data."""
 _op = struct.Struct('=HBBI').pack
 
@@ -56,12 +60,48 @@ def answer(calls: Iterable[str], action: int) -> bytes:
     return b''.join(_op(_EQUAL, 0, 1, NUMBERS[c]) + _op(_RETURN, 0, 0, action) for c in calls if c in NUMBERS)
 
 
-def answer_if(call: str, arguments: Mapping[int, int], action: int) -> bytes:
-    """Like `answer`, if the arguments at these places have these values of 32 bits. It must be the last rule."""
+def when(call: str, arguments: Mapping[int, Sequence[int]], action: int, otherwise: int | None = None) -> bytes:
+    """Like `answer`, if each argument at these places has one of these values of 32 bits.
+
+    otherwise:  the action for other arguments. By default the later rules decide.
+    """
     rule = _op(_RETURN, 0, 0, action)
-    for place, value in arguments.items():
-        rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_EQUAL, 0, len(rule) // 8, value) + rule
+    for place, values in arguments.items():
+        tests = (_op(_EQUAL, len(values) - at, 0, value) for at, value in enumerate(values))
+        rule = b''.join((_op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place), *tests, _op(_JUMP, 0, 0, len(rule) // 8), rule))
+    rule += _op(_LOAD, 0, 0, _NUMBER) if otherwise is None else _op(_RETURN, 0, 0, otherwise)
     return _op(_EQUAL, 0, len(rule) // 8, NUMBERS[call]) + rule
+
+
+def answer_if(call: str, arguments: Mapping[int, int], action: int) -> bytes:
+    """Like `when`, with one value for each argument."""
+    return when(call, {place: [value] for place, value in arguments.items()}, action)
+
+
+def answer_if_given(call: str, place: int, action: int) -> bytes:
+    """Like `answer`, if the argument at this place is not NULL. Otherwise the call is allowed."""
+    rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_EQUAL, 0, 2, 0)
+    rule += _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place + 4) + _op(_EQUAL, 1, 0, 0)
+    rule += _op(_RETURN, 0, 0, action) + _op(_RETURN, 0, 0, ALLOW)
+    return _op(_EQUAL, 0, len(rule) // 8, NUMBERS[call]) + rule
+
+
+def answer_newer(newest: int, action: int) -> bytes:
+    """A rule for all calls with a number above `newest`."""
+    return _op(_GREATER, 0, 1, newest) + _op(_RETURN, 0, 0, action)
+
+
+def untraced_at(whole: bytes, address: int) -> bytes:
+    """Change a program so that it stops no call that returns to this address.
+
+    The address is read last, because the kernel skips a filter for the calls that it allows by their number alone.
+    """
+    trace = _op(_RETURN, 0, 0, TRACE)
+    steps = [whole[at : at + 8] for at in range(0, len(whole), 8)]
+    jumping = (_op(_JUMP, 0, 0, len(steps) - at - 1) if step == trace else step for at, step in enumerate(steps))
+    end = _op(_LOAD, 0, 0, _ADDRESS) + _op(_EQUAL, 0, 2, address & 0xFFFFFFFF)
+    end += _op(_LOAD, 0, 0, _ADDRESS + 4) + _op(_EQUAL, 1, 0, address >> 32)
+    return b''.join((*jumping, end, trace, _op(_RETURN, 0, 0, ALLOW)))
 
 
 def answer_if_any(call: str, place: int, flags: int, action: int) -> bytes:
@@ -83,7 +123,7 @@ def default_profile(capabilities: Sequence[int], *, but: Iterable[str] = ()) -> 
     missing = ERRNO | errno.ENOSYS
     admitted = {call for capability in capabilities for call in NEEDS.get(capability, '').split()}
     rules = [
-        _op(_GREATER, 0, 1, NEWEST) + _op(_RETURN, 0, 0, missing),
+        answer_newer(NEWEST, missing),
         answer(set(' '.join(NEEDS.values()).split()) - admitted - set(but), denied),
     ]
     if SYS_ADMIN not in capabilities:

@@ -24,9 +24,9 @@ HEADERS = ('/usr/include/x86_64-linux-gnu/asm/unistd_64.h', '/usr/include/asm-ge
 @pytest.mark.needs('linux-headers')
 def test_system_calls_have_the_numbers_of_the_kernels_headers(column):
     known = {n: int(v) for n, v in re.findall(r'#define __NR_(\w+)\s+(\d+)', Path(HEADERS[column]).read_text())}
-    if column:  # the generic header numbers these two under the names that 32 and 64 bits share
+    if column:  # the generic header numbers some under the names that 32 and 64 bits share
         shared = dict(re.findall(r'#define __NR3264_(\w+)\s+(\d+)', Path(HEADERS[column]).read_text()))
-        known |= {'fstat': int(shared['fstat']), 'newfstatat': int(shared['fstatat'])}
+        known |= {name.replace('fstatat', 'newfstatat'): int(number) for name, number in shared.items()}
     assert {name: row[column] for name, row in TABLE.items()} == {name: known.get(name) for name in TABLE}
 
 

@@ -13,12 +13,14 @@ class Mount(NamedTuple):
     target: str
     read_only: bool = False
     layers: Sequence[str] = ()
-    """The layers of an image volume, which take the place of `source`."""
+    """The layers of an image volume. `source` is then a path in that image."""
+    notes: bool = False
+    """Whether the owners and modes in the directory outlast the container, as notes like those of a layer."""
 
 
 class Settings(NamedTuple):
     layers: Sequence[str]
-    """The image's layers, the topmost first."""
+    """The image's layers, the topmost first. Without any, the container's root is the machine's."""
     upper: str
     """The directory of the writable layer. It is empty or missing, and only the container changes it."""
     mounts: Sequence[Mount] = ()

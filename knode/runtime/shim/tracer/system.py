@@ -1,0 +1,43 @@
+"""Constants of Linux, and the raw system calls that the tracer makes for a traced thread."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+
+from knode.runtime.shim.syscalls import NUMBERS
+
+PATH_MAX = 4096
+NAME_MAX = 255
+AT_FDCWD = -100
+AT_SYMLINK_NOFOLLOW = 0x100
+AT_EMPTY_PATH = 0x1000
+MAP_FIXED = 0x10
+KIND = 0o170000
+"""The bits of a mode that give the type of a file."""
+
+syscall = ctypes.PyDLL(None, use_errno=True).syscall
+syscall.restype = ctypes.c_long
+
+
+def failure(number: int) -> OSError:
+    return OSError(number, os.strerror(number))
+
+
+def call(name: str, *arguments: object) -> int:
+    """Make a system call in this process. Raises OSError."""
+    result: int = syscall(NUMBERS[name], *(ctypes.c_long(a) if isinstance(a, int) else a for a in arguments))
+    if result == -1:
+        raise failure(ctypes.get_errno())
+    return result
+
+
+class Held:
+    """A descriptor of the tracer that stays open while anything refers to it. Traced threads reach it at `path`."""
+
+    def __init__(self, fd: int) -> None:
+        self.fd = fd
+        self.path = b'/proc/%d/fd/%d' % (os.getpid(), fd)
+
+    def __del__(self) -> None:
+        os.close(self.fd)

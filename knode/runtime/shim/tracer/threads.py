@@ -1,0 +1,170 @@
+"""A traced thread as the handler of a call sees it: its arguments, its memory, and its process."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Callable, Generator
+from typing import TYPE_CHECKING, Any
+
+from knode.runtime.shim.registers import ARGUMENTS
+from knode.runtime.shim.tracer import launcher
+from knode.runtime.shim.tracer.nodes import Node
+from knode.runtime.shim.tracer.pod import Container
+from knode.runtime.shim.tracer.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, PATH_MAX, failure
+from knode.runtime.shim.tracer.user import User
+from knode.runtime.shim.tracer.view import View
+from knode.runtime.shim.tracing import Tracee
+
+if TYPE_CHECKING:
+    from knode.runtime.shim.tracer.programs import Launch, Program
+
+Steps = Generator[tuple[Any, ...] | None, int, int]
+"""Yields None for the stopped call, or the name and arguments of another. Gets each result, and returns the final."""
+Answer = int | Steps | None
+"""The result in place of the kernel's; or calls to make; or None to let the kernel make the call, with any changes."""
+Handler = Callable[['Thread'], Answer]
+AGAIN = -513
+"""The result of `Steps` after which the thread makes its call anew."""
+
+
+class Memory:
+    """An address space. It is reached through /proc, because older profiles of Docker deny process_vm_readv."""
+
+    def __init__(self) -> None:
+        self.fd = -1
+        self.free: list[int] = []
+        self._used = 0
+
+    def open(self, tid: int) -> int:
+        self.fd = os.open(b'/proc/%d/mem' % tid, os.O_RDWR)
+        return self.fd
+
+    def take_slot(self) -> int:
+        if self.free:
+            return self.free.pop()
+        if self._used == launcher.SLOTS_MAX:
+            raise failure(errno.ENOMEM)
+        self._used += 1
+        return launcher.SLOTS + (self._used - 1) * launcher.SLOT_BYTES
+
+    def __del__(self) -> None:
+        if self.fd >= 0:
+            os.close(self.fd)
+
+
+class Process:
+    def __init__(self, pid: int, umask: int, cwd: Node | None = None, program: Program | None = None) -> None:
+        self.pid = pid
+        self.umask = umask
+        self.cwd = cwd
+        self.program = program
+        self.dumpable = 1
+
+
+class Thread(Tracee):
+    def __init__(self, tid: int, container: Container, process: Process, memory: Memory, user: User) -> None:
+        super().__init__(tid)
+        self.container = container
+        self.view: View
+        self.process = process
+        self.memory = memory
+        self.user = user
+        self.call = ''
+        self.arguments: tuple[int, ...] = ()
+        """As the thread gave them, whatever `change` has done."""
+        self.changed = False
+        self.slot = 0
+        """The address of its scratch memory, once it has any."""
+        self.used = 0
+        self.returns_to = 0
+        """Where its call was made, if it returns through the launcher."""
+        self.steps: Steps | None = None
+        self.entering = False
+        """Whether it is on its way into a call of its `steps`, with signals blocked."""
+        self.saved = b''
+        self.launch: Launch | None = None
+
+    def integer(self, position: int) -> int:
+        """An argument of the C type int."""
+        return (self.arguments[position] + 0x80000000 & 0xFFFFFFFF) - 0x80000000
+
+    def change(self, position: int, value: int) -> None:
+        self.registers[ARGUMENTS[position]] = value
+        self.changed = True
+
+    # --- memory: all methods raise OSError
+
+    def read_some(self, address: int, size: int) -> bytes:
+        """Like `read`, but it stops at the end of a mapping."""
+        fd = self.memory.fd
+        try:
+            return os.pread(fd if fd >= 0 else self.memory.open(self.tid), size, address)
+        except (OSError, OverflowError):
+            raise failure(errno.EFAULT) from None
+
+    def read(self, address: int, size: int) -> bytes:
+        data = self.read_some(address, size)
+        if len(data) < size:
+            raise failure(errno.EFAULT)
+        return data
+
+    def write(self, address: int, data: bytes | bytearray) -> None:
+        fd = self.memory.fd
+        try:
+            written = os.pwrite(fd if fd >= 0 else self.memory.open(self.tid), data, address)
+        except (OSError, OverflowError):
+            written = -1
+        if written < len(data):
+            raise failure(errno.EFAULT)
+
+    def text(self, position: int) -> bytes:
+        """The string that an argument points to."""
+        text, end, _ = self.read_some(self.arguments[position], 256).partition(b'\0')
+        if not end:
+            text, end, _ = self.read_some(self.arguments[position], PATH_MAX).partition(b'\0')
+            if not end:
+                raise failure(errno.ENAMETOOLONG)
+        return text
+
+    def put(self, data: bytes | bytearray) -> int:
+        """Copy data into the thread's scratch memory, where it stays until the call has ended. Returns its address."""
+        if not self.slot:
+            self.slot = self.memory.take_slot()
+        address = self.slot + self.used
+        self.used += len(data) + 7 & ~7
+        if self.used > launcher.SLOT_BYTES:
+            raise failure(errno.ENAMETOOLONG)
+        self.write(address, data)
+        return address
+
+    def leave_memory(self) -> None:
+        if self.slot:
+            self.memory.free.append(self.slot)
+            self.slot = 0
+
+    # --- files: all methods raise OSError
+
+    def change_text(self, position: int, text: bytes) -> None:
+        self.change(position, self.put(text + b'\0'))
+
+    def descriptor(self, fd: int) -> bytes:
+        """What the machine's /proc says that a descriptor is."""
+        try:
+            return os.readlink(b'/proc/%d/fd/%d' % (self.tid, fd))
+        except FileNotFoundError:
+            raise failure(errno.EBADF) from None
+
+    def directory(self, position: int) -> int:
+        """The descriptor that the path at a position is relative to. It precedes any path but a first argument."""
+        return self.integer(position - 1) if position else AT_FDCWD
+
+    def existing(self, position: int, flags: int = 0) -> Node:
+        """The file that the path at a position names. flags: those of a call such as fstatat."""
+        path = self.text(position)
+        if not path and flags & AT_EMPTY_PATH:
+            return self.view.opened(self, self.directory(position))
+        node = self.view.find(self, self.directory(position), path, not flags & AT_SYMLINK_NOFOLLOW)
+        if not node.kind:
+            raise failure(errno.ENOENT)
+        return node
