@@ -36,11 +36,10 @@ WATCH_TIMEOUT_S = 300.0
 """How long a watch is asked to last (up to twice that, at random, so that clients do not come back all at once)."""
 WATCH_SILENCE_S = 30.0
 """Grace after a watch's own timeout before this side gives up on a server that has fallen silent."""
-REQUESTS_AT_ONCE, PATIENCE_S = 16, 1.0
-"""How many requests share a few connections, and after how long a slow one releases its slot.
-
-So a hung request delays no others.
-"""
+REQUESTS_AT_ONCE = 16
+"""How many requests of a client run at once, so that they share a few connections."""
+PATIENCE_S = 1.0
+"""After this long a slow request releases its slot, so that a hung request delays no others."""
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 """Longest watch frame; a longer one ends the watch with Unavailable."""
 
@@ -98,7 +97,8 @@ class Client:
     def lane(self, name: str, at_once: int = REQUESTS_AT_ONCE) -> Client:
         """A view with its own limit on concurrent requests. It shares connections only with views of the same name."""
         view = copy.copy(self)
-        view._lane, view._turns = name, Turns(at_once, PATIENCE_S)
+        view._lane = name
+        view._turns = Turns(at_once, PATIENCE_S)
         return view
 
     def of_component(self, name: str) -> Client:

@@ -143,9 +143,11 @@ class Reflector:
             case WatchEvent() as event, Watching():
                 return self._event(event)
             case Refused(), _:
-                self._streams, self.state = False, Empty()
+                self._streams = False
+                self.state = Empty()
             case Lost(gone=gone), Empty() | Streaming():
-                self._broken, self.state = not gone, Empty()
+                self._broken = not gone
+                self.state = Empty()
             case Lost(gone=True), _:
                 self.state = Empty()
             case ObjectList() as page, Empty() | Listing():

@@ -227,7 +227,8 @@ class HttpTransport:
         headers = CIMultiDict(() if 'Impersonate-User' in call.headers else self.config.acting_as)
         if self.config.token:
             headers['Authorization'] = f'Bearer {self.config.token}'
-        if call.method not in READS and (cause := causes.CURRENT.get()) is not None:
+        cause = causes.CURRENT.get()
+        if call.method not in READS and cause is not None:
             headers[CAUSE] = cause.header()
         headers.extend(call.headers)
         return await self._route(call.lane).request(call.method, call.path, call.params, headers, call.body)

@@ -48,8 +48,13 @@ _SPACE = re.compile(r'\s*')
 _NUMBER_BEGINS = frozenset('+-.0123456789')
 _WORD_BEGINS = frozenset(word[:1] for word in _WORDS)
 _BASES = {'b': 2, 'o': 8, 'x': 16}
-_INTEGERS, _DIGITS_MAX = range(-(2**63), 2**64), 100
-"""Go reads a longer decimal as a float, and a longer hexadecimal or a float out of range as text."""
+_INTEGERS = range(-(2**63), 2**64)
+"""The range of Go's integers. Go reads a decimal outside it as a float, and a hexadecimal as text.
+
+It reads a float that overflows as text too.
+"""
+_DIGITS_MAX = 100
+"""The longest text that is parsed as an integer."""
 
 
 def number(text: str) -> int | float | None:
@@ -63,8 +68,10 @@ def number(text: str) -> int | float | None:
         value = -value if plain[0] == '-' else value
         if value in _INTEGERS:
             return value
-    if _FLOAT.fullmatch(plain) and math.isfinite(real := float(plain)):
-        return int(real) if real.is_integer() and int(real) in _INTEGERS else real
+    if _FLOAT.fullmatch(plain):
+        real = float(plain)
+        if math.isfinite(real):
+            return int(real) if real.is_integer() and int(real) in _INTEGERS else real
     return None
 
 
@@ -73,7 +80,9 @@ def tag_of(text: str) -> str:
     if text[:1] in _WORD_BEGINS and text in _WORDS:
         return _WORDS[text][0]
     value = number(text)
-    return TEXT if value is None else f'{TAG}int' if isinstance(value, int) else f'{TAG}float'
+    if value is None:
+        return TEXT
+    return f'{TAG}int' if isinstance(value, int) else f'{TAG}float'
 
 
 def scalar(tag: str, text: str) -> Any:
@@ -83,8 +92,10 @@ def scalar(tag: str, text: str) -> Any:
         return text
     if kind == 'binary':
         return base64.b64decode(text).decode(errors='replace')
-    if kind in {'int', 'float'} and (value := number(text)) is not None:
-        return value
+    if kind in {'int', 'float'}:
+        value = number(text)
+        if value is not None:
+            return value
     if text in _WORDS and _WORDS[text][0] == tag:
         return _WORDS[text][1]
     raise ValueError(f'cannot make {tag} of {text[:100]!r}')
@@ -134,7 +145,11 @@ class _Dumper(_Grammar, getattr(yaml, 'CSafeDumper', yaml.SafeDumper)):  # type:
 
 def _text_node(dumper: Any, text: str) -> Any:
     """Represent a string as Go does: a block for several lines, double quotes if it would be read as another type."""
-    style = '|' if '\n' in text else '"' if tag_of(text) != TEXT or _QUOTED.fullmatch(text) else None
+    style = None
+    if '\n' in text:
+        style = '|'
+    elif tag_of(text) != TEXT or _QUOTED.fullmatch(text):
+        style = '"'
     return dumper.represent_scalar(TEXT, text, style=style)
 
 
@@ -190,8 +205,10 @@ def load_settings(text: bytes | str, *, as_text: bool = False) -> Any:
     """
     if len(text) > SETTINGS_BYTES_MAX:
         raise ValueError(f'is larger than {SETTINGS_BYTES_MAX >> 20} MiB')
-    if not as_text and len(documents := _json(text, _JSON_WITHOUT_REPETITIONS) or []) == 1:
-        return documents[0]
+    if not as_text:
+        documents = _json(text, _JSON_WITHOUT_REPETITIONS) or []
+        if len(documents) == 1:
+            return documents[0]
     found = None
     for document in _documents(yamltree.Reader(_text_of if as_text else value_of, merges_override=False), text):
         for key, first_line, event in document.repetitions:

@@ -11,7 +11,8 @@ import errno
 import os
 import sys
 
-_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
 """System call numbers, the same on x86-64 and aarch64. glibc has had functions for these calls only since 2.36."""
 _MFD_CLOEXEC = 1
 _M_MMAP_THRESHOLD = -3

@@ -45,10 +45,12 @@ def fields(data: bytes) -> list[tuple[int, int, Any]]:
     end = len(data)
     while at < end:
         tag = data[at]
-        if tag & 0x87 == BYTES and at + 1 < end and (size := data[at + 1]) < 0x80 and at + 2 + size <= end:
-            at += 2 + size  # the usual field: its tag and its length have one byte each
-            found.append((tag >> 3, BYTES, data[at - size : at]))
-            continue
+        if tag & 0x87 == BYTES and at + 1 < end:
+            size = data[at + 1]
+            if size < 0x80 and at + 2 + size <= end:
+                at += 2 + size  # the usual field: its tag and its length have one byte each
+                found.append((tag >> 3, BYTES, data[at - size : at]))
+                continue
         tag, value, at = read_field(data, at)
         found.append((tag >> 3, tag & 7, value))
     return found

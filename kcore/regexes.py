@@ -12,8 +12,12 @@ from typing import Any
 
 import re2
 
-CLASSES_MAX, REPEATS_MAX, INSTRUCTIONS_MAX = 16, 10_000, 10_000
-"""The most Unicode classes, counted repetitions and instructions in expressions that are compiled together."""
+CLASSES_MAX = 16
+"""The most Unicode classes in expressions that are compiled together."""
+REPEATS_MAX = 10_000
+"""The most counted repetitions in expressions that are compiled together."""
+INSTRUCTIONS_MAX = 10_000
+"""The most instructions in expressions that are compiled together."""
 _INSTRUCTION_BYTES = 18
 """Bytes of RE2's `max_mem` per instruction, with room for the instructions that the last pass removes."""
 _COSTLY = re.compile(rb'(\\[pP])|\\x\{|\\.|\{(?:\d+,)?(\d{1,4}),?\}', re.DOTALL)

@@ -77,7 +77,8 @@ class Command:
             fields = unpack(data)
             caller = None
             if data[0] == 0x92:
-                caller, fields = Caller(*fields[0]), fields[1]
+                caller = Caller(*fields[0])
+                fields = fields[1]
             client, sequence, acked, retry, number, *arguments = fields
             action = _ACTIONS[number]
         except (ValueError, TypeError, LookupError):

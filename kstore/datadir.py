@@ -79,10 +79,12 @@ def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
         owner = int(found[2])
         if int(found[3]) > VERSION:
             raise Refused(f'a newer release wrote {data_dir}: it has format {int(found[3])}, this one reads {VERSION}')
-    elif found := _OWNER_OF_1.fullmatch(text):
-        owner = int(found[1])
-    elif text:
-        log.warning('damaged file is written again', file=str(path))
+    else:
+        found = _OWNER_OF_1.fullmatch(text)
+        if found:
+            owner = int(found[1])
+        elif text:
+            log.warning('damaged file is written again', file=str(path))
     if owner not in (ANYONE, member):
         raise Refused(
             f'{data_dir} holds the data of member {owner}, not of {member}: '

@@ -97,7 +97,12 @@ class Lock:
     async def acquire(self) -> int:
         """Wait for our turn; returns the fencing token. Raises LockLost. Cancelling gives the place up."""
         reply = await self._client.cas(self.key, 0, self._value, lease=self._session.lease)
-        mine = reply.revision if reply.succeeded else reply.kv.create_revision if reply.kv else 0
+        if reply.succeeded:
+            mine = reply.revision
+        elif reply.kv:
+            mine = reply.kv.create_revision
+        else:
+            mine = 0
         try:
             while (before := await self._before(mine)).kvs:
                 await self._session.until_lost(_gone(self._client, before.kvs[0], before.revision))

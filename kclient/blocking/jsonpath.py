@@ -88,7 +88,8 @@ def _template(text: str) -> list[Loop | Path | str]:
         if part['text'] or re.fullmatch(QUOTED, action):
             bodies[-1].append(part['text'] or unquote(action))
         elif re.match(r'range\b', action):
-            bodies[-1].append(loop := Loop(_path(action.removeprefix('range'))))
+            loop = Loop(_path(action.removeprefix('range')))
+            bodies[-1].append(loop)
             bodies.append(loop.body)
         elif action != 'end':
             bodies[-1].append(_path(action))

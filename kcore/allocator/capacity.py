@@ -21,9 +21,10 @@ def consumption(asked: Obj, device: Obj, *, fractions: bool) -> dict[str, str] |
         policy = capacity.get('requestPolicy') or {}
         if name not in asked:
             amount = policy.get('default', capacity['value'])
-        elif span := policy.get('validRange'):
-            amount = _within(span, str(asked[name]), fractions=fractions)
-        elif values := policy.get('validValues'):
+        elif policy.get('validRange'):
+            amount = _within(policy['validRange'], str(asked[name]), fractions=fractions)
+        elif policy.get('validValues'):
+            values = policy['validValues']
             amount = next((one for one in values if quantity.parse(one) >= quantity.parse(asked[name])), None)
         else:
             amount = asked[name]

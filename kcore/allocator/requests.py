@@ -125,12 +125,13 @@ def requests_of(claim: Obj, classes: Callable[[str], Obj | None]) -> list[Altern
         count = 0 if obj.get('allocationMode') == 'All' else obj.get('count') or 1
         return Request(claim, name, rank, obj, found, selectors, constraints, count, bool(obj.get('adminAccess')))
 
-    return [
-        tuple(parse(f'{request["name"]}/{one["name"]}', rank, one) for rank, one in enumerate(alternatives))
-        if (alternatives := request.get('firstAvailable'))
-        else (parse(request['name'], None, request['exactly']),)
-        for request in devices.get('requests') or ()
-    ]
+    def alternatives_of(request: Obj) -> Alternatives:
+        alternatives = request.get('firstAvailable')
+        if not alternatives:
+            return (parse(request['name'], None, request['exactly']),)
+        return tuple(parse(f'{request["name"]}/{one["name"]}', rank, one) for rank, one in enumerate(alternatives))
+
+    return [alternatives_of(request) for request in devices.get('requests') or ()]
 
 
 def _names(name: str) -> set[str]:

@@ -168,7 +168,9 @@ class Search:
     def _each(self, request: Request, devices: Sequence[Device]) -> Iterator[bool]:
         if not devices:
             yield True
-        elif pick := self._try(request, devices[0]):
+            return
+        pick = self._try(request, devices[0])
+        if pick:
             if not self._agrees(pick):
                 why = 'because a claim constraint would not be satisfied'
                 raise _fault(request, f'cannot add device {devices[0].id} {why}')
@@ -188,15 +190,20 @@ class Search:
     def _try(self, request: Request, device: Device) -> Pick | None:
         """A pick of the device for the request; None if the device does not fit. Constraints are not checked."""
         self._looks.spend(1 + (len(request.selectors) + len(request.constraints)) // 4)
-        if not self._strict and (flaw := self._pools[device.id.driver, device.id.pool].flaw):
-            raise AllocationError(f'pool {device.id.pool} is invalid: {flaw}')
+        if not self._strict:
+            flaw = self._pools[device.id.driver, device.id.pool].flaw
+            if flaw:
+                raise AllocationError(f'pool {device.id.pool} is invalid: {flaw}')
         picks = () if device.shareable else self._taken.get(device, ())
         if request.admin:
             if any(pick.request.claim is request.claim for pick in picks):
                 return None
         elif picks or self._usage.blocks(device):
             return None
-        if not self._selects(request, device) or (consumed := self.consumption(request, device)) is None:
+        if not self._selects(request, device):
+            return None
+        consumed = self.consumption(request, device)
+        if consumed is None:
             return None
         if not self.has_counters(device) or (device.taints and any(request.untolerated(device))):
             return None

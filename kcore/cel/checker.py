@@ -131,7 +131,12 @@ class Checker:
 
     def _loop(self, node: Typed) -> Type:
         e = node.e
-        library = 'list extensions' if e.word == 'sortBy' else 'two variables' if len(e.bound) == 2 else 'standard'
+        if e.word == 'sortBy':
+            library = 'list extensions'
+        elif len(e.bound) == 2:
+            library = 'two variables'
+        else:
+            library = 'standard'
         if library not in self._libraries:
             return self._undeclared(e, e.word)
         first, condition, following, last = expand(e)

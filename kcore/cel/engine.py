@@ -171,7 +171,9 @@ def _look_up(on: Any, key: Any, *, optional: bool) -> Any:
     if isinstance(on, list):
         if type(key) not in {int, UInt} and not (type(key) is float and key.is_integer()):
             raise NoOverload
-        key, present, complaint = int(key), 0 <= key < len(on), 'index out of bounds'
+        key = int(key)
+        present = 0 <= key < len(on)
+        complaint = 'index out of bounds'
     elif type(on) is Domains and type(key) is str:
         present = True
         complaint = ''
@@ -280,7 +282,9 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
         try:
             if e.word in {'optMap', 'optFlatMap'}:
                 f.names[e.bound[0]] = _maybe(over).value
-                return NONE if not over.present else Maybe(body(f)) if e.word == 'optMap' else _maybe(body(f))
+                if not over.present:
+                    return NONE
+                return Maybe(body(f)) if e.word == 'optMap' else _maybe(body(f))
             rounds = _iterate(f, over, e.bound, max(TURNS[e.word][0], 1))
             if filters:
                 rounds = (key for key in rounds if _bool(filters[0](f)))

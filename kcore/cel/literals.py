@@ -44,8 +44,10 @@ def _columns(item: Typed) -> list[Any]:
 def malformed(node: Typed) -> Iterator[Mistake]:
     """Errors for invalid literal durations, timestamps, patterns and format strings."""
     e = node.e
-    arguments = node.parts[e.kind == 'method' :] if e.kind in {'call', 'method'} else ()
-    if arguments and (first := arguments[0].e).kind == 'literal':
+    receivers = 1 if e.kind == 'method' else 0
+    arguments = node.parts[receivers:] if e.kind in {'call', 'method'} else ()
+    if arguments and arguments[0].e.kind == 'literal':
+        first = arguments[0].e
         if e.word in {'duration', 'timestamp'} and not succeeds(_constant)(node):
             yield first.offset, f'invalid {e.word} argument'
         elif e.word == 'matches' and not succeeds(regex)(first.value):
@@ -91,7 +93,9 @@ def _constant(node: Typed) -> Any:
     if e.kind == 'literal':
         return e.value
     if e.kind in {'item', 'list', 'map'}:  # only the fact that it is constant matters
-        return _VARIABLE if _VARIABLE in given else [] if e.kind == 'list' else {}
+        if _VARIABLE in given:
+            return _VARIABLE
+        return [] if e.kind == 'list' else {}
     if e.kind == 'index' and not isinstance(given[1], str | int | float) and given[1] is not _VARIABLE:
         raise EvalError(f'invalid qualifier type: {type_name(type(given[1]))}')
     if e.kind == 'call' and e.word in _CONVERSIONS and given[0] is not _VARIABLE:

@@ -63,7 +63,9 @@ class Expr:
         """The name of a call or an operator in the library."""
         if self.kind != 'operator':
             return self.word
-        return '@in' if self.word == 'in' else f'_{self.word}_' if len(self.parts) == 2 else f'{self.word}_'
+        if self.word == 'in':
+            return '@in'
+        return f'_{self.word}_' if len(self.parts) == 2 else f'{self.word}_'
 
     @property
     def binds(self) -> bool:
@@ -163,9 +165,11 @@ def _member(t: Tokens, found: Expr) -> Expr:
         if t.next.text in {*_CONSTANTS, 'in'}:
             t.tolerate(t.next.offset, f"Syntax error: no viable alternative at input '.{t.next.text}'")
         name = t.name()
-        if not optional and (paren := t.take('(')):
+        paren = None if optional else t.take('(')
+        dotted = '' if optional or paren else f'{_dotted(found)}.{name}'
+        if paren:
             found = _method(t, found, name, paren.offset)
-        elif not optional and (dotted := f'{_dotted(found)}.{name}') in _DOTTED_NAMES:
+        elif dotted in _DOTTED_NAMES:
             found = Expr('name', found.offset, dotted)
         else:
             found = Expr('select', mark.offset, name, (found,), optional=optional)
@@ -178,14 +182,17 @@ def _dotted(e: Expr) -> str:
     for _ in range(DEPTH_MAX):
         if e.kind != 'select':
             return e.word + path if e.kind == 'name' else ''
-        e, path = e.parts[0], f'.{e.word}{path}'
+        path = f'.{e.word}{path}'
+        e = e.parts[0]
     raise TooDeep
 
 
 def _method(t: Tokens, receiver: Expr, name: str, offset: int) -> Expr:
     given = _sequence(t, _choice, ')')
-    if receiver.kind == 'name' and (qualified := f'{receiver.word}.{name}') in FUNCTIONS:
-        return Expr('call', offset, qualified, given)
+    if receiver.kind == 'name':
+        qualified = f'{receiver.word}.{name}'
+        if qualified in FUNCTIONS:
+            return Expr('call', offset, qualified, given)
     count = _MACROS.get((name, len(given)))
     if count is None:
         return Expr('method', offset, name, (receiver, *given))

@@ -9,8 +9,10 @@ from typing import NamedTuple
 from kcore.ip import IPV4, IPRange, ip_address, ip_range
 from kcore.meta.objects import Obj, annotations_of, status_of
 
-CLUSTER_CIDR, SERVICE_CIDR = '10.244.0.0/16', '10.96.0.0/16'
-"""The default ranges of pods and Services. A node has the first address of its podCIDR."""
+CLUSTER_CIDR = '10.244.0.0/16'
+"""The default range of pod addresses. A node has the first address of its podCIDR."""
+SERVICE_CIDR = '10.96.0.0/16'
+"""The default range of Service addresses."""
 MACHINE_ANNOTATION = 'kubeling.dev/machine-address'
 """The annotation of a Node with a network of its own: the address of its agent on the machine's network."""
 _POD_CLIENTS = '127.255.'
@@ -77,7 +79,7 @@ class PrivateRanges:
         self._networks = tuple(map(ip_range, cidrs))
 
     def true_client(self, address: str) -> str:
-        """The pod that `on_machine` has given this address; else the address. The first range must be the pods'."""
+        """Map an address from `on_machine` back to its pod's; others stay. The first range must be that of the pods."""
         if not self._networks or not address.startswith(_POD_CLIENTS) or address.startswith(_COMPONENTS):
             return address
         return '{}.{}.'.format(*self._networks[0][0].packed) + address.removeprefix(_POD_CLIENTS)

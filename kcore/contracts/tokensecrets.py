@@ -8,12 +8,18 @@ from __future__ import annotations
 from datetime import datetime
 
 TYPE = 'kubernetes.io/service-account-token'
-ACCOUNT, ACCOUNT_UID = 'kubernetes.io/service-account.name', 'kubernetes.io/service-account.uid'
-"""The annotations that name a token Secret's service account and its uid."""
-LAST_USED, INVALID_SINCE = 'kubernetes.io/legacy-token-last-used', 'kubernetes.io/legacy-token-invalid-since'
-"""The labels with the days on which a token was last used, and since which it is invalid."""
-TRACKING, SINCE = 'kube-apiserver-legacy-service-account-token-tracking', 'since'
-"""The ConfigMap in kube-system, and its entry, that say from which day on uses are noted."""
+ACCOUNT = 'kubernetes.io/service-account.name'
+"""The annotation that names a token Secret's service account."""
+ACCOUNT_UID = 'kubernetes.io/service-account.uid'
+"""The annotation with the uid of a token Secret's service account."""
+LAST_USED = 'kubernetes.io/legacy-token-last-used'
+"""The label with the day on which a token was last used."""
+INVALID_SINCE = 'kubernetes.io/legacy-token-invalid-since'
+"""The label with the day since which a token is invalid."""
+TRACKING = 'kube-apiserver-legacy-service-account-token-tracking'
+"""The ConfigMap in kube-system that says since when the use of tokens is tracked."""
+SINCE = 'since'
+"""The entry of the ConfigMap TRACKING with the first day of tracking."""
 
 
 def day(when: datetime) -> str:

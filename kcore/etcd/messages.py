@@ -54,8 +54,10 @@ def _classes() -> dict[str, Any]:
 
 CLASSES = _classes()
 globals().update(CLASSES)
-NOSPACE, CORRUPT = 1, 2
-"""The values of AlarmType."""
+NOSPACE = 1
+"""The value of etcd's AlarmType for a store that is out of space."""
+CORRUPT = 2
+"""The value of etcd's AlarmType for a member with wrong contents."""
 
 
 def __getattr__(name: str) -> Any:

@@ -37,7 +37,9 @@ def flagz(settings: Mapping[str, object]) -> Page:
 def _shown(value: object) -> str:
     if isinstance(value, list):
         return f'[{",".join(map(_shown, value))}]'
-    return '' if value is None else str(value).lower() if isinstance(value, bool) else str(value)
+    if value is None:
+        return ''
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def statusz(gates: Gates, started: datetime, now: datetime, others: Iterable[str]) -> Page:

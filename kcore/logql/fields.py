@@ -39,8 +39,10 @@ _VALUES = {
 }
 """Further levels in a header or a field: the letters of klog, and the numbers of pino and bunyan."""
 _FIELD = r'(?:(?:": ?"|="?)(?=[a-z])|": ?(?=[1-6]0\b))([a-z]+|\d+)'
-FIELD_BYTES, WORD_BYTES = 1024, 128
-"""How far into a line a field and a word are searched for."""
+FIELD_BYTES = 1024
+"""How far into a log line a level field is searched for."""
+WORD_BYTES = 128
+"""How far into a log line a word that names a level is searched for."""
 _ESCAPES = r'\x1b(?:\[[0-9;:?]*[A-Za-z]|\(B)'
 _PATTERNS = (r'^([iwef])\d{4} \d\d:', rf'l(?:evel(?:name)?|vl){_FIELD}', f'severity{_FIELD}')
 _DELIMITERS = '[]()<>|:'

@@ -58,7 +58,11 @@ def _matcher(t: Tokens) -> Matcher:
 def _stages(t: Tokens) -> list[Stage]:
     stages = []
     while op := t.accept('|', '|=', '|~', '!=', '!~'):
-        stages.append(_stage(t) if op == '|' else LineFilter(op, t.separated(t.regex if '~' in op else t.string, 'or')))
+        if op == '|':
+            stages.append(_stage(t))
+        else:
+            operand = t.regex if '~' in op else t.string
+            stages.append(LineFilter(op, t.separated(operand, 'or')))
     return stages
 
 
@@ -173,7 +177,13 @@ def _operand(t: Tokens) -> Metric:
     if not function and t.peek() != '(':
         t.fail(f'a selector such as {{app="web"}} or a supported function: {", ".join(_FUNCTIONS)}')
     t.expect('(')
-    inner = Constant(_number(t)) if function == 'vector' else _range(t, function) if function else _binary(t)
+    inner: Metric
+    if function == 'vector':
+        inner = Constant(_number(t))
+    elif function:
+        inner = _range(t, function)
+    else:
+        inner = _binary(t)
     t.expect(')')
     return inner
 

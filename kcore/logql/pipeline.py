@@ -147,7 +147,8 @@ def pattern_regex(pattern: str) -> str:
     parts = re.split(r'<([A-Za-z_]\w*)>', pattern)
     parts[::2] = map(re.escape, parts[::2])
     parts[1::2] = ['.*?' if name == '_' else f'(?P<{name}>.*?)' for name in parts[1::2]]
-    return '^' + ''.join(parts) + '$' * (not parts[-1])
+    end = '' if parts[-1] else '$'
+    return '^' + ''.join(parts) + end
 
 
 def pruning(matchers: Sequence[Matcher], *, keep: bool) -> Stage:

@@ -180,7 +180,9 @@ def _own(owned: list[Owned], who: Manager) -> Owned:
 
 def _reset_field(subresource: str, *, has_status: bool) -> str:
     """The field whose changes this endpoint discards. They cause no conflict."""
-    return 'spec' if subresource in {'status', 'approval'} else 'status' if has_status else ''
+    if subresource in {'status', 'approval'}:
+        return 'spec'
+    return 'status' if has_status else ''
 
 
 def _ownable(obj: Obj, reset: str) -> Obj:
@@ -315,7 +317,8 @@ def apply(
     wanted = subtract(endpoint.counted(describe(_ownable(config, reset), schema)), _METADATA) or {}
     merged = merge(current, config, schema)
     kept = [_METADATA, wanted, *(o.fields for o in others)]
-    if mine.fields and (version := endpoint.versions.get(mine.manager.api_version)):
+    version = endpoint.versions.get(mine.manager.api_version) if mine.fields else None
+    if version:
         pruned = abandon(version.to_own(merged), version.schema, mine.fields, kept)
         merged = merge(version.from_own(pruned), config, schema)
     elif subtract(mine.fields or None, wanted or None):
@@ -325,8 +328,10 @@ def apply(
         own = _changes(current, merged, schema, reset, endpoint)
         elsewhere = _changes_elsewhere(others, current, merged, reset, endpoint)
         losses = [(o, *elsewhere.get(o.manager.api_version, own)) for o in others]
-        if not force and (conflicts := _conflicts(losses, current, schema, who)):
-            return Applied(merged, conflicts)
+        if not force:
+            conflicts = _conflicts(losses, current, schema, who)
+            if conflicts:
+                return Applied(merged, conflicts)
         for other, changed, gone in losses:
             other.lose(changed)
             other.lose(gone)

@@ -67,7 +67,9 @@ def changes(old: Obj, new: Obj, schema: Node) -> tuple[Tree, Tree]:
         value = new[key]
         if key not in old:
             changed['f:' + key] = {} if type(value) in _SCALARS else _whole(value, schema.child(key) or ANY)
-        elif value is not (before := old[key]) and (value != before or not equal(value, before)):
+            continue
+        before = old[key]
+        if value is not before and (value != before or not equal(value, before)):
             gained, lost = _changes(before, value, schema.child(key) or ANY)
             if gained is not None:
                 changed['f:' + key] = gained
@@ -146,7 +148,8 @@ def _tree(children: Mapping[str, Tree], *, member: bool = False) -> Tree:
     """Build a tree in the order of `encode`. `member`: the set also holds the path of this tree."""
     tree: Obj = {}
     for element in sorted(children) if len(children) > 1 else children:
-        if element != _SELF and (child := children[element]) is not None:
+        child = children[element]
+        if element != _SELF and child is not None:
             tree[element] = child
     if member and tree:
         tree[_SELF] = {}
@@ -162,8 +165,10 @@ def union(tree: Tree, more: Tree) -> Tree:
     grown = {}
     for element, added in more.items():
         own = tree.get(element)
-        if own != added and element != _SELF and (both := union(own, added)) is not own:
-            grown[element] = both
+        if own != added and element != _SELF:
+            both = union(own, added)
+            if both is not own:
+                grown[element] = both
     was_member = not tree or _SELF in tree
     member = was_member or not more or _SELF in more
     return _tree(tree | grown, member=member) if grown or member != was_member else tree
@@ -212,8 +217,10 @@ def reconciled(tree: Obj, node: Node) -> Obj:
     changed = {}
     for element, below in tree.items():
         child = below and (node.child(element[2:]) if element.startswith('f:') else node.items)
-        if child and (fitted := reconciled(below, child)) is not below:
-            changed[element] = fitted
+        if child:
+            fitted = reconciled(below, child)
+            if fitted is not below:
+                changed[element] = fitted
     return tree | changed if changed else tree
 
 
@@ -224,8 +231,10 @@ def item_element(item: Any, node: Node) -> str:
     for key in sorted(node.keys) if len(node.keys) > 1 else node.keys:
         if key in fields:
             keys[key] = fields[key]
-        elif (default := key_default(node, key)) is not None or len(node.keys) == 1:
-            keys[key] = default
+        else:
+            default = key_default(node, key)
+            if default is not None or len(node.keys) == 1:
+                keys[key] = default
     return f'k:{orjson.dumps(keys).decode()}'
 
 
@@ -265,8 +274,10 @@ def describe(obj: Obj, schema: Node) -> Obj:
         item = obj[key]
         if type(item) in _SCALARS:
             found['f:' + key] = {}
-        elif (below := _describe(item, schema.child(key) or ANY, member=key not in schema.fields)) is not None:
-            found['f:' + key] = below
+        else:
+            below = _describe(item, schema.child(key) or ANY, member=key not in schema.fields)
+            if below is not None:
+                found['f:' + key] = below
     return found
 
 

@@ -68,7 +68,8 @@ class _Search:
             values = []
             for select in union:
                 for value in before:
-                    values += (found := select(value, self))
+                    found = select(value, self)
+                    values += found
                     self.visit(1 + len(found))
         return values
 
@@ -137,7 +138,9 @@ def _member(text: str) -> _Select:
 
 
 def _children(value: Any) -> list[Any]:
-    return list(value.values()) if isinstance(value, dict) else value if isinstance(value, list) else []
+    if isinstance(value, dict):
+        return list(value.values())
+    return value if isinstance(value, list) else []
 
 
 def _containers(value: Any, search: _Search) -> list[Any]:
@@ -230,9 +233,10 @@ def _operand(text: str) -> list[_Step]:
     constant: Any
     if text.startswith(('@', '$', '.', '[')):
         return _steps(text)
+    number = _NUMBER.fullmatch(text)
     if re.fullmatch(QUOTED, text):
         constant = unquote(text)
-    elif number := _NUMBER.fullmatch(text):
+    elif number:
         constant = float(text) if number[1] else int(text)
     elif text:
         constant = {'true': True, 'false': False, 'null': None}.get(text, text)

@@ -113,7 +113,12 @@ def format(amount: Decimal | int, form: Format = 'DecimalSI') -> str:
     if exponent > 18 and form != 'DecimalExponent':
         number = number * 10 ** (exponent - 18)
         exponent = 18
-    suffix = _DECIMAL_BY_EXPONENT[exponent] if form != 'DecimalExponent' else f'e{exponent}' if exponent else ''
+    if form != 'DecimalExponent':
+        suffix = _DECIMAL_BY_EXPONENT[exponent]
+    elif exponent:
+        suffix = f'e{exponent}'
+    else:
+        suffix = ''
     return f'{"-" if sign else ""}{number}{suffix}'
 
 

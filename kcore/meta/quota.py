@@ -69,7 +69,10 @@ class ExtendedDevices:
         Any user can annotate claims, so only one per pod counts.
         """
         owner = _served_pod(claim)
-        if owner is None or (pod := self._pod(owner['name'])) is None or uid_of(pod) != owner['uid']:
+        if owner is None:
+            return {}
+        pod = self._pod(owner['name'])
+        if pod is None or uid_of(pod) != owner['uid']:
             return {}
         believed = extended_claim_name(pod) or self._oldest.get(owner['uid'], name_of(claim))
         return _pod(pod) if believed == name_of(claim) else {}

@@ -71,7 +71,9 @@ class Node:
     def child(self, key: str) -> Node | None:
         """Schema of the value under `key`, or None when nothing is known of it."""
         found = self.fields.get(key)
-        return found if found is not None else self.items if self.type == 'map' else None
+        if found is not None:
+            return found
+        return self.items if self.type == 'map' else None
 
 
 ANY = Node('any', preserve_unknown=True)

@@ -217,8 +217,10 @@ def new_requirement(key: str, op: LabelOp, values: Sequence[str]) -> Requirement
                 raise SelectorError(
                     f"values[{i}]: Invalid value: \"{value}\": for 'Gt', 'Lt' operators, the value must be an integer"
                 )
-        elif complaints := names.label_value(value):
-            raise SelectorError(f'values[{i}][{key}]: Invalid value: "{value}": {"; ".join(complaints)}')
+        else:
+            complaints = names.label_value(value)
+            if complaints:
+                raise SelectorError(f'values[{i}][{key}]: Invalid value: "{value}": {"; ".join(complaints)}')
     return Requirement(key, op, frozenset(values))
 
 

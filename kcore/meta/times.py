@@ -77,7 +77,9 @@ def duration_ns(text: str, units: Mapping[str, int] = UNITS) -> int:
         if unit not in units:
             problem = f'unknown unit "{unit}"' if unit else 'missing unit'
             raise ValueError(f'time: {problem} in duration "{text}"')
-        whole, fraction = whole.lstrip('0')[:20], fraction[:18]  # twenty digits overflow with every unit
+        # twenty digits overflow with every unit
+        whole = whole.lstrip('0')[:20]
+        fraction = fraction[:18]
         total += int(f'0{whole}{fraction}') * units[unit] // int(10 ** len(fraction))
         if total >= 2**63 + negative:
             break

@@ -64,8 +64,10 @@ def _fields(value: dict[str, Any], node: Node, some_keys: bool) -> list[str]:
             is_open = node.preserve_unknown or (node.name and not node.fields)  # the latter: a Go struct without fields
             if node.type == 'object' and not is_open:
                 errors.append(f'.{key}: field not declared in schema')
-        elif (child.type != 'string' or type(item) is not str) and (below := _walk(item, child, some_keys)):
-            errors += [f'.{key}{error}' for error in below]
+        elif child.type != 'string' or type(item) is not str:
+            below = _walk(item, child, some_keys)
+            if below:
+                errors += [f'.{key}{error}' for error in below]
     return errors
 
 

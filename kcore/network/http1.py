@@ -158,7 +158,8 @@ class Http1Connection(asyncio.Protocol, ABC):
                     self.transport.close()
             elif not events:
                 break
-            elif isinstance(event := events[0], tuple):
+            elif isinstance(events[0], tuple):
+                head = events[0]
                 if current is not None or self.is_full:
                     break
                 begun = begun + 1
@@ -166,8 +167,9 @@ class Http1Connection(asyncio.Protocol, ABC):
                     self.advance_soon()
                     break
                 events.popleft()
-                self._begin(*event)
+                self._begin(*head)
             else:
+                event = events[0]
                 events.popleft()
                 if current is not None and not current.is_received:
                     current.receive(event)

@@ -28,8 +28,10 @@ def blocks(text: str) -> Iterator[Block]:
             kind = line[len(BEGIN) : -len(DASHES)]
             lines = []
         elif kind is not None and line.startswith(END):
-            if line == f'{END}{kind}{DASHES}' and (block := _decoded(kind, lines)) is not None:
-                yield block
+            if line == f'{END}{kind}{DASHES}':
+                block = _decoded(kind, lines)
+                if block is not None:
+                    yield block
             kind = None
         elif kind is not None:
             lines.append(line)

@@ -201,7 +201,10 @@ class Answer:
         raw = b''
         while True:
             found, ended = unchunked(raw)
-            if ended or len(found) >= bytes_max or not (data := await self.connection.receive()):
+            if ended or len(found) >= bytes_max:
+                return found[:bytes_max]
+            data = await self.connection.receive()
+            if not data:
                 return found[:bytes_max]
             raw += data
 

@@ -28,7 +28,8 @@ TICKS_PER_S = 1 << 20
 """The resolution of timers. As a power of two it keeps sums exact, so a run does not depend on its start time."""
 POLL_TURNS = 50
 """A busy loop polls its sockets once in so many turns."""
-CREEP_TURNS, CREEP_S = 2_000, 0.5
+CREEP_TURNS = 2_000
+CREEP_S = 0.5
 """Time advances by CREEP_S every CREEP_TURNS even in a loop that is never idle, so that timeouts end a hot loop."""
 STUCK_S = 10.0
 """Real time after which a frozen clock without any work counts as a deadlock."""

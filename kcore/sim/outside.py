@@ -113,7 +113,8 @@ class CountedSocket:
         return getattr(self._socket, name)
 
     def _count(self, sent: int, received: int) -> int:
-        self.sent, self.received = self.sent + sent, self.received + received
+        self.sent = self.sent + sent
+        self.received = self.received + received
         self.used_at = time.monotonic()
         if received or not self.sent_last or self.used_at < self._outside.news_at + REACTION_S:
             self.prompted_at = self.used_at

@@ -287,16 +287,14 @@ class Calls:
         link.send(data, alone=len(self._calls) == 1)
 
     def _expire(self) -> None:
-        """Fail the overdue calls.
-
-        One timer serves all: they have the same timeout, so the oldest is the first to run out.
-        """
+        """Fail the overdue calls. One timer serves all: they have the same timeout, so the oldest runs out first."""
         loop = asyncio.get_running_loop()
         self._timer = None
         for call in tuple(self._calls.values()):
             if call.deadline <= loop.time():
                 self._fail(call, call.error or self.unavailable())
-        if self._calls and (next_ := min(call.deadline for call in self._calls.values())) < math.inf:
+        next_ = min((call.deadline for call in self._calls.values()), default=math.inf)
+        if next_ < math.inf:
             self._timer = loop.call_at(next_, self._expire)
 
     def _fail(self, call: _Call, error: StoreError) -> None:

@@ -30,11 +30,13 @@ from kstore.wire import Op, cluster_id
 
 log = structlog.get_logger('kstore.client')
 
-SILENCE_S, SILENCE_MAX_S = 0.75, 12.0
-"""How long a connection may stay silent after a request before it is given up, at first and at most.
+SILENCE_S = 0.75
+"""How long a connection may at first stay silent after a request before it is given up.
 
 The time doubles until a call is answered, because a member may be busy with the very request that is being resent.
 """
+SILENCE_MAX_S = 12.0
+"""The limit up to which the tolerated silence of a connection doubles."""
 PING_S = 0.25
 DIAL_TIMEOUT_S = 0.5
 LEADER_CHECK_S = 3.0

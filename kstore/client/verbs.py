@@ -64,8 +64,9 @@ class StoreClient(Calls):
         Returns: `.revision` is the store's; for `revision=0` it is the one the answer is true at.
         Raises:  Compacted, FutureRevision.
         """
-        flags = count_only * RangeFlag.COUNT_ONLY | keys_only * RangeFlag.KEYS_ONLY
-        flags |= serializable * RangeFlag.SERIALIZABLE
+        flags = int(RangeFlag.COUNT_ONLY) if count_only else 0
+        flags |= int(RangeFlag.KEYS_ONLY) if keys_only else 0
+        flags |= int(RangeFlag.SERIALIZABLE) if serializable else 0
         found: list[KeyValue] = []
         total = -1
         at = revision
@@ -265,8 +266,10 @@ class StoreClient(Calls):
         An async context manager and iterator of WatchBatch. A batch without events is a progress notice (`progress`).
         Raises: Compacted while iterating: list again, and watch from there.
         """
-        flags = prev_kv * WatchFlag.PREV_KV | progress * WatchFlag.PROGRESS
-        flags |= (not puts) * WatchFlag.NO_PUT | (not deletes) * WatchFlag.NO_DELETE
+        flags = int(WatchFlag.PREV_KV) if prev_kv else 0
+        flags |= int(WatchFlag.PROGRESS) if progress else 0
+        flags |= 0 if puts else int(WatchFlag.NO_PUT)
+        flags |= 0 if deletes else int(WatchFlag.NO_DELETE)
         return WatchStream(self, start, end, revision, int(flags))
 
 

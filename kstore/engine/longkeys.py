@@ -14,8 +14,10 @@ from kstore.wire import pack, unpack
 
 STORED_BYTES_MAX = 488
 """The longest key that is stored as it is. LMDB allows 511 bytes, and 0.2.0 wrote up to this many."""
-PREFIX, END = b'long/', b'long0'
-"""The range of these rows in `Table.META`."""
+PREFIX = b'long/'
+"""The key prefix of this module's rows in `Table.META`."""
+END = b'long0'
+"""The first key after all keys that begin with PREFIX."""
 INSERTS_MAX = 1_000
 """New keys that are inserted one by one. For more, sorting all keys is faster."""
 
@@ -69,7 +71,8 @@ class LongKeys:
 
     def copy(self) -> LongKeys:
         twin = LongKeys()
-        twin.values, twin._sorted = dict(self.values), list(self._ordered())
+        twin.values = dict(self.values)
+        twin._sorted = list(self._ordered())
         return twin
 
     def _ordered(self) -> list[_Place]:

@@ -52,8 +52,10 @@ class Callers:
         """The caller; None in a store at level 1. Raises Denied for an invalid token."""
         if self._fsm.level == 1:
             return None
-        if self._fsm.auth.enabled and (token := _token(call)):
-            return self.verify(token)
+        if self._fsm.auth.enabled:
+            token = _token(call)
+            if token:
+                return self.verify(token)
         return certified(self._config, None if call.is_gateway else call.peer_certificate)
 
     def keep(self, call: Call) -> None:
@@ -82,7 +84,10 @@ class Callers:
     def is_ahead(self, call: Call) -> bool:
         """Whether the call has a token from a member that had applied changes of auth which this one has not."""
         token = _token(call)
-        if not token or not (revision := token.rpartition(b'.')[2][:20]).isdigit():
+        if not token:
+            return False
+        revision = token.rpartition(b'.')[2][:20]
+        if not revision.isdigit():
             return False
         accounts = self._fsm.auth.accounts
         return (int(revision), True) > (accounts.revision, bool(accounts.secret))

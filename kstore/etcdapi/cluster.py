@@ -133,7 +133,12 @@ class Cluster:
         status = self._member.status()
         profiles = member.fsm.profiles()
         own = member.profile
-        scheme = own['scheme'] if own else 'https' if member.config.tls_cert else 'http'
+        if own:
+            scheme = own['scheme']
+        elif member.config.tls_cert:
+            scheme = 'https'
+        else:
+            scheme = 'http'
         found = {}
         for number, address in member.members.items():
             if number not in status['voters'] and number not in status['learners']:

@@ -31,8 +31,10 @@ def wide_reads(asked: Sequence[Any]) -> Iterator[RangeQuery]:
     for op in (*asked[1], *asked[2]):
         if op[0] == _TXN:
             yield from wide_reads(op[1:])
-        elif op[0] == _RANGE and len(op) > 2 and _is_wide(query := RangeQuery(*op[1:])):
-            yield query
+        elif op[0] == _RANGE and len(op) > 2:
+            query = RangeQuery(*op[1:])
+            if _is_wide(query):
+                yield query
 
 
 def _is_wide(query: RangeQuery) -> bool:
@@ -85,8 +87,10 @@ class Deferred:
     def _short(self, op: Sequence[Any]) -> Sequence[Any]:
         if op[0] == _TXN:
             return [_TXN, *self._shortened(op[1:])]
-        if op[0] == _RANGE and (query := RangeQuery(*op[1:])) in self._long:
-            return [_RANGE, *_empty(query)]
+        if op[0] == _RANGE:
+            query = RangeQuery(*op[1:])
+            if query in self._long:
+                return [_RANGE, *_empty(query)]
         return op
 
     def is_whole(self, result: Sequence[Any]) -> bool:

@@ -22,8 +22,10 @@ from kstore.etcdapi.core import EtcdApi, Handler, reply
 
 ENVELOPE_BYTES = 17
 """What etcd adds to a write before it compares the size with its limit."""
-EARLY_BYTES_MAX, EARLY_MESSAGE_BYTES = 1024 * 1024, 64
-"""What a stream may send while its token waits for the member to catch up, and what each message adds to its size."""
+EARLY_BYTES_MAX = 1024 * 1024
+"""The most bytes that a stream may send while its token waits for the member to catch up."""
+EARLY_MESSAGE_BYTES = 64
+"""The overhead with which each waiting message counts against EARLY_BYTES_MAX."""
 LEADERLESS_S = 3.0
 """Streams that ask for a leader are ended, and refused, when there has been none for this long.
 
@@ -114,7 +116,12 @@ class Dispatcher:
     def labels(name: str) -> tuple[str, ...]:
         """A method's type, service and name in the metrics."""
         method = METHODS[name]
-        kind = 'bidi_stream' if method.streams_requests else 'server_stream' if method.streams_responses else 'unary'
+        if method.streams_requests:
+            kind = 'bidi_stream'
+        elif method.streams_responses:
+            kind = 'server_stream'
+        else:
+            kind = 'unary'
         return kind, *method.path[1:].decode().split('/')
 
     def _admit(self, method: Method, call: Call) -> None:

@@ -96,7 +96,8 @@ class JsonCall(Call):
     def _scan(self) -> int:
         """The end of the buffer's first object; 0 if it is incomplete. No byte is scanned twice, except the last."""
         for token in _TOKEN.finditer(self._buffer, self._scanned):
-            self._scanned, self._tokens = token.end(), self._tokens + 1
+            self._scanned = token.end()
+            self._tokens = self._tokens + 1
             if self._tokens > VALUES_MAX:
                 break
             if token[0] == b'"':

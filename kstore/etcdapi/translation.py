@@ -42,7 +42,7 @@ def query(request: pb.RangeRequest) -> RangeQuery:
         request.range_end or None,
         max(request.limit, 0),
         max(request.revision, 0),
-        request.count_only * _COUNT_ONLY | request.keys_only * _KEYS_ONLY,
+        (_COUNT_ONLY if request.count_only else 0) | (_KEYS_ONLY if request.keys_only else 0),
         request.sort_target,
         request.sort_order,
         request.min_mod_revision,
@@ -56,7 +56,7 @@ def put(request: pb.PutRequest) -> tuple[Any, ...]:
     key = request.key
     value = request.value
     lease = request.lease
-    flags = request.prev_kv * _PREV_KV
+    flags = _PREV_KV if request.prev_kv else 0
     if not key:
         raise errors.EMPTY_KEY()
     if request.ignore_value:
@@ -73,7 +73,7 @@ def put(request: pb.PutRequest) -> tuple[Any, ...]:
 def delete(request: pb.DeleteRangeRequest) -> tuple[Any, ...]:
     if not request.key:
         raise errors.EMPTY_KEY()
-    return request.key, request.range_end or None, request.prev_kv * _PREV_KV
+    return request.key, request.range_end or None, (_PREV_KV if request.prev_kv else 0)
 
 
 def transaction(request: pb.TxnRequest, ops_left: int = TXN_OPS_MAX) -> Transaction:

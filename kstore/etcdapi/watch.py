@@ -90,7 +90,9 @@ class WatchCall:
                 self._next_id += 1
             watch_id = self._next_id
             self._next_id = self._next_id + 1
-        flags = request.prev_kv * WatchFlag.PREV_KV + sum(_FILTERS.get(one, 0) for one in set(request.filters))
+        flags = sum(_FILTERS.get(one, 0) for one in set(request.filters))
+        if request.prev_kv:
+            flags += WatchFlag.PREV_KV
         now = self._hub.published
         self._send(now, watch_id=watch_id, created=True)
         watcher = Watcher(

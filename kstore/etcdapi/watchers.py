@@ -28,8 +28,10 @@ from kstore.mvcc.store import Change, Store
 from kstore.mvcc.watch import Backlog
 
 _PREV_KV = int(WatchFlag.PREV_KV)
-STREAM_WEIGHT, WATCHER_WEIGHT = 1.5, 0.2
-"""What a frame costs for each stream and for each of its watchers: see `kstore.mvcc.watch.Listener.weight`."""
+STREAM_WEIGHT = 1.5
+"""The cost of sending a frame to one stream: see `kstore.mvcc.watch.Listener.weight`."""
+WATCHER_WEIGHT = 0.2
+"""The cost that each watcher of a stream adds to STREAM_WEIGHT."""
 WEIGHT_AT_ONCE = 48
 """The total `Listener.weight` of the watcher groups that are served in one event-loop iteration."""
 GATHER_BYTES = 64 * 1024
@@ -99,8 +101,10 @@ class _Protobuf(Encoding):
         event = response.events.add(kv=translation.key_value(msgpack.unpackb(change.key_value)))
         if not change.is_put:
             event.type = pb.Event.DELETE
-        if flags & _PREV_KV and (previous := store.previous(change)):
-            event.prev_kv.CopyFrom(translation.key_value(msgpack.unpackb(previous)))
+        if flags & _PREV_KV:
+            previous = store.previous(change)
+            if previous:
+                event.prev_kv.CopyFrom(translation.key_value(msgpack.unpackb(previous)))
         return bytes(response.SerializeToString())
 
     def past_event(self, store: Store, change: Change, flags: int) -> bytes:

@@ -246,7 +246,9 @@ class Reader:
             return
         for n, (flags, distance, key_bytes, value_bytes) in enumerate(_LEAF_ELEMENT.iter_unpack(table)):
             at = first + n * _ELEMENT_BYTES + distance
-            if at < used or (used := at + key_bytes + value_bytes) > end:
+            overlaps = at < used
+            used = at + key_bytes + value_bytes
+            if overlaps or used > end:
                 raise Corrupt(f'the rows of the page at byte {start} overlap, or leave it')
             yield flags, self._read(at, key_bytes), at + key_bytes, value_bytes
 

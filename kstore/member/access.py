@@ -95,8 +95,10 @@ class Access:
         """If auth is enabled, hold the frames of each peer until it is proved, and close its connection otherwise."""
         if self._fsm.auth.enabled:
             for connection in connections:
-                if connection.peer and (secret := connection.hold()) is not None:
-                    start_detached('peer check', self._check_peer(connection, secret))
+                if connection.peer:
+                    secret = connection.hold()
+                    if secret is not None:
+                        start_detached('peer check', self._check_peer(connection, secret))
 
     async def _check_peer(self, connection: Connection, secret: bytes) -> None:
         address = self._members().get(connection.peer, '')

@@ -44,9 +44,11 @@ class Backups:
             data = await anext(backup.chunks, b'')
             result = success(pack(data))
         except OSError as e:
-            data, result = b'', failure(Refused(f'backup failed: {e.strerror}'))
+            data = b''
+            result = failure(Refused(f'backup failed: {e.strerror}'))
         except Corrupt as e:
-            data, result = b'', failure(e)
+            data = b''
+            result = failure(e)
         backup.busy = False
         if self._backups.get(connection) is backup:
             connection.answer(number, result)

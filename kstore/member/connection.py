@@ -176,8 +176,10 @@ class Connection(asyncio.Protocol):
         self._handler.opened(self)
 
     def data_received(self, data: bytes) -> None:
-        if self._first is not None and not (data := self._sniff(self._first + data)):
-            return
+        if self._first is not None:
+            data = self._sniff(self._first + data)
+            if not data:
+                return
         try:
             for payload in self._reader.feed(data):
                 self._receive(payload)
@@ -326,7 +328,9 @@ class Connection(asyncio.Protocol):
         return secret
 
     def release(self) -> None:
-        held, self._held, self._receive = self._held, [], self._on_peer_frame
+        held = self._held
+        self._held = []
+        self._receive = self._on_peer_frame
         if self._transport is not None:
             self._transport.resume_reading()
             try:

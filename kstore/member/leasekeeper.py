@@ -75,7 +75,8 @@ class LeaseKeeper:
             self._leases.demote()
             self._term = 0
             self._leading = term if leader == member else 0
-            self._proved_until, self._revocable_from = 0.0, self._clock.monotonic() + PROOF_S
+            self._proved_until = 0.0
+            self._revocable_from = self._clock.monotonic() + PROOF_S
             if self._leading:
                 self._start_clocks(term)
 

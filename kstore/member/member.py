@@ -55,8 +55,10 @@ CONNECTIONS_MAX = 10_000
 """Open connections of clients and peers; one more is closed at once."""
 NEWCOMERS_MAX = 16
 """The most peers that are dialled although the log does not name them yet. Beyond that, the earliest is forgotten."""
-PROGRESS_S, PROGRESS_REPEAT_S = 1.0, 10.0
-"""Interval of progress notices to idle watches that asked for them, and of notices that only repeat the revision."""
+PROGRESS_S = 1.0
+"""The interval of progress notices to idle watches that asked for them."""
+PROGRESS_REPEAT_S = 10.0
+"""The interval of progress notices that only repeat the revision."""
 
 
 class Member:
@@ -85,9 +87,20 @@ class Member:
         ticks = config.tick_ms / 1000, config.election_ticks, config.heartbeat_ticks
         raft = NodeConfig(config.id, config.data_dir, config.founders, *ticks, config.log_keep_entries)
         self.tracer = Tracer(clock, config.trace_ms / 1000) if config.trace_ms else None
-        node = self.node = Node(raft, env, self.fsm, self.peers, self.tracer)
+        self.node = Node(raft, env, self.fsm, self.peers, self.tracer)
+        self._build_request_path(config, env, engine)
+        self.outbox = Outbox()
+        self.http_frontend: HttpFrontend | None = None
+        self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
+        self._serving = True
+        self.leader_changes = 0
+        self._elections: deque[dict[str, Any]] = deque(maxlen=20)
+        self._listen()
 
-        # A request passes these parts from the last to the first.
+    def _build_request_path(self, config: StoreConfig, env: Env, engine: Engine) -> None:
+        """Create the parts that serve requests. A request passes them from the last to the first."""
+        clock = env.clock
+        node = self.node
         pending = asyncio.Event()
         tickets = self.tickets = Tickets(clock, config.request_timeout_s, pending.set)
         barrier = self.barrier = ReadBarrier(node, clock, config.request_timeout_s, pending.set)
@@ -104,28 +117,35 @@ class Member:
         }
         levels = self._levels = Levels(node, self.fsm, self.peers, tickets)
         leader = Leader(
-            node, self.fsm, space=self.space, tickets=tickets, barrier=barrier, levels=levels, leases=self.leases,
+            node,
+            self.fsm,
+            space=self.space,
+            tickets=tickets,
+            barrier=barrier,
+            levels=levels,
+            leases=self.leases,
             services=services,
-        )  # fmt: skip
+        )
         self.router = Router(node, self.peers, leader, tickets=tickets, barrier=barrier, clock=clock, pending=pending)
         self.verifier = Verifier(self.fsm, node, self.router, config.hash_check_s, config.advice)
         self.flusher = Flusher(self.fsm, self.space, clock, config.flush_ms / 1000)
         self.backups = Backups(self.fsm)
         self.usage = Usage(self.store, clock)
         self._requests = Requests(
-            store=self.store, hub=self.hub, router=self.router, barrier=barrier, verifier=self.verifier,
-            hasher=hasher, backups=self.backups, usage=self.usage, flusher=self.flusher, status=self.status,
-            following=lambda: node.leader_id not in (0, config.id), access=self.access,
+            store=self.store,
+            hub=self.hub,
+            router=self.router,
+            barrier=barrier,
+            verifier=self.verifier,
+            hasher=hasher,
+            backups=self.backups,
+            usage=self.usage,
+            flusher=self.flusher,
+            status=self.status,
+            following=lambda: node.leader_id not in (0, config.id),
+            access=self.access,
             ranges=RangeReads(self.store, self.access),
-        )  # fmt: skip
-
-        self.outbox = Outbox()
-        self.http_frontend: HttpFrontend | None = None
-        self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
-        self._serving = True
-        self.leader_changes = 0
-        self._elections: deque[dict[str, Any]] = deque(maxlen=20)
-        self._listen()
+        )
 
     def _listen(self) -> None:
         """Subscribe to the events of the parts."""
@@ -273,46 +293,15 @@ class Member:
         """What `python -m kstore status` shows of this member. Raises Stopped while it still reads its log."""
         if not self.node.running:
             raise Stopped('this member is starting')
-        node = self.node.status()
-        backend = self.fsm.engine.backend
-        return {
-            'version': __version__,
-            'cluster': self.config.cluster,
-            'member': self.config.id,
-            'members': dict(self.members),
-            'started': [m for m, profile in self.fsm.profiles().items() if 'name' in profile],
-            'removed': [m for m, address in self.fsm.members().items() if not address],
-            'voters': list(node.conf.voters),
-            'learners': list(node.conf.learners),
-            'active': sorted(m for m, peer in node.peers.items() if peer.active),
-            'reaches': sorted(m for m in self.peers.addresses if self.peers.up(m)),
-            'role': node.role,
-            'term': node.term,
-            'leader': node.leader,
-            'elections': list(self._elections),
-            'commit_index': node.commit,
-            'applied_index': node.applied,
-            'durable_index': self.fsm.durable_index,
-            'last_index': node.last,
-            'first_index': node.first,
-            'revision': self.store.revision,
-            'compacted': self.store.compacted,
-            'leases': len(self.store.leases),
-            'sessions': len(self.fsm.sessions),
-            'connections': len(self.connections),
-            'watches': self.hub.watches,
-            'feeds': len(self.hub),
-            'db_bytes': backend.size_bytes,
-            'db_used_bytes': backend.used_bytes,
-            'quota_bytes': self.space.quota_bytes,
-            'alarms': list(dict.fromkeys(self._own_alarms() + sorted(kind for _, kind in self.fsm.alarms))),
-            'level': self.fsm.level,
-            'auth': self.fsm.auth.enabled,
-        }
+        return _status(self, list(self._elections), self._own_alarms())
 
     def _own_alarms(self) -> list[str]:
         log_full = self.node.writer.disk_full and not self.space.disk_full
-        return ['DISK_FULL'] * log_full + self.space.alarms + ['CORRUPT'] * bool(self.verifier.corrupt)
+        alarms = ['DISK_FULL'] if log_full else []
+        alarms += self.space.alarms
+        if self.verifier.corrupt:
+            alarms.append('CORRUPT')
+        return alarms
 
     # -- events --------------------------------------------------------------------------------------------------
 
@@ -357,3 +346,42 @@ class Member:
             unreported.clear()
             self.hub.progress()
             await set_within(unreported, PROGRESS_REPEAT_S - PROGRESS_S)
+
+
+def _status(member: Member, elections: list[dict[str, Any]], own_alarms: list[str]) -> dict[str, Any]:
+    node = member.node.status()
+    backend = member.fsm.engine.backend
+    return {
+        'version': __version__,
+        'cluster': member.config.cluster,
+        'member': member.config.id,
+        'members': dict(member.members),
+        'started': [m for m, profile in member.fsm.profiles().items() if 'name' in profile],
+        'removed': [m for m, address in member.fsm.members().items() if not address],
+        'voters': list(node.conf.voters),
+        'learners': list(node.conf.learners),
+        'active': sorted(m for m, peer in node.peers.items() if peer.active),
+        'reaches': sorted(m for m in member.peers.addresses if member.peers.up(m)),
+        'role': node.role,
+        'term': node.term,
+        'leader': node.leader,
+        'elections': elections,
+        'commit_index': node.commit,
+        'applied_index': node.applied,
+        'durable_index': member.fsm.durable_index,
+        'last_index': node.last,
+        'first_index': node.first,
+        'revision': member.store.revision,
+        'compacted': member.store.compacted,
+        'leases': len(member.store.leases),
+        'sessions': len(member.fsm.sessions),
+        'connections': len(member.connections),
+        'watches': member.hub.watches,
+        'feeds': len(member.hub),
+        'db_bytes': backend.size_bytes,
+        'db_used_bytes': backend.used_bytes,
+        'quota_bytes': member.space.quota_bytes,
+        'alarms': list(dict.fromkeys(own_alarms + sorted(kind for _, kind in member.fsm.alarms))),
+        'level': member.fsm.level,
+        'auth': member.fsm.auth.enabled,
+    }

@@ -151,7 +151,10 @@ class Router:
         An administrative request is not safe to repeat, so it stays with a former leader that still votes.
         """
         leader = self._node.leader_id
-        if not leader or not (stale := [n for n, (target, _) in self._forwarded.items() if target != leader]):
+        if not leader:
+            return
+        stale = [n for n, (target, _) in self._forwarded.items() if target != leader]
+        if not stale:
             return
         voters = self._node.status().conf.voters
         for number in stale:

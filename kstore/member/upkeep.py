@@ -27,10 +27,14 @@ log = structlog.get_logger('kstore.member')
 COMPACT_CHECK_S = 10.0
 COMPACT_SAMPLES = 64
 """Points of (time, revision) remembered for compaction by age: revisions are kept up to 1/64 longer than asked."""
-FEW_ENTRIES, FEW_BYTES = 32, 128 * 1024
-"""Changes that are not worth a flush of their own, such as the leases of an idle cluster."""
-CALM_INTERVALS, LINGER_INTERVALS = 20, 80
-"""After the first number of intervals without a large flush, few changes wait for the second number."""
+FEW_ENTRIES = 32
+"""The number of log entries that are not worth a flush of their own, such as the leases of an idle cluster."""
+FEW_BYTES = 128 * 1024
+"""The size of changes that are not worth a flush of their own."""
+CALM_INTERVALS = 20
+"""The number of flush intervals without a large flush after which a member counts as calm."""
+LINGER_INTERVALS = 80
+"""The number of flush intervals for which a calm member lets a few changes wait."""
 
 
 class Flusher:

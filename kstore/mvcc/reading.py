@@ -24,7 +24,9 @@ RANGE_KEYS_MAX = 100_000
 """The most key-values in one answer, fewer than a frame may have items (`wire.ITEMS_MAX`). A longer one is cut."""
 PAGES_REMEMBERED = 1_000
 """For how many paged lists in progress the number of remaining keys is cached."""
-COUNT_ONLY, KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)  # `&` on a flag takes a microsecond
+# `&` on a flag takes a microsecond
+COUNT_ONLY = int(RangeFlag.COUNT_ONLY)
+KEYS_ONLY = int(RangeFlag.KEYS_ONLY)
 UNLIMITED = 1 << 62
 
 _Ranked = tuple[bytes, bytes]

@@ -29,12 +29,17 @@ from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.walk import BATCH_ROWS, Moment, Walk
 from kstore.wire import pack, unpack
 
-COMPACT_STEP_RECORDS, COMPACT_STEP_BYTES = 512, 4 * 1024 * 1024
-"""Log records looked at in one slice of a compaction, and their bytes."""
+COMPACT_STEP_RECORDS = 512
+"""The most log records that one step of a compaction examines."""
+COMPACT_STEP_BYTES = 4 * 1024 * 1024
+"""The most bytes of log records that one step of a compaction examines."""
 
 _U64 = Struct('>Q')
 _LEASE = Struct('>q')
-_KEYS, _DEAD, _LOG = Table.KEYS, Table.DEAD, Table.LOG  # for puts and gets: each look-up in the enum takes 0.1 µs
+# for puts and gets: each look-up in the enum takes 0.1 µs
+_KEYS = Table.KEYS
+_DEAD = Table.DEAD
+_LOG = Table.LOG
 
 
 @dataclass(slots=True)

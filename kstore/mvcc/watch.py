@@ -34,8 +34,10 @@ HISTORY_BYTES = 4 * 1024 * 1024
 """Log records, and their bytes, read for one watch per event-loop iteration. A revision is sent only as a whole."""
 REST_PER_LISTENER_S = 0.000025
 """About what it takes to send one frame to a listener of weight 1."""
-REST_S_MIN, REST_S_MAX = 0.001, 0.03
-"""The shortest and longest pause of a feed between two frames. A pause below the timers' resolution is skipped."""
+REST_S_MIN = 0.001
+"""The shortest pause of a feed between two frames. A pause below the timers' resolution is skipped."""
+REST_S_MAX = 0.03
+"""The longest pause of a feed between two frames."""
 PENDING_BYTES_MAX = 256 * 1024
 """A pausing feed sends early once its pending events have this size."""
 PREPARE_PASSES = 3
@@ -151,8 +153,10 @@ class Hub:
         self._reporting.pop(feed, None)
         if self._ranges.pop(feed, None) is not None:
             self._stale = True
-        elif others := [other for other in self._exact.pop(feed.scope.key) if other is not feed]:
-            self._exact[feed.scope.key] = others
+        else:
+            others = [other for other in self._exact.pop(feed.scope.key) if other is not feed]
+            if others:
+                self._exact[feed.scope.key] = others
 
     def feeds_of(self, key: bytes) -> Sequence[Feed]:
         if self._stale:
@@ -201,7 +205,9 @@ class Hub:
             encoded: dict[tuple[Encoding, int], bytes] = {}
             for feed in self.feeds_of(change.key):
                 if feed.scope.wants(change):
-                    encoding, flags = form = feed.scope.encoding, feed.scope.flags & PREV_KV
+                    encoding = feed.scope.encoding
+                    flags = feed.scope.flags & PREV_KV
+                    form = encoding, flags
                     event = encoded[form] = encoded.get(form) or encoding.event(self._store, change, flags)
                     if not feed.pending:
                         feed.first = change.revision

@@ -66,9 +66,15 @@ async def status(client: StoreClient, args: argparse.Namespace, out: Output) -> 
 async def get(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
     start, end = _span(args)
     reply = await client.range(
-        start, end, limit=args.limit, revision=args.rev, count_only=args.count_only, keys_only=args.keys_only,
-        serializable=args.serializable, sort=_order(args),
-    )  # fmt: skip
+        start,
+        end,
+        limit=args.limit,
+        revision=args.rev,
+        count_only=args.count_only,
+        keys_only=args.keys_only,
+        serializable=args.serializable,
+        sort=_order(args),
+    )
     if args.count_only:
         out.object({'count': reply.count, 'revision': reply.revision})
     else:
@@ -107,7 +113,9 @@ async def watch(client: StoreClient, args: argparse.Namespace, out: Output) -> i
         async for batch in stream:
             for event in batch.events:
                 fields = dict(zip(_KV, _row(event.kv), strict=True))
-                prev = {'prev': show(event.prev.value) if event.prev else None} if args.prev else {}
+                prev = {}
+                if args.prev:
+                    prev['prev'] = show(event.prev.value) if event.prev else None
                 out.object({'type': event.type, **fields, **prev})
     return 0
 
@@ -200,9 +208,12 @@ def _parser(*, like_etcd: bool = False) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog='kstore', description='Talk to a running store.', allow_abbrev=False)
     common = argparse.ArgumentParser(add_help=False)
     common.add_argument(
-        '--endpoints', type=arguments.endpoints, default=[('127.0.0.1', port)], metavar='H:P,H:P',
+        '--endpoints',
+        type=arguments.endpoints,
+        default=[('127.0.0.1', port)],
+        metavar='H:P,H:P',
         help=f'members to ask, HOST:PORT,HOST:PORT (127.0.0.1:{port})',
-    )  # fmt: skip
+    )
     common.set_defaults(like_etcd=like_etcd)
     common.add_argument('--json', action='store_true', help='one JSON object a line')
     common.add_argument(
@@ -217,14 +228,27 @@ def _parser(*, like_etcd: bool = False) -> argparse.ArgumentParser:
         sub.set_defaults(run=run)
         return sub
 
-    def span(sub: argparse.ArgumentParser) -> argparse.ArgumentParser:
-        sub.add_argument('key', help='the key, or where the range begins')
-        sub.add_argument('end', nargs='?', help='end of the range, exclusive')
-        sub.add_argument('--prefix', action='store_true', help='all keys that begin with KEY')
-        return sub
+    _add_key_verbs(verb)
+    cluster.add_verbs(verb)
+    cluster.add_snapshots(verbs, common)
+    sub = verb('compact', compact, 'forget revisions below REVISION')
+    sub.add_argument(
+        'revision', type=arguments.whole, metavar='REVISION', help='the oldest one that can be read afterwards'
+    )
+    return parser
 
+
+def _with_range(sub: argparse.ArgumentParser) -> argparse.ArgumentParser:
+    sub.add_argument('key', help='the key, or where the range begins')
+    sub.add_argument('end', nargs='?', help='end of the range, exclusive')
+    sub.add_argument('--prefix', action='store_true', help='all keys that begin with KEY')
+    return sub
+
+
+def _add_key_verbs(verb: Callable[[str, Any, str], argparse.ArgumentParser]) -> None:
+    """Add `status` and the verbs for keys and leases. `verb` creates the parser of one."""
     verb('status', status, 'each member: role, term, revision')
-    sub = span(verb('get', get, 'read a key, a range or a prefix'))
+    sub = _with_range(verb('get', get, 'read a key, a range or a prefix'))
     sub.add_argument('--rev', type=arguments.whole, default=0, metavar='N', help='at an old revision')
     sub.add_argument('--limit', type=arguments.whole, default=0, metavar='N', help='at most so many keys')
     sub.add_argument('--count-only', action='store_true', help='how many keys there are')
@@ -239,30 +263,33 @@ def _parser(*, like_etcd: bool = False) -> argparse.ArgumentParser:
     sub.add_argument(
         '--lease', type=arguments.whole, default=0, metavar='ID', help='the lease that deletes the key when it ends'
     )
-    span(verb('del', delete, 'delete a key, a range or a prefix'))
-    sub = span(verb('watch', watch, 'follow changes'))
+    _with_range(verb('del', delete, 'delete a key, a range or a prefix'))
+    sub = _with_range(verb('watch', watch, 'follow changes'))
     sub.add_argument('--rev', type=arguments.whole, default=0, metavar='N', help='from this revision on')
     sub.add_argument('--prev', action='store_true', help='show the value before, too')
     sub = verb('txn', txn, 'compare, then do one of two lists of operations')
-    sub.add_argument('--if', nargs=4, action='append', dest='conditions', metavar=('KEY', 'FIELD', 'OP', 'OPERAND'),
-                     help='FIELD: version, create, mod, value or lease; OP: =, !=, < or >; all must hold')  # fmt: skip
+    sub.add_argument(
+        '--if',
+        nargs=4,
+        action='append',
+        dest='conditions',
+        metavar=('KEY', 'FIELD', 'OP', 'OPERAND'),
+        help='FIELD: version, create, mod, value or lease; OP: =, !=, < or >; all must hold',
+    )
     for flag, dest, text in (('--then', 'then', 'if so'), ('--else', 'otherwise', 'if not')):
         sub.add_argument(
-            flag, nargs='+', action='append', dest=dest, metavar='WORD',
+            flag,
+            nargs='+',
+            action='append',
+            dest=dest,
+            metavar='WORD',
             help=f'what to do {text}, in order: put KEY VALUE, del KEY or get KEY; may be given more than once',
-        )  # fmt: skip
+        )
     sub = verb('lease', lease, 'grant, keep alive, revoke or show leases')
     sub.add_argument('action', choices=('grant', 'keepalive', 'revoke', 'ttl', 'list'), help='what to do')
     sub.add_argument(
         'number', nargs='?', type=arguments.whole, default=0, help='TTL in seconds for grant, else the lease id'
     )
-    cluster.add_verbs(verb)
-    cluster.add_snapshots(verbs, common)
-    sub = verb('compact', compact, 'forget revisions below REVISION')
-    sub.add_argument(
-        'revision', type=arguments.whole, metavar='REVISION', help='the oldest one that can be read afterwards'
-    )
-    return parser
 
 
 def _tls(args: argparse.Namespace) -> ClientTls:

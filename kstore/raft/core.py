@@ -138,6 +138,17 @@ def _memberships(log: RaftLog, first: ConfState) -> list[tuple[int, ConfState]]:
     return found
 
 
+def _supersedes(new: Message, old: Message) -> bool:
+    """Whether both messages acknowledge appends of one leader, and `new` covers all that `old` does."""
+    return (
+        new.type == old.type == MessageType.APPEND_RESP
+        and (new.to, new.term) == (old.to, old.term)
+        and not new.reject
+        and not old.reject
+        and new.index >= old.index
+    )
+
+
 class RaftCore:
     """One member's Raft core. Not thread-safe; no call blocks. Invariant: `term` never decreases, one vote per term."""
 
@@ -148,7 +159,8 @@ class RaftCore:
         self.log = RaftLog(stored.snapshot.index, stored.snapshot.term, stored.entries)
         self.log.commit_to(max(stored.applied, min(stored.hard_state.commit, self.log.last)))
         self.log.applied = max(stored.applied, self.log.offset)
-        self.term, self.vote = stored.hard_state.term, stored.hard_state.vote
+        self.term = stored.hard_state.term
+        self.vote = stored.hard_state.vote
         self._confs = _memberships(self.log, stored.snapshot.conf)
         """Memberships and the index from which each holds, back to the beginning of the log."""
         self.role = Role.FOLLOWER
@@ -295,10 +307,7 @@ class RaftCore:
     # --- out --------------------------------------------------------------------------------------------------------
 
     def ready(self) -> Ready | None:
-        """The next batch of messages, writes and committed entries; None if there is none.
-
-        Several may be open at once.
-        """
+        """The next batch of messages, writes and committed entries, or None. Several may be open at once."""
         if self._settled:
             return None
         log = self.log
@@ -326,10 +335,13 @@ class RaftCore:
         if terms or self._open_terms:  # never reveal a term that a crash could still undo
             self._durable[:0] = self._now
             self._now.clear()
-        now, durable, reads = tuple(self._now), tuple(self._durable), tuple(self._reads)
+        now = tuple(self._now)
+        durable = tuple(self._durable)
+        reads = tuple(self._reads)
         changed = None if soft is shown else soft
         rd = Ready(now, self._snapshot, state, entries, must_sync, durable, committed, reads, changed)
-        self._shown, self._snapshot = soft, None
+        self._shown = soft
+        self._snapshot = None
         self._now.clear()
         self._durable.clear()
         self._reads.clear()
@@ -397,15 +409,7 @@ class RaftCore:
 
     def post_durable(self, m: Message) -> None:
         """Queue a message to be sent once everything so far is on disk."""
-        last = self._durable[-1] if self._durable else None
-        if (
-            last is not None
-            and m.type == last.type == MessageType.APPEND_RESP
-            and (m.to, m.term) == (last.to, last.term)
-            and not m.reject
-            and not last.reject
-            and m.index >= last.index
-        ):
+        if self._durable and _supersedes(m, self._durable[-1]):
             self._durable[-1] = m  # acknowledging the later index acknowledges the earlier one
         else:
             self._durable.append(m)
@@ -445,8 +449,11 @@ class RaftCore:
     def _enter(self, role: Role, term: int, leader: int) -> None:
         assert term >= self.term
         if term != self.term:
-            self.term, self.vote = term, NO_ONE
-        self.role, self.leader, self.leading = role, leader, None
+            self.term = term
+            self.vote = NO_ONE
+        self.role = role
+        self.leader = leader
+        self.leading = None
         self.votes = {}
         self.elapsed = 0
         self.draw_election_timeout()

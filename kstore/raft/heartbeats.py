@@ -19,8 +19,10 @@ if TYPE_CHECKING:
     from kstore.raft.core import RaftCore
     from kstore.raft.leader import Leading
 
-BUSY_ELECTIONS, BUSY_ELECTIONS_MAX = 2, 5
-"""A leader rests only if it is busy for at most the first number of election timeouts. `wake` sets the second."""
+BUSY_ELECTIONS = 2
+"""The recent load, in election timeouts, up to which a leader may pause its heartbeats."""
+BUSY_ELECTIONS_MAX = 5
+"""The cap on a leader's measure of recent load, in election timeouts. `wake` sets the measure to it."""
 
 
 class Heartbeats:

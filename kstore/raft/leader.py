@@ -137,7 +137,8 @@ class Leading:
 
     def conf_changed(self) -> None:
         """Adopt the core's new membership."""
-        core, config = self._core, self._core.config
+        core = self._core
+        config = core.config
         wanted = confchange.members(core.conf) - {core.id}
         self.progress = {i: pr for i, pr in self.progress.items() if i in wanted}
         for i in sorted(wanted - self.progress.keys()):
@@ -166,17 +167,21 @@ class Leading:
 
         announce: send the commit index even to followers that have no entries to receive.
         """
-        core, log = self._core, self._core.log
-        beat, self._heartbeat_due = self._heartbeat_due, False
+        core = self._core
+        log = core.log
+        beat = self._heartbeat_due
+        self._heartbeat_due = False
         self._round_sent = self._round
         eager = not core.config.thrifty or self.transferee != NO_ONE
         for i, pr in self.progress.items():
-            due, pr.due = pr.due, False
+            due = pr.due
+            pr.due = False
             now = due or eager or not pr.standby or log.last - pr.next >= STANDBY_ENTRIES_MAX
             if beat or (now and self._reads and pr.sent_round < self._round):
                 pr.sent_round = self._round
                 commit = min(pr.match, self._core.log.committed)
-                hint, seq = RESTING * self.heartbeats.resting, self._round
+                hint = RESTING if self.heartbeats.resting else 0
+                seq = self._round
                 core.post(Message(MessageType.HEARTBEAT, i, core.id, self.term, commit=commit, hint=hint, seq=seq))
             if due or eager or pr.state is not State.REPLICATE:
                 feed(core, i, pr, announce=announce or (due and not eager))
@@ -194,7 +199,8 @@ class Leading:
 
     def _maybe_commit(self) -> None:
         """Commit what a quorum has stored of our own term (§3.6.2). Older entries are committed with it."""
-        core, log = self._core, self._core.log
+        core = self._core
+        log = core.log
         if log.committed == log.last:
             return
         index = min(core.agreed(self._match), log.last)
@@ -202,7 +208,8 @@ class Leading:
             first_of_term = not self._has_committed_own
             log.commit_to(index)
             if first_of_term:
-                early, self._early = self._early, []
+                early = self._early
+                self._early = []
                 for asker, context in early:
                     self.read_index(asker, context)
 
@@ -220,21 +227,18 @@ class Leading:
         elif m.type == MessageType.TRANSFER:
             if m.hint in self._core.conf.voters:
                 self.transfer(m.hint)
-        elif (pr := self.progress.get(m.frm)) is not None:
+        elif m.frm in self.progress:
+            pr = self.progress[m.frm]
             if m.type == MessageType.APPEND_RESP:
                 pr.active = True
-                (self._append_refused if m.reject else self._append_accepted)(m, pr)
+                if m.reject:
+                    _append_refused(self._core, m, pr)
+                else:
+                    self._append_accepted(m, pr)
             elif m.type == MessageType.HEARTBEAT_RESP:
                 self._heartbeat_answered(m, pr)
             if pr.standby:
                 choose_standbys(self._core.id, self._core.conf, self.progress)
-
-    def _append_refused(self, m: Message, pr: Progress) -> None:
-        """Handle a rejected append by skipping back a whole term at a time, to where both logs may still agree."""
-        hint = m.hint
-        if m.log_term:
-            hint, _ = self._core.log.conflict_hint(m.hint, m.log_term)
-        pr.rejected(m.index, hint)
 
     def _append_accepted(self, m: Message, pr: Progress) -> None:
         log = self._core.log
@@ -252,7 +256,8 @@ class Leading:
 
     def _heartbeat_answered(self, m: Message, pr: Progress) -> None:
         pr.active = pr.answered = True
-        pr.waiting, pr.patient = False, m.hint == PATIENT
+        pr.waiting = False
+        pr.patient = m.hint == PATIENT
         if pr.match < self._core.log.last:
             pr.nudge = True
         self._maybe_hand_over(m.frm)  # it may have been lost, or have come before the target could campaign
@@ -295,9 +300,8 @@ class Leading:
             if read.asker == me:
                 self._core.answer_read(read.at, read.context)
             else:
-                self._core.post(
-                    Message(MessageType.READ_INDEX_RESP, read.asker, me, self.term, index=read.at, context=read.context)
-                )
+                kind = MessageType.READ_INDEX_RESP
+                self._core.post(Message(kind, read.asker, me, self.term, index=read.at, context=read.context))
 
     # --- hand-over ----------------------------------------------------------------------------------------------------
 
@@ -336,3 +340,11 @@ class Leading:
     def peers(self) -> Iterable[tuple[int, Progress]]:
         """The other members, for status and tests."""
         return self.progress.items()
+
+
+def _append_refused(core: RaftCore, m: Message, pr: Progress) -> None:
+    """Handle a rejected append by skipping back a whole term at a time, to where both logs may still agree."""
+    hint = m.hint
+    if m.log_term:
+        hint, _ = core.log.conflict_hint(m.hint, m.log_term)
+    pr.rejected(m.index, hint)

@@ -200,7 +200,8 @@ def _heartbeat(core: RaftCore, m: Message) -> None:
     _heard_leader(core, m)
     core.elapsed = -core.config.rest_ticks if m.hint == RESTING else 0
     core.log.commit_to(m.commit)
-    core.post(Message(MessageType.HEARTBEAT_RESP, m.frm, core.id, core.term, hint=PATIENT * core.patient(), seq=m.seq))
+    hint = PATIENT if core.patient() else 0
+    core.post(Message(MessageType.HEARTBEAT_RESP, m.frm, core.id, core.term, hint=hint, seq=m.seq))
 
 
 def _snapshot(core: RaftCore, m: Message) -> None:

@@ -143,9 +143,11 @@ class LogWriter:
                 if not self.disk_full:
                     log.error('log disk full', dir=str(self._config.data_dir), err=str(e))
                     self.disk_full = True
-                if core.leading is not None and (target := core.leading.ahead()) != NO_ONE:
-                    core.transfer_leader(target)
-                    self._wake()
+                if core.leading is not None:
+                    target = core.leading.ahead()
+                    if target != NO_ONE:
+                        core.transfer_leader(target)
+                        self._wake()
             finally:
                 self._writing_since = None
             await asyncio.sleep(FULL_RETRY_S)
@@ -159,10 +161,12 @@ class LogWriter:
         config = self._config
         if since is not None and core.leading is not None:
             waited_s = self._now() - since
-            if waited_s > config.election_ticks * config.tick_s and (target := core.leading.ahead()) != NO_ONE:
-                log.warning('slow disk, leadership handed over', to=target, waited_s=round(waited_s, 3))
-                self._writing_since = None  # once per write
-                core.transfer_leader(target)
+            if waited_s > config.election_ticks * config.tick_s:
+                target = core.leading.ahead()
+                if target != NO_ONE:
+                    log.warning('slow disk, leadership handed over', to=target, waited_s=round(waited_s, 3))
+                    self._writing_since = None  # once per write
+                    core.transfer_leader(target)
 
     def cut(self, core: RaftCore, index: int) -> None:
         """Drop the entries up to `index`, unless an earlier cut is still being written."""

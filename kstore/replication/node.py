@@ -85,21 +85,18 @@ class Node:
         """
         self._loop = asyncio.get_running_loop()
         failure = self._failure = self._loop.create_future()
-
-        async def raise_failure() -> None:
-            await failure
-
         try:
             core = self._core = RaftCore(self._raft_config, await self.recover(), self._rng)
             self._stored = None
             self._applier.term = self._first_term = core.term
-            core.patient, core.may_rest = self.patient, self.may_rest
+            core.patient = self.patient
+            core.may_rest = self.may_rest
             self._timers = Timers(core, self.config.tick_s, lambda: self._tick(core), self._iterate)
             self._timers.arm()
             async with asyncio.TaskGroup() as group:
                 tasks.start_essential(group, 'raft disk', self.writer.run(core, self._batch_written))
                 self._traffic.start(core, group)
-                tasks.start(group, 'raft iterations', raise_failure())
+                tasks.start(group, 'raft iterations', _raise_failure(failure))
         except BaseExceptionGroup as group_error:
             error = next(e for e in tasks.leaves(group_error) if isinstance(e, Exception))
             raise error from error.__cause__
@@ -135,7 +132,8 @@ class Node:
         if self._next_iteration is not None:
             self._next_iteration.cancel()
             self._next_iteration = None
-        core, timers = self._core, self._timers
+        core = self._core
+        timers = self._timers
         if core is None or timers is None or self._failure is None or self._failure.done():
             return
         try:
@@ -152,17 +150,17 @@ class Node:
             timers.arm()
         except Exception as e:
             self.writer.unsynced.clear()  # a write that may have failed must never be confirmed
-            died = tasks.Died(f'raft: {e}')
-            died.__cause__ = e
-            self._failure.set_exception(died)
+            self._failure.set_exception(_died_of(e))
 
     def _feed(self, core: RaftCore) -> None:
         """Give the core the queued messages, proposals and reads."""
         disk_full = self.writer.disk_full
         if self._inbox:
-            inbox, self._inbox = self._inbox, []
+            inbox = self._inbox
+            self._inbox = []
             self._traffic.deliver(core, inbox, disk_full=disk_full)
-        proposals, self._proposals = self._proposals, []
+        proposals = self._proposals
+        self._proposals = []
         if core.leading is not None and core.term != self._applier.term:
             self._fail_proposals()
             self._applier.term = core.term
@@ -293,7 +291,8 @@ class Node:
             listener(leader, term)
 
     def _fail_proposals(self) -> None:
-        proposals, self._proposals = self._proposals, []
+        proposals = self._proposals
+        self._proposals = []
         self._applier.fail_waiters(LeadershipLost('leadership was lost before the outcome was known'))
         for _, done, _ in proposals:
             done(ProposalDropped('this member does not lead any more'))
@@ -340,6 +339,16 @@ class Node:
         if self._core is None:
             raise ProposalDropped('this member is not running')
         return self._core
+
+
+async def _raise_failure(failure: asyncio.Future[None]) -> None:
+    await failure
+
+
+def _died_of(cause: Exception) -> tasks.Died:
+    died = tasks.Died(f'raft: {cause}')
+    died.__cause__ = cause
+    return died
 
 
 def _status(core: RaftCore, applied: int, writer: LogWriter) -> NodeStatus:

@@ -57,7 +57,8 @@ class Reads:
             core.read_index(token)
         except NotLeader:
             return False
-        self._token, self._asked_at = token, self._now
+        self._token = token
+        self._asked_at = self._now
         self._round = self._waiting
         self._waiting = []
         return True

@@ -68,7 +68,8 @@ class Timers:
             self._stall = self._loop.call_later(STALL_S, self._stalled, context=self._context) if awaited else None
 
     def _plan_release(self, *, committed: bool) -> None:
-        if committed and (now := self._loop.time()) >= self._hurried_at + DEFER_S:
+        now = self._loop.time() if committed else None
+        if now is not None and now >= self._hurried_at + DEFER_S:
             self._hurried_at = now
             if self._releaser is not None:
                 self._releaser.cancel()

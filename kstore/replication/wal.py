@@ -366,7 +366,12 @@ def _fold(records: Sequence[_Record], fresh: SnapshotMeta) -> tuple[HardState, S
     for r in records:
         if r.kind == _HEAD:
             hard_state = r.body[0]
-        meta = None if r.kind == _BATCH else r.body[1] if r.kind == _HEAD else r.body[0]
+        if r.kind == _BATCH:
+            meta = None
+        elif r.kind == _HEAD:
+            meta = r.body[1]
+        else:
+            meta = r.body[0]
         if meta is not None and meta.index >= begin.index:
             begin = meta
     entries: list[Entry] = []

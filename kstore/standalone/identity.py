@@ -96,7 +96,9 @@ async def join(name: str, members: Members, env: Env, tls: ClientTls) -> Identit
         for status in await ask(_others(name, members), env, tls):
             if isinstance(status, str):
                 problems.append(status)
-            elif member := next((m for m, address in status['members'].items() if address in own), 0):
+                continue
+            member = next((m for m, address in status['members'].items() if address in own), 0)
+            if member:
                 _check_unstarted(member, name, status)
                 return Identity(name, member, status['cluster'], status['members'], True, list(members[name]))
             else:

@@ -138,5 +138,10 @@ def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
 
 def _text(value: Any) -> str:
     """A value of the file as a flag would have it. No flag takes a mapping or a nested list."""
-    items = value if isinstance(value, list) else [] if value is None else [value]
+    if isinstance(value, list):
+        items = value
+    elif value is None:
+        items = []
+    else:
+        items = [value]
     return ','.join('?' if isinstance(item, dict | list) else str(item) for item in items)

@@ -24,8 +24,10 @@ from kstore.wire import pack, unpack
 ROOT = 'root'
 """The name of the user that auth needs, and of the role that may do everything."""
 READ, WRITE, READ_WRITE = range(3)
-PREFIX, END = b'auth/', b'auth0'
-"""The range of the rows in `Table.META`."""
+PREFIX = b'auth/'
+"""The key prefix of this module's rows in `Table.META`."""
+END = b'auth0'
+"""The first key after all keys that begin with PREFIX."""
 _SETTINGS = b'auth/settings'
 _USER = b'auth/user/'
 _ROLE = b'auth/role/'
@@ -117,9 +119,11 @@ class Auth:
 
     def check_lease(self, caller: Caller | None, lease_id: int, *, write: bool) -> None:
         """Check that the caller may write, or read, every key of a lease."""
-        if not self._is_root(caller) and (lease := self._store.leases.get(lease_id)) is not None:
-            for key in lease.keys:
-                self._check(caller, WRITE if write else READ, key, None)
+        if not self._is_root(caller):
+            lease = self._store.leases.get(lease_id)
+            if lease is not None:
+                for key in lease.keys:
+                    self._check(caller, WRITE if write else READ, key, None)
 
     def check_txn(self, caller: Caller | None, transaction: operations.Txn) -> None:
         """Check all compares and both branches, whichever will run."""

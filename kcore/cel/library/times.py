@@ -37,7 +37,8 @@ class Duration:
         return bool(self.ns)
 
     def __str__(self) -> str:
-        return f'{"-" * (self.ns < 0)}{abs(self.ns) // SECOND}{_fraction(abs(self.ns))}s'
+        sign = '-' if self.ns < 0 else ''
+        return f'{sign}{abs(self.ns) // SECOND}{_fraction(abs(self.ns))}s'
 
 
 @dataclass(frozen=True, slots=True, order=True)

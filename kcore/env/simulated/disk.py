@@ -89,7 +89,8 @@ class SimDisk:
         self.sync_error: OSError | None = None
 
     def copy_from(self, other: SimDisk) -> None:
-        self._files, self._directories = deepcopy(other._files), set(other._directories)
+        self._files = deepcopy(other._files)
+        self._directories = set(other._directories)
 
     # --- faults -------------------------------------------------------------------------------------------------------
 

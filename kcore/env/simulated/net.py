@@ -110,7 +110,8 @@ class Switch:
         accept, context = listener
         near = SimTransport(self, source, target, factory(), copy_context())
         far = SimTransport(self, target, source, context.run(accept), context)
-        near.peer, far.peer = far, near
+        near.peer = far
+        far.peer = near
         self._transports.update({near: None, far: None})
         asyncio.get_running_loop().call_soon(far.protocol.connection_made, far, context=context)
         near.protocol.connection_made(near)

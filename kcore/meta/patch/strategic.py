@@ -53,8 +53,8 @@ def _merge_map(original: Obj, patch: Obj, schema: Node) -> Obj:
             merged.pop(key, None)
         elif type(value) is str:
             merged[key] = value
-        elif isinstance(value, _NESTED) and isinstance(before := merged.get(key), _NESTED) and _alike(before, value):
-            merged[key] = _merge_value(before, value, schema.child(key) or ANY)
+        elif isinstance(value, _NESTED) and isinstance(merged.get(key), _NESTED) and _alike(merged[key], value):
+            merged[key] = _merge_value(merged[key], value, schema.child(key) or ANY)
         elif _has_directive(value):
             merged.pop(key, None)
         else:

@@ -80,7 +80,8 @@ class GrpcServer:
 
     def check_size(self, size: int) -> None:
         """Raise GrpcError for a message that is too large."""
-        if size > (most := self.message_bytes_max):
+        most = self.message_bytes_max
+        if size > most:
             raise GrpcError(Code.RESOURCE_EXHAUSTED, f'grpc: received message larger than max ({size} vs. {most})')
 
 

@@ -85,7 +85,10 @@ class ClientCall:
 
     def _take(self) -> bytes | None:
         buffer = self._buffer
-        if len(buffer) < PREFIX.size or len(buffer) < (stop := PREFIX.size + PREFIX.unpack_from(buffer)[1]):
+        if len(buffer) < PREFIX.size:
+            return None
+        stop = PREFIX.size + PREFIX.unpack_from(buffer)[1]
+        if len(buffer) < stop:
             return None
         message = bytes(buffer[PREFIX.size : stop])
         del buffer[:stop]

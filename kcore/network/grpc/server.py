@@ -101,7 +101,10 @@ class GrpcCall(Call):
 
     def _take(self) -> bytes | None:
         buffer = self._buffer
-        if len(buffer) < PREFIX.size or len(buffer) < (stop := PREFIX.size + self._next_size()):
+        if len(buffer) < PREFIX.size:
+            return None
+        stop = PREFIX.size + self._next_size()
+        if len(buffer) < stop:
             return None
         is_compressed = buffer[0]
         message = bytes(buffer[PREFIX.size : stop])

@@ -21,8 +21,10 @@ FRAMES_AT_ONCE = 128
 HELD_BYTES_MAX = 64 * 1024
 """Reading pauses beyond this many bytes of waiting input, or of output added to a full socket."""
 ABANDONED_MAX = 20_000
-BLOCKS_MAX, BLOCK_BYTES_MAX = 16, 1024
-"""How many decoded blocks of headers a connection remembers, and up to which size."""
+BLOCKS_MAX = 16
+"""How many decoded blocks of headers a connection caches."""
+BLOCK_BYTES_MAX = 1024
+"""The size of the largest block of headers that is cached."""
 
 
 class Connection(asyncio.Protocol, ABC):
@@ -45,8 +47,10 @@ class Connection(asyncio.Protocol, ABC):
         self._highest = self._accepted = self._unacknowledged = 0
         self._abandoned: OrderedDict[int, None] = OrderedDict()
         """Streams that we closed while the peer could still send on them."""
-        self._block, self._block_stream, self._block_flags = b'', 0, 0
-        """Headers that continue in the next frame."""
+        self._block = b''
+        """The start of a block of headers that continues in the next frame."""
+        self._block_stream = 0
+        self._block_flags = 0
 
     def _greet(self, transport: asyncio.Transport, preface: bytes, settings: dict[int, int]) -> None:
         self.transport = self._output.transport = transport
@@ -164,9 +168,11 @@ class Connection(asyncio.Protocol, ABC):
         match kind:
             case frames.CONTINUATION:
                 self._on_block(flags, payload)
-            case frames.RST_STREAM if stream := self._stream(number):
-                stream.is_received = True
-                stream.lose()
+            case frames.RST_STREAM:
+                stream = self._stream(number)
+                if stream:
+                    stream.is_received = True
+                    stream.lose()
             case frames.PING if not flags & frames.ACK:
                 self._output.add(frame(frames.PING, frames.ACK, 0, payload))
             case frames.SETTINGS if flags & frames.ACK:
@@ -211,7 +217,8 @@ class Connection(asyncio.Protocol, ABC):
             raise Violation('the table is resized too often', Code.ENHANCE_YOUR_CALM)
         changes = self._decoder.changes
         found = self._decoder.decode(block)
-        if cost := (len(block) >> 12) + (len(found) >> 6):  # decoding is slow, and must not be all that we do
+        cost = (len(block) >> 12) + (len(found) >> 6)  # decoding is slow, and must not be all that we do
+        if cost:
             self._output.charge(16 * cost)
         is_same = changes == self._decoder.changes
         if not is_same or len(self._decoded) >= BLOCKS_MAX:
@@ -248,10 +255,12 @@ class Connection(asyncio.Protocol, ABC):
             self._output.window += size
             if not size or self._output.window > frames.WINDOW_MAX:
                 raise Violation('the window is invalid', Code.FLOW_CONTROL_ERROR if size else Code.PROTOCOL_ERROR)
-        elif stream := self._stream(number):
-            if not size:
-                raise StreamViolation('a window cannot grow by nothing')
-            stream.widen(size)
+        else:
+            stream = self._stream(number)
+            if stream:
+                if not size:
+                    raise StreamViolation('a window cannot grow by nothing')
+                stream.widen(size)
         self._output.pump()
 
     def _on_settings(self, values: dict[int, int]) -> None:

@@ -52,12 +52,14 @@ class ServerConnection(Connection):
     def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
         if number > self._highest and number % 2:
             self._open(number, found, is_whole=end)
-        elif stream := self._receiving(number):
-            if not end:
-                raise StreamViolation('trailers must end the stream')
-            for name, value in found:
-                fields.check_field(name, value)
-            stream.receive_end(list(found))
+        else:
+            stream = self._receiving(number)
+            if stream:
+                if not end:
+                    raise StreamViolation('trailers must end the stream')
+                for name, value in found:
+                    fields.check_field(name, value)
+                stream.receive_end(list(found))
 
     def _open(self, number: int, found: Fields, *, is_whole: bool) -> None:
         self._highest = number

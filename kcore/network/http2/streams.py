@@ -19,9 +19,13 @@ FLUSH_BYTES = 64 * 1024
 Less waits for the end of the event-loop iteration, so that all streams share one write. TLS would split a larger write.
 """
 DATA_BYTES_MAX = FLUSH_BYTES - frames.HEAD.size
-CREDIT_MAX, CREDIT_PER_S = 2_000, 500
+CREDIT_MAX = 2_000
 """The client's budget of frames that are neither a request nor its body.
-What the server sends earns more, for pings. Window updates that return what it has sent are free."""
+
+What the server sends earns more, for pings. Window updates that return what it has sent are free.
+"""
+CREDIT_PER_S = 500
+"""The rate at which a client's budget of control frames refills."""
 STREAMS_MAX = 100
 """Most open streams on a connection (kube-apiserver's figure). Clients open another connection for more."""
 Block = Sequence[Field] | bytes
@@ -276,7 +280,9 @@ class Stream:
 
     def _close(self) -> None:
         self.is_closed = True
-        self.receiver, self.on_drained = IGNORED, None  # no cycle is left for the garbage collector
+        # no cycle is left for the garbage collector
+        self.receiver = IGNORED
+        self.on_drained = None
         self._output.on_closed(self)
 
     def _wake(self) -> None:
