@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import dataclasses
 import gc
-import ssl
+import os
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -18,7 +19,10 @@ from typing import Any
 
 @contextmanager
 def quickly() -> Iterator[None]:
-    """Defer libraries' import-time work within the block. Put only import statements into it."""
+    """Defer libraries' import-time work within the block. Put only import statements into it.
+
+    It is meant for Kubeling's own programs: if the block imports aiohttp, its default TLS context lacks the CA bundle.
+    """
     with ExitStack() as restore:
 
         def wrap(owner: object, name: str, wrapper: Callable[..., object]) -> None:
@@ -29,7 +33,8 @@ def quickly() -> Iterator[None]:
         if gc.isenabled():  # also false in a nested block
             gc.disable()
             restore.callback(gc.enable)
-            wrap(ssl.SSLContext, 'set_default_verify_paths', _defer_authorities)
+            if 'aiohttp' not in sys.modules and threading.active_count() == 1:  # threads share the environment
+                restore.enter_context(_without_ca_bundle())
             if 'rich' not in sys.modules:  # structlog imports it if it is installed, which costs each process 5 MB
                 sys.modules['rich'] = None  # type: ignore[assignment]
                 restore.callback(sys.modules.pop, 'rich')
@@ -42,20 +47,22 @@ def quickly() -> Iterator[None]:
             gc.freeze()  # modules stay, so the collector need not walk over them
 
 
-def _defer_authorities(load: Callable[[ssl.SSLContext], None], context: ssl.SSLContext) -> None:
-    """Read the system's authorities at the context's first connection.
+@contextmanager
+def _without_ca_bundle() -> Iterator[None]:
+    """Point OpenSSL at an empty CA bundle within the block.
 
-    aiohttp reads them twice at import, for contexts that a cluster never uses. Source: aiohttp/connector.py.
+    aiohttp parses the bundle twice at import, for default contexts that `kcore.network.http` replaces with its own.
+    Source: aiohttp/connector.py; openssl-env(7).
     """
-    uses = 'wrap_bio', 'wrap_socket'
-
-    def first_use(name: str, /, *args: Any, **options: Any) -> Any:
-        load(context)
-        for use in uses:
-            vars(context).pop(use, None)
-        return getattr(context, name)(*args, **options)
-
-    vars(context).update({name: partial(first_use, name) for name in uses})
+    bundle = os.environ.get('SSL_CERT_FILE')
+    os.environ['SSL_CERT_FILE'] = os.devnull
+    try:
+        yield
+    finally:
+        if bundle is None:
+            del os.environ['SSL_CERT_FILE']
+        else:
+            os.environ['SSL_CERT_FILE'] = bundle
 
 
 def _skip_signature(process: Callable[..., type], cls: type, *args: Any) -> type:

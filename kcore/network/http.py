@@ -141,7 +141,8 @@ class _Request(aiohttp.ClientRequest):
     def ssl(self) -> ssl.SSLContext | bool | aiohttp.Fingerprint:
         """Replaces aiohttp's default context, which is stricter than Go from Python 3.13 on."""
         given = super().ssl
-        return _system_authorities() if given is True and self.is_ssl() else given
+        uses_tls = self.is_ssl() or (self.proxy is not None and self.proxy.scheme == 'https')
+        return _system_authorities() if given is True and uses_tls else given
 
 
 class _BoundedHead(ResponseHandler):

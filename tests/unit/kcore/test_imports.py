@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import dataclasses
 import gc
 import inspect
+import os
 import ssl
 import sys
 
 import pytest
+from yarl import URL
 
 from kcore import imports
 from kcore.env import Env
+from kcore.network import http
 from kubeling.cluster.pki.certificates import Authority
 
 
@@ -62,17 +66,28 @@ def test_a_deferred_dataclass_behaves_like_a_plain_one(options):
         assert inspect.isfunction(vars(deferred[0])['__init__'])
 
 
-def test_the_authorities_of_the_system_are_read_at_the_first_connection(tmp_path, monkeypatch):
+@pytest.fixture
+def fresh_process(monkeypatch):
+    monkeypatch.delitem(sys.modules, 'aiohttp')
+    monkeypatch.setattr('threading.active_count', lambda: 1)
+
+
+def test_the_ca_bundle_is_skipped_only_within_the_block(tmp_path, monkeypatch, fresh_process):
     monkeypatch.setenv('SSL_CERT_FILE', str(Authority(tmp_path, Env.real()).file))
     with imports.quickly():
-        context = ssl.create_default_context()
-    assert context.get_ca_certs() == []
-    context.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname='localhost')
-    assert context.get_ca_certs() == ssl.create_default_context().get_ca_certs() != []
+        assert ssl.create_default_context().get_ca_certs() == []
+    assert len(ssl.create_default_context().get_ca_certs()) == 1
 
 
-def test_a_failed_import_restores_all_that_was_patched():
-    before = dict(vars(dataclasses)), ssl.SSLContext.set_default_verify_paths, gc.isenabled()
+@pytest.mark.parametrize(('url', 'proxy'), [('https://localhost', None), ('http://localhost', 'https://localhost')])
+async def test_no_request_relies_on_the_default_context_of_aiohttp(url, proxy):
+    request = http._Request('GET', URL(url), proxy=proxy and URL(proxy), loop=asyncio.get_running_loop())
+    assert request.ssl is http._system_authorities()
+
+
+def test_a_failed_import_restores_all_that_was_patched(monkeypatch, fresh_process):
+    monkeypatch.delenv('SSL_CERT_FILE', raising=False)
+    before = dict(vars(dataclasses)), os.environ.get('SSL_CERT_FILE'), gc.isenabled()
     with pytest.raises(ImportError), imports.quickly(), imports.quickly():
         raise ImportError
-    assert (vars(dataclasses), ssl.SSLContext.set_default_verify_paths, gc.isenabled()) == before
+    assert (vars(dataclasses), os.environ.get('SSL_CERT_FILE'), gc.isenabled()) == before
