@@ -27,7 +27,7 @@ from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, encrypted
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
-from kcore.features.choice import Choice, Wish, load
+from kcore.features.choice import Choice, RequestedChoice, load
 from kcore.features.gates import Gates
 from kcore.ip import join_address, split_address
 from kcore.network.tls import Identity
@@ -102,7 +102,7 @@ async def _run_server(server: ApiServer, storage: Storage, tls: ssl.SSLContext, 
 def _expected(config: ApiConfig, env: Env) -> Choice:
     """The Kubernetes release and gates that the store probably has, judging by the release file or the flags."""
     noted = load(env.disk, config.release_file, Choice) if config.release_file else None
-    return noted or Choice.of(Wish(config.kubernetes_version))
+    return noted or Choice.of(RequestedChoice(config.kubernetes_version))
 
 
 def _build(config: ApiConfig, env: Env, storage: Storage, choice: Choice) -> ApiServer:

@@ -26,7 +26,7 @@ import psutil
 from kcore import imports
 from kcore.contracts.capabilities import NO_IMAGES
 from kcore.env import Env
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from kcore.tasks import causes
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
@@ -192,7 +192,7 @@ def _processes(
 
 
 @contextmanager
-def _simulated(layout: Layout, wish: Wish, source: Path | None, trust: bool) -> Iterator[Path]:
+def _simulated(layout: Layout, wish: RequestedChoice, source: Path | None, trust: bool) -> Iterator[Path]:
     with imports.quickly():
         from kubeling.testing import Cluster, UsageError  # noqa: PLC0415 — imports every component
 

@@ -17,7 +17,7 @@ from kapi.release.apis import served
 from kapi.storage.base import KeyExists, KeyMissing, Storage, Versioned
 from kapi.storage.cache import MASTER_LEASES, RELEASE
 from kcore.env import Disk
-from kcore.features.choice import INHERITED, Choice, Wish, load, parse, wish_file
+from kcore.features.choice import INHERITED, Choice, RequestedChoice, load, parse, request_file
 from kcore.features.gates import minor_of
 from kcore.statefile import write_state
 from kcore.tasks import BadSetting
@@ -25,10 +25,10 @@ from kcore.tasks import BadSetting
 KEY = f'{RELEASE}choice'
 
 
-def wish_of(config: ApiConfig) -> Wish:
+def wish_of(config: ApiConfig) -> RequestedChoice:
     """The Kubernetes release and API settings that an API server's flags request."""
     given = {name: getattr(config, name) for name in {'feature_gates', 'runtime_config'} & config.model_fields_set}
-    return Wish(config.kubernetes_version or None, **given)
+    return RequestedChoice(config.kubernetes_version or None, **given)
 
 
 def decode(value: bytes) -> Choice:
@@ -58,7 +58,7 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
     file = config.release_file
     flags = wish_of(config)
     address = config.advertise or config.listen
-    left = load(disk, wish_file(file), Wish) if file else None
+    left = load(disk, request_file(file), RequestedChoice) if file else None
     while (choice := await read(storage)) is None:
         first = load(disk, file, Choice) if file else None
         choice = first.after(flags) if first else Choice.of(flags)
@@ -69,7 +69,7 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
     for wish in filter(None, (left, flags)):
         choice = await change(storage, wish, address)
     if file and left is not None:
-        disk.remove(wish_file(file))
+        disk.remove(request_file(file))
     return choice
 
 
@@ -80,7 +80,7 @@ def note(choice: Choice, config: ApiConfig, disk: Disk) -> None:
             write_state(disk, config.release_file, asdict(choice), sync=False)
 
 
-async def change(storage: Storage, wish: Wish, address: str) -> Choice:
+async def change(storage: Storage, wish: RequestedChoice, address: str) -> Choice:
     """Store a requested change of the release settings.
 
     `address` is this API server's. Raises StorageError, BadSetting.
@@ -100,7 +100,7 @@ async def change(storage: Storage, wish: Wish, address: str) -> Choice:
             return choice
 
 
-async def allowed(storage: Storage, before: Choice, wish: Wish, address: str) -> Choice:
+async def allowed(storage: Storage, before: Choice, wish: RequestedChoice, address: str) -> Choice:
     """Check a requested change of the release settings, and return its result. Raises StorageError, BadSetting."""
     after = before.after(wish)
     if after == before:

@@ -14,13 +14,13 @@ from kcore.statefile import read_state
 from kcore.tasks import BadSetting
 
 PATH = '/kubeling/release'
-"""The URL path at which GET returns an API server's `Choice`, and PUT takes a `Wish`."""
+"""The URL path at which GET returns an API server's `Choice`, and PUT takes a `RequestedChoice`."""
 CHECK_PATH = f'{PATH}/check'
-"""The URL path at which POST takes a `Wish`, and reports what it would deprecate or refuse."""
+"""The URL path at which POST takes a `RequestedChoice`, and reports what it would deprecate or refuse."""
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class RequestedChoice:
     """A requested change of release, gates and APIs. None keeps the cluster's value; a list replaces the old one."""
 
     release: str | None = None
@@ -28,7 +28,7 @@ class Wish:
     runtime_config: tuple[str, ...] | None = None
 
     def __bool__(self) -> bool:
-        return self != Wish()
+        return self != RequestedChoice()
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,24 +47,24 @@ class Choice:
         return gates_of(self.release, self.feature_gates)
 
     @staticmethod
-    def of(wish: Wish) -> Choice:
+    def of(requested: RequestedChoice) -> Choice:
         """The release, gates and APIs of a new cluster with the requested settings. Raises BadSetting."""
-        return Choice(f'1.{OLDEST}').after(replace(wish, release=wish.release or DEFAULT.release))
+        return Choice(f'1.{OLDEST}').after(replace(requested, release=requested.release or DEFAULT.release))
 
-    def after(self, wish: Wish) -> Choice:
+    def after(self, requested: RequestedChoice) -> Choice:
         """A copy with the requested release, gates and APIs applied. Raises BadSetting."""
-        minor = minor_of(wish.release or self.release)
+        minor = minor_of(requested.release or self.release)
         if minor < minor_of(self.release):
             raise BadSetting(
                 f'--kubernetes-version: the cluster is at {self.release} and cannot move down to 1.{minor}, which may '
                 'not read its objects; restore an earlier backup, or create another cluster'
             )
-        settings = self.feature_gates if wish.feature_gates is None else wish.feature_gates
-        apis = self.runtime_config if wish.runtime_config is None else wish.runtime_config
+        settings = self.feature_gates if requested.feature_gates is None else requested.feature_gates
+        apis = self.runtime_config if requested.runtime_config is None else requested.runtime_config
         try:
             return Choice(gates_of(f'1.{minor}', settings).release, settings, apis, self.is_inherited)
         except BadSetting as e:
-            if wish.feature_gates is None:
+            if requested.feature_gates is None:
                 raise BadSetting(f"{e}. The cluster has {','.join(settings)}; give another list, or ''") from None
             raise
 
@@ -76,7 +76,7 @@ class Choice:
 
 INHERITED = Choice(f'1.{OLDEST}', is_inherited=True)
 """The release that is assumed for a cluster whose store has objects but no recorded `Choice`."""
-Record = TypeVar('Record', Choice, Wish)
+Record = TypeVar('Record', Choice, RequestedChoice)
 
 
 def parse(form: type[Record], given: Mapping[str, Any]) -> Record:
@@ -98,6 +98,6 @@ def load(disk: Disk, path: Path, form: type[Record]) -> Record | None:
         return None
 
 
-def wish_file(choice_file: Path) -> Path:
+def request_file(choice_file: Path) -> Path:
     """The file in which `kctl` leaves requested settings for an API server with this `--release-file`."""
     return choice_file.with_suffix('.wish')

@@ -11,7 +11,7 @@ from dataclasses import asdict
 from functools import partial
 
 from kcore.env import Env
-from kcore.features.choice import INHERITED, Choice, Wish, load, wish_file
+from kcore.features.choice import INHERITED, Choice, RequestedChoice, load, request_file
 from kcore.features.gates import parse_setting
 from kcore.statefile import write_state
 from kcore.tasks import BadSetting
@@ -24,7 +24,7 @@ def known(layout: Layout, env: Env) -> Choice | None:
     return load(env.disk, layout.release_file, Choice)
 
 
-def checked(layout: Layout, wish: Wish, env: Env, *, new: bool) -> Choice | None:
+def checked(layout: Layout, wish: RequestedChoice, env: Env, *, new: bool) -> Choice | None:
     """The choice after the wish; None if only the store can tell. Raises ClusterError."""
     try:
         if new:
@@ -53,7 +53,7 @@ def _check_apis(choice: Choice) -> None:
         raise ClusterError(f'{e}.') from None
 
 
-def leave(layout: Layout, wish: Wish, env: Env, *, new: bool) -> None:
+def leave(layout: Layout, wish: RequestedChoice, env: Env, *, new: bool) -> None:
     """Leave the wish for the API servers that start next, or withdraw that of a failed start. Raises ClusterError."""
     choice = checked(layout, wish, env, new=new)
     file = layout.release_file
@@ -61,12 +61,12 @@ def leave(layout: Layout, wish: Wish, env: Env, *, new: bool) -> None:
     if new and choice is not None:
         write_state(env.disk, file, asdict(choice), sync=False)
     if wish:
-        write_state(env.disk, wish_file(file), asdict(wish), sync=False)
+        write_state(env.disk, request_file(file), asdict(wish), sync=False)
     else:
-        env.disk.remove(wish_file(file))
+        env.disk.remove(request_file(file))
 
 
-def require_served(layout: Layout, wish: Wish, env: Env) -> None:
+def require_served(layout: Layout, wish: RequestedChoice, env: Env) -> None:
     """Raise ClusterError if the wish would change a running cluster."""
     served = known(layout, env) or INHERITED
     if wish and checked(layout, wish, env, new=False) != served:
@@ -78,4 +78,4 @@ def require_served(layout: Layout, wish: Wish, env: Env) -> None:
 def forget(layout: Layout, env: Env) -> None:
     """Forget what the cluster served, because its store has been replaced."""
     env.disk.remove(layout.release_file)
-    env.disk.remove(wish_file(layout.release_file))
+    env.disk.remove(request_file(layout.release_file))

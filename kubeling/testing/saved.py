@@ -11,7 +11,7 @@ from typing import Literal
 from kapi.storage.base import Storage
 from kcore.contracts.localvolumes import SIMULATED
 from kcore.env import Env
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from knode.localvolumes.store import Store
 from knode.node.errors import os_text
 from kubeling.cluster.archives.saved import consent, file
@@ -48,7 +48,7 @@ def shaped(
         own = saved.index.settings
         if not trust:
             consent.require(saved, [*consent.of_sizes(saved), *consent.of_nodes(own.nodes * (nodes is None), 0)])
-        choice = index.choice.after(Wish(shape.kubernetes or None))
+        choice = index.choice.after(RequestedChoice(shape.kubernetes or None))
     defaults: dict[str, dict[str, object]] = {
         'api': {'feature_gates': choice.feature_gates, 'runtime_config': choice.runtime_config},
         'node': {},

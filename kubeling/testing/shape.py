@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Literal
 
-from kcore.features.choice import Choice, Wish
+from kcore.features.choice import Choice, RequestedChoice
 from kubeling.cluster.settings.declaration import Setting
 from kubeling.cluster.settings.model import SETTINGS, ClusterSettings, PodNetwork
 from kubeling.cluster.settings.overrides import Overrides, override
@@ -62,7 +62,7 @@ class Shape:
     def moved_to(self, release: str) -> Shape:
         """The shape after an upgrade. Raises UsageError for an earlier release."""
         with as_usage():
-            Choice.of(Wish(self.kubernetes)).after(Wish(release))
+            Choice.of(RequestedChoice(self.kubernetes)).after(RequestedChoice(release))
         return replace(self, kubernetes=release or self.kubernetes)
 
     @property

@@ -8,7 +8,7 @@ from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath
 from kapi.release import apis, check, record
 from kapi.server import bodies
 from kapi.server.context import Context, Reply
-from kcore.features.choice import CHECK_PATH, PATH, Wish, parse
+from kcore.features.choice import CHECK_PATH, PATH, RequestedChoice, parse
 from kcore.tasks import BadSetting
 
 FINDINGS_MAX = 2_000
@@ -25,7 +25,7 @@ async def route(ctx: Context) -> Reply:
     if asked not in {('PUT', PATH), ('POST', CHECK_PATH)}:
         raise MethodNotAllowed if ctx.info.path in {PATH, CHECK_PATH} else UnknownPath(ctx.info.path)
     try:
-        wish = parse(Wish, bodies.parse_object(await bodies.read_body(ctx), 'application/json')[0])
+        wish = parse(RequestedChoice, bodies.parse_object(await bodies.read_body(ctx), 'application/json')[0])
     except ValueError as e:
         raise BadRequest(str(e)) from e
     try:
@@ -38,7 +38,7 @@ async def route(ctx: Context) -> Reply:
         raise BadRequest(str(e)) from e
 
 
-async def _check(ctx: Context, wish: Wish, address: str) -> Reply:
+async def _check(ctx: Context, wish: RequestedChoice, address: str) -> Reply:
     server = ctx.server
     await server.cache.fresh()
     target = await record.allowed(server.cache, server.choice, wish, address)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from kcore.features.choice import Choice, Wish
+from kcore.features.choice import Choice, RequestedChoice
 from kcore.features.table import NEWEST, OLDEST
 from kcore.tasks import BadSetting
 
@@ -23,9 +23,9 @@ def release(minor: int, source: str, warn: Warn) -> str:
     return f'1.{served}'
 
 
-def wish(version: str | None, gates: Iterable[str], apis: Iterable[str], warn: Warn) -> Wish:
+def wish(version: str | None, gates: Iterable[str], apis: Iterable[str], warn: Warn) -> RequestedChoice:
     """A wish with those of the gates and APIs that the release can have. Raises BadSetting for a wrong release."""
-    Choice.of(Wish(version))
+    Choice.of(RequestedChoice(version))
 
     def accepted(setting: str, check: Callable[[], object]) -> bool:
         try:
@@ -38,7 +38,7 @@ def wish(version: str | None, gates: Iterable[str], apis: Iterable[str], warn: W
     def check_api(setting: str) -> None:
         from kapi.release.apis import served  # noqa: PLC0415 — it imports all kinds
 
-        served(Choice.of(Wish(version, kept, (setting,))))
+        served(Choice.of(RequestedChoice(version, kept, (setting,))))
 
-    kept = tuple(g for g in gates if accepted(g, partial(Choice.of, Wish(version, (g,)))))
-    return Wish(version, kept or None, tuple(a for a in apis if accepted(a, partial(check_api, a))) or None)
+    kept = tuple(g for g in gates if accepted(g, partial(Choice.of, RequestedChoice(version, (g,)))))
+    return RequestedChoice(version, kept or None, tuple(a for a in apis if accepted(a, partial(check_api, a))) or None)

@@ -14,7 +14,7 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kcore.features.choice import CHECK_PATH, PATH, Choice, Wish, parse
+from kcore.features.choice import CHECK_PATH, PATH, Choice, RequestedChoice, parse
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, condition_is, get_path, name_of
 from kubeling.cluster.errors import ClusterError
@@ -39,7 +39,7 @@ class Mover:
         for client in self._clients:
             await client.close()
 
-    async def check(self, wish: Wish) -> bool:
+    async def check(self, wish: RequestedChoice) -> bool:
         """Print what the wish would deprecate or refuse. Returns whether it refuses nothing. Raises ClusterError."""
         reports = [await _call(client, 'POST', CHECK_PATH, wish) for client in self._clients]
         before, after = (parse(Choice, reports[0][end]) for end in ('from', 'to'))
@@ -54,7 +54,7 @@ class Mover:
             print(f'{more} more are not shown.')
         return all(row[0] != 'refused' for row in rows)
 
-    async def move(self, wish: Wish, *, force: bool) -> None:
+    async def move(self, wish: RequestedChoice, *, force: bool) -> None:
         """Fulfil the wish, and wait for the API servers and the nodes. Raises ClusterError."""
         if not force and not await self.check(wish):
             raise ClusterError('nothing has changed. Mend what is refused, or add --force: stored objects stay.')
@@ -87,7 +87,9 @@ class Mover:
         ]
 
 
-async def run(layout: Layout, urls: Sequence[str], wish: Wish, env: Env, *, check: bool, force: bool) -> None:
+async def run(
+    layout: Layout, urls: Sequence[str], wish: RequestedChoice, env: Env, *, check: bool, force: bool
+) -> None:
     """Check or move the cluster with these API servers. Raises ClusterError, also if the check finds a refusal."""
     async with contextlib.aclosing(Mover(layout, urls, env)) as mover:
         if not check:
@@ -96,7 +98,7 @@ async def run(layout: Layout, urls: Sequence[str], wish: Wish, env: Env, *, chec
             raise ClusterError('the cluster uses what the new release refuses.')
 
 
-async def _call(client: Client, method: str, path: str, wish: Wish | None = None) -> Obj:
+async def _call(client: Client, method: str, path: str, wish: RequestedChoice | None = None) -> Obj:
     body = None if wish is None else asdict(wish)
     async with await client.request(method, path, body=body, deadline_s=CHECK_S) as response:
         if response.status in {404, 405}:

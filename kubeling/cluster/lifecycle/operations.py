@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from kcore.env import Env
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from kcore.features.gates import DEFAULT
 from kubeling.cluster.directory import clusters, hints
 from kubeling.cluster.errors import ClusterError
@@ -35,7 +35,7 @@ class Operations(Protocol):
 
     def rotate(self, *, authorities: bool, forget_old: bool) -> None: ...
 
-    def upgrade(self, wish: Wish, *, check: bool, force: bool) -> None:
+    def upgrade(self, wish: RequestedChoice, *, check: bool, force: bool) -> None:
         """Move the cluster to the Kubernetes of a wish; without one, move this machine to this Kubeling."""
 
     def personal_kubeconfig(self, user: str) -> bytes: ...
@@ -59,7 +59,7 @@ class LocalOperations:
         for line in rotation.rotate(self.layout, self.env, authorities=authorities, forget_old=forget_old):
             print(line)
 
-    def upgrade(self, wish: Wish, *, check: bool, force: bool) -> None:
+    def upgrade(self, wish: RequestedChoice, *, check: bool, force: bool) -> None:
         lay = self.layout
         if not (wish or check):
             raise ClusterError(
@@ -68,7 +68,11 @@ class LocalOperations:
             )
         if not clusters.of(lay, self.env):
             raise ClusterError(f'the cluster does not run; `{hints.cluster(lay, "up")}` starts it.')
-        asyncio.run(moving.run(lay, lay.api_urls(), wish or Wish(DEFAULT.release), self.env, check=check, force=force))
+        asyncio.run(
+            moving.run(
+                lay, lay.api_urls(), wish or RequestedChoice(DEFAULT.release), self.env, check=check, force=force
+            )
+        )
 
     def personal_kubeconfig(self, user: str) -> bytes:
         return Plan(self.layout, self.env).personal_kubeconfig(user)

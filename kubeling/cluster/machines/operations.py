@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 
 from kcore.env import Env
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from kubeling.cluster.directory import clusters
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.errors import ClusterError
@@ -38,7 +38,7 @@ class MachineOperations:
         require_server(self.layout)
         asyncio.run(rotation.rotate(self.layout, self.env, authorities=authorities, forget_old=forget_old))
 
-    def upgrade(self, wish: Wish, *, check: bool, force: bool) -> None:
+    def upgrade(self, wish: RequestedChoice, *, check: bool, force: bool) -> None:
         if wish:
             require_server(self.layout)
             asyncio.run(upgrade.move(self.layout, wish, self.env, check=check, force=force))

@@ -10,7 +10,7 @@ import orjson
 
 from kcore import __version__
 from kcore.env import Env
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from kcore.features.gates import DEFAULT
 from kcore.meta.gvk import NODES
 from kubeling.cluster import release
@@ -58,7 +58,7 @@ async def check(layout: MachineLayout, env: Env) -> None:
         say('With fewer than three servers, the API pauses for some seconds during an upgrade.')
 
 
-async def move(layout: MachineLayout, wish: Wish, env: Env, *, check: bool, force: bool) -> None:
+async def move(layout: MachineLayout, wish: RequestedChoice, env: Env, *, check: bool, force: bool) -> None:
     """Check the cluster against another Kubernetes, or move it there. Raises ClusterError."""
     found = await overview.gather(layout, env)
     if not found.apis:
@@ -76,7 +76,7 @@ async def preview(layout: MachineLayout, env: Env) -> None:
         urls = _answering(await overview.servers(layout, env))
         async with contextlib.aclosing(moving.Mover(layout, urls, env)) as mover:
             try:
-                await mover.check(Wish(DEFAULT.release))
+                await mover.check(RequestedChoice(DEFAULT.release))
             except ClusterError as e:  # the question was about Kubeling's release
                 say(f'Kubernetes {DEFAULT.release} cannot be checked: {e}')
 

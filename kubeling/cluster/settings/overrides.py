@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, ParamSpec
 
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Setting
 from kubeling.cluster.settings.model import REMEMBERED, SETTINGS, ClusterSettings, StartSettings
@@ -70,12 +70,12 @@ class Overrides:
         return [f'--{SETTINGS[name].option} {item}' for name, items in lists.items() for item in items]
 
     @property
-    def release(self) -> Wish:
+    def release(self) -> RequestedChoice:
         """The change of the Kubernetes release, its gates and its APIs. Raises ClusterError."""
         given = self.by_name
         if given.get('kubernetes_version') == '':
             raise ClusterError('--kubernetes-version is empty.')
-        return Wish(given.get('kubernetes_version'), given.get('feature_gates'), given.get('runtime_config'))
+        return RequestedChoice(given.get('kubernetes_version'), given.get('feature_gates'), given.get('runtime_config'))
 
 
 def _with_parameters_of(model: Callable[P, StartSettings]) -> Callable[P, Overrides]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcore.features.choice import INHERITED, Choice, Wish, parse
+from kcore.features.choice import INHERITED, Choice, RequestedChoice, parse
 from kcore.features.gates import DEFAULT, announced, gates_of
 from kcore.tasks import BadSetting
 
@@ -48,25 +48,25 @@ def test_a_component_takes_what_it_knows_of_a_later_or_an_earlier_servers_gates(
     assert announced('1.34,Teleport=true,PodLevelResources=false').changed == {'PodLevelResources'}
 
 
-def test_a_wish_changes_only_what_it_names():
-    chosen = Choice.of(Wish('v1.33.4', ('PodLevelResources=false',), ('batch/v1=false',)))
-    moved = chosen.after(Wish('1.35'))
+def test_a_request_changes_only_what_it_names():
+    chosen = Choice.of(RequestedChoice('v1.33.4', ('PodLevelResources=false',), ('batch/v1=false',)))
+    moved = chosen.after(RequestedChoice('1.35'))
     assert moved == Choice('1.35', ('PodLevelResources=false',), ('batch/v1=false',))
     assert not moved.gates.is_open('PodLevelResources')
-    assert moved.after(Wish(feature_gates=())) == Choice('1.35', (), ('batch/v1=false',))
-    assert Choice.of(Wish()).gates is DEFAULT
-    assert INHERITED.after(Wish('1.34')).is_inherited
+    assert moved.after(RequestedChoice(feature_gates=())) == Choice('1.35', (), ('batch/v1=false',))
+    assert Choice.of(RequestedChoice()).gates is DEFAULT
+    assert INHERITED.after(RequestedChoice('1.34')).is_inherited
 
 
 def test_a_move_down_and_a_move_to_a_release_that_locks_a_chosen_gate_are_refused():
     chosen = Choice('1.35', ('HPAConfigurableTolerance=false',))
     with pytest.raises(BadSetting, match=r'at 1\.35 and cannot move down to 1\.34'):
-        chosen.after(Wish('1.34'))
+        chosen.after(RequestedChoice('1.34'))
     with pytest.raises(BadSetting, match='The cluster has HPAConfigurableTolerance=false'):
-        chosen.after(Wish('1.37'))
+        chosen.after(RequestedChoice('1.37'))
 
 
 @pytest.mark.parametrize('given', [{'release': 1.35}, {'feature_gates': 'a=true'}, {'runtime_config': [1]}])
-def test_a_wish_with_a_value_of_the_wrong_type_is_refused(given):
+def test_a_request_with_a_value_of_the_wrong_type_is_refused(given):
     with pytest.raises(ValueError, match='wrong type'):
-        parse(Wish, given)
+        parse(RequestedChoice, given)

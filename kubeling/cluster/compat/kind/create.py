@@ -13,7 +13,7 @@ from kclient.api import Client
 from kclient.errors import Conflict
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from kcore.meta.gvk import NODES, SERVICEACCOUNTS
 from kcore.tasks import causes
 from knode.node.linux import userns
@@ -57,7 +57,7 @@ def settings_of(plan: Plan, warn: Warn) -> Overrides:
 
 
 def create(
-    data: Path, plan: Plan, given: Overrides, wish: Wish, env: Env, *, progress: Progress, retain: bool
+    data: Path, plan: Plan, given: Overrides, wish: RequestedChoice, env: Env, *, progress: Progress, retain: bool
 ) -> Layout:
     """Create a cluster and wait until it takes pods. One that fails is deleted, unless it is to be retained.
 

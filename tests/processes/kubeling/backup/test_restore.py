@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from kcore.env import Env
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from kctl.main import main
 from knode.localvolumes import archive
 from kstore.client import StoreClient
@@ -214,6 +214,6 @@ def test_only_restored_volumes_and_their_pods_are_relocated():
 
 
 async def test_a_restore_forgets_the_release_of_the_store_that_it_replaces(layout, env):
-    release.leave(layout, Wish('1.36'), env, new=True)
+    release.leave(layout, RequestedChoice('1.36'), env, new=True)
     await restore(write(layout.data.parent / 'backup', layout, env), 'secret', layout.data, RestoreOptions(), env)
     assert not [*layout.release_file.parent.glob('release.*')]

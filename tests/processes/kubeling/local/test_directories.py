@@ -14,7 +14,7 @@ import pytest
 from cryptography import x509
 
 from kcore import goyaml
-from kcore.features.choice import Choice, wish_file
+from kcore.features.choice import Choice, request_file
 from knode.node.linux import userns
 from kubeling.cluster import release
 from kubeling.cluster.lifecycle import down
@@ -306,7 +306,7 @@ def test_a_new_cluster_takes_its_release_from_the_users_file_and_never_moves_dow
     assert release.known(Layout(data), ENV) == Choice('1.35', ('EnvFiles=false',))
     assert 'cannot move down to 1.34' in kctl(f'{start} --kubernetes-version 1.34').err
     assert kctl(f'{start} --kubernetes-version 1.36').flags
-    wish = wish_file(Layout(data).release_file)
+    wish = request_file(Layout(data).release_file)
     assert wish.exists()
     assert kctl(start).flags
     assert not wish.exists(), 'the wish of a start that failed must not move the cluster later'

@@ -9,7 +9,7 @@ from ipaddress import IPv4Network
 import pytest
 
 from kcore.env import Env
-from kcore.features.choice import Wish
+from kcore.features.choice import RequestedChoice
 from kubeling.cluster.archives.saved import file
 from kubeling.cluster.archives.saved.start import Origin
 from kubeling.cluster.errors import ClusterError
@@ -62,9 +62,9 @@ def test_options_follow_the_file_unless_they_are_given(tmp_path):
     found = options(EXAMPLE, tmp_path, stores=3)
     assert found.by_name.items() >= {'nodes': 2, 'stores': 3, 'registry': True, 'machine_programs': 'refuse'}.items()
     assert 'published' not in found
-    assert found.release == Wish('1.35', ('ImageVolume=false',), ())
+    assert found.release == RequestedChoice('1.35', ('ImageVolume=false',), ())
     found = options(EXAMPLE, tmp_path, kubernetes_version='1.36', feature_gates=(), trust=True)
-    assert (found.by_name['machine_programs'], found.release) == ('allow', Wish('1.36', (), ()))
+    assert (found.by_name['machine_programs'], found.release) == ('allow', RequestedChoice('1.36', (), ()))
 
 
 def test_a_private_cluster_keeps_its_ranges_unless_the_machine_has_such_a_network(tmp_path, monkeypatch):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kapi.release.apis import served
-from kcore.features.choice import INHERITED, Choice, Wish
+from kcore.features.choice import INHERITED, Choice, RequestedChoice
 from kcore.tasks import BadSetting
 
 POLICIES = 'admissionregistration.k8s.io/v1/mutatingadmissionpolicies'
@@ -55,7 +55,7 @@ def test_a_setting_that_cannot_work_is_refused_by_name(setting, why):
     ('release', 'extra'), [('1.33', {POLICIES, BINDINGS, REVIEWS}), ('1.35', {POLICIES, BINDINGS}), ('1.36', set())]
 )
 def test_an_inherited_cluster_keeps_the_kinds_that_it_had(release, extra):
-    choice = INHERITED.after(Wish(release))
+    choice = INHERITED.after(RequestedChoice(release))
     assert listed(choice) ^ listed(Choice(release)) == extra
     [policy] = (kind for kind in served(choice) if kind.resource.kind == 'MutatingAdmissionPolicy')
     assert (f'is not served by Kubernetes {release}' in policy.deprecation) is bool(extra)

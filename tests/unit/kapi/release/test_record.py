@@ -11,7 +11,7 @@ from kapi.release import record
 from kapi.storage.cache import MASTER_LEASES
 from kapi.storage.urls import open_storage
 from kcore import tasks
-from kcore.features.choice import INHERITED, Choice, Wish, wish_file
+from kcore.features.choice import INHERITED, Choice, RequestedChoice, request_file
 from kcore.features.gates import DEFAULT
 from kcore.statefile import write_state
 from tests.support.kapi.server.settings import settings
@@ -54,9 +54,9 @@ async def test_the_wish_that_kctl_leaves_is_fulfilled_once(start, storage, env, 
     file = tmp_path / 'release.json'
     write_state(env.disk, file, asdict(Choice('1.33')))
     assert await start(release_file=file) == Choice('1.33')
-    write_state(env.disk, wish_file(file), asdict(Wish('1.34')))
+    write_state(env.disk, request_file(file), asdict(RequestedChoice('1.34')))
     assert await start(release_file=file) == Choice('1.34')
-    await record.change(storage, Wish('1.35'), '')
+    await record.change(storage, RequestedChoice('1.35'), '')
     assert await start(release_file=file) == Choice('1.35')
 
 
