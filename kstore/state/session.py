@@ -26,7 +26,7 @@ SESSIONS_BYTES_MAX = 64 * 1024 * 1024
 
 
 @dataclass(slots=True)
-class ClientSession:
+class SessionRecord:
     acked: int = 0
     last_index: int = 0
     """The log index of the client's newest request, which orders the eviction of sessions."""
@@ -46,7 +46,7 @@ class Sessions:
         found = []
         for raw, packed in self._engine.scan(Table.SESSIONS):
             acked, last_index, results = unpack(packed)
-            session = ClientSession(acked, last_index, sum(len(r) for _, r in results), OrderedDict(results))
+            session = SessionRecord(acked, last_index, sum(len(r) for _, r in results), OrderedDict(results))
             found.append((int.from_bytes(raw, 'big'), session))
         found.sort(key=lambda item: item[1].last_index)
         self._sessions = OrderedDict(found)
@@ -83,7 +83,7 @@ class Sessions:
         if session is None:
             if command.retry:
                 raise SessionExpired('the outcome of the first try is unknown: its session has been forgotten')
-            session = self._sessions[client] = ClientSession(sequence if level > 1 else 0)
+            session = self._sessions[client] = SessionRecord(sequence if level > 1 else 0)
         else:
             self._sessions.move_to_end(client)
         session.last_index = index
@@ -115,7 +115,7 @@ class Sessions:
             self.size -= old.size
             self._dirty.add(forgotten)
 
-    def _drop(self, session: ClientSession, acked: int) -> None:
+    def _drop(self, session: SessionRecord, acked: int) -> None:
         # Oldest first and stop at the first that is still wanted: a straggler behind it only goes a little later.
         results = session.results
         while results:
