@@ -2,7 +2,7 @@
 
 The format has one server per cluster. No shared field proves that two entries are one cluster: minikube signs all its
 profiles with one authority. So the file's writer declares it in an extension of the cluster entry, which other programs
-preserve. Files of the first release lack the extension and are recognised by their entries' names.
+preserve. Files of Kubeling 0.1 lack the extension and are recognised by their entries' names.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from kclient.kubefile import Entry, KubeFiles
 
 EXTENSION = 'kubeling.dev/servers'
 _FIRST_RELEASE = re.compile(r'(kubeling|cluster)(-[2-9]|-[1-9][0-9]+)?')
-"""The names that the first release gave to cluster entries.
+"""The names that Kubeling 0.1 gave to cluster entries.
 
 `kctl cluster up` wrote `kubeling`, `kubeling-2`, …, and a node that joined `cluster`, `cluster-2`, ….
 """

@@ -85,7 +85,7 @@ class Expr:
 
 @lru_cache(EXPRESSIONS_KEPT)
 def parse(source: str, *, strict: bool = False) -> Expr:
-    """Parse an expression. `strict` refuses syntax that only earlier releases accepted. Raises CompileError."""
+    """Parse an expression. `strict` refuses syntax that only an older Kubeling accepted. Raises CompileError."""
     tokens = Tokens(source, strict=strict)
     try:
         tree = _choice(tokens)

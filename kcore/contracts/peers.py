@@ -83,7 +83,7 @@ def named_pairs(egress: Iterable[Obj] | None) -> int:
 def rules_of(policy: Obj, direction: str) -> Iterator[tuple[list[Obj], list[Obj]]]:
     """Peers and ports of each rule for `Ingress` or `Egress`. A rule without peers gets one that matches all.
 
-    An earlier release may have stored a policy past NAMED_PAIRS_MAX. Its named egress ports permit nothing.
+    An older Kubeling may have stored a policy past NAMED_PAIRS_MAX. Its named egress ports permit nothing.
     """
     rules = spec_of(policy).get(direction.lower()) or ()
     too_many = direction == 'Egress' and named_pairs(rules) > NAMED_PAIRS_MAX

@@ -100,7 +100,7 @@ class _Renewals:
 
     def take(self, request: pb.LeaseKeepAliveRequest) -> None:
         self._api.member.fsm.auth.check_lease(self._api.caller(self._call), request.ID, write=True)
-        slot = [self._api.header_field()]  # of now: the lease may be gone at a later revision
+        slot = [self._api.header_field()]  # taken now: the lease may be gone at a later revision
         self._slots.append(slot)
         self._api.member.router.submit(Op.KEEPALIVE, request.ID, partial(self._call.run, self._renewed, slot))
 
