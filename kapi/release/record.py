@@ -25,7 +25,7 @@ from kcore.tasks import BadSetting
 KEY = f'{RELEASE}choice'
 
 
-def wish_of(config: ApiConfig) -> RequestedChoice:
+def requested_by(config: ApiConfig) -> RequestedChoice:
     """The Kubernetes release and API settings that an API server's flags request."""
     given = {name: getattr(config, name) for name in {'feature_gates', 'runtime_config'} & config.model_fields_set}
     return RequestedChoice(config.kubernetes_version or None, **given)
@@ -56,7 +56,7 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
     Raises StorageError, BadSetting.
     """
     file = config.release_file
-    flags = wish_of(config)
+    flags = requested_by(config)
     address = config.advertise or config.listen
     left = load(disk, request_file(file), RequestedChoice) if file else None
     while (choice := await read(storage)) is None:
@@ -66,8 +66,8 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> Choice:
         with contextlib.suppress(KeyExists):
             await storage.create(KEY, _encode(choice))
             break
-    for wish in filter(None, (left, flags)):
-        choice = await change(storage, wish, address)
+    for requested in filter(None, (left, flags)):
+        choice = await change(storage, requested, address)
     if file and left is not None:
         disk.remove(request_file(file))
     return choice
@@ -80,19 +80,19 @@ def note(choice: Choice, config: ApiConfig, disk: Disk) -> None:
             write_state(disk, config.release_file, asdict(choice), sync=False)
 
 
-async def change(storage: Storage, wish: RequestedChoice, address: str) -> Choice:
+async def change(storage: Storage, requested: RequestedChoice, address: str) -> Choice:
     """Store a requested change of the release settings.
 
     `address` is this API server's. Raises StorageError, BadSetting.
     """
 
     async def changed(stored: Versioned) -> bytes:
-        return _encode(await allowed(storage, decode(stored.value), wish, address))
+        return _encode(await allowed(storage, decode(stored.value), requested, address))
 
     while True:
         with contextlib.suppress(KeyMissing):
             return decode((await storage.update(KEY, changed)).value)
-        choice = await allowed(storage, INHERITED, wish, address)
+        choice = await allowed(storage, INHERITED, requested, address)
         if choice == INHERITED:
             return choice
         with contextlib.suppress(KeyExists):
@@ -100,9 +100,9 @@ async def change(storage: Storage, wish: RequestedChoice, address: str) -> Choic
             return choice
 
 
-async def allowed(storage: Storage, before: Choice, wish: RequestedChoice, address: str) -> Choice:
+async def allowed(storage: Storage, before: Choice, requested: RequestedChoice, address: str) -> Choice:
     """Check a requested change of the release settings, and return its result. Raises StorageError, BadSetting."""
-    after = before.after(wish)
+    after = before.after(requested)
     if after == before:
         return before
     kept = {key_prefix(kind.storage or kind.resource) for kind in served(after)}

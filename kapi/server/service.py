@@ -82,7 +82,7 @@ class ApiServer(Services):
         self.config = config
         self.env = env
         self.started = env.clock.wall()
-        self.choice = choice or Choice.of(record.wish_of(config))
+        self.choice = choice or Choice.of(record.requested_by(config))
         self.follows_record = choice is not None
         self.gates = gates = self.choice.gates
         self.deprecated_uses = DeprecatedUses()

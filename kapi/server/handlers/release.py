@@ -25,23 +25,23 @@ async def route(ctx: Context) -> Reply:
     if asked not in {('PUT', PATH), ('POST', CHECK_PATH)}:
         raise MethodNotAllowed if ctx.info.path in {PATH, CHECK_PATH} else UnknownPath(ctx.info.path)
     try:
-        wish = parse(RequestedChoice, bodies.parse_object(await bodies.read_body(ctx), 'application/json')[0])
+        requested = parse(RequestedChoice, bodies.parse_object(await bodies.read_body(ctx), 'application/json')[0])
     except ValueError as e:
         raise BadRequest(str(e)) from e
     try:
         if ctx.info.path == CHECK_PATH:
-            return await _check(ctx, wish, address)
+            return await _check(ctx, requested, address)
         if not server.follows_record:
             raise BadSetting('a test cluster keeps its release; start another one from its snapshot')
-        return Reply(orjson.dumps(await record.change(server.cache, wish, address)))
+        return Reply(orjson.dumps(await record.change(server.cache, requested, address)))
     except BadSetting as e:
         raise BadRequest(str(e)) from e
 
 
-async def _check(ctx: Context, wish: RequestedChoice, address: str) -> Reply:
+async def _check(ctx: Context, requested: RequestedChoice, address: str) -> Reply:
     server = ctx.server
     await server.cache.fresh()
-    target = await record.allowed(server.cache, server.choice, wish, address)
+    target = await record.allowed(server.cache, server.choice, requested, address)
     found = [*check.of_clients(server.deprecated_uses, apis.served(target))]
     found += [one async for one in check.of_objects(server.cache, server.catalog, target.gates, server.env.disk)]
     found.sort(key=lambda finding: finding.verdict != 'refused')

@@ -143,13 +143,13 @@ export function layout(cards, filter) {
   const matches = matcher(filter);
   const kept = [...related(cards.filter((card) => matches(card.id)))];
   const rows = new Map();
-  const wish = (card) => Math.min(...[...card.from, ...card.to].map((other) => rows.get(other) ?? Infinity));
+  const preferredRow = (card) => Math.min(...[...card.from, ...card.to].map((other) => rows.get(other) ?? Infinity));
   const label = (card) => `${card.namespace}/${card.name}`;
   for (const column of [2, 1, 0, 3, 4]) {
-    const wishes = kept.filter((card) => card.column === column).map((card) => [card, wish(card)]);
-    wishes.sort(([a, x], [b, y]) => x - y || b.from.size - a.from.size || label(a).localeCompare(label(b)));
+    const preferences = kept.filter((card) => card.column === column).map((card) => [card, preferredRow(card)]);
+    preferences.sort(([a, x], [b, y]) => x - y || b.from.size - a.from.size || label(a).localeCompare(label(b)));
     let next = 0;
-    for (const [card, wanted] of wishes.slice(0, ROWS_MAX)) {
+    for (const [card, wanted] of preferences.slice(0, ROWS_MAX)) {
       rows.set(card, Number.isFinite(wanted) ? Math.max(next, wanted) : next);
       next = rows.get(card) + 1;
     }

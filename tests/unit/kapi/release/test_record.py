@@ -50,7 +50,7 @@ async def test_servers_that_start_together_on_an_empty_store_agree(start):
     assert {*await asyncio.gather(start(kubernetes_version='1.35'), start(), start())} == {Choice('1.35')}
 
 
-async def test_the_wish_that_kctl_leaves_is_fulfilled_once(start, storage, env, tmp_path):
+async def test_the_request_that_kctl_leaves_is_fulfilled_once(start, storage, env, tmp_path):
     file = tmp_path / 'release.json'
     write_state(env.disk, file, asdict(Choice('1.33')))
     assert await start(release_file=file) == Choice('1.33')
