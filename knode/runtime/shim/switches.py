@@ -252,10 +252,10 @@ class Switches:
         t.entering = os.dup(self._users.for_thread(t.tid, t.ids.uids.effective, t.ids.gids.effective))
         try:
             yield from t.postpone(entry)
-            result = fd = yield from t.call('setuid', -1)  # the answer to a notification can bring a descriptor
+            result = fd = yield from t.make_call('setuid', -1)  # the answer to a notification can bring a descriptor
             if fd >= 0:
-                result = yield from t.call('setns', fd, kernel.CLONE_NEWUSER)
-                yield from t.call('close', fd)
+                result = yield from t.make_call('setns', fd, kernel.CLONE_NEWUSER)
+                yield from t.make_call('close', fd)
             if result == 0:
                 yield from _limit_capabilities(t, entry.stack, status)
             t.catch_up()
@@ -274,18 +274,18 @@ def _limit_capabilities(t: Thread, stack: int, status: dict[str, str]) -> Genera
         permitted, effective = (ambient, ambient) if t.executed else (permitted, 0)
     for number in host.CAPABILITIES:
         if not bounding >> number & 1:
-            yield from t.call('prctl', host.PR_CAPBSET_DROP, number)
+            yield from t.make_call('prctl', host.PR_CAPBSET_DROP, number)
     halves = (
         part >> shift & 0xFFFFFFFF for shift in (0, 32) for part in (effective, permitted, inheritable & bounding)
     )
     arguments = struct.pack('8I', _CAPABILITY_VERSION, 0, *halves)
     borrowed = kernel.read_memory(t.tid, stack, len(arguments))
     kernel.write_memory(t.tid, stack, arguments)
-    yield from t.call('capset', stack, stack + 8)
+    yield from t.make_call('capset', stack, stack + 8)
     kernel.write_memory(t.tid, stack, borrowed)
     for number in host.CAPABILITIES:
         if ambient >> number & 1:
-            yield from t.call('prctl', _PR_CAP_AMBIENT, _RAISE, number)
+            yield from t.make_call('prctl', _PR_CAP_AMBIENT, _RAISE, number)
 
 
 def _correct(t: Thread, call: str, entry: Stop) -> None:

@@ -114,7 +114,7 @@ class Tracee(Registers):
         kernel.trace(_SET_MASK, self.tid, 8, self._mask)
 
     def postpone(self, entry: Stop) -> Generator[None, Stop, None]:
-        """Put off the call that the thread is entering, so that it can `call` others. No signal handler runs."""
+        """Put off the call that the thread is entering, so that it can make others. No signal handler runs."""
         self.block_signals()
         self.load()
         again = memoryview(bytearray(self.raw)).cast('q')
@@ -125,7 +125,7 @@ class Tracee(Registers):
         self.store()
         yield
 
-    def call(self, name: str, *arguments: int) -> Generator[None, Stop, int]:
+    def make_call(self, name: str, *arguments: int) -> Generator[None, Stop, int]:
         """Have the thread make a call. Returns its result, or its negated errno."""
         self.raw[:] = self._again
         self.registers[NUMBER] = NUMBERS[name]

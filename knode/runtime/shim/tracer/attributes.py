@@ -171,7 +171,8 @@ CALLS: dict[str, Handler] = {
     'utimes': partial(_set_times, 0),
     'futimesat': partial(_set_times, 1),
     'utimensat': partial(_set_times, 1),
-} | {
+}
+CALLS |= {
     prefix + call: partial(handler, find)
     for prefix, find in (('', _followed), ('l', _unfollowed), ('f', _opened))
     for call, handler in (

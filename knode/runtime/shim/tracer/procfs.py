@@ -129,8 +129,8 @@ def _mount_rows(t: Thread) -> Iterator[tuple[bytes, ...]]:
 
 
 def _mountinfo(t: Thread) -> bytes:
-    rows = enumerate(_mount_rows(t))
-    return b''.join(b'%d %d %s %s %s %s - %s %s %s\n' % (at + 2, 2 if at else 1, *row) for at, row in rows)
+    lines = (b'%s %s %s %s - %s %s %s\n' % row for row in _mount_rows(t))
+    return b''.join(b'%d %d %s' % (at + 2, 2 if at else 1, line) for at, line in enumerate(lines))
 
 
 def _mounts(t: Thread) -> bytes:
