@@ -122,6 +122,8 @@ class Proxies:
             '--supervised',
             '--private-ranges',
             ','.join(config.private_ranges),
+            '--load-balancer-cidr',
+            config.load_balancer_cidr,
         ]
         ours, theirs = socket.socketpair()
         with ours, theirs:

@@ -9,7 +9,6 @@ from contextlib import closing, suppress
 
 from kclient.api import Client
 from kclient.kubeconfig import load
-from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.process import Ready
@@ -28,10 +27,10 @@ async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises ConfigError."""
     connections_max = min(CONNECTIONS_MAX, (raise_open_files() - SPARE_DESCRIPTORS) // 2)
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-ingress/{config.identity}') as client:
-        with closing(Dialer(env, client.config.servers, config.private_ranges)) as dialer:
+        with closing(Dialer(env, client.config.servers, config.private_ranges, config.load_balancer_cidr)) as dialer:
             await dialer.prepare()
             controller = Controller(client, config.identity, dialer.dial, connections_max)
-            controller.server.private = PrivateRanges(config.private_ranges)
+            controller.server.true_client = dialer.true_client
             try:
                 await first(controller.run(ready), *([_answer_pings()] if config.supervised else []))
             finally:

@@ -18,4 +18,7 @@ class IngressConfig(Config):
     kubeconfig: Path = Field(description='Kubeconfig with the ClusterRole kubeling:ingress.')
     identity: str = Field(min_length=1, description='Unique name in the election of the process that writes statuses.')
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
+    load_balancer_cidr: str = Field(
+        '127.192.0.0/16', description='Loopback range of load balancers, which locates traced pods.'
+    )
     supervised: bool = Field(False, description='Standard input is a socket: echo it, and shut down when it closes.')

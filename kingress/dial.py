@@ -17,8 +17,9 @@ from kcore.ip import IPV4
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.gate import may_reach
 from knode.network.proxy.sockets import lowest_port, toward
+from knode.network.traced import real_endpoint
 from knode.node.errors import NetworkError
-from knode.node.linux import userns
+from knode.node.linux import loopback, userns
 from knode.node.machine import short_hash
 
 __all__ = ['Dialer', 'from_host']
@@ -39,7 +40,9 @@ async def from_host(host: str, port: int) -> socket.socket:
 
 
 class Dialer:
-    def __init__(self, env: Env, servers: Sequence[str], private: Sequence[str] = ()) -> None:
+    def __init__(self, env: Env, servers: Sequence[str], private: Sequence[str] = (), balancers: str = '') -> None:
+        """private: the private ranges of pods and Services. balancers: the cluster's range of load balancers."""
+        self._map = loopback.AddressMap(loopback.block_of(balancers), private) if balancers else loopback.AddressMap()
         self._private = PrivateRanges(private)
         self._networks = PodNetworks(env, short_hash(min(servers)), userns.available())
         self._lowest_port = 0
@@ -51,8 +54,14 @@ class Dialer:
         except NetworkError as e:
             log.info('pods are reached through the host network only', err=str(e))
 
+    def true_client(self, peer: str) -> str:
+        """The private address of the pod that has connected from this address of the machine; else the address."""
+        return self._private.true_client(self._map.shown(peer))
+
     async def dial(self, host: str, port: int) -> socket.socket:
         """Connect to a backend. Raises OSError."""
+        if not self._networks.has(host) and IPV4.is_address(host) and loopback.is_marked(self._map.real(host)):
+            return await from_host(*real_endpoint(self._map, socket.SOCK_STREAM, (host, port)))  # a traced pod
         if not (self._networks.has(host) or host in self._private):
             try:
                 return await from_host(host, port)

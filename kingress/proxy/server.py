@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from random import Random
 from typing import NoReturn, cast
@@ -14,7 +14,6 @@ from weakref import WeakKeyDictionary
 
 import structlog
 
-from kcore.contracts.private import PrivateRanges
 from kcore.tasks import start_detached
 from kingress.proxy.exchange import IDLE_S, Door, Session
 from kingress.proxy.http1_client import Http1Client
@@ -130,7 +129,8 @@ class Server:
         self._doors: list[Door] = []
         """The open listeners, and closed ones that still have connections."""
         self._paused: set[Address] = set()
-        self.private = PrivateRanges()
+        self.true_client: Callable[[str], str] = lambda peer: peer
+        """Returns the address in the cluster of a peer that a listener has accepted."""
 
     @property
     def connections(self) -> int:
@@ -183,7 +183,7 @@ class Server:
                 raise OSError(f'the limit of {self._connections_max} connections is reached')
             for _ in range(min(room, ACCEPTED_AT_ONCE)):
                 sock, (peer, _) = listener.accept()
-                client = self.private.true_client(peer)
+                client = self.true_client(peer)
                 if door.site.sources and not within(client, door.site.sources):
                     sock.close()
                 else:

@@ -44,6 +44,7 @@ from knode.logs.store.service import LogService
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.node import Private
 from knode.network.proxy.listeners import Listeners
+from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper, reference
@@ -142,10 +143,12 @@ async def serve(
     await Agent(config, env, client, metrics or KubeletMetrics(), handover, why_traced=why_traced).serve(ready)
 
 
-def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPool) -> PodNetworks | None:
+def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPool) -> AnyNetworks | None:
     """The pod networks, shared by a machine's agents with the same API servers; None without a proxy to lead out."""
-    if config.proxy_mode == 'none' or config.is_traced:
+    if config.proxy_mode == 'none':
         return None
+    if config.is_traced:
+        return TracedNetwork(config, pool)
     private = None
     if pool.private is not None:
         private = Private(config.name, lambda: pool.node, pool.private, ip_range(config.service_cidr))
@@ -160,7 +163,7 @@ def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
     return None
 
 
-def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) -> Platform:
+def _this_machine(config: NodeConfig, env: Env, networks: AnyNetworks | None) -> Platform:
     drivers = make_drivers(env, _control_groups(config, env), networks, traced=config.is_traced)
     machine = describe(config, env)
     logs = LogDirectory(config.data_dir / 'log')
@@ -270,7 +273,7 @@ class AgentParts:
         )
         self._logs = LogService(config, env, self._metrics.registry, self._warn)
 
-    def _open_pods(self, platform: Platform, networks: PodNetworks | None) -> None:
+    def _open_pods(self, platform: Platform, networks: AnyNetworks | None) -> None:
         """Build the parts that run pods, and the kubelet API."""
         config = self._config
         env = self._env

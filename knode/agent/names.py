@@ -14,7 +14,7 @@ from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
 from kcore.contracts.clusterdns import DOMAIN, NAMESPACE, PORT, SERVICE
 from kcore.env.net import connected
-from kcore.ip import ip_range, split_address
+from kcore.ip import IPV4, ip_range, split_address
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of
 from kcore.tasks import first
@@ -27,6 +27,7 @@ from knode.network.known import Known
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.proxier import SERVICE_INDEX
+from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.config import NodeConfig
 from knode.node.errors import NetworkError
 from knode.pods.volumes import etc
@@ -49,7 +50,7 @@ class NameService:
         *,
         services: Informer,
         slices: Informer,
-        networks: PodNetworks | None,
+        networks: AnyNetworks | None,
         listeners: Listeners,
         registry: CollectorRegistry,
         nodes: Informer | None,
@@ -83,7 +84,7 @@ class NameService:
         self.tasks: Tasks = {'watch namespaces': watch.run, 'extra names': settings.run}
         """The tasks that talk to the API."""
         self.servers: Tasks = {'name server': self._serve}
-        if networks is not None and config.cluster_dns:
+        if isinstance(networks, PodNetworks) and config.cluster_dns:
             self.servers['name server of pods'] = lambda: self._serve_pods(networks)
 
     def _on_service(self, old: Obj | None, new: Obj | None) -> None:
@@ -129,6 +130,8 @@ class NameService:
     async def _connect(self, host: str, port: int, kind: socket.SocketKind) -> socket.socket:
         """Connect to the server of a stub domain. The machine may reach neither a ClusterIP nor port 53 of a pod."""
         networks = self._networks
+        if isinstance(networks, TracedNetwork):
+            return await (networks.connect(host, port, kind=kind) if IPV4.is_address(host) else dial(host, port, kind))
         try:
             if networks is not None and networks.node is not None and networks.node.covers(host):
                 return await connected(await networks.node.socket(kind), host, port)

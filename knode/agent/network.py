@@ -42,6 +42,7 @@ from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import reason
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.sockets import lowest_port, may_listen
+from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper, reference
@@ -86,10 +87,13 @@ def reserved_addresses(config: NodeConfig, servers: Sequence[str]) -> frozenset[
 class ServiceNetwork:
     def __init__(
         self, config: NodeConfig, env: Env, client: Client, *, keeper: NodeKeeper, pool: AddressPool,
-        services: Informer, pods: Informer, registry: CollectorRegistry, networks: PodNetworks | None = None,
+        services: Informer, pods: Informer, registry: CollectorRegistry, networks: AnyNetworks | None = None,
         listeners: Listeners, workers: Workers,
     ) -> None:  # fmt: skip
         """networks: the pods' own networks; None if no pod has one."""
+        self._traced = networks if isinstance(networks, TracedNetwork) else None
+        if isinstance(networks, TracedNetwork):  # to the mesh, it is a node whose kernel gives no namespaces
+            networks = PodNetworks(env, '', None)
         self._networks = networks
         self._listeners = listeners
         self._config = config
@@ -133,7 +137,7 @@ class ServiceNetwork:
         self._proxier = Proxier(
             env, self._facts, lambda: pool.prefix or POD_PREFIX, services=services, slices=self._slices,
             pods=known_pods, events=self._events, registry=registry, side=side, machines=self._links,
-            listeners=listeners,
+            listeners=listeners, traced=self._traced,
         )  # fmt: skip
         client.progress.track('Service proxy', self._proxier.has_work)
         keeper.informer.on_change(lambda old, new: self._proxier.look())
@@ -145,19 +149,22 @@ class ServiceNetwork:
         self._sources = [services, self._slices]
         self._serving: asyncio.Task[None] | None = None
         self._reserved = reserved_addresses(config, client.config.servers)
-        keeper.annotations[RESERVED_ANNOTATION] = ','.join(
-            join_address(ip, port) for ip, port in sorted(self._reserved)
-        )
-        keeper.annotations[ADDRESS_ANNOTATION] = config.dns_listen
-        keeper.annotations[LOWEST_PORT_ANNOTATION] = str(lowest_port(keeper.address) or '') or None
+        self._annotate_node()
         if config.dns_listen:
             names = NameService(
-                config, client, known, services=services, slices=self._slices, networks=networks, listeners=listeners,
-                registry=registry, nodes=nodes,
+                config, client, known, services=services, slices=self._slices, networks=self._traced or networks,
+                listeners=listeners, registry=registry, nodes=nodes,
             )  # fmt: skip
             self._servers |= names.servers
             self._tasks |= names.tasks
             self._sources.append(names.namespaces)
+
+    def _annotate_node(self) -> None:
+        """Tell the controllers which ports this node cannot serve, and where its name server is."""
+        annotations = self._keeper.annotations
+        annotations[RESERVED_ANNOTATION] = ','.join(join_address(ip, port) for ip, port in sorted(self._reserved))
+        annotations[ADDRESS_ANNOTATION] = self._config.dns_listen
+        annotations[LOWEST_PORT_ANNOTATION] = str(lowest_port(self._keeper.address) or '') or None
 
     def _side(
         self, client: Client, pool: AddressPool, workers: Workers, *, pods: Informer, slices: Informer
@@ -181,7 +188,9 @@ class ServiceNetwork:
         self._tasks |= {
             'watch network policies': policies.run,
             'network policies': enforcer.run,
-            'unenforced policies': Unenforced(client, self._events, workers, policies=policies, pods=pods).run,
+            'unenforced policies': Unenforced(
+                client, self._events, workers, policies=policies, pods=pods, traced=self._traced is not None
+            ).run,
         }
         return PodSide(self._env, self._networks, enforcer.covered, named, enforcer.allows, publish=self._published)
 
@@ -221,6 +230,8 @@ class ServiceNetwork:
         await stop(self._serving)
         if self._networks is not None:
             self._networks.close()
+        if self._traced is not None:
+            self._traced.marks.clear()
 
     def name_server(self) -> tuple[str, str]:
         """The name server's address for resolv.conf, which allows no port, and its HOST:PORT. Each may be empty."""

@@ -1,4 +1,4 @@
-"""Shims of pods with networks of their own: their zygote is in the user namespace that owns these networks."""
+"""Starts and reaches the pods that have a network of their own, in either sandbox."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from typing import Any
 
 from kcore.env import Env
 from kcore.env.net import connected
+from kcore.ip import IPV4_LOOPBACK_PREFIX
 from knode.network.netns.networks import BACKLOG, PodNetworks
+from knode.network.traced import TracedNetwork
 from knode.node.errors import NetworkError, ShimError, ShimGone
 from knode.runtime.driver import LOCALHOST, Handle, Sandbox
 from knode.runtime.shim.state import State
@@ -17,6 +19,8 @@ from knode.runtime.zygote import Zygote
 
 
 class Networked:
+    """Pods with network namespaces. Their zygote is in the user namespace that owns these namespaces."""
+
     def __init__(self, env: Env, networks: PodNetworks | None) -> None:
         """networks: None if no pod of this node has its own network."""
         self._networks = networks
@@ -45,6 +49,10 @@ class Networked:
             raise
         finally:
             os.close(network)
+
+    def spec_of(self, handle: Handle) -> dict[str, Any]:
+        """What the shim must know about the pod's network when it starts a container."""
+        return {}
 
     async def errand(self, errand: dict[str, Any], namespace: int) -> tuple[ShimConnection, Any]:
         """Run an errand in the user namespace of these pods; see `Zygote.errand`."""
@@ -110,3 +118,47 @@ class Networked:
     async def close(self) -> None:
         """End the zygote. The shims keep running."""
         await self._zygote.close()
+
+
+class TracedNetworked:
+    """Does for traced pods what `Networked` does. Their networks exist only in their tracers."""
+
+    def __init__(self, zygote: Zygote, network: TracedNetwork) -> None:
+        self._zygote = zygote
+        self._network = network
+
+    async def refusal(self) -> str:
+        return ''
+
+    async def fork(self, sandbox: Sandbox, *, own_pids: bool) -> tuple[ShimConnection, State]:
+        if not self._network.map.real(sandbox.address).startswith(IPV4_LOOPBACK_PREFIX):
+            raise ShimError(
+                f'pod network: a traced pod needs a loopback address or --pod-network private, not {sandbox.address}'
+            )
+        forked = await self._zygote.fork(sandbox, own_pids=own_pids)
+        self._network.add(sandbox.uid, sandbox.address)
+        return forked
+
+    def spec_of(self, handle: Handle) -> dict[str, Any]:
+        return {'network': self._network.settings(handle.address)} if handle.own_network else {}
+
+    async def adopt(self, handle: Handle) -> None:
+        if handle.own_network:
+            self._network.add(handle.uid, handle.address)
+
+    async def leave(self, handle: Handle) -> None:
+        self.release(handle)
+
+    def release(self, handle: Handle) -> None:
+        self._network.pods.discard(handle.uid)
+
+    async def connect(self, handle: Handle, port: int, client: str) -> socket.socket:
+        if client == LOCALHOST:
+            return await self._network.connect_inside(handle.address, port)
+        return await self._network.connect(handle.address, port, client=client)
+
+    async def listen(self, handle: Handle, port: int) -> socket.socket:
+        return self._network.listen(handle.address, port)
+
+    async def close(self) -> None:
+        """Do nothing: the zygote is the driver's."""

@@ -21,6 +21,7 @@ import structlog
 
 from kcore.env import Env
 from knode.network.netns.networks import PodNetworks
+from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.errors import ShimError, ShimGone
 from knode.node.linux import host, userns
 from knode.node.linux.userns import Ids
@@ -38,7 +39,7 @@ from knode.runtime.driver import (
     Streams,
 )
 from knode.runtime.limiter import Limiter
-from knode.runtime.networked import Networked
+from knode.runtime.networked import Networked, TracedNetworked
 from knode.runtime.shim.contract import SOCKET_FILE, UNOWNED, UNOWNED_FOR_ROOT
 from knode.runtime.shim.state import STATE_FILE, State, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
@@ -98,7 +99,7 @@ class ProcessDriver:
     name = 'process'
 
     def __init__(
-        self, env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None, *, traced: bool = False
+        self, env: Env, cgroups: Cgroups | None = None, networks: AnyNetworks | None = None, *, traced: bool = False
     ) -> None:
         self._traced = traced
         self._prepared = False
@@ -107,8 +108,9 @@ class ProcessDriver:
         self.capabilities = Capabilities(change_user=os.geteuid() == 0, controllers=self._cgroups.controllers)
         self._limiter = Limiter(self._cgroups, shows_groups=not traced)
         self._zygote = Zygote(env)
-        self._networked = Networked(env, networks)
-        self.errand = self._networked.errand
+        namespaced = Networked(env, networks if isinstance(networks, PodNetworks) else None)
+        self._networked = TracedNetworked(self._zygote, networks) if isinstance(networks, TracedNetwork) else namespaced
+        self.errand = namespaced.errand
         self._pods: dict[str, _Pod] = {}
 
     async def prepare(self) -> None:
@@ -119,8 +121,18 @@ class ProcessDriver:
 
     async def _prepare_tracing(self) -> Capabilities:
         self._zygote.ids = Ids.TRACED
-        refusals = dict.fromkeys(('users', 'network'), 'it traces its containers, and has no namespaces')
-        return replace(self.capabilities, change_user=False, ids=Ids.TRACED, kept_ids=userns.kept(), refusals=refusals)
+        refusals = {'users': 'it traces its containers, and has no namespaces'}
+        no_network = await self._networked.refusal()
+        if no_network:
+            refusals['network'] = no_network
+        return replace(
+            self.capabilities,
+            change_user=False,
+            isolates_network=not no_network,
+            ids=Ids.TRACED,
+            kept_ids=userns.kept(),
+            refusals=refusals,
+        )
 
     async def _prepare_namespaces(self) -> Capabilities:
         self._zygote.ids = await self._env.disk.offload(userns.in_use)
@@ -248,6 +260,7 @@ class ProcessDriver:
             wanted = shim_v1.start_spec(spec, facts.cgroups)
         else:
             wanted = spec.to_json() | self._identity(spec) | limited | {'host_network': not handle.own_network}
+            wanted |= self._networked.spec_of(handle)
         return pod.take(await pod.shim().call('start', spec=wanted))
 
     def _identity(self, spec: ContainerSpec) -> dict[str, Any]:

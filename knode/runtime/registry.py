@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kcore.env import Env
-from knode.network.netns.networks import PodNetworks
+from knode.network.traced import AnyNetworks
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.driver import RuntimeDriver
 from knode.runtime.process import ProcessDriver
@@ -17,7 +17,7 @@ DEFAULT = 'process'
 
 
 def make_drivers(
-    env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None, *, traced: bool = False
+    env: Env, cgroups: Cgroups | None = None, networks: AnyNetworks | None = None, *, traced: bool = False
 ) -> dict[str, RuntimeDriver]:
     drivers: list[RuntimeDriver] = [ProcessDriver(env, cgroups, networks, traced=traced), SimulatedDriver(env)]
     return {d.name: d for d in drivers}

@@ -24,7 +24,7 @@ from knode.network.netns.features import Features, examine
 from knode.network.netns.listening import Listening
 from knode.network.netns.members import Members
 from knode.network.netns.netlink import NETLINK_NETFILTER, NETLINK_ROUTE, Netlink
-from knode.network.netns.node import NodeNetwork, Private
+from knode.network.netns.node import NodeNamespace, Private
 from knode.network.netns.outlet import Outlet
 from knode.network.netns.pool import Pool, Then, awaited
 from knode.network.netns.router import PROBE_ADDRESS
@@ -59,7 +59,7 @@ class PodNetworks:
         self._name = name
         self.ids = ids
         self._holder = HolderClient(env, name, ids or Ids.SINGLE, self._lost)
-        self.node = NodeNetwork(self._holder, private) if private else None
+        self.node = NodeNamespace(self._holder, private) if private else None
         """The node's own network; None if it has the machine's."""
         self.features = Features()
         self.pods: dict[str, Pod] = {}

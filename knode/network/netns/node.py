@@ -14,7 +14,7 @@ from collections.abc import Callable
 from functools import partial
 from socket import SOCK_DGRAM, SOCK_STREAM, SocketKind
 from socket import socket as Socket  # the class has a method of that name
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from kcore.env.net import connected
 from kcore.ip import IPV4, IPRange, ip_address
@@ -33,7 +33,17 @@ class Private(NamedTuple):
     services: IPRange
 
 
-class NodeNetwork:
+class NodeNetwork(Protocol):
+    """Reaches the private addresses of a cluster as its node does."""
+
+    def covers(self, address: str) -> bool: ...
+
+    async def connect(self, host: str, port: int) -> Socket: ...
+
+
+class NodeNamespace:
+    """The `NodeNetwork` of a node with namespaces."""
+
     def __init__(self, holder: HolderClient, settings: Private) -> None:
         self._holder = holder
         self._settings = settings

@@ -1,4 +1,4 @@
-"""Reports pods on the machine's network that a NetworkPolicy selects: an event and a condition on the pod."""
+"""Reports the pods that a NetworkPolicy selects and that it cannot restrict: an event and a condition on the pod."""
 
 from __future__ import annotations
 
@@ -28,8 +28,10 @@ class Unenforced:
         *,
         policies: Informer,
         pods: Informer,
+        traced: bool = False,
     ) -> None:
-        """The informer `policies` must be indexed by NAMESPACE_INDEX."""
+        """The informer `policies` must be indexed by NAMESPACE_INDEX. traced: the node restricts no pod."""
+        self._traced = traced
         self._client = client
         self._events = events
         self._states = workers.states
@@ -42,7 +44,7 @@ class Unenforced:
     async def run(self) -> NoReturn:
         while True:
             self._wake.clear()
-            for state in [s for s in self._states() if s.shares_network]:
+            for state in [s for s in self._states() if s.shares_network or self._traced]:
                 pod = None if state.removed else self._pods.get(state.key)
                 if pod is not None and not get_condition(pod, OWN_NETWORK):
                     with contextlib.suppress(Conflict, NotFound):  # that change causes another round
@@ -54,7 +56,8 @@ class Unenforced:
         policies = self._policies.by_index(NAMESPACE_INDEX, namespace_of(pod))
         if not any(selector_of(policy).matches(labels_of(pod)) for policy in policies):
             return
-        text = "NetworkPolicies are not enforced for this pod: it shares the machine's network"
+        why = 'it is traced, and has no network namespace' if self._traced else "it shares the machine's network"
+        text = f'NetworkPolicies are not enforced for this pod: {why}'
         condition = {'type': OWN_NETWORK, 'status': 'False', 'reason': NOT_ENFORCED, 'message': text}
         change = {
             'metadata': {'resourceVersion': pod['metadata']['resourceVersion']},

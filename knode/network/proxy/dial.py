@@ -17,7 +17,7 @@ CONNECT_S = 5.0
 class Dial:
     """Calls `then` with a socket connected to the first backend that answers, or with None if none does."""
 
-    __slots__ = ('_client', '_order', '_patience_s', '_then', '_work', 'backend')
+    __slots__ = ('_client', '_order', '_patience_s', '_server', '_then', '_work', 'backend')
 
     def __init__(
         self,
@@ -44,7 +44,8 @@ class Dial:
         elif remote := self._work.carrier_to((backend.via or backend.address)[0]):
             remote.connect(self._client, backend.address, self._patience_s, self._carried)
         else:
-            self._work.toward(socket.SOCK_STREAM, self._client, backend.via or backend.address, self._connect)
+            self._server = self._work.real(socket.SOCK_STREAM, backend.via or backend.address)
+            self._work.toward(socket.SOCK_STREAM, self._client, self._server, self._connect)
 
     def _carried(self, sink: Sink | None) -> None:
         if sink is None:
@@ -56,7 +57,7 @@ class Dial:
         if sink is None:  # no descriptors: others would fare no better
             self._then(None, self.backend)
             return
-        code = sink.connect_ex(self.backend.via or self.backend.address)
+        code = sink.connect_ex(self._server)
         if code == 0:
             self._then(sink, self.backend)
         elif code in IN_PROGRESS:

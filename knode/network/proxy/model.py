@@ -66,6 +66,11 @@ class Target:
     `backends` is the choice for this agent's node, but any agent of a machine may accept a pod on its network.
     """
 
+    @property
+    def depends_on_client(self) -> bool:
+        """Whether the client's address has a part in the choice of a backend."""
+        return bool(self.affinity_s or self.near or self.sources)
+
     def allows(self, client: str) -> bool:
         if not self.sources:
             return True

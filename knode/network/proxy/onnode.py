@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable
 
-from knode.network.netns.node import NodeNetwork
+from knode.network.netns.node import NodeNamespace
 from knode.network.proxy.model import Frontend
 from knode.network.proxy.route import Lead
 from knode.network.proxy.sockets import listen_tcp, listen_udp
@@ -16,7 +16,7 @@ from knode.network.proxy.work import Work
 
 class NodePort:
     def __init__(
-        self, node: NodeNetwork, frontend: Frontend, lead: Lead, work: Work, failed: Callable[[OSError], None]
+        self, node: NodeNamespace, frontend: Frontend, lead: Lead, work: Work, failed: Callable[[OSError], None]
     ) -> None:
         """failed: called later if the port cannot listen, unless it was closed before."""
         self._frontend = frontend

@@ -297,6 +297,18 @@ def host_ports(
     return Plan(targets, {}, namespace_of(pod), warnings=(*warnings,))
 
 
+def published_ports(pod: Obj, facts: Facts) -> Plan:
+    """Plan the ports of the machine that `--publish` leads to the declared ports of a `hostNetwork` pod."""
+    key = f'{POD}{key_of(pod)}'
+    targets = {
+        frontend: Target(key, f'{key}:{frontend}', (Backend(facts.private, port['containerPort'], facts.node),))
+        for container in pod['spec'].get('containers') or ()
+        for port in container.get('ports') or ()
+        for frontend in published(facts.published, port.get('protocol') or 'TCP', port['containerPort'])
+    }
+    return NOTHING if is_pod_finished(pod) else Plan(targets, {}, namespace_of(pod))
+
+
 def _affinity_s(spec: Obj) -> int:
     if spec.get('sessionAffinity') != 'ClientIP':
         return 0

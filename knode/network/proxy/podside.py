@@ -140,7 +140,8 @@ class PodSide:
 
     def _for_kernel(self, lead: Lead | None) -> Route:
         """The kernel's route: all backends if the router reaches each and the choice ignores the client, else none."""
-        if lead is None or (target := lead.target).affinity_s or target.near or target.sources:
+        if lead is None or lead.target.depends_on_client:
             return NOWHERE
+        target = lead.target
         routed = all(self.networks.routes(b.ip) for b in target.backends)
         return Route(namespace_in(target.service), [b.address for b in target.backends]) if routed else NOWHERE

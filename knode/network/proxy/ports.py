@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
@@ -13,6 +14,7 @@ from knode.network.proxy.onnode import NodePort
 from knode.network.proxy.route import Lead
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.tcp import TcpPort
+from knode.network.proxy.traced import TracedPort
 from knode.network.proxy.udp import UdpPort
 from knode.network.proxy.work import Work
 
@@ -39,7 +41,7 @@ class Ports:
         self._plans: dict[str, Plan] = {}
         self._claims: dict[tuple[Frontend, bool], dict[str, Claim]] = {}
         """The claims, by frontend and whether it is allocated, then by Service."""
-        self._open: dict[Frontend, TcpPort | UdpPort | NodePort] = {}
+        self._open: dict[Frontend, TcpPort | UdpPort | NodePort | TracedPort] = {}
         self._shares = Shares[Frontend]()
         self._ended = False
         self._choices: dict[str, Choice] = {}
@@ -91,6 +93,11 @@ class Ports:
             return None
         return Lead(claim.target, self._choices.setdefault(claim.target.port_name, Choice()))
 
+    def to_retry(self) -> list[Frontend]:
+        """The frontends that `settle` must look at from time to time, because the machine has refused their ports."""
+        moved = (frontend for frontend, port in self._open.items() if isinstance(port, TracedPort) and port.is_moved)
+        return [*dict.fromkeys((*self.closed, *moved))]
+
     def announce(self) -> None:
         """Call `on_change` for every frontend."""
         for frontend, _ in [*self._claims]:
@@ -111,13 +118,16 @@ class Ports:
         if other and other is not claim and other.target:
             self._refused(other.target.service, frontend, ALLOCATED)
         in_router = not frontend.on_node and self._work.is_private(frontend.ip)
-        if claim is None or lead is None or lead.target.pods_only or in_router:
+        if claim is None or lead is None or (lead.target.pods_only and not self._work.traced) or in_router:
             self.closed.pop(frontend, None)
             self._unlisten(frontend)
             return
         if not lead.target.affinity_s:
             lead.choice.forget()
         port = self._open.get(frontend)
+        if isinstance(port, TracedPort) and not port.is_current():
+            self._unlisten(frontend)
+            port = None
         if port:
             self._shares.add(frontend, claim.namespace)
             port.follow(lead)
@@ -141,8 +151,12 @@ class Ports:
         evicted = None
         if len(self._open) >= most and (evicted := self._shares.giving_way(namespace)) is None:
             return full
+        refusal = 0
         try:
-            if frontend.on_node and (node := self._work.node):
+            if self._work.traced is not None:
+                self._open[frontend] = port = TracedPort(self._work.traced, frontend, lead, self._work)
+                refusal = port.refusal
+            elif frontend.on_node and (node := self._work.node):
                 self._open[frontend] = NodePort(node, frontend, lead, self._work, partial(self._failed, frontend))
             else:
                 self._open[frontend] = kind((frontend.ip, frontend.port), lead, self._work)
@@ -152,7 +166,7 @@ class Ports:
         if evicted is not None:
             self._unlisten(evicted)
             self._report(evicted, full)
-        return ''
+        return reason(OSError(refusal, os.strerror(refusal))) if refusal else ''
 
     def _failed(self, frontend: Frontend, error: OSError) -> None:
         self._unlisten(frontend)

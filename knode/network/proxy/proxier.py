@@ -22,7 +22,7 @@ from kclient.progress import Wakeup
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
 from kcore.env import Env
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
-from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of
+from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of, uid_of
 from kcore.tasks import start, start_restarting
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.health import HealthPort
@@ -30,12 +30,14 @@ from knode.network.proxy.imported import EXPORT_INDEX, current, export_of
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.metrics import ProxyMetrics, TrafficMetrics
 from knode.network.proxy.model import NOTHING, POD, Frontend, Health, Plan, namespace_in
-from knode.network.proxy.plan import AGENT, SERVICE_LABEL, Facts, agent_ports, host_ports, plan
+from knode.network.proxy.plan import AGENT, SERVICE_LABEL, Facts, agent_ports, host_ports, plan, published_ports
 from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import ALLOCATED, KINDS, Ports, reason
 from knode.network.proxy.remote import REMOTE_POD
 from knode.network.proxy.sockets import PRIVILEGED_PORTS, has_address
+from knode.network.proxy.traced import publish_route
 from knode.network.proxy.work import Work
+from knode.network.traced import TracedNetwork
 
 log = structlog.get_logger('knode.proxy')
 
@@ -90,12 +92,14 @@ class Proxier:
         side: PodSide | None = None,
         machines: Sequence[Machines] = (),
         listeners: Listeners | None = None,
+        traced: TracedNetwork | None = None,
     ) -> None:
         """slices: indexed by SERVICE_INDEX. pods: this node's. prefix: length of a node's podCIDR.
 
         side: serves pods with their own networks; None if there are none.
         """
         self._side = side
+        self._traced = traced
         self._machines = machines
         self._listeners = listeners
         self._running: tuple[Ports, Work] | None = None
@@ -152,9 +156,12 @@ class Proxier:
 
     async def run(self) -> NoReturn:
         """Serve until cancelled. Relayed connections end with the cancellation."""
-        work = Work(self._env.clock, self._prefix, self._side.networks if self._side else None, self._listeners)
+        networks = self._side.networks if self._side else None
+        work = Work(self._env.clock, self._prefix, networks, self._listeners, self._traced)
         work.has_service = partial(self._services.store.by_index, PRIVATE_INDEX)
         ports = Ports(work, self._refused)
+        if self._traced is not None:
+            ports.on_change = partial(publish_route, self._traced, work)
         traffic = TrafficMetrics(work, lambda: len(ports))
         self._registry.register(traffic)
         self._planned_for = None
@@ -188,11 +195,13 @@ class Proxier:
         while True:
             self._wake.clear()
             await self._sync(ports, work)
+            if self._traced is not None and not self._planned.is_set():
+                self._traced.routes.sweep()
             self._planned.set()
             if clock.monotonic() >= retry_at:
                 retry_at = clock.monotonic() + RETRY_S
                 self._told.clear()
-                for frontend in [*ports.closed]:
+                for frontend in ports.to_retry():
                     ports.settle(frontend)
                     await self._slicer.pause()
             with contextlib.suppress(TimeoutError):
@@ -262,12 +271,16 @@ class Proxier:
             pod = self._pods.store.get(key.removeprefix(POD))
             if pod is None:
                 return NOTHING
+            if self._traced is not None and facts.private and pod['spec'].get('hostNetwork'):
+                return published_ports(pod, facts)
             return host_ports(pod, facts, own=self._has_own_network(pod), has_address=has_address)
         service = self._services.store.get(key)
         slices_of = partial(self._slices.store.by_index, SERVICE_INDEX)
         return NOTHING if service is None else plan(service, current(slices_of(key), slices_of), facts)
 
     def _has_own_network(self, pod: Obj) -> bool:
+        if self._traced is not None:
+            return uid_of(pod) in self._traced.pods or self._traced.has(status_of(pod).get('podIP') or '')
         return self._side is not None and self._side.networks.has(status_of(pod).get('podIP') or '')
 
     async def _keep_health(self, key: str, wanted: dict[int, Health], facts: Facts) -> None:
@@ -309,7 +322,8 @@ class Proxier:
         if frontend.on_node:
             self._emit(key, f'{frontend} is not served: {why}')
             return
-        routed = self._side is not None and self._side.routes and frontend.protocol in KINDS and why != ALLOCATED
+        has_networks = self._traced is not None or (self._side is not None and self._side.routes)
+        routed = has_networks and frontend.protocol in KINDS and why != ALLOCATED
         text = f'this machine cannot reach {frontend}: {why}'
         if routed:
             text += '; pods with their own network and port-forward can'

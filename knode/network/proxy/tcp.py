@@ -82,7 +82,7 @@ class TcpPort:
         self._lead = lead
 
     def _take(self, sock: socket.socket, client: Address) -> None:
-        join(sock, client[0], self._lead, self._work)
+        join(sock, self._work.shown(client[0]), self._lead, self._work)
 
 
 def join(sock: socket.socket, client: str, lead: Lead, work: Work) -> None:

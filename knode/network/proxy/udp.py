@@ -86,12 +86,13 @@ class UdpPort:
     def _begin(self, client: Address) -> Flow | None:
         lead = self._lead
         work = self._work
-        order = lead.order(client[0], work) if self._room(client[0]) else []
+        sender = work.shown(client[0])
+        order = lead.order(sender, work) if self._room(client[0]) else []
         flow = Flow(self, client, order, work) if order else None
         if flow is None or flow.closed:
             work.refused += 1
             return None
-        lead.keep(client[0], flow.backend, work)
+        lead.keep(sender, flow.backend, work)
         if not self._flows:
             self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
         work.flows += 1
@@ -127,7 +128,7 @@ class Origin(Protocol):
 class Flow:
     """One client's datagrams to one backend, and its answers."""
 
-    __slots__ = ('_first', '_order', '_port', '_sock', '_work', 'backend', 'client', 'closed', 'seen')
+    __slots__ = ('_first', '_order', '_port', '_server', '_sock', '_work', 'backend', 'client', 'closed', 'seen')
 
     def __init__(self, port: Origin, client: Address, order: list[Backend], work: Work) -> None:
         """The flow is `closed` at once if there are no descriptors, or no backend can be reached."""
@@ -147,14 +148,15 @@ class Flow:
         self.backend = self._order.pop(0)
         remote = self._work.carrier_to(self.backend.ip)
         if remote is None:
-            self._work.toward(socket.SOCK_DGRAM, self.client[0], self.backend.address, self._connect)
+            self._server = self._work.real(socket.SOCK_DGRAM, self.backend.address)
+            self._work.toward(socket.SOCK_DGRAM, self.client[0], self._server, self._connect)
         elif channel := remote.channel(self.client[0], self.backend.address, self._answered, self._refused):
             self._use(channel)
         else:
             self._refused()
 
     def _connect(self, sock: socket.socket | None) -> None:
-        if self.closed or sock is None or sock.connect_ex(self.backend.address):
+        if self.closed or sock is None or sock.connect_ex(self._server):
             if sock is not None:
                 sock.close()
             self.abort()

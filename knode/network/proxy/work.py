@@ -11,7 +11,7 @@ from kcore.contracts.clusterset import MAPPED
 from kcore.contracts.private import on_machine
 from kcore.env import Clock
 from kcore.env.openfiles import raise_open_files
-from kcore.ip import IPV4_LOOPBACK_PREFIX, ip_address
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_address
 from knode.network.netns.listening import has_listener
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
@@ -19,6 +19,7 @@ from knode.network.proxy.model import Address
 from knode.network.proxy.remote import Nowhere, Remote
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.sockets import Then, from_source, toward
+from knode.network.traced import TracedNetwork, real_endpoint
 
 CONNECTIONS_MAX = 4_000
 """Connections through one agent, of two descriptors each. Clients share them fairly."""
@@ -50,8 +51,9 @@ class Work:
         prefix: Callable[[], int],
         networks: PodNetworks | None = None,
         listeners: Listeners | None = None,
+        traced: TracedNetwork | None = None,
     ) -> None:
-        """prefix: length of a node's podCIDR. networks: the pods' own networks."""
+        """prefix: length of a node's podCIDR. networks: the pods' namespaces. traced: their place on a traced node."""
         # The pods' part of the agent must never be without descriptors: the proxy uses half of them at most.
         room = raise_open_files()
         self.connections_max = min(CONNECTIONS_MAX, room // 8)
@@ -61,6 +63,7 @@ class Work:
         self.now = clock.monotonic
         self.prefix = prefix
         self._networks = networks
+        self.traced = traced
         self.node = networks.node if networks else None
         self.has_service: Callable[[str], object] = lambda ip: False
         """Whether a Service has this cluster IP, if it lies outside 127.0.0.0/8."""
@@ -110,11 +113,30 @@ class Work:
         if self.node is not None and ip_address(client) in self.node.pods:
             client = on_machine(client)
         try:
-            wildcard = self.address and ip.startswith(IPV4_LOOPBACK_PREFIX) and not _is_bound(server, kind)
+            if self.traced is not None:
+                client = self.traced.map.real(client)
+            is_loopback = ip.startswith(IPV4_LOOPBACK_PREFIX)
+            wildcard = self.address and is_loopback and not _is_bound(server, kind) and not self._is_traced(ip)
             sock = from_source(kind, self.address) if wildcard else toward(kind, client, ip)
         except OSError:  # no descriptors
             sock = None
         then(sock)
+
+    def _is_traced(self, address: str) -> bool:
+        return self.traced is not None and self.traced.has(address)
+
+    def real(self, kind: socket.SocketKind, server: Address) -> Address:
+        """The address to dial for a backend. It differs only on a traced node."""
+        if self.traced is None or not IPV4.is_address(server[0]):
+            return server
+        try:
+            return real_endpoint(self.traced.map, kind, server)
+        except OSError:  # no descriptors, which the dial reports
+            return self.traced.map.real(server[0]), server[1]
+
+    def shown(self, client: str) -> str:
+        """The address in the cluster of a client that a frontend has accepted. It differs only on a traced node."""
+        return client if self.traced is None else self.traced.map.shown(client)
 
     def carrier_to(self, address: str) -> Remote | None:
         """The `Remote` that reaches this address; None if the address is dialled on this machine."""
@@ -127,4 +149,6 @@ class Work:
 
     def is_private(self, address: str) -> bool:
         """Whether the address exists only in the cluster, so that the agent must not use it on the machine."""
+        if self.traced is not None and self.traced.covers(address):  # `real` maps it
+            return False
         return (self.node is not None and self.node.covers(address)) or bool(self.has_service(address))

@@ -1,0 +1,173 @@
+"""The agent's side of the networks of traced pods. `knode.node.linux.loopback` has the rules for their addresses."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import structlog
+
+from kcore.contracts.private import PrivateRanges
+from kcore.env.net import connected
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_range, join_address, split_address
+from kcore.tasks import BadSetting
+from knode.network.netns.dnat import BACKENDS_MAX
+from knode.network.netns.networks import BACKLOG, PodNetworks
+from knode.network.netns.router import GATEWAY
+from knode.node.addresses import AddressPool
+from knode.node.config import NodeConfig
+from knode.node.linux import loopback
+from knode.node.linux.loopback import AddressMap, Endpoint, Marks
+
+log = structlog.get_logger('knode.network')
+
+LOCALHOST = '127.0.0.1'
+ROUTES = 'service-routes'
+"""The folder of a node that holds its `RouteLinks`."""
+
+
+def _address_map(config: NodeConfig) -> AddressMap:
+    """The map of a node's cluster. Raises BadSetting if its private ranges cannot be mapped."""
+    if config.pod_network != 'private':
+        return AddressMap()
+    address = split_address(config.listen)[0]
+    problem = 'with traced containers, --pod-network private'
+    if loopback.owner_of(address) != loopback.NODES:
+        raise BadSetting(f'{problem} works only on the nodes of `kctl cluster up`; use --pod-network loopback')
+    if ip_range(config.service_cidr).prefixlen < 16:
+        raise BadSetting(f'{problem} needs a range of Services of at most a /16, not {config.service_cidr}')
+    return AddressMap(loopback.block_of(address), (config.cluster_cidr, config.service_cidr))
+
+
+def real_endpoint(addresses: AddressMap, kind: int, server: Endpoint) -> Endpoint:
+    """What a process of the machine dials to reach an IPv4 endpoint as traced pods do. Raises OSError."""
+    address = addresses.real(server[0])
+    if not address.startswith(IPV4_LOOPBACK_PREFIX):
+        return server
+    return address, loopback.real_port(kind, address, server[1])
+
+
+class RouteLinks:
+    """The backends of TCP frontends, for the tracers of a node's pods, which connect to them without the agent.
+
+    Each frontend is a symbolic link whose text lists its backends: a tracer reads that with one system call.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._written: dict[str, str] = {}
+
+    def set(self, frontend: Endpoint, backends: Sequence[Endpoint]) -> None:
+        """Publish the backends of a frontend. With none or too many, pods connect to the agent, which relays."""
+        name = join_address(*frontend)
+        text = ' '.join(join_address(*backend) for backend in backends) if len(backends) <= BACKENDS_MAX else ''
+        if self._written.get(name, '') == text:
+            return
+        self._written.pop(name, None)
+        try:
+            (self.folder / name).unlink(missing_ok=True)
+            if text:
+                self.folder.mkdir(mode=0o700, exist_ok=True)
+                os.symlink(text, self.folder / name)
+                self._written[name] = text
+        except OSError as e:
+            log.warning('route of a service not published', frontend=name, err=str(e))
+
+    def sweep(self) -> None:
+        """Remove the links that an earlier agent has left."""
+        for link in self.folder.glob('*'):
+            if link.name not in self._written:
+                link.unlink(missing_ok=True)
+
+
+class TracedNetwork:
+    """Reaches the traced pods of a cluster from one node. On a private node it is also the node's `NodeNetwork`."""
+
+    def __init__(self, config: NodeConfig, pool: AddressPool) -> None:
+        """Raises BadSetting."""
+        self._pool = pool
+        self.map = _address_map(config)
+        self._private = PrivateRanges(self.map.ranges)
+        self.routes = RouteLinks(config.data_dir / ROUTES)
+        self.pods: set[str] = set()
+        """The uids of this node's pods that have their own network."""
+        self.marks = Marks()
+
+    @property
+    def node(self) -> TracedNetwork | None:
+        """The node's own network; None if it has the machine's."""
+        return self if self.map.ranges else None
+
+    def add(self, uid: str, address: str) -> None:
+        """Record a pod with its own network. The agent holds the marks of the node's address, which pods share."""
+        self.pods.add(uid)
+        if address == self._pool.node:
+            for real in (self.map.real(address), *loopback.localhosts(self.map.real(address)).values()):
+                self.marks.add(real)
+
+    def settings(self, address: str) -> dict[str, Any]:
+        """What the tracer of the pod with this address needs."""
+        is_node = address == self._pool.node
+        return {
+            'address': address,
+            'gateway': self._pool.node if self._pool.node and not is_node else GATEWAY,
+            'is_node': is_node,
+            'block': self.map.block,
+            'ranges': self.map.ranges,
+            'routes': str(self.routes.folder),
+        }
+
+    def covers(self, address: str) -> bool:
+        """Whether the address is in the private range of pods or Services."""
+        return address in self._private
+
+    def has(self, address: str) -> bool:
+        """Whether a traced pod of any node of this machine has the address."""
+        return IPV4.is_address(address) and loopback.is_marked(self.map.real(address))
+
+    def real_address(self, address: str, *, on_node: bool) -> str:
+        """The real address of a frontend. on_node: localhost is that of the private node."""
+        if on_node and address == LOCALHOST:
+            return loopback.localhosts(self.map.real(self._pool.node))[LOCALHOST]
+        return self.map.real(address)
+
+    async def connect(
+        self, host: str, port: int, *, client: str = '', kind: socket.SocketKind = socket.SOCK_STREAM
+    ) -> socket.socket:
+        """Connect to a host as the node does, or from the address `client`. Raises OSError."""
+        if self._pool.node and host in {LOCALHOST, 'localhost'}:
+            return await self.connect_inside(self._pool.node, port)
+        server = real_endpoint(self.map, kind, (host, port)) if IPV4.is_address(host) else (host, port)
+        return await _dial(kind, self.map.real(client) if client else '', server)
+
+    async def connect_inside(self, pod: str, port: int) -> socket.socket:
+        """Connect to a port of a pod's localhost, as one of its containers would. Raises OSError."""
+        kind = socket.SOCK_STREAM
+        localhost = loopback.localhosts(self.map.real(pod))[LOCALHOST]
+        with contextlib.suppress(ConnectionRefusedError):  # a listener on all addresses is at the pod's address
+            return await _dial(kind, localhost, real_endpoint(self.map, kind, (localhost, port)))
+        return await _dial(kind, localhost, real_endpoint(self.map, kind, (pod, port)))
+
+    def listen(self, pod: str, port: int) -> socket.socket:
+        """Listen at a port of a pod on its behalf. Raises OSError."""
+        sock = socket.create_server(real_endpoint(self.map, socket.SOCK_STREAM, (pod, port)), backlog=BACKLOG)
+        sock.setblocking(False)
+        return sock
+
+
+async def _dial(kind: int, source: str, server: Endpoint) -> socket.socket:
+    """Connect to a real endpoint, from `source` if that is a loopback address. Raises OSError."""
+    with contextlib.ExitStack() as on_error:
+        sock = on_error.enter_context(socket.socket(IPV4.domain, kind | socket.SOCK_NONBLOCK))
+        if source.startswith(IPV4_LOOPBACK_PREFIX):
+            sock.bind((source, 0))
+        on_error.pop_all()
+    return await connected(sock, *server)
+
+
+AnyNetworks = PodNetworks | TracedNetwork
+"""The own networks of a node's pods, in either sandbox."""

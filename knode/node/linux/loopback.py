@@ -1,0 +1,163 @@
+"""Where the sockets of traced pods really are in the machine's 127.0.0.0/8.
+
+A traced pod has no network namespace. Its tracer, the agents and the ingress translate addresses by these rules:
+
+- A loopback address is itself. A private address lies in the cluster's block, at its offset in its range.
+- A pod's `127.0.0.1` and `::1` are two further addresses, at the far end of the blocks of load balancers and nodes.
+- A port is itself, unless the machine refuses it: it is privileged, or a program has it on all addresses. Then a
+  substitute above the kernel's ephemeral ports takes its place.
+
+The processes share facts as marks. A mark is the name of an abstract Unix socket, so it ends with its process.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from collections.abc import Sequence
+
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
+
+Endpoint = tuple[str, int]
+BLOCKS = 32
+PODS = 64
+SERVICES = 96
+NODES = 128
+BALANCERS = 192
+"""The second octets of the first blocks; see `kubeling.cluster.settings.layout`."""
+PRIVILEGED_PORTS = 1024
+LOW_SUBSTITUTES = 63_000
+HIGH_SUBSTITUTES = range(64_100, 65_509)
+"""The substitutes of unprivileged ports. Their number is prime, so that round ports get different ones."""
+_MARKS = '\0kubeling/traced/'
+_LOOPBACK = 127 << 24
+
+
+def _number(address: str) -> int:
+    return int.from_bytes(IPV4.pack(address))
+
+
+def _text(number: int) -> str:
+    return IPV4.unpack(number.to_bytes(4))
+
+
+def block_of(address: str) -> int:
+    """The number of the cluster's block that a loopback address or range lies in."""
+    return int(address.split('.')[1]) % BLOCKS
+
+
+def owner_of(address: str) -> int:
+    """What a loopback address is allocated to, such as PODS or NODES; 0 for an address outside 127.0.0.0/8."""
+    return int(address.split('.')[1]) // BLOCKS * BLOCKS if address.startswith(IPV4_LOOPBACK_PREFIX) else 0
+
+
+def localhosts(pod: str) -> dict[str, str]:
+    """The real addresses of `127.0.0.1` and `::1` in the pod that has this real address."""
+    _, second, third, fourth = IPV4.pack(pod)
+    owners = {'127.0.0.1': BALANCERS, '::1': NODES}
+    return {name: f'127.{owner + second % BLOCKS}.{255 - third}.{fourth}' for name, owner in owners.items()}
+
+
+class AddressMap:
+    """Maps a cluster's private ranges one to one onto its loopback block. Other addresses stay as they are."""
+
+    def __init__(self, block: int = 0, ranges: Sequence[str] = ()) -> None:
+        """ranges: the private ranges of pods and of Services, of which the first /16 is mapped."""
+        self.block = block
+        self.ranges = tuple(ranges)
+        self._spans = [
+            (int(private[0]), _LOOPBACK | (owner + block) << 16, min(private.num_addresses, 1 << 16))
+            for private, owner in zip(map(IPV4.range, ranges), (PODS, SERVICES), strict=False)
+        ]
+
+    def real(self, address: str) -> str:
+        """The address on the machine for an IPv4 address of the cluster."""
+        for private, real, size in self._spans:
+            offset = _number(address) - private
+            if 0 <= offset < size:
+                return _text(real + offset)
+        return address
+
+    def shown(self, address: str) -> str:
+        """The address in the cluster for an IPv4 address of the machine."""
+        for private, real, size in self._spans:
+            offset = _number(address) - real
+            if 0 <= offset < size:
+                return _text(private + offset)
+        return address
+
+
+class Marks:
+    """The marks that this process holds. The real address of each traced pod is a mark."""
+
+    def __init__(self) -> None:
+        self._held: dict[str, socket.socket] = {}
+
+    def add(self, name: str) -> None:
+        """Set a mark, unless a process holds it already. Raises OSError."""
+        if name in self._held:
+            return
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        try:
+            sock.bind(_MARKS + name)
+        except OSError as e:
+            sock.close()
+            if e.errno != errno.EADDRINUSE:
+                raise
+        else:
+            self._held[name] = sock
+
+    def discard(self, name: str) -> None:
+        if name in self._held:
+            self._held.pop(name).close()
+
+    def clear(self) -> None:
+        for name in [*self._held]:
+            self.discard(name)
+
+
+def is_marked(name: str) -> bool:
+    """Whether any process holds the mark. Raises OSError."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+        return sock.connect_ex(_MARKS + name) == 0
+
+
+def moved_mark(kind: int, address: str, port: int) -> str:
+    """The mark which says that a port of a real address is served at its substitute. kind: the socket's type."""
+    return f'{address}/{kind:d}/{port}'
+
+
+def substitute(port: int) -> int:
+    """The port that takes the place of one which the machine refuses."""
+    return LOW_SUBSTITUTES + port if port < PRIVILEGED_PORTS else HIGH_SUBSTITUTES[port % len(HIGH_SUBSTITUTES)]
+
+
+def bind_error(kind: int, address: str, port: int) -> int:
+    """The errno that a server would get for binding this real address; 0 if none. Raises OSError."""
+    with socket.socket(IPV4.domain, kind) as sock:
+        if kind == socket.SOCK_STREAM:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            sock.bind((address, port))
+        except OSError as e:
+            return e.errno or 0
+    return 0
+
+
+def refusal(kind: int, port: int) -> int:
+    """The errno with which the machine refuses a port at every loopback address; 0 if none. Raises OSError."""
+    spare = _LOOPBACK + (1 << 16) + os.getpid() % ((PODS - 1) << 16)  # so that two processes' trials do not meet
+    return bind_error(kind, _text(spare), port)
+
+
+def real_port(kind: int, address: str, port: int) -> int:
+    """The port to dial for a port of a real loopback address. Raises OSError.
+
+    A program of the machine that listens on all addresses must not answer in place of a traced pod or a Service.
+    """
+    if is_marked(moved_mark(kind, address, port)):
+        return substitute(port)
+    if port and refusal(kind, port) and (owner_of(address) in {SERVICES, BALANCERS} or is_marked(address)):
+        return substitute(port)
+    return port

@@ -1,0 +1,37 @@
+"""Reads and writes struct sockaddr_in and sockaddr_in6. An IPv4-mapped address is read as its IPv4 address."""
+
+from __future__ import annotations
+
+import sys
+
+from kcore.ip import IPV4, IPV6, Family, family_of
+from knode.node.linux.loopback import Endpoint
+
+BYTES_MAX = 28
+_MAPPED = bytes(10) + b'\xff\xff'
+_FAMILIES = {family.domain.to_bytes(2, sys.byteorder): family for family in (IPV4, IPV6)}
+
+
+def family_in(data: bytes) -> Family | None:
+    """The family of a socket address; None if it is no IP address, or is cut short."""
+    family = _FAMILIES.get(data[:2])
+    return family if len(data) >= (16 if family is IPV4 else 24) else None
+
+
+def decode(family: Family, data: bytes) -> Endpoint:
+    port = int.from_bytes(data[2:4])
+    if family is IPV4:
+        return IPV4.unpack(data[4:8]), port
+    if data[8:20] == _MAPPED:
+        return IPV4.unpack(data[20:24]), port
+    return IPV6.unpack(data[8:24]), port
+
+
+def encode(family: Family, endpoint: Endpoint) -> bytes:
+    """The socket address for a socket of this family. An IPv4 socket sees `::1` as `127.0.0.1`."""
+    host, port = endpoint
+    head = family.domain.to_bytes(2, sys.byteorder) + port.to_bytes(2)
+    if family is IPV4:
+        return head + IPV4.pack({'::1': '127.0.0.1', '::': '0.0.0.0'}.get(host, host)) + bytes(8)  # noqa: S104
+    packed = IPV6.pack(host) if family_of(host) is IPV6 else _MAPPED + IPV4.pack(host)
+    return head + bytes(4) + packed + bytes(4)

@@ -1,0 +1,175 @@
+"""Translates between the addresses that a traced pod sees and the real ones of `knode.node.linux.loopback`."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from collections.abc import Mapping
+from typing import Any
+
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of, join_address, split_address
+from knode.node.linux import loopback
+from knode.node.linux.loopback import AddressMap, Endpoint, Marks
+
+ANY = '0.0.0.0'  # noqa: S104
+LOCALHOST = '127.0.0.1'
+WILDCARDS = {ANY: (LOCALHOST,), '::': (LOCALHOST, '::1')}
+"""The addresses of localhost at which a socket answers if it is bound to a wildcard address."""
+DISCARD_PORT = 9
+_OUTSIDERS = ('127.0.', '127.255.255.')
+"""The real addresses of the machine's programs and of the cluster's components begin so."""
+
+
+def error(code: int) -> OSError:
+    return OSError(code, os.strerror(code))
+
+
+def localhost_for(host: str) -> str:
+    """`127.0.0.1` or `::1` if a connection to the host stays inside the pod; else empty."""
+    if host in {'::', '::1'}:
+        return '::1'
+    return LOCALHOST if host == ANY or host.startswith('127.0.') else ''
+
+
+def _is_closed(host: str) -> bool:
+    """Whether an IPv4 address is in 0.0.0.0/8, link-local, multicast or reserved. Pods reach none of these."""
+    return host.startswith(('0.', '169.254.')) or IPV4.pack(host)[0] >= 224
+
+
+class PodView:
+    """The network as one pod sees it. In all methods, `kind` is the socket's type.
+
+    A socket that the pod binds to a wildcard address is really bound to the pod's address. Connections to that port of
+    localhost are then led there.
+    """
+
+    def __init__(self, settings: Mapping[str, Any]) -> None:
+        """settings: see `TracedNetwork.settings`. A build's step without a network has only `offline`."""
+        self._offline = settings.get('offline', False)
+        self.address: str = f'127.95.254.{os.getpid() % 256}' if self._offline else settings['address']
+        self.gateway: str = settings.get('gateway', LOCALHOST)
+        self.map = AddressMap(settings.get('block', 0), settings.get('ranges', ()))
+        self.real = self.map.real(self.address)
+        self.localhosts = loopback.localhosts(self.real)
+        self._is_node = settings.get('is_node', False)
+        self._routes = settings.get('routes', '')
+        self._names = {real: name for name, real in self.localhosts.items()}
+        self._marks = Marks()
+        self._bound: dict[tuple[int, Endpoint], str] = {}
+        """The address that the pod has asked for, by the kind and the real endpoint of the last socket bound there."""
+        self._forwarded: set[str] = set()
+        """The ports of localhost that a wildcard socket serves, as names of marks."""
+        self._ports: dict[Endpoint, int] = {}
+        """The port that each real endpoint with a substitute port stands for."""
+        self._mark_addresses()
+
+    def _mark_addresses(self) -> None:
+        for address in (self.real, *self._names):
+            self._marks.add(address)
+
+    def _forwarding(self, kind: int, localhost: str, port: int) -> str:
+        return f'{self.real}/{kind:d}/{port}/{localhost}'
+
+    def place(self, kind: int, asked: Endpoint, *, only_ipv6: bool = False) -> Endpoint:
+        """The real endpoint for a socket that the pod binds. Raises OSError as bind(2) would."""
+        host, port = asked
+        if host == self.address or (host in WILDCARDS and not only_ipv6):
+            real = self.real
+        elif localhost_for(host):
+            real = self.localhosts[localhost_for(host)]
+        elif kind == socket.SOCK_DGRAM and family_of(host).address(host).is_multicast:
+            real = self.localhosts['::1']  # the group has no other member
+        else:
+            raise error(errno.EADDRNOTAVAIL)
+        if not port:
+            return real, 0
+        self._mark_addresses()  # a pod that had the address before may have held the marks until now
+        if kind == socket.SOCK_STREAM:
+            self._refuse_overlap(host, real, port)
+        return self._at(kind, real, port)
+
+    def _refuse_overlap(self, host: str, real: str, port: int) -> None:
+        """Raise EADDRINUSE between listeners on a wildcard address and on localhost, which the kernel keeps apart."""
+        kind = socket.SOCK_STREAM
+        if real == self.real:
+            others = [self.localhosts[name] for name in WILDCARDS.get(host, ())]
+        else:
+            others = [self.real] if self._is_forwarded(kind, self._names[real], port) else []
+        for other in others:
+            if loopback.bind_error(kind, *self._at(kind, other, port)) == errno.EADDRINUSE:
+                raise error(errno.EADDRINUSE)
+
+    def note_bound(self, kind: int, asked: Endpoint, real: Endpoint) -> None:
+        """Record a socket that the kernel has bound."""
+        host, port = asked
+        self._bound[kind, real] = host
+        if port and port != real[1]:
+            self._marks.add(loopback.moved_mark(kind, real[0], port))
+        for name, address in self.localhosts.items():
+            mark = self._forwarding(kind, name, port or real[1])
+            if real[0] == self.real and name in WILDCARDS.get(host, ()):
+                self._forwarded.add(mark)
+                if self._is_node and port:  # the pods on a node's network share its localhost
+                    self._marks.add(mark)
+            elif real[0] in {self.real, address}:
+                self._forwarded.discard(mark)
+                self._marks.discard(mark)
+
+    def _is_forwarded(self, kind: int, localhost: str, port: int) -> bool:
+        mark = self._forwarding(kind, localhost, port)
+        return mark in self._forwarded or (self._is_node and loopback.is_marked(mark))
+
+    def _at(self, kind: int, address: str, port: int) -> Endpoint:
+        real = address, loopback.real_port(kind, address, port)
+        if real[1] != port:
+            self._ports[real] = port
+        return real
+
+    def destination(self, kind: int, dialled: Endpoint) -> Endpoint | None:
+        """The real endpoint for one that the pod dials; None if it is outside the cluster. Raises OSError."""
+        host, port = dialled
+        localhost = localhost_for(host)
+        if localhost:
+            is_forwarded = self._is_forwarded(kind, localhost, port)
+            return self._at(kind, self.real if is_forwarded else self.localhosts[localhost], port)
+        if self._offline or family_of(host) is IPV6:
+            raise error(errno.ENETUNREACH)
+        if kind == socket.SOCK_STREAM:
+            host, port = self._backend(dialled)
+        real = self.map.real(host)
+        if real.startswith(IPV4_LOOPBACK_PREFIX):
+            return self._at(kind, real, port)
+        if not _is_closed(real):
+            return None
+        if kind == socket.SOCK_STREAM:
+            raise error(errno.ECONNREFUSED)
+        return self._at(kind, self.localhosts['::1'], DISCARD_PORT)
+
+    def _backend(self, frontend: Endpoint) -> Endpoint:
+        """A random backend if the agent has published a route for this frontend; else the frontend."""
+        try:
+            backends = os.readlink(f'{self._routes}/{join_address(*frontend)}').split()
+        except FileNotFoundError:
+            return frontend
+        return split_address(backends[int.from_bytes(os.urandom(4)) % len(backends)])
+
+    def source_for(self, host: str) -> str:
+        """The real address from which the pod connects to a host of the cluster."""
+        return self.localhosts.get(localhost_for(host), self.real)
+
+    def peer(self, real: Endpoint) -> Endpoint:
+        """The endpoint that the pod sees for a real peer. No peer outside the pod is shown as localhost."""
+        host = real[0]
+        if host.startswith(_OUTSIDERS):
+            return self.gateway, real[1]
+        if family_of(host) is IPV6:
+            return real
+        return self._names.get(host) or self.map.shown(host), self._ports.get(real, real[1])
+
+    def own_name(self, kind: int, real: Endpoint, peer: Endpoint | None) -> Endpoint:
+        """The endpoint that the pod sees for one of its sockets. peer: as the pod sees it; None if unconnected."""
+        host, port = self.peer(real)
+        if peer is not None:
+            return localhost_for(peer[0]) or self.address, port
+        return self._bound.get((kind, real), host), port
