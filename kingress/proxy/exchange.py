@@ -43,7 +43,7 @@ class Connection(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class Door:
+class ListenerState:
     """The state of one listening socket."""
 
     site: Site
@@ -57,7 +57,7 @@ class Door:
 class Session:
     """What the requests of one connection share."""
 
-    door: Door
+    listener: ListenerState
     client: str
     tls: bool
     server_name: bytes
@@ -94,11 +94,11 @@ class Exchange:
             normalise(request)
             request.headers = b'%bX-Request-ID: %b\r\n%bX-Forwarded-Host: %b\r\n' % (
                 request.headers,
-                request.id or hexlify(session.door.rng.getrandbits(128).to_bytes(16)),
+                request.id or hexlify(session.listener.rng.getrandbits(128).to_bytes(16)),
                 session.forwarded,
                 request.authority,
             )
-            rule = session.door.site.find(request.authority, session.server_name, request.path, request)
+            rule = session.listener.site.find(request.authority, session.server_name, request.path, request)
         except Malformed as e:
             self.refuse(e)
             return
@@ -112,7 +112,7 @@ class Exchange:
         backends = rule.backends
         limits = rule.limits
         if len(backends) > 1:
-            self._backend = self._session.door.rng.choices(backends, [backend.weight for backend in backends])[0]
+            self._backend = self._session.listener.rng.choices(backends, [backend.weight for backend in backends])[0]
         else:
             self._backend = backends[0]
         if limits.body_bytes and self._refused_size():
@@ -142,7 +142,7 @@ class Exchange:
         if not request.ended and request.expects_continue:
             self._down.invite()
         for backend, share in self._rule.mirrors:
-            if self._session.door.mirrors < MIRRORS_MAX and self._session.door.rng.random() < share:
+            if self._session.listener.mirrors < MIRRORS_MAX and self._session.listener.rng.random() < share:
                 self._mirrors += (_Mirror(self._session, request, backend),)
         self._try_next()
 
@@ -156,7 +156,7 @@ class Exchange:
 
     def _try_next(self) -> None:
         backend = self._backend
-        pool = self._session.door.pool
+        pool = self._session.listener.pool
         address = pool.choose(backend, self._request.affinity, self._tried)
         if address is None or len(self._tried) >= ENDPOINTS_TRIED_MAX:
             self.fail(self._failure[0], f'the backend {self._failure[1]}')
@@ -172,7 +172,7 @@ class Exchange:
     async def _connect(self) -> None:
         self._reused, timeout_s = False, self._rule.limits.connect_s
         try:
-            up = await self._session.door.pool.open(self._address, self._backend.wire, self, timeout_s)
+            up = await self._session.listener.pool.open(self._address, self._backend.wire, self, timeout_s)
         except TimeoutError:
             self._retry(504, f'accepted no connection within {timeout_s:g} s')
         except ssl.SSLError:
@@ -320,7 +320,7 @@ class _Mirror:
     """The client of a copy of a request. It discards the response."""
 
     def __init__(self, session: Session, original: Request, backend: Backend) -> None:
-        self._door = session.door
+        self._listener = session.listener
         self._request = copy.copy(original)
         self._request.upgrade = b''
         self._request.after = ()
@@ -328,7 +328,7 @@ class _Mirror:
         self._lag = 0
         self._throttled = False
         self._open = True
-        self._door.mirrors += 1
+        self._listener.mirrors += 1
         self._exchange = Exchange(session, self, self._request)
         self._exchange.follow(Rule((backend,), MIRROR_LIMITS))
 
@@ -357,6 +357,6 @@ class _Mirror:
         self._throttled = on
 
     def abort(self) -> None:
-        self._door.mirrors -= self._open
+        self._listener.mirrors -= self._open
         self._open = False
         self._exchange.cancel()

@@ -18,7 +18,7 @@ _BODILESS = frozenset({101, 204, 304})
 
 class Http1Client(Http1):
     def __init__(self, session: Session, transport: asyncio.Transport) -> None:
-        super().__init__(session.door.pool.outbox)
+        super().__init__(session.listener.pool.outbox)
         self._session = session
         self.transport = transport
         self._parser = RequestParser()
@@ -178,7 +178,7 @@ class Http1Client(Http1):
         self.flush()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._session.door.connections.discard(self)
+        self._session.listener.connections.discard(self)
         self._parser.close()
         self._over = True
         if self._exchange is not None:

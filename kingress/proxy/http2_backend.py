@@ -117,7 +117,7 @@ class Http2Backend(Connection):
         self.idle_s = 0
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         return not self._is_ending and len(self.streams) < self._streams_max and self._highest < STREAM_ID_MAX
 
     def open(self, caller: Caller) -> BackendStream:

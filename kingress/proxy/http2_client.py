@@ -133,5 +133,5 @@ class Http2Client(ServerConnection):
             (self.abort if self._is_ending else self.drain)()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.session.door.connections.discard(self)
+        self.session.listener.connections.discard(self)
         super().connection_lost(exc)

@@ -81,7 +81,7 @@ class Pool:
                 connection.caller = caller
                 return connection
         for shared in known.shared:
-            if shared.has_room:
+            if shared.has_capacity:
                 return shared.open(caller)
         return None
 
@@ -95,7 +95,7 @@ class Pool:
                 transport, connection = await asyncio.get_running_loop().create_connection(
                     factory, sock=sock, ssl=tls, server_hostname=name
                 )
-            if transport.is_closing() or (isinstance(connection, Http2Backend) and not connection.has_room):
+            if transport.is_closing() or (isinstance(connection, Http2Backend) and not connection.has_capacity):
                 transport.abort()
                 raise ConnectionResetError('closed at once')
         except OSError:

@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 import structlog
 
 from kcore.tasks import start_detached
-from kingress.proxy.exchange import IDLE_S, Door, Session
+from kingress.proxy.exchange import IDLE_S, ListenerState, Session
 from kingress.proxy.http1_client import Http1Client
 from kingress.proxy.http2_client import Http2Client
 from kingress.proxy.pool import Pool
@@ -41,14 +41,14 @@ class _Greeter(asyncio.Protocol):
 
     _transport: asyncio.Transport | None = None
 
-    def __init__(self, door: Door, sock: socket.socket, client: str, tls: ssl.SSLContext | None) -> None:
-        self._door = door
+    def __init__(self, listener: ListenerState, sock: socket.socket, client: str, tls: ssl.SSLContext | None) -> None:
+        self._listener = listener
         self._client = client
         self._port = sock.getsockname()[1]
         self._first = b''
         self._left_s = IDLE_S
         self._draining = False
-        door.connections.add(self)
+        listener.connections.add(self)
         self._task = start_detached('handshake', self._open(sock, tls))
 
     async def _open(self, sock: socket.socket, tls: ssl.SSLContext | None) -> None:
@@ -58,7 +58,7 @@ class _Greeter(asyncio.Protocol):
             )
         except OSError as e:
             log.debug('handshake failed', client=self._client, err=str(e))
-            self._door.connections.discard(self)
+            self._listener.connections.discard(self)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast('asyncio.Transport', transport)
@@ -81,10 +81,12 @@ class _Greeter(asyncio.Protocol):
                 (b'X-Scheme', scheme),
             ]
         )
-        session = Session(self._door, self._client, bool(tls), _server_names.pop(tls, b'') if tls else b'', forwarded)
+        session = Session(
+            self._listener, self._client, bool(tls), _server_names.pop(tls, b'') if tls else b'', forwarded
+        )
         connection = (Http2Client if self._first.startswith(PREFACE) else Http1Client)(session, transport)
-        self._door.connections.discard(self)
-        self._door.connections.add(connection)
+        self._listener.connections.discard(self)
+        self._listener.connections.add(connection)
         transport.set_protocol(connection)
         connection.data_received(self._first)
         if self._draining:
@@ -99,18 +101,20 @@ class _Greeter(asyncio.Protocol):
         self._draining, self._left_s = True, min(self._left_s, 2)
 
     def abort(self) -> None:
-        self._door.connections.discard(self)
+        self._listener.connections.discard(self)
         self._task.cancel()
         if self._transport is not None:
             self._transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._door.connections.discard(self)
+        self._listener.connections.discard(self)
 
 
-def _choose_certificate(door: Door, connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> int | None:
+def _choose_certificate(
+    listener: ListenerState, connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext
+) -> int | None:
     _server_names[connection] = server_name = (name or '').lower().encode()
-    context = door.site.certificate(server_name)
+    context = listener.site.certificate(server_name)
     if context is None:
         return ssl.ALERT_DESCRIPTION_UNRECOGNIZED_NAME
     connection.context = context
@@ -125,8 +129,8 @@ class Server:
         self._rng = rng
         self._connections_max = connections_max
         self._loop = asyncio.get_running_loop()
-        self._open: dict[Address, tuple[socket.socket, Door, ssl.SSLContext]] = {}
-        self._doors: list[Door] = []
+        self._open: dict[Address, tuple[socket.socket, ListenerState, ssl.SSLContext]] = {}
+        self._listeners: list[ListenerState] = []
         """The open listeners, and closed ones that still have connections."""
         self._paused: set[Address] = set()
         self.true_client: Callable[[str], str] = lambda peer: peer
@@ -134,12 +138,12 @@ class Server:
 
     @property
     def connections(self) -> int:
-        return sum(len(door.connections) for door in self._doors)
+        return sum(len(listener.connections) for listener in self._listeners)
 
     def serve(self, sites: Mapping[Address, Site]) -> dict[Address, OSError]:
         """Switch to these sites without dropping a request. Returns the addresses that cannot be bound."""
-        for address, (_, door, _) in [*self._open.items()]:
-            if address not in sites or (sites[address].certificates is None) != (door.site.certificates is None):
+        for address, (_, listener, _) in [*self._open.items()]:
+            if address not in sites or (sites[address].certificates is None) != (listener.site.certificates is None):
                 self._close(address)
         failed = {}
         for address, site in sites.items():
@@ -157,37 +161,37 @@ class Server:
         sock.setblocking(False)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        door = Door(site, self._pool, self._rng)
+        listener = ListenerState(site, self._pool, self._rng)
         tls = server_context()
-        tls.sni_callback = partial(_choose_certificate, door)
-        self._open[address] = sock, door, tls
-        self._doors.append(door)
+        tls.sni_callback = partial(_choose_certificate, listener)
+        self._open[address] = sock, listener, tls
+        self._listeners.append(listener)
         self._loop.add_reader(sock, self._accept, address)
         log.info('listening', address=address[0], port=address[1])
 
     def _close(self, address: Address) -> None:
         self._accept(address)  # the kernel would reset what is queued
-        sock, door, _ = self._open.pop(address)
+        sock, listener, _ = self._open.pop(address)
         self._loop.remove_reader(sock)
         self._paused.discard(address)
         sock.close()
-        for connection in [*door.connections]:
+        for connection in [*listener.connections]:
             connection.drain()
 
     def _accept(self, address: Address) -> None:
         """Accept several connections at once: libuv's one per turn of the loop starves new clients under load."""
-        listener, door, tls = self._open[address]
+        listening, listener, tls = self._open[address]
         try:
-            room = self._connections_max - self.connections
-            if room <= 0:
+            capacity = self._connections_max - self.connections
+            if capacity <= 0:
                 raise OSError(f'the limit of {self._connections_max} connections is reached')
-            for _ in range(min(room, ACCEPTED_AT_ONCE)):
-                sock, (peer, _) = listener.accept()
+            for _ in range(min(capacity, ACCEPTED_AT_ONCE)):
+                sock, (peer, _) = listening.accept()
                 client = self.true_client(peer)
-                if door.site.sources and not within(client, door.site.sources):
+                if listener.site.sources and not within(client, listener.site.sources):
                     sock.close()
                 else:
-                    _Greeter(door, sock, client, None if door.site.certificates is None else tls)
+                    _Greeter(listener, sock, client, None if listener.site.certificates is None else tls)
         except (BlockingIOError, ConnectionAbortedError):
             return
         except OSError as e:
@@ -197,10 +201,10 @@ class Server:
 
     def tick(self) -> None:
         self._pool.tick()
-        serving = {door for _, door, _ in self._open.values()}
-        self._doors = [door for door in self._doors if door.connections or door in serving]
-        for door in self._doors:
-            for connection in [*door.connections]:
+        serving = {listener for _, listener, _ in self._open.values()}
+        self._listeners = [listener for listener in self._listeners if listener.connections or listener in serving]
+        for listener in self._listeners:
+            for connection in [*listener.connections]:
                 connection.tick()
         while self._paused:
             address = self._paused.pop()
@@ -219,7 +223,7 @@ class Server:
                 while self.connections:
                     await asyncio.sleep(1)
                     self.tick()
-        for door in self._doors:
-            for connection in [*door.connections]:
+        for listener in self._listeners:
+            for connection in [*listener.connections]:
                 connection.abort()
         self._pool.close()

@@ -34,7 +34,7 @@ class Query:
     type: str
 
     @property
-    def room(self) -> int:
+    def bytes_max(self) -> int:
         """The most bytes that a UDP answer to this query may have."""
         return min(max(self.message.payload or 0, UDP_BYTES), UDP_BYTES_MAX)
 
@@ -64,17 +64,17 @@ def failure(message: dns.message.Message, code: dns.rcode.Rcode = dns.rcode.SERV
     return response.to_wire()
 
 
-def build(query: Query, answer: Answer, authority: Record, room: int) -> bytes:
-    """Encode a response, truncated if it exceeds `room`. dnspython shuffles the addresses, which spreads clients."""
+def build(query: Query, answer: Answer, authority: Record, bytes_max: int) -> bytes:
+    """Encode a response, truncated if it exceeds `bytes_max`. dnspython shuffles the addresses, which spreads clients."""
     response = dns.message.make_response(query.message, recursion_available=True)
     response.flags |= dns.flags.AA
     response.set_rcode(dns.rcode.from_text(answer.code))
-    if len(answer.records) * RECORD_BYTES_MIN > room:
+    if len(answer.records) * RECORD_BYTES_MIN > bytes_max:
         response.flags |= dns.flags.TC
     else:
         response.answer, response.additional = _sets(answer.records), _sets(answer.extra)
         response.authority = [] if answer.records else _sets([authority])
-    return wire(response, room)
+    return wire(response, bytes_max)
 
 
 def _sets(records: Iterable[Record]) -> list[dns.rrset.RRset]:
@@ -84,15 +84,15 @@ def _sets(records: Iterable[Record]) -> list[dns.rrset.RRset]:
     return [dns.rrset.from_text_list(f'{name}.', TTL_S, 'IN', kind, data) for (name, kind), data in grouped.items()]
 
 
-def wire(response: dns.message.Message, room: int) -> bytes:
+def wire(response: dns.message.Message, bytes_max: int) -> bytes:
     try:
-        return response.to_wire(max_size=room)
+        return response.to_wire(max_size=bytes_max)
     except dns.exception.TooBig:
         response.flags |= dns.flags.TC
         response.answer.clear()
         response.additional.clear()
         response.authority.clear()
-        return response.to_wire(max_size=room)
+        return response.to_wire(max_size=bytes_max)
 
 
 def question(name: str, kind: str) -> bytes:

@@ -150,8 +150,8 @@ class DnsServer:
         return str(self._messages.code(answer))
 
     def _built(self, query: Query, answer: Answer, *, stream: bool) -> bytes:
-        room = self._messages.TCP_BYTES_MAX if stream else query.room
-        built: bytes = self._messages.build(query, answer, self._zone.zone_for(query.name).authority(), room)
+        bytes_max = self._messages.TCP_BYTES_MAX if stream else query.bytes_max
+        built: bytes = self._messages.build(query, answer, self._zone.zone_for(query.name).authority(), bytes_max)
         return built
 
     async def _ask(

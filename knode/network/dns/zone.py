@@ -68,7 +68,7 @@ class Sources:
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class NamedEndpoint:
     ip: str
     hostname: str
     """The endpoint's DNS label below the name of its Service."""
@@ -222,7 +222,7 @@ class Zone:
             return self._targets(name, found, service)
         return self._addresses(name, kind, dict.fromkeys(e.ip for _, e in found))
 
-    def _targets(self, name: str, found: Iterable[tuple[int, Endpoint]], service: Obj) -> Answer:
+    def _targets(self, name: str, found: Iterable[tuple[int, NamedEndpoint]], service: Obj) -> Answer:
         found = [(number, e) for number, e in found if number]
         if not found:
             return NO_DATA
@@ -234,7 +234,7 @@ class Zone:
 
     def _ports(
         self, service: Obj, port: tuple[str, str] | None, hostname: str | None, each_max: int = TARGETS_MAX
-    ) -> Iterator[tuple[int, Endpoint]]:
+    ) -> Iterator[tuple[int, NamedEndpoint]]:
         """Each port of each ready endpoint. The port is 0 if a slice has none, as for a Service without ports."""
         for piece in self._pieces(service):
             numbers = [p.get('port') or 0 for p in piece.get('ports') or () if port in (None, _port_key(p))]
@@ -244,7 +244,7 @@ class Zone:
                 if hostname in (None, endpoint.hostname):
                     yield from ((number, endpoint) for number in numbers[:each_max])
 
-    def _endpoints(self, service: Obj) -> Iterator[Endpoint]:
+    def _endpoints(self, service: Obj) -> Iterator[NamedEndpoint]:
         for piece in self._pieces(service):
             yield from _ready(piece)
 
@@ -288,8 +288,8 @@ def _is_ready(endpoint: Obj) -> bool:
     return (endpoint.get('conditions') or {}).get('ready') is not False
 
 
-def _ready(piece: Obj) -> Iterator[Endpoint]:
+def _ready(piece: Obj) -> Iterator[NamedEndpoint]:
     for endpoint in piece.get('endpoints') or ():
         if _is_ready(endpoint):
             for ip in endpoint.get('addresses') or ():
-                yield Endpoint(ip, endpoint.get('hostname') or ip.replace('.', '-'))
+                yield NamedEndpoint(ip, endpoint.get('hostname') or ip.replace('.', '-'))

@@ -140,7 +140,11 @@ class Inbound(Link):
     def _open(self, number: int, asked: Open) -> None:
         work = self._work
         request = self._listener.admit(self.node, asked)
-        if request is None or not self._listener.serves(request) or not work.has_room(request.client, udp=request.udp):
+        if (
+            request is None
+            or not self._listener.serves(request)
+            or not work.has_capacity(request.client, udp=request.udp)
+        ):
             work.refused += 1
             self.send(Kind.RESET, number)
         elif request.udp:

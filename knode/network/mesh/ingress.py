@@ -39,7 +39,7 @@ def is_ingress(services: Store, ports: Ports, address: Address) -> bool:
     services: indexed by INDEX. ports: this agent's, which listens at the ClusterIPs of Services with endpoints.
     """
     frontend = Frontend('TCP', *address)
-    if not services.by_index(INDEX, str(frontend)) or ports.lead(frontend) is not None:
+    if not services.by_index(INDEX, str(frontend)) or ports.route(frontend) is not None:
         return False
     try:
         return has_listener(*address)

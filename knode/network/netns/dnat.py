@@ -24,14 +24,14 @@ NAMESPACE_MAX = 4_096
 """Most backends of all addresses of a namespace. Each rule makes every later change slower."""
 
 
-class Route(NamedTuple):
+class KernelRoute(NamedTuple):
     """Where new TCP connections to an address go. With no backends or too many, they go to the outlet."""
 
     namespace: str
     backends: Sequence[Address]
 
 
-NOWHERE = Route('', ())
+NOWHERE = KernelRoute('', ())
 
 
 class Dnat:
@@ -42,7 +42,7 @@ class Dnat:
         """
         self._netlink = Netlink(sock)
         self._table = table = f'services-{pods.network_address}'
-        self._led: dict[Address, Route] = {}
+        self._routes: dict[Address, KernelRoute] = {}
         self._counts = Counter[str]()
         dispatch = nft.source_in(pods), nft.protocol(socket.IPPROTO_TCP), nft.tracked(), nft.by_destination(MAP)
         nft.commit(
@@ -57,13 +57,13 @@ class Dnat:
             nft.rule(table, 'trial', nft.one_in(2)),  # a kernel without it refuses now
         )
 
-    def update(self, routes: Mapping[Address, Route]) -> None:
+    def update(self, routes: Mapping[Address, KernelRoute]) -> None:
         """Apply the routes in one transaction, because the kernel checks the whole table each time. Raises OSError."""
         counts = self._counts.copy()
         changed = {}
         messages: list[Message] = []
         for frontend, route in routes.items():
-            before = self._led.get(frontend, NOWHERE)
+            before = self._routes.get(frontend, NOWHERE)
             counts[before.namespace] -= len(before.backends)
             if not 0 < len(route.backends) <= min(BACKENDS_MAX, NAMESPACE_MAX - counts[route.namespace]):
                 route = NOWHERE  # noqa: PLW2901
@@ -75,9 +75,9 @@ class Dnat:
             nft.commit(self._netlink, *messages)
         self._counts = +counts
         for frontend, route in changed.items():
-            self._led[frontend] = route
+            self._routes[frontend] = route
             if route is NOWHERE:
-                del self._led[frontend]
+                del self._routes[frontend]
 
     def _change(self, frontend: Address, before: Sequence[Address], wanted: Sequence[Address]) -> Iterator[Message]:
         table = self._table

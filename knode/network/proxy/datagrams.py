@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from kcore.ip import IPV4
 from knode.network.proxy.model import Address, Frontend
-from knode.network.proxy.route import Lead
+from knode.network.proxy.route import Route
 from knode.network.proxy.sockets import Then
 from knode.network.proxy.udp import DATAGRAMS_MAX, SWEEP_S, UdpPort
 from knode.network.proxy.work import Work
@@ -27,16 +27,16 @@ class Datagrams:
         self,
         listener: socket.socket,
         between: Callable[[Address, Address, Then], None],
-        lead: Callable[[Address], Lead | None],
+        route: Callable[[Address], Route | None],
         work: Work,
     ) -> None:
-        """listener: receives the first datagram of each flow. lead: returns a destination's route, or None.
+        """listener: receives the first datagram of each flow. route: returns a destination's route, or None.
 
         between: makes a socket in the pods' network that has a server's address and is connected to one client.
         """
         self._listener = listener
         self._between = between
-        self._lead = lead
+        self._route = route
         self._work = work
         self._ports: defaultdict[Address, dict[Address, UdpPort | None]] = defaultdict(dict)
         """The port of each flow, by server and then client; None while its socket is being created."""
@@ -50,17 +50,17 @@ class Datagrams:
         for server in [*self._ports]:
             self._end(server)
 
-    def follow(self, frontend: Frontend, lead: Lead | None) -> None:
+    def follow(self, frontend: Frontend, route: Route | None) -> None:
         """Use this route for a Service's frontend from now on."""
         server = frontend.ip, frontend.port
         if frontend.protocol != 'UDP' or server not in self._ports:
             return
-        if lead is None:
+        if route is None:
             self._end(server)
             return
         for port in self._ports[server].values():
             if port is not None:
-                port.follow(lead)
+                port.follow(route)
 
     def _end(self, server: Address) -> None:
         for port in self._ports.pop(server).values():
@@ -85,16 +85,16 @@ class Datagrams:
             if port:
                 port.receive(data, client)
             return
-        lead = self._lead(server)
+        route = self._route(server)
         first = bytes(data)
-        if lead is None or lead.forbids(client[0]) or not self._work.has_room(client[0], udp=True):
+        if route is None or route.forbids(client[0]) or not self._work.has_capacity(client[0], udp=True):
             self._work.refused += 1
             return
 
         def serve(sock: socket.socket | None) -> None:
             waited = client in self._ports.get(server, {})
             if sock is not None and waited:
-                port = self._ports[server][client] = UdpPort(server, lead, self._work, sock)
+                port = self._ports[server][client] = UdpPort(server, route, self._work, sock)
                 port.receive(memoryview(first), client)
             elif sock is not None:
                 sock.close()

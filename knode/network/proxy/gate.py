@@ -22,7 +22,7 @@ from knode.network.proxy.datagrams import Datagrams
 from knode.network.proxy.dial import Dial
 from knode.network.proxy.model import MACHINE, Address, Backend, Frontend, Target
 from knode.network.proxy.remote import Sink
-from knode.network.proxy.route import Lead
+from knode.network.proxy.route import Route
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.sockets import Then
 from knode.network.proxy.tcp import Acceptor, join, relay
@@ -37,7 +37,7 @@ HELD_MAX = 16
 CLOSED = (MACHINE, *map(IPV4.range, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
 """Ranges that pods cannot reach through the host: its loopback, 0.0.0.0/8, link-local, multicast and reserved."""
 
-Known = Callable[[Frontend], Lead | None]
+Known = Callable[[Frontend], Route | None]
 Egress = Callable[[Frontend, str, Backend], bool]
 """Tells whether NetworkPolicies allow a connection, given the address dialled, the pod's address and a backend."""
 Between = Callable[[Address, Address, Then], None]
@@ -62,7 +62,7 @@ class Gate:
         self._answered: dict[tuple[Address, Address], tuple[Sink, asyncio.TimerHandle]] = {}
         """Connections to servers whose clients are about to be accepted, and when they are given up."""
         self._acceptor = Acceptor(outlet.listener, work, self._take)
-        self._datagrams = Datagrams(outlet.datagrams, between, partial(self._lead, 'UDP'), work)
+        self._datagrams = Datagrams(outlet.datagrams, between, partial(self._route, 'UDP'), work)
         work.loop.add_reader(outlet.queue.fileno(), self._on_queued)
 
     def close(self) -> None:
@@ -73,19 +73,19 @@ class Gate:
         for ends in [*self._answered]:
             self._forget(ends)
 
-    def follow(self, frontend: Frontend, lead: Lead | None) -> None:
+    def follow(self, frontend: Frontend, route: Route | None) -> None:
         """Use this route for a Service's frontend from now on."""
-        self._datagrams.follow(frontend, self._guarded(frontend, lead))
+        self._datagrams.follow(frontend, self._guarded(frontend, route))
 
-    def _guarded(self, frontend: Frontend, lead: Lead | None) -> Lead | None:
-        return replace(lead, permits=partial(self._egress, frontend)) if lead and self._egress else lead
+    def _guarded(self, frontend: Frontend, route: Route | None) -> Route | None:
+        return replace(route, permits=partial(self._egress, frontend)) if route and self._egress else route
 
-    def _lead(self, protocol: str, server: Address) -> Lead | None:
+    def _route(self, protocol: str, server: Address) -> Route | None:
         """The route for pods that dial this address; None if they can reach nothing there."""
         frontend = Frontend(protocol, *server)
         found = self._known(frontend)
         if found is None and may_reach(server[0]):
-            found = Lead(Target('', '', (Backend(*server),)), Choice())
+            found = Route(Target('', '', (Backend(*server),)), Choice())
         return self._guarded(frontend, found)
 
     def _on_queued(self) -> None:
@@ -96,31 +96,31 @@ class Gate:
                 self._try(packet)
 
     def _try(self, packet: Packet) -> None:
-        lead = self._lead('TCP', packet.server)
+        route = self._route('TCP', packet.server)
         work = self._work
         client = packet.client[0]
         crowded = work.connections > work.connections_max // 2 and self._held.count(client) >= HELD_MAX
-        if crowded or (lead is not None and lead.forbids(client)):
+        if crowded or (route is not None and route.forbids(client)):
             self._outlet.queue.drop(packet)
             return
-        order = lead.order(client, work) if lead else []
-        if lead is None or not order or not work.has_room(client):
+        order = route.order(client, work) if route else []
+        if route is None or not order or not work.has_capacity(client):
             work.refused += 1
             self._outlet.refuse(packet)
             return
         work.connections += 1
         self._held.add((packet.client, packet.server), client)
-        patience_s = dial.CONNECT_S if lead.target.service else CONNECT_S
-        Dial(client, order, work, partial(self._open, packet, lead), patience_s)
+        patience_s = dial.CONNECT_S if route.target.service else CONNECT_S
+        Dial(client, order, work, partial(self._open, packet, route), patience_s)
 
-    def _open(self, packet: Packet, lead: Lead, sink: Sink | None, backend: Backend) -> None:
+    def _open(self, packet: Packet, route: Route, sink: Sink | None, backend: Backend) -> None:
         ends = packet.client, packet.server
         self._held.discard(ends)
         if sink is None:
             self._work.connections -= 1
             self._outlet.refuse(packet)
             return
-        lead.keep(packet.client[0], backend, self._work)
+        route.keep(packet.client[0], backend, self._work)
         self._answered[ends] = sink, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
         self._outlet.queue.accept(packet)
 
@@ -137,7 +137,7 @@ class Gate:
             sink, timer = answered
             timer.cancel()
             relay(sock, sink, client[0], self._work)
-        elif lead := self._lead('TCP', server):  # its first packet passed without being queued
-            join(sock, client[0], lead, self._work)
+        elif route := self._route('TCP', server):  # its first packet passed without being queued
+            join(sock, client[0], route, self._work)
         else:
             sock.close()

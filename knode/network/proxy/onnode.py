@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from knode.network.netns.node import NodeNamespace
 from knode.network.proxy.model import Frontend
-from knode.network.proxy.route import Lead
+from knode.network.proxy.route import Route
 from knode.network.proxy.sockets import listen_tcp, listen_udp
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.udp import UdpPort
@@ -16,21 +16,21 @@ from knode.network.proxy.work import Work
 
 class NodePort:
     def __init__(
-        self, node: NodeNamespace, frontend: Frontend, lead: Lead, work: Work, failed: Callable[[OSError], None]
+        self, node: NodeNamespace, frontend: Frontend, route: Route, work: Work, failed: Callable[[OSError], None]
     ) -> None:
         """failed: called later if the port cannot listen, unless it was closed before."""
         self._frontend = frontend
-        self._lead = lead
+        self._route = route
         self._work = work
         self._failed = failed
         self._port: TcpPort | UdpPort | None = None
         self._closed = False
         node.take(socket.SOCK_STREAM if frontend.protocol == 'TCP' else socket.SOCK_DGRAM, self._listen)
 
-    def follow(self, lead: Lead) -> None:
-        self._lead = lead
+    def follow(self, route: Route) -> None:
+        self._route = route
         if self._port is not None:
-            self._port.follow(lead)
+            self._port.follow(route)
 
     def close(self) -> None:
         self._closed = True
@@ -45,9 +45,9 @@ class NodePort:
             if self._closed:
                 sock.close()
             elif self._frontend.protocol == 'TCP':
-                self._port = TcpPort(address, self._lead, self._work, listen_tcp(address, sock))
+                self._port = TcpPort(address, self._route, self._work, listen_tcp(address, sock))
             else:
-                self._port = UdpPort(address, self._lead, self._work, listen_udp(address, sock))
+                self._port = UdpPort(address, self._route, self._work, listen_udp(address, sock))
         except OSError as e:
             self._work.loop.call_soon(self._fail, e)
 

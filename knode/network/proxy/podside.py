@@ -14,7 +14,7 @@ from kcore.contracts.private import Published
 from kcore.env import Env
 from kcore.ip import IPRange, ip_range
 from kcore.tasks import first, start_detached, start_restarting, stop
-from knode.network.netns.dnat import NOWHERE, Dnat, Route
+from knode.network.netns.dnat import NOWHERE, Dnat, KernelRoute
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.gate import Egress, Gate
@@ -22,7 +22,7 @@ from knode.network.proxy.model import LOCALHOST, Frontend, namespace_in
 from knode.network.proxy.plan import published
 from knode.network.proxy.podports import Found, PodPorts
 from knode.network.proxy.ports import Ports
-from knode.network.proxy.route import Lead
+from knode.network.proxy.route import Route
 from knode.network.proxy.work import Work
 
 log = structlog.get_logger('knode.proxy')
@@ -93,7 +93,7 @@ class PodSide:
                 await self.networks.node.open()
             with await self.networks.netfilter() as rules:
                 dnat = await self._dnat(rules, pods)
-                gate = Gate(await self.networks.outlet(pods), self.networks.between, ports.lead, work, self._egress)
+                gate = Gate(await self.networks.outlet(pods), self.networks.between, ports.route, work, self._egress)
                 kernel = start_detached('kernel rules of services', self._translate(dnat, ports))
                 try:
                     ports.on_change = partial(self._follow, gate)
@@ -102,7 +102,7 @@ class PodSide:
                     self._open.set()
                     await first(self.networks.router(router), self._addresses(str(pods)))
                 finally:
-                    ports.on_change = lambda frontend, lead: None
+                    ports.on_change = lambda frontend, route: None
                     gate.close()
                     await stop(kernel)
 
@@ -114,11 +114,11 @@ class PodSide:
             log.warning('the kernel translates no addresses: the agent relays all traffic to services', err=why)
             return None
 
-    def _follow(self, gate: Gate, frontend: Frontend, lead: Lead | None) -> None:
-        gate.follow(frontend, lead)
+    def _follow(self, gate: Gate, frontend: Frontend, route: Route | None) -> None:
+        gate.follow(frontend, route)
         in_router = frontend.ip != LOCALHOST if frontend.on_node else not self.networks.routes(frontend.ip)
         if frontend.protocol == 'TCP' and in_router:
-            self._changed.put(namespace_in(lead.target.service) if lead else '', frontend)
+            self._changed.put(namespace_in(route.target.service) if route else '', frontend)
 
     async def _translate(self, dnat: Dnat | None, ports: Ports) -> NoReturn:
         """Keep the kernel's DNAT rules current. The gate serves frontends that have no rules yet."""
@@ -129,7 +129,7 @@ class PodSide:
             size = 0
             while self._changed and size < BATCH:
                 frontend = self._changed.take()
-                route = routes[frontend.ip, frontend.port] = self._for_kernel(ports.lead(frontend))
+                route = routes[frontend.ip, frontend.port] = self._for_kernel(ports.route(frontend))
                 size += 1 + len(route.backends)
             try:
                 if dnat is not None:
@@ -138,10 +138,10 @@ class PodSide:
                 log.error('kernel rules of services not changed', frontends=len(routes), err=str(e))
             await slicer.pause()
 
-    def _for_kernel(self, lead: Lead | None) -> Route:
+    def _for_kernel(self, route: Route | None) -> KernelRoute:
         """The kernel's route: all backends if the router reaches each and the choice ignores the client, else none."""
-        if lead is None or lead.target.depends_on_client:
+        if route is None or route.target.depends_on_client:
             return NOWHERE
-        target = lead.target
+        target = route.target
         routed = all(self.networks.routes(b.ip) for b in target.backends)
-        return Route(namespace_in(target.service), [b.address for b in target.backends]) if routed else NOWHERE
+        return KernelRoute(namespace_in(target.service), [b.address for b in target.backends]) if routed else NOWHERE

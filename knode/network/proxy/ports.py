@@ -11,7 +11,7 @@ from typing import NamedTuple
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.model import NOTHING, Frontend, Plan, Target
 from knode.network.proxy.onnode import NodePort
-from knode.network.proxy.route import Lead
+from knode.network.proxy.route import Route
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.traced import TracedPort
@@ -45,7 +45,7 @@ class Ports:
         self._shares = Shares[Frontend]()
         self._ended = False
         self._choices: dict[str, Choice] = {}
-        self.on_change: Callable[[Frontend, Lead | None], None] = lambda frontend, lead: None
+        self.on_change: Callable[[Frontend, Route | None], None] = lambda frontend, route: None
         """Called with each frontend whose route has changed, and the new route or None."""
         self.closed: dict[Frontend, str] = {}
         """Frontends at which listening failed, with the reason."""
@@ -86,12 +86,12 @@ class Ports:
     def _owner(self, frontend: Frontend) -> Claim | None:
         return self._first(frontend, allocated=True) or self._first(frontend, allocated=False)
 
-    def lead(self, frontend: Frontend) -> Lead | None:
+    def route(self, frontend: Frontend) -> Route | None:
         """The route of a frontend, even if listening there failed; None if it has none."""
         claim = self._owner(frontend)
         if claim is None or claim.target is None:
             return None
-        return Lead(claim.target, self._choices.setdefault(claim.target.port_name, Choice()))
+        return Route(claim.target, self._choices.setdefault(claim.target.port_name, Choice()))
 
     def to_retry(self) -> list[Frontend]:
         """The frontends that `settle` must look at from time to time, because the machine has refused their ports."""
@@ -101,7 +101,7 @@ class Ports:
     def announce(self) -> None:
         """Call `on_change` for every frontend."""
         for frontend, _ in [*self._claims]:
-            self.on_change(frontend, self.lead(frontend))
+            self.on_change(frontend, self.route(frontend))
 
     def close(self) -> None:
         """Close all listening sockets. Established connections stay."""
@@ -112,36 +112,36 @@ class Ports:
     def settle(self, frontend: Frontend) -> None:
         """Open, update or close a frontend's socket to match its claims. This also retries one that is in `closed`."""
         claim = self._owner(frontend)
-        lead = self.lead(frontend)
-        self.on_change(frontend, lead)
+        route = self.route(frontend)
+        self.on_change(frontend, route)
         other = self._first(frontend, allocated=False)
         if other and other is not claim and other.target:
             self._refused(other.target.service, frontend, ALLOCATED)
         in_router = not frontend.on_node and self._work.is_private(frontend.ip)
-        if claim is None or lead is None or (lead.target.pods_only and not self._work.traced) or in_router:
+        if claim is None or route is None or (route.target.pods_only and not self._work.traced) or in_router:
             self.closed.pop(frontend, None)
             self._unlisten(frontend)
             return
-        if not lead.target.affinity_s:
-            lead.choice.forget()
+        if not route.target.affinity_s:
+            route.choice.forget()
         port = self._open.get(frontend)
         if isinstance(port, TracedPort) and not port.is_current():
             self._unlisten(frontend)
             port = None
         if port:
             self._shares.add(frontend, claim.namespace)
-            port.follow(lead)
+            port.follow(route)
         else:
-            self._report(frontend, '' if self._ended else self._listen(frontend, lead, claim.namespace))
+            self._report(frontend, '' if self._ended else self._listen(frontend, route, claim.namespace))
 
     def _report(self, frontend: Frontend, why: str) -> None:
         if not why:
             self.closed.pop(frontend, None)
-        elif self.closed.get(frontend) != why and (lead := self.lead(frontend)):
+        elif self.closed.get(frontend) != why and (route := self.route(frontend)):
             self.closed[frontend] = why
-            self._refused(lead.target.service, frontend, why)
+            self._refused(route.target.service, frontend, why)
 
-    def _listen(self, frontend: Frontend, lead: Lead, namespace: str) -> str:
+    def _listen(self, frontend: Frontend, route: Route, namespace: str) -> str:
         """Listen at a frontend. Returns the reason for a failure, or an empty string."""
         kind = KINDS.get(frontend.protocol)
         most = self._work.ports_max
@@ -154,12 +154,12 @@ class Ports:
         refusal = 0
         try:
             if self._work.traced is not None:
-                self._open[frontend] = port = TracedPort(self._work.traced, frontend, lead, self._work)
+                self._open[frontend] = port = TracedPort(self._work.traced, frontend, route, self._work)
                 refusal = port.refusal
             elif frontend.on_node and (node := self._work.node):
-                self._open[frontend] = NodePort(node, frontend, lead, self._work, partial(self._failed, frontend))
+                self._open[frontend] = NodePort(node, frontend, route, self._work, partial(self._failed, frontend))
             else:
-                self._open[frontend] = kind((frontend.ip, frontend.port), lead, self._work)
+                self._open[frontend] = kind((frontend.ip, frontend.port), route, self._work)
         except OSError as e:
             return reason(e)
         self._shares.add(frontend, namespace)

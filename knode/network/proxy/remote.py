@@ -12,7 +12,7 @@ REMOTE_POD = 'remote pod'
 """`Target.service` of a listener at the address of a pod of another machine."""
 
 
-class Stream(Protocol):
+class RemoteStream(Protocol):
     """An established connection to a pod of another machine."""
 
     def attach(self, sock: socket.socket, client: str) -> None:
@@ -21,7 +21,7 @@ class Stream(Protocol):
     def close(self) -> None: ...
 
 
-class Channel(Protocol):
+class RemoteChannel(Protocol):
     def send(self, data: memoryview) -> None: ...
 
     def close(self) -> None: ...
@@ -32,17 +32,22 @@ class Remote(Protocol):
         """Whether the address is a pod's that must not be dialled on this machine."""
 
     def connect(
-        self, client: str, server: Address, patience_s: float, then: Callable[[Stream | None], None], node: str = ''
+        self,
+        client: str,
+        server: Address,
+        patience_s: float,
+        then: Callable[[RemoteStream | None], None],
+        node: str = '',
     ) -> None:
         """Call `then` once; with None if the pod refuses or cannot be reached. node: see `Backend.through`."""
 
     def channel(
         self, client: str, server: Address, received: Callable[[memoryview], None], refused: Callable[[], None]
-    ) -> Channel | None:
+    ) -> RemoteChannel | None:
         """Open a UDP flow to a pod; None if the pod's machine cannot be reached."""
 
 
-Sink = socket.socket | Stream
+Sink = socket.socket | RemoteStream
 """An established connection to a backend."""
 
 
@@ -53,11 +58,16 @@ class Nowhere:
         return True
 
     def connect(
-        self, client: str, server: Address, patience_s: float, then: Callable[[Stream | None], None], node: str = ''
+        self,
+        client: str,
+        server: Address,
+        patience_s: float,
+        then: Callable[[RemoteStream | None], None],
+        node: str = '',
     ) -> None:
         then(None)
 
     def channel(
         self, client: str, server: Address, received: Callable[[memoryview], None], refused: Callable[[], None]
-    ) -> Channel | None:
+    ) -> RemoteChannel | None:
         return None

@@ -12,7 +12,7 @@ from knode.network.proxy.work import Work
 
 
 @dataclass(frozen=True, slots=True)
-class Lead:
+class Route:
     target: Target
     choice: Choice
     """The balancing state, shared by all frontends of the same port of a Service."""

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from knode.network.proxy.dial import Dial
 from knode.network.proxy.model import Address, Backend
 from knode.network.proxy.remote import Sink
-from knode.network.proxy.route import Lead
+from knode.network.proxy.route import Route
 from knode.network.proxy.sockets import BACKLOG, abort, gather
 from knode.network.proxy.work import CHUNK_BYTES, Work
 
@@ -66,29 +66,29 @@ class Acceptor:
 class TcpPort:
     """A listening TCP frontend. Established connections outlive it."""
 
-    def __init__(self, address: Address, lead: Lead, work: Work, sock: socket.socket | None = None) -> None:
+    def __init__(self, address: Address, route: Route, work: Work, sock: socket.socket | None = None) -> None:
         """sock: a socket of another network namespace that already listens at the address. Raises OSError."""
-        self._lead = lead
+        self._route = route
         self._work = work
         self._sock = sock or work.listeners.tcp(address)
-        gather(self._sock, on=bool(lead.target.affinity_s))
+        gather(self._sock, on=bool(route.target.affinity_s))
         self._acceptor = Acceptor(self._sock, work, self._take)
         self.close = self._acceptor.close
 
-    def follow(self, lead: Lead) -> None:
+    def follow(self, route: Route) -> None:
         """Use this route for new connections."""
-        if bool(lead.target.affinity_s) != bool(self._lead.target.affinity_s):
-            gather(self._sock, on=bool(lead.target.affinity_s))
-        self._lead = lead
+        if bool(route.target.affinity_s) != bool(self._route.target.affinity_s):
+            gather(self._sock, on=bool(route.target.affinity_s))
+        self._route = route
 
     def _take(self, sock: socket.socket, client: Address) -> None:
-        join(sock, self._work.shown(client[0]), self._lead, self._work)
+        join(sock, self._work.shown(client[0]), self._route, self._work)
 
 
-def join(sock: socket.socket, client: str, lead: Lead, work: Work) -> None:
+def join(sock: socket.socket, client: str, route: Route, work: Work) -> None:
     """Connect an accepted client to a backend. If no backend answers, the client is reset."""
-    order = lead.order(client, work)
-    if not order or not work.has_room(client):
+    order = route.order(client, work)
+    if not order or not work.has_capacity(client):
         work.refused += 1
         abort(sock)
         return
@@ -100,7 +100,7 @@ def join(sock: socket.socket, client: str, lead: Lead, work: Work) -> None:
             work.refused += 1
             abort(sock)
             return
-        lead.keep(client, backend, work)
+        route.keep(client, backend, work)
         relay(sock, sink, client, work)
 
     Dial(client, order, work, answered)

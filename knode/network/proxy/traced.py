@@ -6,7 +6,7 @@ import socket
 
 from kcore.ip import IPV4
 from knode.network.proxy.model import Frontend
-from knode.network.proxy.route import Lead
+from knode.network.proxy.route import Route
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.udp import UdpPort
 from knode.network.proxy.work import Work
@@ -17,7 +17,7 @@ from knode.node.linux import loopback
 class TracedPort:
     """A frontend of a traced node. Where the machine refuses its port, it listens at the substitute for pods alone."""
 
-    def __init__(self, network: TracedNetwork, frontend: Frontend, lead: Lead, work: Work) -> None:
+    def __init__(self, network: TracedNetwork, frontend: Frontend, route: Route, work: Work) -> None:
         """Raises OSError."""
         is_tcp = frontend.protocol == 'TCP'
         address = network.real_address(frontend.ip, on_node=frontend.on_node)
@@ -26,10 +26,10 @@ class TracedPort:
         self._number = frontend.port
         self._mark = loopback.moved_mark(self._kind, address, frontend.port)
         refusal = loopback.refusal(self._kind, frontend.port) if loopback.owner_of(address) >= loopback.PODS else 0
-        self.refusal = refusal if address == frontend.ip and not lead.target.pods_only else 0
+        self.refusal = refusal if address == frontend.ip and not route.target.pods_only else 0
         """The errno for which programs of the machine do not reach the frontend, although they should; else 0."""
         real = address, loopback.substitute(frontend.port) if refusal else frontend.port
-        self._port = TcpPort(real, lead, work) if is_tcp else UdpPort(real, lead, work)
+        self._port = TcpPort(real, route, work) if is_tcp else UdpPort(real, route, work)
         self.follow = self._port.follow
         self.is_moved = bool(refusal)
         try:
@@ -50,11 +50,11 @@ class TracedPort:
         self._port.close()
 
 
-def publish_route(network: TracedNetwork, work: Work, frontend: Frontend, lead: Lead | None) -> None:
+def publish_route(network: TracedNetwork, work: Work, frontend: Frontend, route: Route | None) -> None:
     """Let pods dial a TCP frontend's backends, if all are pods of this machine and the choice ignores the client."""
     if frontend.protocol != 'TCP':
         return
-    backends = () if lead is None or lead.target.depends_on_client else lead.target.backends
+    backends = () if route is None or route.target.depends_on_client else route.target.backends
     is_direct = all(
         not backend.via
         and IPV4.is_address(backend.ip)

@@ -11,8 +11,8 @@ import socket
 from typing import Protocol
 
 from knode.network.proxy.model import Address, Backend
-from knode.network.proxy.remote import Channel
-from knode.network.proxy.route import Lead
+from knode.network.proxy.remote import RemoteChannel
+from knode.network.proxy.route import Route
 from knode.network.proxy.work import Work
 
 IDLE_S = 30.0
@@ -25,9 +25,9 @@ RETRY_BYTES_MAX = 4096
 
 
 class UdpPort:
-    def __init__(self, address: Address, lead: Lead, work: Work, sock: socket.socket | None = None) -> None:
+    def __init__(self, address: Address, route: Route, work: Work, sock: socket.socket | None = None) -> None:
         """sock: a socket of another network namespace that is already bound to the address. Raises OSError."""
-        self._lead = lead
+        self._route = route
         self._work = work
         self._sock = sock or work.listeners.udp(address)
         self._flows: dict[Address, Flow] = {}
@@ -35,10 +35,10 @@ class UdpPort:
         self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
         self._sweep.cancel()
 
-    def follow(self, lead: Lead) -> None:
+    def follow(self, route: Route) -> None:
         """Use this route from now on, and end the flows whose backend is no longer in it."""
-        self._lead = lead
-        backends = set(lead.target.backends) if self._flows else set()
+        self._route = route
+        backends = set(route.target.backends) if self._flows else set()
         for flow in [f for f in self._flows.values() if f.backend not in backends]:
             self.drop(flow)
 
@@ -84,26 +84,26 @@ class UdpPort:
             flow.send(data)
 
     def _begin(self, client: Address) -> Flow | None:
-        lead = self._lead
+        route = self._route
         work = self._work
         sender = work.shown(client[0])
-        order = lead.order(sender, work) if self._room(client[0]) else []
+        order = route.order(sender, work) if self._make_capacity(client[0]) else []
         flow = Flow(self, client, order, work) if order else None
         if flow is None or flow.closed:
             work.refused += 1
             return None
-        lead.keep(sender, flow.backend, work)
+        route.keep(sender, flow.backend, work)
         if not self._flows:
             self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
         work.flows += 1
         return flow
 
-    def _room(self, client: str) -> bool:
+    def _make_capacity(self, client: str) -> bool:
         """Make room for a flow.
 
         Past the client's share, the longest idle flow ends: most are one query and its answer.
         """
-        if self._work.has_room(client, udp=True):
+        if self._work.has_capacity(client, udp=True):
             return True
         if self._flows:
             self.drop(next(iter(self._flows.values())))
@@ -138,7 +138,7 @@ class Flow:
         self._work = work
         self._first = b''
         """The first datagram, kept until it is answered so that it can be sent to another backend."""
-        self._sock: socket.socket | Channel | None = None
+        self._sock: socket.socket | RemoteChannel | None = None
         self.closed = False
         work.flowing.add(self, client[0])
         self._next()
@@ -164,7 +164,7 @@ class Flow:
         self._work.loop.add_reader(sock.fileno(), self._readable, sock)
         self._use(sock)
 
-    def _use(self, sock: socket.socket | Channel) -> None:
+    def _use(self, sock: socket.socket | RemoteChannel) -> None:
         self._sock = sock
         first = self._first
         self._first = b''

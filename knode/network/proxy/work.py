@@ -55,10 +55,10 @@ class Work:
     ) -> None:
         """prefix: length of a node's podCIDR. networks: the pods' namespaces. traced: their place on a traced node."""
         # The pods' part of the agent must never be without descriptors: the proxy uses half of them at most.
-        room = raise_open_files()
-        self.connections_max = min(CONNECTIONS_MAX, room // 8)
-        self.flows_max = min(FLOWS_MAX, room // 16)
-        self.ports_max = min(PORTS_MAX, room // 8)
+        descriptors = raise_open_files()
+        self.connections_max = min(CONNECTIONS_MAX, descriptors // 8)
+        self.flows_max = min(FLOWS_MAX, descriptors // 16)
+        self.ports_max = min(PORTS_MAX, descriptors // 8)
         self.loop = asyncio.get_running_loop()
         self.now = clock.monotonic
         self.prefix = prefix
@@ -88,7 +88,7 @@ class Work:
         self.refused = 0
         """Total number of clients that were refused."""
 
-    def has_room(self, client: str, *, udp: bool = False) -> bool:
+    def has_capacity(self, client: str, *, udp: bool = False) -> bool:
         """Whether this client may open a connection or flow.
 
         At the limit, the client with the most loses its newest.

@@ -142,14 +142,14 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
         assert f'{entry["ip"]}:20090' in x.kubectl('get', 'service', 'lb')
     node_port = service['spec']['ports'][0]['nodePort']
     outside = machine_address(await x.client.get(NODES, 'node-1'))
-    doors = [(*balancer, 'TCP'), (*balancer, 'UDP'), (node, node_port, 'TCP'), (node, 18091, 'TCP')]
-    of_machine = [*doors[:2], (outside, node_port, 'TCP')] if machine.is_private else doors
+    frontends = [(*balancer, 'TCP'), (*balancer, 'UDP'), (node, node_port, 'TCP'), (node, 18091, 'TCP')]
+    of_machine = [*frontends[:2], (outside, node_port, 'TCP')] if machine.is_private else frontends
     local = node if machine.is_private else GATEWAY
     everybody = {
         (*d, c): local if machine.is_private else c or local for d in of_machine for c in (friend, stranger, '')
     }
-    await model.sees(None, everybody | {(*doors[0], outsider): ''})
-    await model.sees('xb', dict.fromkeys([*doors, (entry['ip'], 90)], model.ip['xb']))
+    await model.sees(None, everybody | {(*frontends[0], outsider): ''})
+    await model.sees('xb', dict.fromkeys([*frontends, (entry['ip'], 90)], model.ip['xb']))
 
     reader, writer = await asyncio.open_connection(*balancer)
     with contextlib.closing(writer):
@@ -157,7 +157,7 @@ async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_p
         await model.apply(x=[into('a', {'ipBlock': {'cidr': '127.9.0.0/16', 'except': [f'{stranger}/32']}})])
         only_friend = {target: seen if target[-1] == friend else '' for target, seen in everybody.items()}
         await model.sees(None, only_friend)
-        await model.sees('xb', dict.fromkeys(doors, ''))
+        await model.sees('xb', dict.fromkeys(frontends, ''))
         writer.write(b'open')
         assert await reader.readexactly(4) == b'open', 'established connections stay'
 

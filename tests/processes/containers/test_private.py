@@ -48,13 +48,13 @@ async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(priva
     await pods.event('EnsuredLoadBalancer')
     await caught_up(pods.client)
     [entry] = entries_of(await pods.client.get(SERVICES, 'web', pods.namespace))
-    for door in (
+    for frontend in (
         (entry['ip'], served_port(entry, 81)),
         (machine_address(other), 30080),
         ('127.0.0.1', published[30080]),
         ('127.0.0.1', published[18090]),
     ):
-        await from_machine(*door, f'web {node}')
+        await from_machine(*frontend, f'web {node}')
     assert pods.kubectl('get', '--raw', f'/api/v1/namespaces/{pods.namespace}/services/web:81/proxy/') == f'web {node}'
 
     targets = f'{status["podIP"]}:80', f'plain:{port}', f'{node}:30080', f'{node}:18090', f'{entry["ip"]}:81'

@@ -6,7 +6,7 @@ import asyncio
 import random
 from unittest.mock import Mock, call
 
-from kingress.proxy.exchange import Door, Session
+from kingress.proxy.exchange import ListenerState, Session
 from kingress.proxy.http1_client import Http1Client
 from kingress.proxy.pool import Pool
 from kingress.routing.table import Backend, Paths, Rule, Site
@@ -20,8 +20,8 @@ def connected() -> tuple[Http1Client, Mock, Pool]:
     paths = Paths()
     transport = Mock(is_closing=bool)
     paths.add('prefix', b'/a', Rule((Backend('s'),)))
-    door = Door(Site({b'': {b'': paths}}), pool, random.Random(0))
-    return Http1Client(Session(door, '', False, b'', b''), transport), transport, pool
+    listener = ListenerState(Site({b'': {b'': paths}}), pool, random.Random(0))
+    return Http1Client(Session(listener, '', False, b'', b''), transport), transport, pool
 
 
 async def test_a_response_waits_for_the_end_of_the_iteration_unless_the_connection_ends():

@@ -34,7 +34,7 @@ async def gate(networks: PodNetworks) -> AsyncIterator[SimpleNamespace]:
     ports = Ports(work, lambda *_: None)
 
     async def open_() -> Gate:
-        gate = Gate(await networks.outlet(IPv4Network('127.64.0.0/24')), networks.between, ports.lead, work)
+        gate = Gate(await networks.outlet(IPv4Network('127.64.0.0/24')), networks.between, ports.route, work)
         ports.on_change = gate.follow
         return gate
 

@@ -73,7 +73,7 @@ async def test_the_agent_listens_in_the_nodes_network_and_dials_no_private_addre
     a, b, node = [await pod(networks, address) for address in (A, B, NODE)]
     work = Work(Env.real().clock, lambda: 24, networks)
     ports = Ports(work, lambda key, frontend, why: refused.append((frontend.port, why)))
-    gate = Gate(await networks.outlet(IPv4Network('10.0.0.0/24')), networks.between, ports.lead, work)
+    gate = Gate(await networks.outlet(IPv4Network('10.0.0.0/24')), networks.between, ports.route, work)
     await b.do('listen', 'web', '0.0.0.0', 80)
     await node.do('listen', 'taken', '0.0.0.0', 81)
     frontends = [Frontend('TCP', NODE, 80, on_node=True), Frontend('TCP', NODE, 81, on_node=True)]

@@ -285,8 +285,8 @@ def test_every_query_in_the_zone_has_an_answer_that_can_be_encoded(labels, kind)
     assert isinstance(query, messages.Query)
     answer = zone.answer(query.name, query.type)
     assert answer is not None
-    wire = messages.build(query, answer, zone.authority(), query.room)
-    assert len(wire) <= query.room
+    wire = messages.build(query, answer, zone.authority(), query.bytes_max)
+    assert len(wire) <= query.bytes_max
     assert dns.message.from_wire(wire).question == query.message.question
 
 

@@ -230,12 +230,12 @@ async def test_a_node_offers_only_its_own_addresses(pair):
     own = Frontend('TCP', str(FAR[8]), PORT)
     foreign = Frontend('TCP', CLIENT, PORT)
     pair.offers.set('pod', [own, foreign])
-    await until(lambda: pair.ports.lead(own))
-    assert pair.ports.lead(foreign) is None
+    await until(lambda: pair.ports.route(own))
+    assert pair.ports.route(foreign) is None
     for link in pair.listener.links:
         link.abort()
     pair.offers.set('pod', [])  # while the link is down
-    await until(lambda: not pair.ports.lead(own))
+    await until(lambda: not pair.ports.route(own))
 
 
 REQUEST = Open(False, (POD, PORT), CLIENT).encode()

@@ -15,7 +15,7 @@ from kcore.contracts.ingress import LABELS
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.model import Backend, Frontend
 from knode.network.proxy.plan import Facts, host_ports, near, plan
-from knode.network.proxy.route import Lead
+from knode.network.proxy.route import Route
 from tests.support.cost import steps
 from tests.support.knode.network.proxy.objects import IP, PORT, endpoint, piece, service
 
@@ -340,5 +340,5 @@ def test_hints_for_nodes_come_before_those_for_zones(endpoints, wanted):
 def test_a_pod_on_the_machines_network_gets_its_own_nodes_endpoints_from_any_agent():
     target = plan(service(), [piece(hinted(2, 'n1', 'east'), hinted(3, 'n2', 'east'))], FACTS).targets[PORT]
     work: Any = SimpleNamespace(prefix=lambda: 24, now=lambda: 0.0)
-    chosen = [[b.node for b in Lead(target, Choice()).order(client, work)] for client in ('127.64.2.9', '127.0.0.1')]
+    chosen = [[b.node for b in Route(target, Choice()).order(client, work)] for client in ('127.64.2.9', '127.0.0.1')]
     assert chosen == [['n2'], ['n1']]
