@@ -36,7 +36,7 @@ ROUTING = (
 REFERENCED = SERVICES, SECRETS, NAMESPACES
 """Resources whose changes matter only if the latest plan has looked the object up."""
 REST_FACTOR = 4
-"""Between two plans the proxy serves this many times as long as the first took."""
+"""The pause between two plans, as a multiple of the time that the first one took."""
 REBIND_S = 2.0
 
 
@@ -48,6 +48,8 @@ def _slim(obj: Obj) -> None:
 
 
 class Controller:
+    """Keeps one process's routing tables current with the API."""
+
     def __init__(self, client: Client, identity: str, dial: Dial, connections_max: int = CONNECTIONS_MAX) -> None:
         client = client.of_component(catchup.component(catchup.INGRESS, identity))
         self._client = client
@@ -73,7 +75,7 @@ class Controller:
             informer.on_change(partial(self._on_change, resource))
 
     def _has_writes(self) -> bool:
-        """Whether this process has writes to send, or sees some while no process leads."""
+        """Whether the plan has API writes that this process must send, or that wait for a leader."""
         if self._writer is not None:
             return self._writer.has_work()
         return bool(self._plan.writes) and self._elector.holder in {'', self._identity}

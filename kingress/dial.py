@@ -27,7 +27,10 @@ log = structlog.get_logger('kingress.dial')
 
 
 async def from_host(host: str, port: int) -> socket.socket:
-    """Connect from the host's network, but only to what pods may reach: not the machine's loopback. Raises OSError."""
+    """Connect from the machine's network to an address that pods may reach, which excludes localhost.
+
+    Raises OSError.
+    """
     loop = asyncio.get_running_loop()
     try:
         address = str(IPV4.address(host))
@@ -40,6 +43,8 @@ async def from_host(host: str, port: int) -> socket.socket:
 
 
 class Dialer:
+    """Connects the proxy to backends, in whichever network they are."""
+
     def __init__(self, env: Env, servers: Sequence[str], private: Sequence[str] = (), balancers: str = '') -> None:
         """private: the private ranges of pods and Services. balancers: the cluster's range of load balancers."""
         self._map = loopback.AddressMap(loopback.block_of(balancers), private) if balancers else loopback.AddressMap()

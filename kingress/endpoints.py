@@ -12,6 +12,8 @@ from knode.network.proxy.proxier import SERVICE_INDEX, service_of
 
 
 class Endpoints:
+    """A cache of the usable endpoints of each Service port."""
+
     def __init__(self, slices: Informer) -> None:
         self._slices = slices.store
         self._known: dict[str, dict[str, Sequence[Address]]] = {}

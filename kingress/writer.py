@@ -22,12 +22,14 @@ NAME = 'kubeling-ingress'
 WORKERS = 4
 RETRY_CAP_S = 10.0
 SETTLE_S = 1.0
-"""A warning waits this long: the objects of one manifest arrive in any order."""
+"""The delay before a warning becomes an event, because the objects of one manifest arrive in any order."""
 REMIND_S = 1800.0
 """Warnings are repeated after this time, because events expire after an hour."""
 
 
 class Writer:
+    """Sends the API writes and the events of the latest plan."""
+
     def __init__(self, client: Client, plan: Plan) -> None:
         self._client = client
         self._events = EventRecorder(client, client.env, NAME)

@@ -37,7 +37,7 @@ class Frontend:
         key = key_of(wanted)
         self._service = found = plan.get(SERVICES, key) or {}
         self.refusal = ''
-        """Why there will be no address without the user's help."""
+        """The reason why the Service gets no address until the user acts; else empty."""
         if found and not is_managed(found):
             self._service = {}
             self.refusal = f'Service {key} exists and does not belong to this controller'
@@ -72,7 +72,7 @@ class Frontend:
 
 
 def release_unused(plan: Plan) -> None:
-    """Delete unused Services. The ingress's stays if the user has restricted it, so that the next Ingress is too."""
+    """Delete unused Services. The ingress's Service stays if the user has restricted it, to keep that restriction."""
     for service in filter(is_managed, plan.stores[SERVICES].list()):
         customised = not spec_of(service).keys().isdisjoint({'loadBalancerSourceRanges', 'loadBalancerIP'})
         customised |= not annotations_of(service).keys().isdisjoint({RANGES, *ADDRESS_ANNOTATIONS})

@@ -89,7 +89,7 @@ class Annotations:
             return default
 
     def _guard(self, name: str, parse: Callable[[str], T]) -> T | None:
-        """Like `_read`, but an invalid value makes the Ingress answer 503."""
+        """Read an annotation that protects a backend. An invalid value makes the Ingress answer 503."""
         try:
             return parse(self._left.pop(name).strip()) if name in self._left else None
         except ValueError as e:

@@ -27,6 +27,8 @@ PROTOCOLS = 'HTTP', 'HTTPS'
 
 
 class Listener:
+    """One listener of a Gateway, with the routes that are attached to it."""
+
     def __init__(self, plan: Plan, gateway: Obj, spec: Obj) -> None:
         self._plan = plan
         self._gateway = gateway
@@ -139,6 +141,8 @@ class Listener:
 
 
 class Gateway:
+    """One Gateway during a planning pass."""
+
     def __init__(self, plan: Plan, obj: Obj) -> None:
         self._plan = plan
         self.obj = obj

@@ -1,4 +1,4 @@
-"""Which of the annotations that the proxy does not implement protect a backend. Ignoring one would open it.
+"""Finds the unimplemented annotations that protect a backend. Ignoring one would expose the backend.
 
 Source: kubernetes/ingress-nginx, docs/user-guide/nginx-configuration/annotations-risk.md, which lists all of its
 annotations. They are recognised by their words, so that misspellings and the names of other controllers count too.

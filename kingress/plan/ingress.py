@@ -151,7 +151,7 @@ class _Table:
         return uid_of(cause) in self._plan.closed
 
     def _add_path(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj) -> None:
-        """A path is always entered, so that no other rule gets its requests: what fails leaves `CLOSED` or the outline.
+        """Add a path to the table. A faulty path gets `CLOSED` or its outline, so no other rule takes its requests.
 
         Where nginx would make a plain path an expression, it is entered twice. Its own kind keeps all that it matched
         before (`/admin` for the prefix `/admin/`), and a pattern adds the other cases and endings without RE2.

@@ -30,7 +30,7 @@ SECRET_KEYS = 'tls.crt', 'tls.key', 'auth'
 """The only keys of Secrets that the cache keeps."""
 NAMESPACE_INDEX = 'namespace'
 SLICE_S = 0.005
-"""Planning yields to the proxy after running this long."""
+"""The time that planning may run before it lets the proxy serve requests."""
 WARNINGS_MAX = 10
 """Most warnings about one object with one reason."""
 WIRES = {
@@ -55,6 +55,8 @@ class Unusable(ValueError):
 
 
 class Write(NamedTuple):
+    """A change to an API object that the plan asks for."""
+
     verb: Literal['create', 'update', 'status', 'delete']
     resource: Resource
     obj: Obj
@@ -69,11 +71,13 @@ def machine_of(node: Obj) -> tuple[bool, list[str]]:
 
 @dataclass
 class Plan:
+    """One planning pass: the cached objects that it reads, and the sites, writes and warnings that it produces."""
+
     stores: Mapping[Resource, Store]
     now: datetime
     new_id: Callable[[], str]
     unbound: Mapping[Address, OSError]
-    """Where this process failed to listen."""
+    """The addresses at which this process failed to listen, each with its error."""
     shares: Shares
     clock: Callable[[], float]
 

@@ -28,6 +28,8 @@ MATCHES_MAX = 128
 
 
 class Entry(NamedTuple):
+    """One match of a route's rule, ready to be added to a routing table."""
+
     kind: PathKind
     path: bytes | Pattern
     rank: tuple[int, ...]
@@ -51,7 +53,7 @@ class Rules:
         """Why rules are invalid, by their index."""
         self.all_invalid = False
         self.policies: set[str] = set()
-        """The keys of the BackendTLSPolicies that close a backend."""
+        """The keys of the BackendTLSPolicies that make a backend of this route answer with an error."""
         self._invalid_rule = Rule((self._failing('the rule is invalid'),))
         self._mistakes: list[object] = []
         """The errors found in the rule that is being built."""
@@ -76,7 +78,7 @@ class Rules:
         return self
 
     def for_hosts(self, count: int) -> list[Entry]:
-        """The entries to add to `count` hosts.
+        """The routing table entries of this route, for use under `count` host names.
 
         Past the limit on paths, one entry refuses all that starts like the route's paths.
         """

@@ -18,8 +18,10 @@ Expression = tuple[bytes, bool]
 
 
 class Shares:
+    """Counts what each object and each namespace uses of the proxy's limits."""
+
     def __init__(self, earlier: Mapping[Expression, Any]) -> None:
-        """earlier: `compiled` of the previous plan."""
+        """earlier: the regular expressions that the previous plan has compiled."""
         self._earlier = earlier
         self.compiled: dict[Expression, Any] = {}
         """Each regular expression in compiled form, or the reason why it cannot be compiled."""

@@ -23,10 +23,12 @@ def hosts_of(ingress: Obj) -> list[bytes]:
 
 
 class Certificates:
+    """Collects the TLS contexts of all Ingresses by host name."""
+
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
         self.secure: set[bytes] = set()
-        """The names that are meant to have TLS."""
+        """The host names for which an Ingress asks for TLS."""
         self._offers: list[tuple[int, bytes, str, ssl.SSLContext]] = []
 
     async def choose(self, ingresses: Sequence[Obj]) -> Contexts:

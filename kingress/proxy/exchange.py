@@ -33,6 +33,8 @@ _IDEMPOTENT = frozenset({b'GET', b'HEAD', b'OPTIONS', b'PUT', b'DELETE', b'TRACE
 
 
 class Connection(Protocol):
+    """A client's connection, as the server that has accepted it sees it."""
+
     def tick(self) -> None:
         """Count a second of idle time. Idle timeouts use these calls, which saves a timer for each request."""
 
@@ -55,7 +57,7 @@ class ListenerState:
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """What the requests of one connection share."""
+    """The facts about a client's connection that all its requests share."""
 
     listener: ListenerState
     client: str
@@ -66,6 +68,8 @@ class Session:
 
 
 class Exchange:
+    """One request and its response, between a client and a backend."""
+
     _backend: Backend
     _address: Address
 
@@ -81,7 +85,7 @@ class Exchange:
         self._mirrors: tuple[_Mirror, ...] = ()
         self._failure = 503, 'has no ready endpoint'
         self._passed = 0
-        """Bytes of the request body that were sent and dropped."""
+        """The number of bytes of the request body that were sent to the backend and are no longer kept."""
         self._quiet_s = 0
         self._reused = self._responding = self._done = self._client_full = False
 

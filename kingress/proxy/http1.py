@@ -47,6 +47,8 @@ class Outbox:
 
 
 class Http1(asyncio.Protocol):
+    """The base class of HTTP/1.1 connections to clients and to backends."""
+
     transport: asyncio.Transport
 
     def __init__(self, outbox: Outbox) -> None:

@@ -67,7 +67,7 @@ class Http1Client(Http1):
         exchange.on_request_body()
 
     def _keep(self, data: bytes) -> None:
-        """Keep what follows a request until that is answered. Some clients send an empty line after a body."""
+        """Buffer the bytes after a request until it is answered. Some clients send an empty line after a body."""
         self.rest += data if self.rest or self._request.upgrade else data.lstrip(b'\r\n')
         if self.rest:
             self._read(False)

@@ -11,13 +11,13 @@ from kingress.proxy.peers import NOT_FROM_CLIENTS
 from kingress.routing.messages import UNKNOWN, Header, Message, fields_of, lines_of
 
 CREDITS = 1_000
-"""The applications decide how many small messages and pings they send, so the credit for them is ample."""
+"""The limits on small frames and pings. They are ample, because the applications decide how many are sent."""
 Grown = dict['Passage', None]
-"""The passages of a connection that have received something which they have not yet passed on."""
+"""The streams of a connection that have received data and have not passed it on yet."""
 
 
 def split(fields: Iterable[Header], apart: Container[bytes]) -> tuple[bytes, dict[bytes, bytes]]:
-    """The lines of the headers that are passed on, and the joined values of the others. Raises StreamViolation."""
+    """Split HTTP/2 fields into header lines to forward, and the joined values of the rest. Raises StreamViolation."""
     kept = []
     special = {}
     for field in fields:
@@ -36,7 +36,7 @@ def split(fields: Iterable[Header], apart: Container[bytes]) -> tuple[bytes, dic
 
 
 def deliver(grown: Grown) -> None:
-    """Pass on what some frames have brought. So a short message goes on whole, and one that was reset not at all."""
+    """Forward the data of a batch of frames, so that a short message leaves whole, and a reset one not at all."""
     passages = [*grown]
     grown.clear()
     for passage in passages:
@@ -45,14 +45,14 @@ def deliver(grown: Grown) -> None:
 
 
 class Passage(ABC):
-    """The receiver of a stream, and one side of an exchange."""
+    """Joins an HTTP/2 stream to an exchange, as its client's or its backend's side."""
 
     def __init__(self, stream: Stream, grown: Grown, incoming: Message) -> None:
         self._stream = stream
         self._grown = grown
         self.incoming = incoming
         self._unsent = 0
-        """The bytes that waited for the peer at the last look."""
+        """The number of bytes that were waiting for the peer when they were last counted."""
         self._ended = self.is_over = False
         stream.receiver = self
 

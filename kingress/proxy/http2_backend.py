@@ -19,12 +19,14 @@ from kingress.routing.messages import HOP_BY_HOP, UNKNOWN, Header, Request, Resp
 STREAMS_MAX = 100
 STREAM_ID_MAX = 1 << 30
 LIMITS = Limits(streams=1_000, credits=CREDITS)
-"""A backend opens no streams. The number only decides for how many cancelled ones late frames are tolerated."""
+"""The HTTP/2 limits toward backends. The number of streams only bounds the cancelled ones that may get late frames."""
 _STATUS = re.compile(rb'[1-9]\d\d').fullmatch
 _LENGTH = re.compile(rb'\d{1,18}').fullmatch
 
 
 class BackendStream(Passage):
+    """The HTTP/2 stream that carries one request to a backend."""
+
     incoming: Response
 
     def __init__(self, stream: Stream, grown: Grown, caller: Caller, scheme: bytes) -> None:
@@ -121,7 +123,7 @@ class Http2Backend(Connection):
         return not self._is_ending and len(self.streams) < self._streams_max and self._highest < STREAM_ID_MAX
 
     def open(self, caller: Caller) -> BackendStream:
-        """A new stream. Its request must begin before the next one is opened."""
+        """Open a stream. Its request must begin before the next stream is opened."""
         self._highest = self._highest + 2
         self.idle_s = 0
         stream = self.streams[self._highest] = Stream(self._output, self._highest, None, is_received=False)

@@ -21,7 +21,7 @@ _APART = NOT_FROM_CLIENTS | {b'cookie', b'x-request-id'}
 
 
 def _request(head: Head) -> Request:
-    """Raises StreamViolation."""
+    """Build a request from the header fields of a stream. Raises StreamViolation."""
     request = Request()
     request.method, request.authority, request.target, fields, length = head
     request.headers, special = split(fields, _APART)
@@ -43,6 +43,8 @@ def _request(head: Head) -> Request:
 
 
 class ClientStream(Passage):
+    """The HTTP/2 stream that carries one request of a client."""
+
     incoming: Request
 
     def __init__(self, connection: Http2Client, stream: Stream, request: Request) -> None:
@@ -116,7 +118,7 @@ class Http2Client(ServerConnection):
         super()._refuse(number, code)
 
     def _on_violation(self, violation: Violation) -> None:
-        """Close without a line in the log, which anybody could fill."""
+        """Close the connection after a protocol error. Nothing is logged, because any client could fill the log."""
         self.close(violation.code, str(violation))
 
     def drain(self) -> None:

@@ -114,7 +114,7 @@ class Parser:
     _special: re.Pattern[bytes]
     _head_end: re.Pattern[bytes]
     _head_text: re.Pattern[bytes]
-    """Matches any part of a head."""
+    """The expression that matches any valid fragment of a message head."""
     _llhttp: HttpRequestParser | HttpResponseParser
 
     def __init__(self) -> None:
@@ -130,7 +130,7 @@ class Parser:
         self._switches = False
         """Whether llhttp has stopped at a switch of protocols."""
         self._held = bytearray()
-        """The start of a head."""
+        """The bytes of a message head that is still incomplete."""
         self._awaited = _LINE_END
         self._held_max = 0
         self._is_reusable = True
@@ -206,7 +206,7 @@ class Parser:
         return special
 
     def _begin_chunks(self) -> None:
-        """Give the body to a parser of its own. The one of the heads gets an empty body, if it expects any."""
+        """Start a separate parser for a chunked body. The parser of heads gets an empty body, if it expects one."""
         self._chunks = _Chunks(self._held_back)
         if self._ends == 0:
             with suppress(HttpParserError):
@@ -232,7 +232,10 @@ class Parser:
         self._held += data
 
     def _resume(self, data: bytes) -> bytes:
-        """The held bytes with `data`, once they are complete or invalid; else none. Only `data` is searched."""
+        """Add `data` to the incomplete head, and return the head once it is complete or invalid.
+
+        Only `data` is searched.
+        """
         held = self._held
         known = len(held)
         held += data
@@ -245,6 +248,8 @@ class Parser:
 
 
 class RequestParser(Parser):
+    """Reads a client's requests."""
+
     _held_back = NOT_FROM_CLIENTS
     _special = _lines_named(NOT_FROM_CLIENTS | {b'x-request-id'})
     _head_end = re.compile(rb'\r\n\r\n')

@@ -24,6 +24,8 @@ M_contra = TypeVar('M_contra', bound=Message, contravariant=True)
 
 
 class Peer(Protocol[M_contra]):
+    """Either side of an exchange: the client or the backend."""
+
     def begin(self, message: M_contra) -> None:
         """Send the head and the present `body`, and the end if the message has ended."""
 
@@ -41,6 +43,8 @@ Upstream = Peer[Request]
 
 
 class Downstream(Peer[Response], Protocol):
+    """The client's side of an exchange."""
+
     def invite(self) -> None:
         """Send 100 Continue."""
 
@@ -49,13 +53,13 @@ class Caller(Protocol):
     """An exchange as its backend sees it."""
 
     def on_response(self, response: Response) -> None:
-        """The head has arrived, or more of the body."""
+        """Called when the response's head, or more of its body, has arrived."""
 
     def on_backend_lost(self, why: str, *, unprocessed: bool = False) -> None:
         """Called when the backend is lost. unprocessed: it has certainly not acted on the request."""
 
     def on_backend_full(self, full: bool) -> None:
-        """The backend's send buffer has filled or drained."""
+        """Called when the backend's send buffer has filled or drained."""
 
 
 def too_large() -> Malformed:

@@ -22,7 +22,7 @@ SHUNNED_S = 3
 Dial = Callable[[str, int], Awaitable[socket.socket]]
 """A function that connects to a host and port. It raises OSError."""
 Lookup = Callable[[str, str], Sequence[Address]]
-"""The usable endpoints of a Service and a port name."""
+"""A function that returns the usable endpoints for a Service and a port name."""
 
 
 @cache
@@ -45,6 +45,8 @@ class _Connections:
 
 
 class Pool:
+    """Chooses endpoints, and keeps the open connections to them."""
+
     def __init__(self, lookup: Lookup, dial: Dial) -> None:
         self._lookup = lookup
         self._dial = dial

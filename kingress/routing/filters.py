@@ -81,7 +81,7 @@ def other_prefix(replacement: str) -> NewTarget:
 
 
 def define(values: Mapping[bytes, bytes], groups: Any = None) -> Filter:
-    """Sets the variables of a rule. groups: an expression for `$1` to `$9`."""
+    """A filter that sets the nginx variables of a rule. groups: the expression that gives `$1` to `$9`."""
 
     def assign(request: Request) -> None:
         found = groups and groups.match(request.path)

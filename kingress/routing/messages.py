@@ -19,7 +19,7 @@ TOKEN = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 VALUE = rb'[^\x00-\x08\x0a-\x1f\x7f]*'
 METHODS = frozenset(b'GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE PATCH'.split())
 STEPS_MAX = 5_000_000
-"""The work of finding one request's rule. A step is one instruction of RE2 for one byte, about 6 ns."""
+"""The most work to find one request's rule. A step is one instruction of RE2 for one byte, about 6 ns."""
 _LINES = re.compile(rb'([^:]++):[\t ]*+([^\r]*+)\r\n').findall
 _COLON = b': '.join
 _CRLF = b'\r\n'.join
@@ -38,7 +38,7 @@ NO_ORIGIN = Origin()
 
 
 class Message:
-    """A new message has the defaults of its class. Most keep them, so there is no constructor to copy them."""
+    """An HTTP request or response. Its defaults are class attributes, which saves a constructor's work."""
 
     headers: bytes = b''
     """Valid header lines as in HTTP/1.1, each with its CRLF."""
@@ -46,7 +46,7 @@ class Message:
     """The part of the body that has been received and not yet passed on."""
     length: int = UNKNOWN
     ended: bool = False
-    """All of the body has been received."""
+    """Whether the whole body has been received."""
     trailers: bytes = b''
     upgrade: bytes = b''
     """The protocol to switch to."""

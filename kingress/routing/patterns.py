@@ -57,7 +57,7 @@ def metered(compiled: Any, *, whole: bool) -> Matcher:
 
 
 class Pattern(NamedTuple):
-    """A set of paths."""
+    """A set of URL paths that a rule matches, given by a common start and an optional test."""
 
     start: bytes
     """The text with which all these paths begin, ignoring case."""

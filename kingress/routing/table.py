@@ -35,6 +35,8 @@ class Wire(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Backend:
+    """A destination of a rule's requests, with its weight and its filters."""
+
     service: str = ''
     """The Service's `namespace/name`."""
     port: str = ''
@@ -62,6 +64,8 @@ class Limits:
 
 @dataclass(slots=True)
 class Rule:
+    """How the proxy handles the requests that match: their backends, limits and mirrors."""
+
     backends: tuple[Backend, ...]
     limits: Limits = field(default_factory=Limits)
     conditions: tuple[Condition, ...] = ()
@@ -72,7 +76,7 @@ class Rule:
 
 class _Candidate(NamedTuple):
     order: tuple[float, int]
-    """The pattern's negated length, and its number."""
+    """The sort key: longer patterns come first, then those that were added earlier."""
     matches: Matcher | None
     rule: Rule
 
@@ -162,7 +166,7 @@ def patterns(host: bytes, *, deep: bool = True) -> Iterator[bytes]:
 
 @dataclass
 class Site:
-    """What one port serves. The empty name matches every host."""
+    """The routing table and the certificates of one port. The empty host name matches every host."""
 
     listeners: dict[bytes, dict[bytes, Paths]] = field(default_factory=dict)
     """The paths by listener and host. Only the most specific listener serves a request; its hosts are tried in turn."""

@@ -39,7 +39,7 @@ _ENCODED: dict[bytes, Text] = {
     **dict.fromkeys((b'args', b'query_string'), lambda request: request.query[1:]),
     **dict.fromkeys((b'http_host', b'best_http_host'), _authority),
 }
-"""Parts of the request's URL, as the client wrote them."""
+"""The variables that hold parts of the request's URL, as the client has encoded them."""
 _PLAIN: dict[bytes, Text] = {
     b'uri': lambda request: request.path,
     b'request_method': lambda request: request.method,

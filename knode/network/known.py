@@ -47,7 +47,7 @@ def _node(node: Obj) -> Obj:
 
 
 def _pod(pod: Obj) -> Obj:
-    """The parts of a pod that host ports and offers need. The rest is not saved: its environment may hold secrets."""
+    """The parts of a pod that are needed to serve its ports. The rest is not saved: it may hold secrets."""
     containers = [_pick(container, 'ports') for container in spec_of(pod)['containers']]
     ready = {'type': 'Ready', 'status': str(is_pod_ready(pod))}
     return {
@@ -86,6 +86,8 @@ class _Mirror(Informer):
 
 
 class Known:
+    """Mirrors informers, saves their objects to a file, and restores them when the API is away."""
+
     def __init__(self, client: Client, data_dir: Path, *, restores: bool) -> None:
         """restores: whether to load the file. Not while the previous agent still serves, since that one knows more."""
         self._client = client

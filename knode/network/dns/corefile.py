@@ -16,7 +16,7 @@ from kcore.ip import IPAddress, ip_address
 
 COREFILE = 'Corefile'
 MACHINE = '/etc/resolv.conf'
-"""Stands for the machine's name servers."""
+"""The target of a `forward` rule that stands for the machine's name servers."""
 RULES_MAX = 256
 """Most rewrites, and most forwards, in one block. A query is compared with each."""
 EXPRESSIONS_MAX, EXPRESSION_BYTES_MAX = 64, 64 * 1024
@@ -45,11 +45,13 @@ class CorefileError(ValueError):
 
 @dataclass(slots=True)
 class Line:
+    """One directive of a Corefile."""
+
     file: str
     number: int
     words: list[str]
     inner: list[Line] = field(default_factory=list)
-    """The lines between the braces that follow it."""
+    """The directives between the braces that follow this directive."""
 
     def error(self, why: str) -> CorefileError:
         return CorefileError(self.file, self.number, why)
@@ -57,9 +59,11 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Forward:
+    """A rule that sends the queries for a zone to other name servers."""
+
     zone: str
     servers: tuple[str, ...]
-    """Each is MACHINE, or `address#port`."""
+    """The name servers to ask, each as `address#port` or MACHINE."""
     excepted: tuple[str, ...] = ()
 
 
@@ -68,7 +72,7 @@ class Block:
     """The rules of a server block. Names have no trailing dot, so the root zone is the empty name."""
 
     rewrites: list[tuple[Rename, bool]] = field(default_factory=list)
-    """Each rule, and whether later rules still apply after it."""
+    """The rules that rewrite a queried name, each with whether later rules still apply after it."""
     hosts: dict[str, dict[str, None]] = field(default_factory=dict)
     """The addresses of each name."""
     pointers: dict[str, dict[str, None]] = field(default_factory=dict)
@@ -136,6 +140,8 @@ def _address(line: Line, text: str) -> IPAddress:
 
 
 class _Reader:
+    """Turns the directives of a Corefile into blocks of rules."""
+
     def __init__(self, files: Mapping[str, str], own: str) -> None:
         self._files = files
         self._own = own
@@ -175,7 +181,7 @@ class _Reader:
                 raise line.error(f'a block may have {RULES_MAX} rules of one kind')
 
     def _hosts(self, block: Block, line: Line, words: list[str]) -> None:
-        """Add the entries. A name that they lack always falls through, so the zones among `words` mean nothing."""
+        """Read a `hosts` directive. Its zones are ignored, because an unknown name always falls through."""
         entries = [one for one in line.inner if one.words[0] not in {'fallthrough', 'no_reverse', 'reload', 'ttl'}]
         if words and (file := PurePath(words[0]).name) in self._files:
             if file in self._hosts_files:
@@ -215,7 +221,7 @@ class _Reader:
             yield f'{_address(line, host)}#{port}'
 
     def _rewrite(self, line: Line, words: list[str]) -> tuple[Rename, bool]:
-        """Read a rule. An answer always gets the name of its question, so the clauses `answer …` mean nothing."""
+        """Read a `rewrite` directive. Its `answer` clauses are ignored: an answer always has its question's name."""
         goes_on = words[:1] == ['continue']
         words = words[words[:1] in (['continue'], ['stop']) :]
         words = words[: words.index('answer')] if 'answer' in words else words

@@ -29,12 +29,14 @@ class Unanswered(Exception):
 
 
 async def dial(host: str, port: int, kind: socket.SocketKind) -> socket.socket:
-    """A `Connect` in the machine's network."""
+    """Connect to a name server from the machine's network. Raises OSError."""
     sock = socket.socket(family_of(host).domain, kind | socket.SOCK_NONBLOCK)
     return await connected(sock, host, port)
 
 
 class Forwarder:
+    """Sends queries to other name servers, and tries them in turn."""
+
     def __init__(self, servers: Callable[[], list[str]], connect: Connect = dial) -> None:
         """servers: returns entries like `address` or `address#port`. Each query calls it, as a machine may move.
 
@@ -60,6 +62,8 @@ class Forwarder:
 
 
 class _Asking(asyncio.DatagramProtocol):
+    """Waits for the answer to one query over UDP."""
+
     def __init__(self, query: bytes) -> None:
         self._query = query
         self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
@@ -68,7 +72,7 @@ class _Asking(asyncio.DatagramProtocol):
         transport.sendto(self._query)
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        """The socket is connected, so only that server can answer. The id filters out replies to earlier queries."""
+        """Accept the server's answer if it has the query's id. Only that server can reach the connected socket."""
         if len(data) >= HEAD_BYTES and data[:2] == self._query[:2] and not self.answer.done():
             self.answer.set_result(data)
 

@@ -23,7 +23,7 @@ UDP_BYTES_MAX = 4096
 TCP_BYTES_MAX = 65_535
 RECORD_BYTES_MIN = 14
 TRANSFERS = (dns.rdatatype.AXFR, dns.rdatatype.IXFR)
-"""Zone transfers are not forwarded, because the machine's name server may grant them to localhost."""
+"""The query types of zone transfers. They are not forwarded: the machine's server may grant them to localhost."""
 
 
 @dataclass(frozen=True, slots=True)

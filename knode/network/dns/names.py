@@ -1,4 +1,4 @@
-"""Who answers a name: a rewrite, the extra hosts, the cluster's zones, or the servers of a stub domain. Pure.
+"""Decides what answers a name: a rewrite, the extra hosts, the cluster's zones, or a stub domain's servers. Pure.
 
 The order is that of CoreDNS's plugins. Unlike there, every block answers the names of the cluster.
 """
@@ -17,6 +17,8 @@ FAILED = Answer('SERVFAIL')
 
 
 class Names:
+    """Applies the Corefile's rules and the names of nodes on top of the cluster's zone."""
+
     def __init__(self, zone: Zone, machine: str = '') -> None:
         """machine: the address at which pods reach the programs of this machine."""
         self._zone = zone
@@ -33,7 +35,10 @@ class Names:
         self._fixed = Block(hosts={name: {ip: None} for name, ip in hosts.items()}, pointers=pointers)
 
     def answer(self, name: str, kind: str) -> Answer | None:
-        """Like `Zone.answer`. The answer for a name that is rewritten to an external one has only an `alias`."""
+        """Answer a query; None if it is to be forwarded.
+
+        A name that is rewritten to an external one gets only an `alias`.
+        """
         block = self._block(name)
         asked = _rewritten(block, name)
         if asked != name and not is_name(asked):

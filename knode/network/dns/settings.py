@@ -45,6 +45,8 @@ def _address(node: Obj) -> str:
 
 
 class Settings:
+    """Watches the nodes and the CoreDNS ConfigMaps for the name server."""
+
     def __init__(self, config: NodeConfig, client: Client, names: Names, nodes: Informer | None = None) -> None:
         """nodes: the agent's watch of real nodes, if it has one. Else only their addresses are watched and kept."""
         self._names = names

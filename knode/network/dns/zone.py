@@ -96,6 +96,8 @@ def backends(sources: Sources, ip: str, port: int, protocol: str) -> Iterator[tu
 
 
 class Zone:
+    """Answers the queries for the names of a cluster's Services and pods."""
+
     version = VERSION
 
     def __init__(self, sources: Sources, domain: str, server: str, other: Zone | None = None) -> None:

@@ -33,6 +33,8 @@ PORT_OFFSET = 3
 
 
 class ClusterSet(Links):
+    """Carries connections to the pods of a federation's other members, and accepts theirs."""
+
     def __init__(
         self,
         config: NodeConfig,

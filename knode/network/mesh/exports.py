@@ -1,4 +1,4 @@
-"""What other members of a federation may reach: who they are, and which endpoints are exported to them."""
+"""Decides which other members of a federation may connect, and which endpoints are exported to them."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class Exports:
         return member in self.others and any(agent.node == node for agent in self.others[member].agents)
 
     def admit(self, name: str, request: Open) -> Open | None:
-        """Check a stream request.
+        """Check another member's request to open a stream.
 
         The client gets an address of its member's mapped range, whatever the request says.
         """

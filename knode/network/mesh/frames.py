@@ -21,6 +21,8 @@ _OPEN = struct.Struct('>?4sH4s')
 
 
 class Kind(IntEnum):
+    """The type of a frame."""
+
     OPEN = 1
     """Opens a stream. The payload is an `Open`."""
     OPENED = 2
@@ -37,7 +39,7 @@ class Kind(IntEnum):
     READY = 8
     """The dialling agent is admitted and has received all offers."""
     LEAVING = 9
-    """The agent has a successor: dial again. In the other direction: the new link is in use."""
+    """Asks the other agent to dial this agent's successor. Sent back, it says that the new link is in use."""
 
 
 class BadFrame(ValueError):
@@ -46,6 +48,8 @@ class BadFrame(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Open:
+    """A request to open a TCP connection or a UDP flow for a client."""
+
     udp: bool
     server: Address
     client: str
@@ -62,6 +66,8 @@ class Open:
 
 
 class Reader:
+    """Splits the bytes of a link into frames."""
+
     def __init__(self) -> None:
         self._held = bytearray()
 

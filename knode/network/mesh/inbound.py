@@ -38,6 +38,8 @@ def node_of(transport: asyncio.BaseTransport) -> str:
 
 
 class Listener:
+    """Accepts the links that other agents dial."""
+
     def __init__(
         self,
         work: Work,
@@ -104,6 +106,8 @@ class Listener:
 
 
 class Inbound(Link):
+    """A link that another agent has dialled."""
+
     def __init__(self, listener: Listener) -> None:
         super().__init__()
         self._listener = listener

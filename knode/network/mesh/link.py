@@ -14,15 +14,19 @@ log = structlog.get_logger('knode.mesh')
 
 NUMBERS = 2**32 - 1
 BACKLOG_BYTES = 1 << 20
-"""With more unsent bytes the link is congested."""
+"""The number of unsent bytes above which a link counts as congested."""
 
 
 class Receiver(Protocol):
+    """This agent's end of a stream on a link."""
+
     def receive(self, kind: int, payload: bytes) -> None:
         """Handle a frame of this stream. A ValueError ends the link."""
 
 
 class Link(asyncio.Protocol):
+    """A connection between two agents that carries many streams."""
+
     def __init__(self) -> None:
         self.streams: dict[int, Receiver] = {}
         self.congested = False

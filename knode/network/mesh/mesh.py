@@ -34,6 +34,8 @@ from knode.node.keeper import NodeKeeper
 
 
 class Mesh(Links):
+    """Connects this node's pods to those of the cluster's other machines."""
+
     def __init__(
         self,
         config: NodeConfig,
@@ -117,7 +119,7 @@ class Mesh(Links):
                 await self._reroute()
 
     def _admit(self, node: str, request: Open) -> Open | None:
-        """Check a stream request.
+        """Check another node's request to open a stream.
 
         The ingress sees another machine's programs at the first address of its podCIDR, never as localhost.
         """

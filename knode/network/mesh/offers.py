@@ -22,6 +22,8 @@ PORTS_MAX = 1_024
 
 
 class Offers:
+    """The ports of this node's pods that are announced to other agents."""
+
     def __init__(self) -> None:
         self._by_source: dict[str, bytes] = {}
         self.on_change: Callable[[bytes], None] = lambda offer: None

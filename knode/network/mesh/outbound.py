@@ -32,6 +32,8 @@ FAILURES_REPORTED = 8
 
 
 class Outbound(Link):
+    """A link that this agent has dialled."""
+
     def __init__(self, peer: Peer) -> None:
         super().__init__()
         self._peer = peer
@@ -50,6 +52,8 @@ class Outbound(Link):
 
 
 class Dialler:
+    """Dials one other agent, and dials again when the link ends."""
+
     def __init__(
         self,
         peer: Peer,

@@ -11,7 +11,7 @@ from kcore.ip import IPV4, IPV4_LOOPBACK, IPRange, covers, split_address
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
 
 CLUSTER_PREFIX = 16
-"""A cluster has one /16 of pod addresses (`kubeling.cluster.settings.layout`)."""
+"""The prefix length of a cluster's range of pod addresses (`kubeling.cluster.settings.layout`)."""
 CARRIER_OFFSET = 1
 """The carrier's port is the kubelet's port plus this."""
 KERNEL_MODES = ('routes', 'vxlan')
@@ -19,6 +19,8 @@ KERNEL_MODES = ('routes', 'vxlan')
 
 @dataclass(frozen=True, slots=True)
 class Peer:
+    """Another node: its pod range, and where its agent accepts links."""
+
     name: str
     pods: IPRange
     address: str
@@ -58,6 +60,8 @@ def cluster_mode(peers: Iterable[Peer]) -> str:
 
 
 class Owners:
+    """Finds the remote node that has a pod address."""
+
     def __init__(self, remote: dict[str, Peer], owners: dict[IPRange, str | None]) -> None:
         self.remote = remote
         """Nodes of other machines, by name."""
@@ -74,7 +78,7 @@ class Owners:
 
 
 class Table(Owners):
-    """Where the pod addresses of the cluster are."""
+    """Finds the node of each pod address of this cluster."""
 
     def __init__(self, own: IPRange, peers: Iterable[Peer], here: Collection[str]) -> None:
         """here: the addresses of this machine."""
@@ -98,7 +102,7 @@ class Table(Owners):
 
 
 class MappedTable(Owners):
-    """Where the mapped addresses of other clusters' pods are."""
+    """Finds the node of another cluster for the address under which its pod appears here."""
 
     def __init__(self, peers: Iterable[Peer]) -> None:
         remote = {peer.name: peer for peer in peers}

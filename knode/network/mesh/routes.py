@@ -31,6 +31,8 @@ def interfaces() -> dict[str, tuple[str, IPRange]]:
 
 
 class Routes:
+    """Keeps the kernel's routes to the pods of other machines."""
+
     def __init__(self, address: str, networks: PodNetworks, warn: Callable[[str, str], None]) -> None:
         """address: the node's. warn: emits an event about the node."""
         self._address = address

@@ -43,7 +43,7 @@ def alias_of(address: str) -> str:
 
 
 def true_source(pods: IPRange) -> bytes:
-    """Loads the client's address from a packet that has the alias of an address in the /8 of these pods."""
+    """The rule expression that loads a client's real address from its alias, which is in the /8 of these pods."""
     return nft.SOURCE + nft.masked(b'\0\xff\xff\xff', pods[0].packed[:1] + bytes(3))
 
 

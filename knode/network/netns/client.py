@@ -193,7 +193,7 @@ class HolderClient:
             return await self._spawn(listener)
 
     async def _spawn(self, listener: socket.socket) -> socket.socket:
-        """The holder is not our child, because it outlives agents."""
+        """Start the holder's process. It is not our child, because it outlives agents."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         kept = self.spaces
         arguments = kept.arguments(self._name) if kept else [f'network={self._name}']

@@ -35,6 +35,8 @@ NOWHERE = KernelRoute('', ())
 
 
 class Dnat:
+    """The kernel's rules that translate the addresses of Services for one node's pods."""
+
     def __init__(self, sock: socket.socket, pods: IPRange) -> None:
         """Replaces the rules of the node's previous agent; established connections stay. Raises OSError.
 

@@ -19,6 +19,8 @@ FIB = 'CONFIG_NFT_FIB_IPV4'
 
 @dataclass(frozen=True, slots=True)
 class Features:
+    """The optional parts of netfilter that this kernel lacks, and the matches that work without them."""
+
     missing: frozenset[str] = frozenset()
     """The build options of the parts that the kernel has refused."""
 
@@ -35,7 +37,7 @@ class Features:
 
 
 def examine(netlink: Netlink) -> Features:
-    """Try each part. netlink: a NETLINK_NETFILTER socket of a namespace of ours."""
+    """Find the parts of netfilter that the kernel lacks. netlink: a NETLINK_NETFILTER socket of our own namespace."""
 
     def works(expression: bytes, kind: str = 'filter') -> bool:
         chain = nft.base_chain(TABLE, CHAIN, nft.Hook.PREROUTING, 0, kind)

@@ -36,6 +36,8 @@ _PORT = nft.payload(nft.Header.TRANSPORT, 2, 2, nft.SECOND_WORD)
 
 
 class Firewall:
+    """The kernel's rules for the NetworkPolicies of one node's pods."""
+
     def __init__(self, sock: socket.socket, pods: IPRange, cluster_dns: str, features: Features | None = None) -> None:
         """sock: a NETLINK_NETFILTER socket in the router's namespace. Raises OSError."""
         self._netlink = Netlink(sock)

@@ -21,6 +21,8 @@ from knode.network.netns.spaces import CLONE_NEWNET, NO_USER, Spaces, enter, kee
 
 
 class Holder:
+    """Answers the agents' requests for namespaces and sockets."""
+
     def __init__(self, name: str, machine: str, listener: socket.socket, spaces: Spaces, router: Router) -> None:
         self._name = name
         self._machine = machine
@@ -141,7 +143,7 @@ class Holder:
         return self._find_node(name=name)
 
     def _shims(self) -> Iterator[int]:
-        """The keepers, which are looked for only when the first is needed."""
+        """The processes that keep the namespaces alive. They are searched for only when the first is needed."""
         yield from keepers(self._name, self._machine)
 
     def _find_node(self, *, name: str) -> list[int]:

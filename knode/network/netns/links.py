@@ -123,7 +123,7 @@ def neighbour(index: int, other: str, mac: bytes) -> Message:
 
 
 def tunnel_end(index: int, other: str, mac: bytes) -> Message:
-    """Where a VXLAN device sends the frames for a MAC address."""
+    """The message that tells a VXLAN device where to send the frames for a MAC address."""
     head = _NEIGHBOUR.pack(AF_BRIDGE, index, NUD_PERMANENT, NTF_SELF, 0)
     return Message(NEWNEIGH, head + attribute(NDA_DST, IPV4.pack(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
 

@@ -17,6 +17,8 @@ GROUP_IPV4_ROUTE = 0x40
 
 
 class Members:
+    """The set of addresses of this machine's pods that have network namespaces."""
+
     def __init__(self, sock: socket.socket) -> None:
         """sock: a non-blocking NETLINK_ROUTE socket in the router's namespace."""
         self._sock = sock

@@ -54,6 +54,8 @@ class Pod:
 
 
 class PodNetworks:
+    """Creates the network namespaces of a node's pods, and opens sockets that reach them."""
+
     def __init__(self, env: Env, name: str, ids: Ids | None, private: Private | None = None) -> None:
         """name: agents with the same name share the network. ids: the user ids that `userns.available` has found."""
         self._name = name
@@ -155,7 +157,7 @@ class PodNetworks:
         return namespace
 
     def is_node(self, address: str) -> bool:
-        """Whether it is the address of this node's own network."""
+        """Whether the address is that of this node's own network."""
         return self.node is not None and address == self.node.address
 
     def _spaces(self) -> Spaces:
@@ -217,7 +219,7 @@ class PodNetworks:
                 await self._holder.ask('leave', address=address)
 
     def has(self, address: str) -> bool:
-        """Whether it is the address of a pod with a network of its own, of any agent of this machine."""
+        """Whether a pod with a network namespace has the address, on any node of this machine."""
         return address in self._own or (self._members is not None and address in self._members)
 
     def toward(self, kind: socket.SocketKind, client: str, pod: str, then: Then) -> None:

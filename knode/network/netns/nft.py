@@ -189,7 +189,7 @@ def _expression(name: str, *attributes: bytes) -> bytes:
 
 
 def equal(value: bytes, *, no: bool = False) -> bytes:
-    """Go on with the rule if the register has this value (`no`: has not)."""
+    """The expression that matches if the register has this value, or with `no` if it has another."""
     return _expression('cmp', _number(1, REGISTER), _number(2, int(no)), nest(3, attribute(1, value)))
 
 
@@ -199,7 +199,7 @@ def constant(value: bytes) -> bytes:
 
 
 def in_list(name: str, number: int, load: bytes) -> bytes:
-    """Whether a list of a `range_set` has the value that `load` puts into SECOND_WORD."""
+    """The expression that matches if a list of a `range_set` has the value that `load` puts into SECOND_WORD."""
     return constant((2 * number).to_bytes(4)) + load + _expression('lookup', text(1, name), _number(2, REGISTER))
 
 
@@ -221,7 +221,7 @@ DESTINATION = payload(Header.NETWORK, 16, 4)
 
 
 def masked(mask: bytes, flip: bytes = b'') -> bytes:
-    """Keep these bits of the register, then flip some."""
+    """The expression that keeps some bits of the register, and then flips some."""
     return _expression(
         'bitwise',
         _number(1, REGISTER),
@@ -261,7 +261,7 @@ def tracked() -> bytes:
 
 
 def established() -> bytes:
-    """The packet belongs to a connection that has been answered, or is an ICMP error about a connection."""
+    """Matches the packets of a connection that has been answered, and ICMP errors about a connection."""
     return tracked() + masked(struct.pack('=I', ESTABLISHED_OR_RELATED)) + equal(bytes(4), no=True)
 
 

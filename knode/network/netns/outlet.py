@@ -30,6 +30,8 @@ BACKLOG = 1024
 
 
 class Outlet:
+    """The rules and sockets that hand the agent all traffic that leaves the pod network."""
+
     def __init__(
         self,
         listener: socket.socket,
@@ -84,7 +86,7 @@ def _table(pods: IPRange, number: int, udp_port: int, features: Features, *, mes
 
 
 def _taken(pods: IPRange, local: bytes, *, meshed: bool) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the matches for each kind of traffic, and for the part of it that ends in the router."""
+    """Yield two matches for each kind of traffic that the outlet takes: all of it, and what ends in the router."""
     yield nft.source_in(pods) + nft.by_link(LOOPBACK, no=True), local  # the agent's sockets have such addresses, too
     if meshed:
         yield nft.by_link(UPLINK) + nft.destination_in(pods), local  # to pods in the machine's network

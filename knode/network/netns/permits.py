@@ -12,6 +12,8 @@ PROTOCOLS = {'TCP': 6, 'UDP': 17, 'SCTP': 132}
 
 
 class Permit(NamedTuple):
+    """The peers and ports that one rule of a NetworkPolicy allows."""
+
     peers: Ranges
     protocol: str = ''
     """An empty protocol permits every protocol and port."""

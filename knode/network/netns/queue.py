@@ -38,6 +38,8 @@ COPIED_BYTES = 64
 
 @dataclass(frozen=True, slots=True)
 class Packet:
+    """A TCP SYN packet that the kernel holds until this process decides."""
+
     id: int
     client: tuple[str, int]
     server: tuple[str, int]

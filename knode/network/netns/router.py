@@ -31,6 +31,8 @@ LOW_PORTS, NO_PING, PING_GROUPS = 'ip_unprivileged_port_start', 'icmp_echo_ignor
 
 
 class Router:
+    """Creates the network namespaces of pods, and links them to the router's namespace."""
+
     def __init__(self, namespace: int) -> None:
         """The calling process must be in the router's namespace, and stays there."""
         self._namespace = namespace

@@ -30,6 +30,8 @@ NEXT_HOPS = IPV4.range('250.0.0.0/8')
 
 
 class Uplink:
+    """The router's network device that leads to other machines."""
+
     def __init__(self, sock: socket.socket, router: int) -> None:
         """sock: a NETLINK_ROUTE socket in the router's namespace. router: a descriptor of that namespace."""
         self._netlink = Netlink(sock)

@@ -32,6 +32,8 @@ PAUSE_S = 0.02
 
 
 class Enforcer:
+    """Puts the NetworkPolicies in force for the pods of one node."""
+
     def __init__(
         self,
         clock: Clock,
@@ -71,7 +73,7 @@ class Enforcer:
         networks.admit = self._admit
 
     async def covered(self, other_than: str) -> str:
-        """Wait until `allows` is right for the pods that a previous agent left running, and for `pool.assigned`."""
+        """Wait until the egress rules of running pods are known, and return the podCIDR once it is not `other_than`."""
         await self._known.wait()
         return await self._pool.assigned(other_than)
 

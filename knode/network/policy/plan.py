@@ -1,4 +1,4 @@
-"""A NetworkPolicy and the EndpointSlices of its peer groups → what it permits. Pure.
+"""Computes what a NetworkPolicy permits, from the EndpointSlices of its peer groups. Pure.
 
 Source: the field descriptions in k8s.io/api/networking/v1/types.go.
 """
@@ -21,6 +21,8 @@ ADDRESSES = 2**32
 
 
 class Policy:
+    """A NetworkPolicy whose peers are resolved to addresses."""
+
     def __init__(self, policy: Obj, slices: Slices) -> None:
         self._slices = slices
         self._namespace = namespace_of(policy)

@@ -20,6 +20,8 @@ PAUSE_S = 0.1
 
 
 class Unenforced:
+    """Warns about this node's pods for which NetworkPolicies have no effect."""
+
     def __init__(
         self,
         client: Client,

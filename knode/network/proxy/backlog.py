@@ -53,6 +53,8 @@ class Backlog(Generic[T]):
 
 
 class Slicer:
+    """Interrupts a long loop from time to time, so that other tasks run."""
+
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._until = 0.0

@@ -23,6 +23,8 @@ _ADDRESS = struct.Struct('>2xH4s8x')
 
 
 class Datagrams:
+    """Relays the UDP flows that leave the pod network."""
+
     def __init__(
         self,
         listener: socket.socket,

@@ -11,7 +11,7 @@ from knode.network.proxy.sockets import IN_PROGRESS
 from knode.network.proxy.work import Work
 
 CONNECT_S = 5.0
-"""After this a backend that does not answer is given up for the next one."""
+"""The time after which a silent backend is given up for the next one."""
 
 
 class Dial:

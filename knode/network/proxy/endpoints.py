@@ -18,10 +18,10 @@ class Endpoint(NamedTuple):
     node: str
     ready: bool
     last_resort: bool
-    """The endpoint is terminating but still serving, so it is used only if none is ready."""
+    """Whether the endpoint is terminating but still serving. It is then used only if none is ready."""
     zones: frozenset[str]
     nodes: frozenset[str]
-    """The zones and the nodes of the endpoint's hints."""
+    """The nodes that the endpoint's hints name."""
 
 
 Offered = Sequence[tuple[Endpoint, int]]
@@ -60,7 +60,7 @@ def anywhere(offered: Offered, zone: str = '', node: str = '') -> tuple[Backend,
 
 
 def for_own_node(offered: Offered) -> tuple[Backend, ...]:
-    """The ready backends, if the hints give each of them to the node that it runs on; else none."""
+    """The ready backends if each one's hint names its own node, as with PreferSameNode; else none."""
     ready = [(e, number) for e, number in offered if e.ready]
     return _backends(ready) if all(e.nodes == {e.node} for e, _ in ready) else ()
 

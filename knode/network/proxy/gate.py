@@ -29,7 +29,7 @@ from knode.network.proxy.tcp import Acceptor, join, relay
 from knode.network.proxy.work import Work
 
 CONNECT_S = 60.0
-"""After this a silent server counts as unreachable. The pod may have given up before."""
+"""The time after which a silent server counts as unreachable. The pod may have given up before."""
 ACCEPTED_S = 10.0
 """A pod that has not finished its handshake within this time counts as gone."""
 HELD_MAX = 16
@@ -49,6 +49,8 @@ def may_reach(address: str) -> bool:
 
 
 class Gate:
+    """Relays the traffic that leaves the pod network, after checking its destination."""
+
     def __init__(
         self, outlet: Outlet, between: Between, known: Known, work: Work, egress: Egress | None = None
     ) -> None:

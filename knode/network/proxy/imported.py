@@ -1,4 +1,4 @@
-"""A cluster's own part of a Service that a federation shares.
+"""Keeps this cluster's own endpoints current in a Service that a federation shares.
 
 The hub's list of these endpoints is outdated while the hub is away, and other pods may get the addresses. So that list
 only marks the Service as exported, and the endpoints come from the Service's own slices.

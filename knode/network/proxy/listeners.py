@@ -11,6 +11,8 @@ from knode.network.proxy.sockets import listen_tcp, listen_udp
 
 
 class Listeners:
+    """Opens listening sockets, or reuses those that the previous agent has handed over."""
+
     def __init__(self, inherited: Iterable[socket.socket] = ()) -> None:
         self._unused = {(sock.type, sock.getsockname()): sock for sock in inherited}
         self._used: WeakSet[socket.socket] = WeakSet()

@@ -30,6 +30,8 @@ class Frontend:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Backend:
+    """An endpoint to which the proxy relays clients."""
+
     ip: str
     port: int
     node: str = ''
@@ -59,7 +61,7 @@ class Target:
     sources: tuple[IPRange, ...] = ()
     """Allowed source ranges; empty: all."""
     pods_only: bool = False
-    """Only pods with their own network reach it: the agent does not listen on the machine."""
+    """Whether the frontend is only for pods with their own network, and not for programs of the machine."""
     preferred: tuple[Backend, ...] = ()
     """The backends of all nodes, if a pod gets those of its own node (PreferSameNode).
 

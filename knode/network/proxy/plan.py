@@ -1,4 +1,4 @@
-"""A Service, its EndpointSlices and what this node knows of itself → its frontends and where they lead. Pure.
+"""Plans the frontends of a Service and their backends, from its EndpointSlices and the node's facts. Pure.
 
 Source: pkg/proxy/serviceport.go.
 Differs: the node of a ClusterIP's client is derived from its address, since the agents of one machine listen
@@ -49,7 +49,7 @@ PAIRS_MAX = 50_000
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What a node knows of itself."""
+    """The settings and addresses of a node that the plans of Services depend on."""
 
     node: str
     address: str
@@ -72,7 +72,10 @@ class Facts:
         return Frontend(protocol, ip, port, on_node=ip == self.private)
 
     def is_reserved(self, ip: str, port: int) -> bool:
-        """Whether a component listens there. The nodes of a machine use the same ports, within one loopback /16."""
+        """Whether a component of the cluster listens at the address.
+
+        A machine's nodes share their ports within a /16.
+        """
         if ip == self.private:
             return port in self.agent_ports
         sibling = ip.startswith(IPV4_LOOPBACK_PREFIX) and ip.split('.')[:2] == self.address.split('.')[:2]

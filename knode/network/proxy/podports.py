@@ -30,6 +30,8 @@ Exposed = Callable[[Frontend], Iterable[Frontend]]
 
 
 class PodPorts:
+    """Listens on the machine at each port that a pod with a network namespace has opened."""
+
     def __init__(
         self,
         networks: PodNetworks,

@@ -32,6 +32,8 @@ BATCH = 96
 
 
 class PodSide:
+    """The part of the proxy that serves pods with network namespaces."""
+
     def __init__(
         self,
         env: Env,

@@ -25,6 +25,8 @@ Refused = Callable[[str, Frontend, str], None]
 
 
 class Claim(NamedTuple):
+    """A Service's or a pod's request for a frontend."""
+
     namespace: str
     target: Target | None
 

@@ -78,6 +78,8 @@ class Machines(Protocol):
 
 
 class Proxier:
+    """Keeps the node's frontends in line with the Services, their endpoints and the host ports."""
+
     def __init__(
         self,
         env: Env,

@@ -9,7 +9,7 @@ from typing import Protocol
 from knode.network.proxy.model import Address
 
 REMOTE_POD = 'remote pod'
-"""`Target.service` of a listener at the address of a pod of another machine."""
+"""The name that takes a Service's place in a frontend that stands for a pod of another machine."""
 
 
 class RemoteStream(Protocol):
@@ -22,12 +22,16 @@ class RemoteStream(Protocol):
 
 
 class RemoteChannel(Protocol):
+    """A UDP flow to a pod of another machine."""
+
     def send(self, data: memoryview) -> None: ...
 
     def close(self) -> None: ...
 
 
 class Remote(Protocol):
+    """Opens connections and flows to the pods of other machines."""
+
     def has(self, address: str) -> bool:
         """Whether the address is a pod's that must not be dialled on this machine."""
 

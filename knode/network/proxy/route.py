@@ -13,6 +13,8 @@ from knode.network.proxy.work import Work
 
 @dataclass(frozen=True, slots=True)
 class Route:
+    """A frontend's backends, with the state and the rules that choose among them."""
+
     target: Target
     choice: Choice
     """The balancing state, shared by all frontends of the same port of a Service."""

@@ -25,6 +25,8 @@ RETRY_BYTES_MAX = 4096
 
 
 class UdpPort:
+    """A UDP frontend, with a flow for each client."""
+
     def __init__(self, address: Address, route: Route, work: Work, sock: socket.socket | None = None) -> None:
         """sock: a socket of another network namespace that is already bound to the address. Raises OSError."""
         self._route = route
@@ -79,7 +81,7 @@ class UdpPort:
         if flow is None:
             flow = self._begin(client)
         if flow is not None:
-            self._flows[client] = flow  # who spoke last is last
+            self._flows[client] = flow  # the flows stay ordered by their last datagram
             self._work.bytes += len(data)
             flow.send(data)
 
@@ -99,7 +101,7 @@ class UdpPort:
         return flow
 
     def _make_capacity(self, client: str) -> bool:
-        """Make room for a flow.
+        """Whether the client may open a flow, after another one has been ended if necessary.
 
         Past the client's share, the longest idle flow ends: most are one query and its answer.
         """

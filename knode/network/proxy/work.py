@@ -45,6 +45,8 @@ class Carried(Protocol):
 
 
 class Work:
+    """The state that all frontends of one proxy share: limits, counters, and the ways to reach backends."""
+
     def __init__(
         self,
         clock: Clock,
