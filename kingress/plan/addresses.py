@@ -41,10 +41,13 @@ class Frontend:
         if found and not is_managed(found):
             self._service = {}
             self.refusal = f'Service {key} exists and does not belong to this controller'
-        elif (merged := merge_patch(found, wanted)) != found:
-            plan.write(Write('update' if found else 'create', SERVICES, merged, cause))
-        elif (assigned := get_condition(found, CONDITION)) and assigned['status'] == 'False':
-            self.refusal = assigned['message']
+        else:
+            merged = merge_patch(found, wanted)
+            assigned = get_condition(found, CONDITION)
+            if merged != found:
+                plan.write(Write('update' if found else 'create', SERVICES, merged, cause))
+            elif assigned and assigned['status'] == 'False':
+                self.refusal = assigned['message']
         plan.services.add(key)
         self.entries = plan.entries(self._service)
         if entries_of(self._service) and not self.entries:

@@ -174,7 +174,8 @@ class Plan:
         if spec_of(service).get('type') == 'ExternalName' and isinstance(number, int):
             name = service['spec']['externalName']
             self._check_external(service)
-            if alias and (inside := _SERVICE_NAME.fullmatch(name)):
+            inside = _SERVICE_NAME.fullmatch(name) if alias else None
+            if inside:
                 return self.backend(f'{inside[2]}/{inside[1]}', number, alias=False)
             return Backend(key, external=(name, number), wire=wire)
         if not found:

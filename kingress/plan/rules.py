@@ -154,8 +154,8 @@ class Rules:
         methods: list[Condition] = []
         if not self._grpc and 'method' in match:
             methods.append(self._comparison(lambda request, _: request.method, '', {'value': match['method']}))
-        elif self._grpc and (name := get_path(match, 'method.method')):
-            last = {**match['method'], 'value': name}
+        elif self._grpc and get_path(match, 'method.method'):
+            last = {**match['method'], 'value': match['method']['method']}
             methods.append(self._comparison(lambda request, _: request.path.rpartition(b'/')[2], '', last))
         headers = {one['name'].lower(): one for one in reversed(match.get('headers', ()))}
         parameters = {one['name']: one for one in reversed(match.get('queryParams', ()))}
@@ -171,7 +171,12 @@ class Rules:
         if spec.get('type') != 'RegularExpression':
             return lambda request: read(request, key) == wanted
         fits = self._matcher(spec['value'])
-        return lambda request: (value := read(request, key)) is not None and (not fits or bool(fits(value, request)))
+
+        def matches(request: Request) -> bool:
+            value = read(request, key)
+            return value is not None and (not fits or bool(fits(value, request)))
+
+        return matches
 
     def _failing(self, why: str, chain: Sequence[Filter] = ()) -> Backend:
         refusal = filters.refuse(503 if self._grpc else 500, f'{why}; see the {self._route["kind"]}')

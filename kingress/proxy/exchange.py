@@ -24,8 +24,10 @@ IDLE_S = 75
 """A client that sends no complete head, or reads nothing, for this long is disconnected."""
 ENDPOINTS_TRIED_MAX = 5
 """A request gets 502 or 504 once this many endpoints have failed."""
-MIRRORS_MAX, MIRROR_BYTES_MAX = 256, 1 << 20
-"""Most mirrored requests in flight, and how far one may lag. Further copies are dropped, so they slow no client."""
+MIRRORS_MAX = 256
+"""The most mirrored requests in flight. Further copies are dropped, so they slow no client."""
+MIRROR_BYTES_MAX = 1 << 20
+"""The most bytes by which a mirrored request may lag before it is dropped."""
 MIRROR_LIMITS = Limits(total_s=30)
 _UNROUTED = Rule(())
 _FORWARDED = METHODS - {b'CONNECT'}

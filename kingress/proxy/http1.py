@@ -12,8 +12,10 @@ from kcore.network.relay import End
 from kingress.routing.messages import Message
 
 CHUNKED = b'Transfer-Encoding: chunked\r\n'
-WAITING_MAX, WAITING_BYTES_MAX = 64, 16 * 1024
-"""How many connections, and how many bytes of one, may wait in the outbox."""
+WAITING_MAX = 64
+"""The most connections whose writes may wait in the outbox."""
+WAITING_BYTES_MAX = 16 * 1024
+"""The most bytes of one connection that may wait in the outbox."""
 
 
 def chunk(message: Message) -> bytes:

@@ -70,8 +70,10 @@ class Http1Backend(Http1):
         try:
             if response is not None:
                 parser.body(response, data)
-            elif (response := parser.response(data, self._request)) is None:
-                return
+            else:
+                response = parser.response(data, self._request)
+                if response is None:
+                    return
         except Malformed as e:
             self.abort()
             caller.on_backend_lost(f'sent an invalid response ({e})')

@@ -165,7 +165,8 @@ class Http2Backend(Connection):
         elif kind == frames.GOAWAY:
             self._is_ending, last = True, int.from_bytes(payload[:4]) & frames.ID_MASK
             for later in [n for n in self.streams if n > last]:
-                if stream := self.streams.get(later):  # the end of one request may cancel its mirror
+                stream = self.streams.get(later)
+                if stream:  # the end of one request may cancel its mirror
                     _passage(stream).unprocessed = True
                     stream.lose()
         super()._on_control(kind, flags, number, payload)

@@ -198,7 +198,8 @@ class Parser:
                 message.length = self._due = int(special[b'content-length'])
             except ValueError:  # thousands of leading zeros
                 raise Malformed('the Content-Length is too long') from None
-        if b'connection' in special and (options := special[b'connection'].lower()) not in _USUAL_OPTIONS:
+        options = special[b'connection'].lower() if b'connection' in special else None
+        if options is not None and options not in _USUAL_OPTIONS:
             names = {name.strip() for name in options.split(b',')}
             message.remove(names)
             if b'x-request-id' in names:
@@ -261,8 +262,10 @@ class RequestParser(Parser):
 
     def request(self, data: bytes) -> Request | None:
         """The next request with what has arrived of its body; None while its head is incomplete."""
-        if self._held and not (data := self._resume(data)):
-            return None
+        if self._held:
+            data = self._resume(data)
+            if not data:
+                return None
         line = _REQUEST_LINE(data, 0, LINE_BYTES_MAX)
         if line is None:
             if data.startswith((b'\r', b'\n')):
@@ -340,15 +343,18 @@ class ResponseParser(Parser):
 
     def response(self, data: bytes, request: Request) -> Response | None:
         """The final response with what has arrived of its body; None while its head is incomplete."""
-        if self._held and not (data := self._resume(data)):
-            return None
+        if self._held:
+            data = self._resume(data)
+            if not data:
+                return None
         while True:
             line = _STATUS_LINE(data, 0, LINE_BYTES_MAX)
             if line is None and data.startswith((b'\r', b'\n')):
                 data = data.lstrip(b'\r\n')
                 continue
             start = 0 if line is None else line.end()
-            if not start or not (end := self._head_end.search(data, start - 1)):
+            end = self._head_end.search(data, start - 1) if start else None
+            if not end:
                 self._hold(data, start)
                 return None
             head = data[: end.end()]

@@ -196,7 +196,7 @@ class Server:
             return
         except OSError as e:
             log.warning('new connections wait', err=str(e))
-            self._loop.remove_reader(listener)
+            self._loop.remove_reader(listening)
             self._paused.add(address)
 
     def tick(self) -> None:

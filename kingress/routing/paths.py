@@ -28,7 +28,8 @@ def normalise(request: Request) -> None:
         return
     absolute = _ABSOLUTE.fullmatch(request.target)
     if absolute:
-        request.authority, request.target = absolute[1], b'/' + absolute[2]
+        request.authority = absolute[1]
+        request.target = b'/' + absolute[2]
     raw = request.target.partition(b'?')[0]
     if not raw.startswith(b'/') or b'#' in raw:
         raise Malformed('the request target is not a path')
@@ -40,7 +41,8 @@ def normalise(request: Request) -> None:
         elif text != b'.':
             kept.append(segment)
     raw = b'/'.join([b'', *kept]) + (b'/' if text in _DOTS else b'')
-    request.path, request.target = decoded(raw), raw + request.query
+    request.path = decoded(raw)
+    request.target = raw + request.query
     if b'\0' in request.path or _DOTS.intersection(request.path.split(b'/')):
         raise Malformed('the path has a NUL, or a dot segment beside an encoded slash')
 

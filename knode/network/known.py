@@ -28,8 +28,10 @@ FILE = 'services.json'
 VERSION = 1
 PATIENCE_S = 1.0
 """The API has this long to answer before the saved objects are used."""
-PAUSE_S, BYTES_PER_S = 1.0, 256 * 1024
-"""The pause between two writes is PAUSE_S, or the time that the file's size takes at this rate if that is longer."""
+PAUSE_S = 1.0
+"""The shortest pause between two writes of the file."""
+BYTES_PER_S = 256 * 1024
+"""The highest average rate of writing. A large file is therefore written less often."""
 
 
 def _pick(obj: Obj, *keys: str) -> Obj:

@@ -19,8 +19,10 @@ MACHINE = '/etc/resolv.conf'
 """The target of a `forward` rule that stands for the machine's name servers."""
 RULES_MAX = 256
 """Most rewrites, and most forwards, in one block. A query is compared with each."""
-EXPRESSIONS_MAX, EXPRESSION_BYTES_MAX = 64, 64 * 1024
-"""Most regular expressions in all blocks, and the memory of each."""
+EXPRESSIONS_MAX = 64
+"""The most regular expressions in all server blocks."""
+EXPRESSION_BYTES_MAX = 64 * 1024
+"""The memory limit of each regular expression."""
 WITHOUT_EFFECT = frozenset({
     'bufsize', 'cache', 'debug', 'errors', 'health', 'loadbalance', 'log', 'loop', 'prometheus', 'ready', 'reload',
 })  # fmt: skip
@@ -94,7 +96,8 @@ def parse(files: Mapping[str, str], own: str = '') -> dict[str, Block]:
         if name == COREFILE or name.endswith('.server'):
             reader.read_blocks(_lines(name, files[name]))
     root = reader.blocks.setdefault('', Block(forwards=[Forward('', (MACHINE,))]))
-    stock, root.forwards = root.forwards, []  # a forward of the root zone would hide those after it
+    stock = root.forwards
+    root.forwards = []  # a forward of the root zone would hide those after it
     for name in sorted(files):
         if name.endswith('.override'):
             reader.read_plugins(root, _lines(name, files[name]))
@@ -118,7 +121,8 @@ def _lines(name: str, text: str) -> list[Line]:
                 raise CorefileError(name, number, f'unexpected {word[:80]!r}')
             elif not comment:
                 if line is None:
-                    levels[-1].append(line := Line(name, number, []))
+                    line = Line(name, number, [])
+                    levels[-1].append(line)
                 line.words.append(word or quoted)
     if len(levels) > 1:
         raise levels[-2][-1].error('a closing brace is missing')
@@ -183,7 +187,8 @@ class _Reader:
     def _hosts(self, block: Block, line: Line, words: list[str]) -> None:
         """Read a `hosts` directive. Its zones are ignored, because an unknown name always falls through."""
         entries = [one for one in line.inner if one.words[0] not in {'fallthrough', 'no_reverse', 'reload', 'ttl'}]
-        if words and (file := PurePath(words[0]).name) in self._files:
+        file = PurePath(words[0]).name if words else ''
+        if file in self._files:
             if file in self._hosts_files:
                 raise line.error(f'another hosts plugin reads {file} already')
             self._hosts_files.add(file)

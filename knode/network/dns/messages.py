@@ -65,14 +65,15 @@ def failure(message: dns.message.Message, code: dns.rcode.Rcode = dns.rcode.SERV
 
 
 def build(query: Query, answer: Answer, authority: Record, bytes_max: int) -> bytes:
-    """Encode a response, truncated if it exceeds `bytes_max`. dnspython shuffles the addresses, which spreads clients."""
+    """Encode a response, truncated beyond `bytes_max`. dnspython shuffles the addresses, which spreads clients."""
     response = dns.message.make_response(query.message, recursion_available=True)
     response.flags |= dns.flags.AA
     response.set_rcode(dns.rcode.from_text(answer.code))
     if len(answer.records) * RECORD_BYTES_MIN > bytes_max:
         response.flags |= dns.flags.TC
     else:
-        response.answer, response.additional = _sets(answer.records), _sets(answer.extra)
+        response.answer = _sets(answer.records)
+        response.additional = _sets(answer.extra)
         response.authority = [] if answer.records else _sets([authority])
     return wire(response, bytes_max)
 

@@ -46,7 +46,8 @@ class Names:
         found = self._local(block, asked, kind)
         if found is None:
             return Answer(alias=asked) if asked != name else None
-        if found.alias and (target := self._local(self._block(found.alias), found.alias, kind)):
+        target = self._local(self._block(found.alias), found.alias, kind) if found.alias else None
+        if target:
             found = Answer(records=found.records + target.records)
         return found if asked == name else replace(found, records=renamed(found.records, asked, name))
 

@@ -141,7 +141,8 @@ class DnsServer:
             task.add_done_callback(self._asking.discard)
 
     def _may_forward(self, client: str) -> bool:
-        if len(self._asking) >= FORWARDS_MAX and (evicted := self._asking.giving_way(client)):
+        evicted = self._asking.giving_way(client) if len(self._asking) >= FORWARDS_MAX else None
+        if evicted:
             self._asking.discard(evicted)
             evicted.cancel()
         return len(self._asking) < FORWARDS_MAX
@@ -202,7 +203,8 @@ class _Stream(asyncio.Protocol):
         self._transport: asyncio.Transport = transport
         self._loop = asyncio.get_running_loop()
         self._timer = self._loop.call_later(IDLE_S, transport.abort)
-        self._client, streams = (transport.get_extra_info('peername') or ('',))[0], self._server.streams
+        self._client = (transport.get_extra_info('peername') or ('',))[0]
+        streams = self._server.streams
         if len(streams) >= CONNECTIONS_MAX:
             evicted = streams.giving_way(self._client) or self
             streams.discard(evicted)

@@ -17,8 +17,10 @@ VERSION = '1.1.0'
 TTL_S = 5
 ALIASES_MAX = 8
 """Most CNAME records in one answer."""
-ADDRESSES_MAX, TARGETS_MAX = 4_000, 1_000
-"""Most A and SRV records in one answer. More would not fit into a message."""
+ADDRESSES_MAX = 4_000
+"""The most A records in one answer. More would not fit into a message."""
+TARGETS_MAX = 1_000
+"""The most SRV records in one answer."""
 WEIGHT = 100
 REVERSE = 'in-addr.arpa'
 SERVICE_LABEL = 'kubernetes.io/service-name'

@@ -126,7 +126,8 @@ class Mesh(Links):
         if request.server[0] in self._pool:
             return request
         found = self._nodes.store.get(node)
-        if found is None or (peer := peer_of(found, self._carried)) is None:
+        peer = None if found is None else peer_of(found, self._carried)
+        if peer is None:
             return None
         return request if ip_address(request.client) in peer.pods else replace(request, client=str(peer.pods[1]))
 

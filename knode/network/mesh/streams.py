@@ -76,10 +76,10 @@ class Stream(_End):
                 raise BadFrame(f'a stream exceeds its window of {WINDOW_BYTES} bytes')
             if sock is not None and not self._waiting:
                 self._deliver(sock)
-        elif kind == Kind.CREDIT and (more := int.from_bytes(payload[:4])):
+        elif kind == Kind.CREDIT and any(payload[:4]):
             if sock is not None and not self._credit:
                 self._work.loop.add_reader(sock.fileno(), self._readable, sock)
-            self._credit += more
+            self._credit += int.from_bytes(payload[:4])
         elif kind == Kind.OPENED:
             self._answer(opened=True)
         elif kind == Kind.RESET:

@@ -22,8 +22,10 @@ from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import Message, Netlink
 from knode.network.netns.permits import PROTOCOLS, Isolated, Permits, Ranges
 
-EGRESS_PRIORITY, INGRESS_PRIORITY = -95, 0
-"""Egress rules run between those of `dnat` and `outlet`, and ingress rules before those of `aliases`."""
+EGRESS_PRIORITY = -95
+"""The netfilter priority of egress rules, which run between those of `dnat` and `outlet`."""
+INGRESS_PRIORITY = 0
+"""The netfilter priority of ingress rules, which run before those of `aliases`."""
 SET = 'ranges'
 INGRESS = 'ingress'
 EGRESS = 'egress'

@@ -14,10 +14,22 @@ from contextlib import contextmanager
 from kcore.ip import IPV4, IPV6
 from knode.network.netns.netlink import CREATE, DUMP, EXCL, REPLACE, Message, attribute, attributes, nest, text, u32
 
-NEWLINK, DELLINK, NEWADDR, DELADDR, NEWROUTE, DELROUTE, GETROUTE, NEWNEIGH = 16, 17, 20, 21, 24, 25, 26, 28
+NEWLINK = 16
+DELLINK = 17
+NEWADDR = 20
+DELADDR = 21
+NEWROUTE = 24
+DELROUTE = 25
+GETROUTE = 26
+NEWNEIGH = 28
 GETLINK = 18
 IFF_UP = 1
-IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINK, IFLA_LINKINFO, IFLA_AF_SPEC, IFLA_NET_NS_FD = 1, 3, 5, 18, 26, 28
+IFLA_ADDRESS = 1
+IFLA_IFNAME = 3
+IFLA_LINK = 5
+IFLA_LINKINFO = 18
+IFLA_AF_SPEC = 26
+IFLA_NET_NS_FD = 28
 IFLA_INFO_KIND = 1
 IFLA_INFO_DATA = 2
 VETH_INFO_PEER = 1
@@ -179,7 +191,9 @@ def route(
     kind: int = UNICAST,
     table: int = TABLE_MAIN,
 ) -> Message:
-    scope = SCOPE_HOST if kind == LOCAL else SCOPE_EVERYWHERE if gateway else SCOPE_LINK
+    scope = SCOPE_EVERYWHERE if gateway else SCOPE_LINK
+    if kind == LOCAL:
+        scope = SCOPE_HOST
     head = _ROUTE.pack(IPV4.domain, prefix, 0, 0, table, PROTOCOL_STATIC, scope, kind, 0)
     body = head + attribute(RTA_DST, IPV4.pack(target)) + u32(RTA_OIF, index)
     if gateway:

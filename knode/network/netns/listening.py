@@ -21,9 +21,13 @@ from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink, att
 log = structlog.get_logger('knode.netns')
 
 SOCK_DIAG_BY_FAMILY = 20
-LISTEN, UNCONNECTED = 10, 7
-"""States of TCP and UDP sockets that accept any peer."""
-KINDS = (('TCP', socket.IPPROTO_TCP, LISTEN), ('UDP', socket.IPPROTO_UDP, UNCONNECTED))
+LISTEN = 10
+"""The kernel's state of a listening TCP socket."""
+UNCONNECTED = 7
+"""The kernel's state of a UDP socket that accepts any peer."""
+_TCP = ('TCP', socket.IPPROTO_TCP, LISTEN)
+_UDP = ('UDP', socket.IPPROTO_UDP, UNCONNECTED)
+KINDS = (_TCP, _UDP)
 SKV6ONLY = 11
 CLIENT_PORTS = 32768
 """The kernel's ephemeral ports begin here. A UDP socket on such a port is a client that waits for answers."""
@@ -46,7 +50,7 @@ def _request(family: int, protocol: int, state: int, port: int = 0) -> Message:
 
 def has_listener(ip: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> bool:
     """Whether a socket of this process's network listens at exactly this address. Raises OSError."""
-    _, protocol, state = KINDS[kind == socket.SOCK_DGRAM]
+    _, protocol, state = _UDP if kind == socket.SOCK_DGRAM else _TCP
     with contextlib.closing(Netlink.open(NETLINK_SOCK_DIAG)) as netlink:
         found = netlink.dump(_request(IPV4.domain, protocol, state, port))
     return (port, IPV4.pack(ip) + bytes(12)) in map(_SOCKET.unpack_from, found)

@@ -37,7 +37,8 @@ class Members:
     def _on_readable(self) -> None:
         try:
             for kind, body in self._netlink.received():
-                if kind == NEWROUTE and (address := pod_of_route(body)):
+                address = pod_of_route(body) if kind == NEWROUTE else ''
+                if address:
                     self._known.add(address)
                     self._by_link[index_of(address)] = address
                 elif kind == DELROUTE:

@@ -115,8 +115,10 @@ class Netlink:
         found: list[bytes] = []
         while True:
             for _, kind, flags, body in self._received():
-                if kind in {NLMSG_ERROR, NLMSG_DONE} and (failed := _error(body, flags if kind == NLMSG_ERROR else 0)):
-                    raise failed
+                if kind in {NLMSG_ERROR, NLMSG_DONE}:
+                    failed = _error(body, flags if kind == NLMSG_ERROR else 0)
+                    if failed:
+                        raise failed
                 if kind == NLMSG_DONE:
                     return found
                 found.append(body)

@@ -94,7 +94,8 @@ class PodNetworks:
             raise NetworkError('the kernel gives this user no user namespace')
         async with self._preparing:
             await self._holder.connected()
-            if self._router != (router := self._spaces().router_id):
+            router = self._spaces().router_id
+            if self._router != router:
                 await self._follow(router)
 
     async def probe(self) -> None:

@@ -20,7 +20,12 @@ from knode.network.netns.netlink import APPEND, CREATE, Message, Netlink, attrib
 SUBSYSTEM = 10
 BATCH_BEGIN = 16
 BATCH_END = 17
-NEWTABLE, DELTABLE, NEWCHAIN, DELCHAIN, NEWRULE, DELRULE = 0, 2, 3, 5, 6, 8
+NEWTABLE = 0
+DELTABLE = 2
+NEWCHAIN = 3
+DELCHAIN = 5
+NEWRULE = 6
+DELRULE = 8
 GETTABLE = 1
 NEWSET = 9
 NEWSETELEM = 12
@@ -41,8 +46,10 @@ SET_INTERVAL = 4
 INTERVAL_END = 1
 NAT_SNAT = 0
 ESTABLISHED_OR_RELATED = 6
-PART_BYTES, RANGES_PER_MESSAGE = 100_000, 500
-"""A transaction has to fit into the socket's buffer, and an attribute into 64 KiB."""
+PART_BYTES = 100_000
+"""The largest transaction, which has to fit into the socket's buffer."""
+RANGES_PER_MESSAGE = 500
+"""The most ranges in one message, whose attribute has to fit into 64 KiB."""
 QUEUE_BYPASS = 1
 SOCKET_WILDCARD = 2
 

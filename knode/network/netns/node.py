@@ -49,8 +49,10 @@ class NodeNamespace:
         self._settings = settings
         self.pods = settings.pods
         self._namespace: int | None = None
-        self._address, self._registered = '', False
-        """The address of the namespace, and whether the present holder has it."""
+        self._address = ''
+        """The address of the node's namespace."""
+        self._registered = False
+        """Whether the present holder has the node's namespace."""
         self._opening = asyncio.Lock()
         self._pools = {kind: Pool(partial(self._fetch, kind)) for kind in (SOCK_STREAM, SOCK_DGRAM)}
 

@@ -22,8 +22,10 @@ from knode.network.netns.uplink import UPLINK
 
 REFUSED = 1
 """The packet mark of a SYN whose connection is to be refused."""
-ASK_PRIORITY, TAKE_PRIORITY = -90, -80
-"""The outlet's chains run after destination NAT, whose priority is -100."""
+ASK_PRIORITY = -90
+"""The netfilter priority of the chain that queues SYN packets. It follows destination NAT, which has -100."""
+TAKE_PRIORITY = -80
+"""The netfilter priority of the chain that hands packets to the outlet's sockets."""
 IP_TRANSPARENT = 19
 IP_RECVORIGDSTADDR = 20
 BACKLOG = 1024

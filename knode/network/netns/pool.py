@@ -14,8 +14,10 @@ from knode.node.errors import NetworkError
 
 log = structlog.get_logger('knode.netns')
 
-FETCHED, LOW = 64, 32
-"""How many sockets are fetched at once, and how few are left when the next fetch begins."""
+FETCHED = 64
+"""The number of sockets that are fetched at once."""
+LOW = 32
+"""The number of sockets that are left when the next fetch begins."""
 Then = Callable[[socket.socket | None], None]
 
 

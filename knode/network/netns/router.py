@@ -26,8 +26,12 @@ PROBE_ADDRESS = '127.255.255.254'
 GATEWAY_MAC = bytes([2, 0, 0, 0, 0, 1])
 POD_LINK = 2
 """Index of `eth0` in a pod."""
-LOW_PORTS, NO_PING, PING_GROUPS = 'ip_unprivileged_port_start', 'icmp_echo_ignore_all', 'ping_group_range'
-"""Names of settings in /proc/sys/net/ipv4."""
+LOW_PORTS = 'ip_unprivileged_port_start'
+"""The IPv4 sysctl with the lowest port that needs no privilege."""
+NO_PING = 'icmp_echo_ignore_all'
+"""The IPv4 sysctl that turns off the answers to pings."""
+PING_GROUPS = 'ping_group_range'
+"""The IPv4 sysctl with the groups that may open ping sockets."""
 
 
 class Router:
@@ -84,7 +88,8 @@ class Router:
         """A descriptor of the namespace with this address, if one of these processes is in it. Raises OSError."""
         for pid in processes if self._has(address) else ():
             with contextlib.suppress(OSError), contextlib.ExitStack() as opened:  # it may have ended
-                opened.callback(os.close, namespace := os.open(f'/proc/{pid}/ns/net', os.O_RDONLY | os.O_CLOEXEC))
+                namespace = os.open(f'/proc/{pid}/ns/net', os.O_RDONLY | os.O_CLOEXEC)
+                opened.callback(os.close, namespace)
                 inside = opened.enter_context(contextlib.closing(self._netlink_in(namespace)))
                 ends = {(links.index_of_link(b), links.peer_of_link(b)) for b in inside.dump(links.all_links())}
                 if (POD_LINK, index_of(address)) in ends:

@@ -111,14 +111,17 @@ class Enforcer:
         await self._workers.adopted.wait()
         if not firewall.inherited:  # no pod was isolated, so pods need not wait for the API server
             self._known.set()
-        elif not self._known.is_set() and (egress := self._saved.load()) is not None:
-            self._egress = egress
-            self._known.set()
+        elif not self._known.is_set():
+            egress = self._saved.load()
+            if egress is not None:
+                self._egress = egress
+                self._known.set()
         for informer in (self._policies, self._slices, self._pods):
             await informer.synced()
         while not moved():
             self._wake.clear()
-            self._active, covered = True, list(self._admitting)
+            self._active = True
+            covered = list(self._admitting)
             ingress, self._egress = await self._resolve()
             self._known.set()
             if ingress or self._egress:
@@ -180,7 +183,8 @@ class Enforcer:
         return found
 
     def _policy(self, key: str) -> Policy | None:
-        if key not in self._resolved and (policy := self._policies.store.get(key)) is not None:
+        policy = self._policies.store.get(key)
+        if key not in self._resolved and policy is not None:
             self._resolved[key] = Policy(policy, lambda group: self._slices.store.by_index(peers.LABEL, group))
         return self._resolved.get(key)
 

@@ -41,7 +41,9 @@ class Dial:
             carrier = self._work.remote or Nowhere()
             server = backend.via or backend.address
             carrier.connect(self._client, server, self._patience_s, self._carried, backend.through)
-        elif remote := self._work.carrier_to((backend.via or backend.address)[0]):
+            return
+        remote = self._work.carrier_to((backend.via or backend.address)[0])
+        if remote:
             remote.connect(self._client, backend.address, self._patience_s, self._carried)
         else:
             self._server = self._work.real(socket.SOCK_STREAM, backend.via or backend.address)

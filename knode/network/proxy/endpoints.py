@@ -52,8 +52,10 @@ def anywhere(offered: Offered, zone: str = '', node: str = '') -> tuple[Backend,
     If none is ready, these are the terminating ones that serve.
     """
     ready = [(e, number) for e, number in offered if e.ready]
-    if all(e.nodes for e, _ in ready) and (own := [(e, number) for e, number in ready if node in e.nodes]):
-        return _backends(own)
+    if all(e.nodes for e, _ in ready):
+        own = [(e, number) for e, number in ready if node in e.nodes]
+        if own:
+            return _backends(own)
     if zone and all(e.zones for e, _ in ready):
         ready = [(e, number) for e, number in ready if zone in e.zones] or ready
     return _backends(ready or [(e, number) for e, number in offered if e.last_resort])
@@ -79,7 +81,8 @@ def _port_key(port: Obj) -> tuple[str, str]:
 def _endpoints(piece: Obj) -> Iterator[Endpoint]:
     """The endpoints of a slice. Only the first address of each counts: its addresses are interchangeable."""
     for endpoint in piece.get('endpoints') or ():
-        if endpoint.get('addresses') and not is_simulated_address(ip := endpoint['addresses'][0]):
+        ip = endpoint['addresses'][0] if endpoint.get('addresses') else None
+        if ip is not None and not is_simulated_address(ip):
             conditions = endpoint.get('conditions') or {}
             ready = conditions.get('ready') is not False
             serving = conditions.get('serving')

@@ -139,7 +139,9 @@ class Gate:
             sink, timer = answered
             timer.cancel()
             relay(sock, sink, client[0], self._work)
-        elif route := self._route('TCP', server):  # its first packet passed without being queued
+            return
+        route = self._route('TCP', server)
+        if route:  # its first packet passed without being queued
             join(sock, client[0], route, self._work)
         else:
             sock.close()

@@ -37,8 +37,10 @@ RANGES_ANNOTATION = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 EXTERNAL = frozenset({'NodePort', 'LoadBalancer'})
 AFFINITY_S = 10_800
 EVERYWHERE = '0.0.0.0'  # noqa: S104 — a host port without an address of its own
-API_SERVICE, SYSTEM = 'default/kubernetes', 'kube-system'
-"""Only this Service, and those of this namespace, lead pods to the machine's localhost and to components."""
+API_SERVICE = 'default/kubernetes'
+"""The API's Service, which may lead pods to the machine's localhost and to components."""
+SYSTEM = 'kube-system'
+"""The only namespace whose other Services may lead pods to the machine's localhost and to components."""
 AGENT = 'node agent'
 """The owner of the frontends that lead to the agent's API."""
 FRONTENDS_MAX = 4_096
@@ -220,8 +222,10 @@ class _Planner:
         inside = outside = shared = Target(key, name, backends, _affinity_s(spec), sources=sources)
         if spec.get('internalTrafficPolicy') == 'Local':
             inside = replace(shared, backends=on_each_node(offered), near=True)
-        elif preferred := for_own_node(offered):
-            inside = replace(shared, preferred=preferred)
+        else:
+            preferred = for_own_node(offered)
+            if preferred:
+                inside = replace(shared, preferred=preferred)
         if spec.get('externalTrafficPolicy') == 'Local':
             outside = replace(shared, backends=on_each_node([pair for pair in offered if pair[0].node == facts.node]))
             self._local.update(b.ip for b in outside.backends)

@@ -15,8 +15,10 @@ from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan, Target, namespace_in
 from knode.network.proxy.ports import Ports
 
-NEW_S, QUICK_S = 2.0, 0.05
-"""How long a pod counts as new, and how often its ports are checked during that time."""
+NEW_S = 2.0
+"""The time for which a pod counts as new."""
+QUICK_S = 0.05
+"""The pause between two checks of a new pod's ports."""
 USUAL_S = 1.0
 PORTS_MAX = 1_024
 """Most exposed ports of one pod. Further ports are reached only from pods and through Services."""
@@ -73,8 +75,9 @@ class PodPorts:
             self._new = {uid: until for uid, until in self._new.items() if until > now}
             for uid in self._new:
                 self._look(uid)
+            usual_s = USUAL_S if self._networks.pods else None
             try:
-                async with asyncio.timeout(QUICK_S if self._new else USUAL_S if self._networks.pods else None):
+                async with asyncio.timeout(QUICK_S if self._new else usual_s):
                     await self._wake.wait()
             except TimeoutError:
                 continue

@@ -139,7 +139,9 @@ class Ports:
     def _report(self, frontend: Frontend, why: str) -> None:
         if not why:
             self.closed.pop(frontend, None)
-        elif self.closed.get(frontend) != why and (route := self.route(frontend)):
+            return
+        route = self.route(frontend)
+        if route and self.closed.get(frontend) != why:
             self.closed[frontend] = why
             self._refused(route.target.service, frontend, why)
 
@@ -151,14 +153,17 @@ class Ports:
             return f'{frontend.protocol} is not served'
         full = f'this node listens at {most} addresses already, and the namespace has its share of them'
         evicted = None
-        if len(self._open) >= most and (evicted := self._shares.giving_way(namespace)) is None:
-            return full
+        if len(self._open) >= most:
+            evicted = self._shares.giving_way(namespace)
+            if evicted is None:
+                return full
         refusal = 0
+        node = self._work.node
         try:
             if self._work.traced is not None:
                 self._open[frontend] = port = TracedPort(self._work.traced, frontend, route, self._work)
                 refusal = port.refusal
-            elif frontend.on_node and (node := self._work.node):
+            elif frontend.on_node and node:
                 self._open[frontend] = NodePort(node, frontend, route, self._work, partial(self._failed, frontend))
             else:
                 self._open[frontend] = kind((frontend.ip, frontend.port), route, self._work)

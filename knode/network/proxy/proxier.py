@@ -235,11 +235,8 @@ class Proxier:
         facts = self._facts()
         if facts != self._planned_for:
             self._planned_for = facts
-            work.address = (
-                facts.address
-                if IPV4.is_address(facts.address) and not facts.address.startswith(IPV4_LOOPBACK_PREFIX)
-                else ''
-            )
+            is_routable = IPV4.is_address(facts.address) and not facts.address.startswith(IPV4_LOOPBACK_PREFIX)
+            work.address = facts.address if is_routable else ''
             self._mark([*self._services.store.keys(), *([AGENT] if facts.private else [])])
             self._mark(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
         waiting = set(self._dirty)
@@ -347,5 +344,7 @@ class Proxier:
         service = self._services.store.get(key)
         if service:
             self._events.event({'apiVersion': 'v1', 'kind': 'Service', **service}, level, kind, text)
-        elif key.startswith(POD) and (pod := self._pods.store.get(key.removeprefix(POD))):
+            return
+        pod = self._pods.store.get(key.removeprefix(POD)) if key.startswith(POD) else None
+        if pod:
             self._events.event({'apiVersion': 'v1', 'kind': 'Pod', **pod}, level, 'PodPortNotServed', text)

@@ -152,7 +152,9 @@ class Flow:
         if remote is None:
             self._server = self._work.real(socket.SOCK_DGRAM, self.backend.address)
             self._work.toward(socket.SOCK_DGRAM, self.client[0], self._server, self._connect)
-        elif channel := remote.channel(self.client[0], self.backend.address, self._answered, self._refused):
+            return
+        channel = remote.channel(self.client[0], self.backend.address, self._answered, self._refused)
+        if channel:
             self._use(channel)
         else:
             self._refused()
@@ -215,7 +217,8 @@ class Flow:
             self._answered(view[:read])
 
     def _answered(self, data: memoryview) -> None:
-        self._first, self._order = b'', []  # the flow stays with this backend
+        self._first = b''
+        self._order = []  # the flow stays with this backend
         self.seen = self._work.now()
         self._work.bytes += len(data)
         self._port.reply(data, self.client)

@@ -77,8 +77,10 @@ class Work:
         self.imported: Remote = Nowhere()
         """Leads to the pods of other clusters."""
         self.scratch = memoryview(bytearray(CHUNK_BYTES))
-        self.relays, self.flowing = Shares[Carried](), Shares[Carried]()
-        """Established connections and open flows, by client."""
+        self.relays = Shares[Carried]()
+        """The established TCP connections, by client."""
+        self.flowing = Shares[Carried]()
+        """The open UDP flows, by client."""
         self.connections = 0
         """The number of open connections, including those that are still dialling a backend."""
         self.flows = 0
