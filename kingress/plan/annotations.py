@@ -41,8 +41,8 @@ class Annotations:
         self.rewrite = self._left.get('rewrite-target', '').strip()
         self.rewriting = self._text('rewrite-target', filters.substitution)
         self._regex = 'use-regex' in self._left and self._guard('use-regex', _flag) is not False
-        self.to_tls = self._guard('ssl-redirect', _flag) if 'ssl-redirect' in self._left else redirects_to_tls
-        self.always_to_tls = self._guard('force-ssl-redirect', _flag)
+        self.to_tls = self._redirects('ssl-redirect', default=redirects_to_tls)
+        self.always_to_tls = self._redirects('force-ssl-redirect', default=False)
         self.www = read('from-to-www-redirect', _flag, False)
         self.app_root = self._text('app-root', partial(filters.redirect_to, 302))
         self.wire = read('backend-protocol', _wire, None)
@@ -87,6 +87,16 @@ class Annotations:
         except ValueError as e:
             self._plan.warn(self._ingress, 'InvalidAnnotation', f'{PREFIX}{name}: {e}. It is ignored')
             return default
+
+    def _redirects(self, name: str, *, default: bool) -> bool:
+        """Read an annotation that turns the redirect to TLS on or off.
+
+        ingress-nginx takes the default for an invalid value (internal/ingress/annotations/rewrite/main.go). So does
+        this, unless the value may ask for a redirect that the default lacks.
+        """
+        if default or self._left.get(name, '').strip().lower() in {'off', 'no'}:
+            return self._read(name, _flag, default)
+        return bool(self._guard(name, _flag))
 
     def _guard(self, name: str, parse: Callable[[str], T]) -> T | None:
         """Read an annotation that protects a backend. An invalid value makes the Ingress answer 503."""

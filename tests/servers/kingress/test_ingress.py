@@ -293,6 +293,8 @@ def test_redirect_annotations_answer_with_the_expected_status_and_location(lab: 
         ({'ssl-redirect': 'true'}, {}, 'x.test/', (200, None)),
         ({'force-ssl-redirect': 'true'}, {}, 'x.test/p?q', (308, secure)),
         ({'force-ssl-redirect': 'true'}, {}, 'x.test/.well-known/acme-challenge/x', (200, None)),
+        ({'ssl-redirect': 'off'}, {**tls, 'ingressClassName': 'nginx'}, 'x.test/p?q', (308, secure)),
+        ({'ssl-redirect': 'off', 'force-ssl-redirect': 'off'}, tls, 'x.test/', (200, None)),
         ({'app-root': '/start'}, {}, 'x.test/', (302, '/start')),
         ({'permanent-redirect': 'https://y.test$request_uri'}, {}, 'x.test/p', (301, 'https://y.test/p')),
         ({'from-to-www-redirect': 'true'}, {}, 'www.x.test/p', (308, f'http://x.test:{HTTP}/p')),
