@@ -127,7 +127,8 @@ class Exchange:
             text = f'no complete response within {limits.total_s:g} s'
             self._timer = asyncio.get_running_loop().call_later(limits.total_s, self.fail, 504, text)
         if self._backend.filters:
-            self._request.client, self._request.tls = self._session.client, self._session.tls
+            self._request.client = self._session.client
+            self._request.tls = self._session.tls
             self._filter(iter(self._backend.filters))
         else:
             self._forward()
@@ -176,7 +177,8 @@ class Exchange:
             self._task = start_detached('connect', self._connect())
 
     async def _connect(self) -> None:
-        self._reused, timeout_s = False, self._rule.limits.connect_s
+        self._reused = False
+        timeout_s = self._rule.limits.connect_s
         try:
             up = await self._session.listener.pool.open(self._address, self._backend.wire, self, timeout_s)
         except TimeoutError:
@@ -191,7 +193,9 @@ class Exchange:
             self._begin(up)
 
     def _retry(self, status: int, why: str) -> None:
-        self._task, self._failure, self._tried = None, (status, why), (*self._tried, self._address)
+        self._task = None
+        self._failure = (status, why)
+        self._tried = (*self._tried, self._address)
         self._try_next()
 
     def _begin(self, up: Upstream) -> None:

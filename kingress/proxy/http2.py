@@ -99,7 +99,8 @@ class Passage(ABC):
         else:
             stream.send(message.body)
         if stream.unsent:
-            self._unsent, stream.on_drained = stream.unsent, self._on_drained
+            self._unsent = stream.unsent
+            stream.on_drained = self._on_drained
             self._on_full(True)
         elif self._ended:
             self._on_sent()

@@ -65,7 +65,8 @@ class BackendStream(Passage):
             response.headers, special = split(_checked(found[1:]), HOP_BY_HOP)
             if len(response.headers) > HEAD_BYTES_MAX or not _LENGTH(special.get(b'content-length', b'0')):
                 raise StreamViolation('the headers are too large, or the Content-Length is invalid')
-            response.status, response.length = status, int(special.get(b'content-length', UNKNOWN))
+            response.status = status
+            response.length = int(special.get(b'content-length', UNKNOWN))
             self._has_head = True
             self._grown[self] = None
             self._due = 0 if self._method == b'HEAD' or status in {204, 304} else response.length
@@ -163,7 +164,8 @@ class Http2Backend(Connection):
         if kind == frames.RST_STREAM and number in self.streams:
             _passage(self.streams[number]).unprocessed = int.from_bytes(payload) == Code.REFUSED_STREAM
         elif kind == frames.GOAWAY:
-            self._is_ending, last = True, int.from_bytes(payload[:4]) & frames.ID_MASK
+            self._is_ending = True
+            last = int.from_bytes(payload[:4]) & frames.ID_MASK
             for later in [n for n in self.streams if n > last]:
                 stream = self.streams.get(later)
                 if stream:  # the end of one request may cancel its mirror

@@ -79,7 +79,9 @@ class ClientStream(Passage):
 
     def on_lost(self) -> None:
         self._connection.resets += 1
-        self.is_over, exchange, self._exchange = True, self._exchange, None
+        self.is_over = True
+        exchange = self._exchange
+        self._exchange = None
         if exchange is not None:
             exchange.cancel()
 
@@ -128,7 +130,8 @@ class Http2Client(ServerConnection):
         self.transport.abort()
 
     def tick(self) -> None:
-        self.resets, self._idle_s = 0, 0 if self.streams else self._idle_s + 1
+        self.resets = 0
+        self._idle_s = 0 if self.streams else self._idle_s + 1
         for passage in [stream.receiver for stream in self.streams.values()]:
             cast(ClientStream, passage).tick()
         if self._idle_s >= IDLE_S:

@@ -158,7 +158,8 @@ class Parser:
         if len(data) < due and not self._ends:
             self._due = due - len(data)
         elif len(data) >= due and self._ends == 1:
-            message.ended, self.rest = True, data[due:]
+            message.ended = True
+            self.rest = data[due:]
         else:
             raise Malformed('the length of the body is ambiguous')
 
@@ -292,7 +293,8 @@ class RequestParser(Parser):
             head = substitute + head[start:]
             start = len(substitute)
         special = self._head(request, head, start)
-        request.authority, request.id = special.get(b'host', b'').rstrip(), special.get(b'x-request-id', b'')
+        request.authority = special.get(b'host', b'').rstrip()
+        request.id = special.get(b'x-request-id', b'')
         if minor == b'0':
             request.is_http10 = True
             if self._chunks is not None:
@@ -314,7 +316,8 @@ class RequestParser(Parser):
         self._llhttp = HttpRequestParser(self)
         self._switches = False
         if self._due:
-            self._ends, closing = 0, b'' if self.keep_alive else b'Connection: close\r\n'
+            self._ends = 0
+            closing = b'' if self.keep_alive else b'Connection: close\r\n'
             self._llhttp.feed_data(b'POST / HTTP/1.1\r\n%bContent-Length: %d\r\n\r\n' % (closing, self._due))
         # After a switch to h2c the client could send requests to the backend past all rules.
         elif protocol and self._chunks is None and b'h2' not in protocol.lower():

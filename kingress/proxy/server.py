@@ -98,7 +98,8 @@ class _Greeter(asyncio.Protocol):
             self.abort()
 
     def drain(self) -> None:
-        self._draining, self._left_s = True, min(self._left_s, 2)
+        self._draining = True
+        self._left_s = min(self._left_s, 2)
 
     def abort(self) -> None:
         self._listener.connections.discard(self)

@@ -152,7 +152,9 @@ def fields_of(lines: bytes) -> list[Header]:
 def answer(status: int, text: str = '', headers: Iterable[Header] = ()) -> Response:
     """A response of the proxy itself."""
     response = Response()
-    response.status, response.headers, response.ended = status, lines_of([(b'server', b'kubeling'), *headers]), True
+    response.status = status
+    response.headers = lines_of([(b'server', b'kubeling'), *headers])
+    response.ended = True
     if text:
         response.headers += b'content-type: text/plain; charset=utf-8\r\nx-content-type-options: nosniff\r\n'
         response.body = f'{status} {HTTPStatus(status).phrase}: {text}\n'.encode()

@@ -85,11 +85,23 @@ def reserved_addresses(config: NodeConfig, servers: Sequence[str]) -> frozenset[
 
 
 class ServiceNetwork:
+    """Builds and runs a node's Service proxy, name server, NetworkPolicies and links to other machines."""
+
     def __init__(
-        self, config: NodeConfig, env: Env, client: Client, *, keeper: NodeKeeper, pool: AddressPool,
-        services: Informer, pods: Informer, registry: CollectorRegistry, networks: AnyNetworks | None = None,
-        listeners: Listeners, workers: Workers,
-    ) -> None:  # fmt: skip
+        self,
+        config: NodeConfig,
+        env: Env,
+        client: Client,
+        *,
+        keeper: NodeKeeper,
+        pool: AddressPool,
+        services: Informer,
+        pods: Informer,
+        registry: CollectorRegistry,
+        networks: AnyNetworks | None = None,
+        listeners: Listeners,
+        workers: Workers,
+    ) -> None:
         """networks: the pods' own networks; None if no pod has one."""
         self._traced = networks if isinstance(networks, TracedNetwork) else None
         if isinstance(networks, TracedNetwork):  # to the mesh, it is a node whose kernel gives no namespaces
@@ -112,33 +124,22 @@ class ServiceNetwork:
         self._tasks: Tasks = {'watch endpoint slices': slices.run, 'saved services': known.run}
         self._links: list[Mesh | ClusterSet] = []
         self._mesh: Mesh | None = None
-        nodes = None
         side = self._side(client, pool, workers, pods=pods, slices=slices)
-        warn = partial(self._events.event, reference(config.name), 'Warning')
-        if networks is not None and side is not None and _faces_other_machines(config):
-            from knode.network.mesh import mesh as meshes  # noqa: PLC0415 — a local cluster has no other machines
-
-            watch = Informer(client, NODES, label_selector=REAL_NODES, transform=strip_managed_fields)
-            nodes = known.mirror(watch)
-            self._mesh = mesh = meshes.Mesh(
-                config, env, client, keeper=keeper, pool=pool, pods=known_pods, slices=self._slices, networks=networks,
-                services=services, nodes=nodes, warn=warn,
-            )  # fmt: skip
-            if networks.node is None:
-                side.found = mesh.offers.set
-            self._links.append(mesh)
-            self._tasks['watch nodes'] = watch.run
-        if config.tls_cert and client.config.client_cert and (port := split_address(config.listen)[1]):
-            address = keeper.address, port + PORT_OFFSET
-            keeper.annotations[CARRIER_ANNOTATION] = '{}:{}'.format(*address)
-            self._links.append(
-                ClusterSet(config, client, address, slices=self._slices, is_pod=pool.__contains__, warn=warn)
-            )
+        nodes = self._link(client, side, known_pods)
         self._proxier = Proxier(
-            env, self._facts, lambda: pool.prefix or POD_PREFIX, services=services, slices=self._slices,
-            pods=known_pods, events=self._events, registry=registry, side=side, machines=self._links,
-            listeners=listeners, traced=self._traced,
-        )  # fmt: skip
+            env,
+            self._facts,
+            lambda: pool.prefix or POD_PREFIX,
+            services=services,
+            slices=self._slices,
+            pods=known_pods,
+            events=self._events,
+            registry=registry,
+            side=side,
+            machines=self._links,
+            listeners=listeners,
+            traced=self._traced,
+        )
         client.progress.track('Service proxy', self._proxier.has_work)
         keeper.informer.on_change(lambda old, new: self._proxier.look())
         if self._mesh is not None:
@@ -152,12 +153,58 @@ class ServiceNetwork:
         self._annotate_node()
         if config.dns_listen:
             names = NameService(
-                config, client, known, services=services, slices=self._slices, networks=self._traced or networks,
-                listeners=listeners, registry=registry, nodes=nodes,
-            )  # fmt: skip
+                config,
+                client,
+                known,
+                services=services,
+                slices=self._slices,
+                networks=self._traced or networks,
+                listeners=listeners,
+                registry=registry,
+                nodes=nodes,
+            )
             self._servers |= names.servers
             self._tasks |= names.tasks
             self._sources.append(names.namespaces)
+
+    def _link(self, client: Client, side: PodSide | None, pods: Informer) -> Informer | None:
+        """Build the links to other machines and clusters. Returns the watch of nodes, if they need one."""
+        config = self._config
+        keeper = self._keeper
+        pool = self._pool
+        networks = self._networks
+        nodes = None
+        warn = partial(self._events.event, reference(config.name), 'Warning')
+        if networks is not None and side is not None and _faces_other_machines(config):
+            from knode.network.mesh import mesh as meshes  # noqa: PLC0415 — a local cluster has no other machines
+
+            watch = Informer(client, NODES, label_selector=REAL_NODES, transform=strip_managed_fields)
+            nodes = self._known.mirror(watch)
+            self._mesh = mesh = meshes.Mesh(
+                config,
+                self._env,
+                client,
+                keeper=keeper,
+                pool=pool,
+                pods=pods,
+                slices=self._slices,
+                networks=networks,
+                services=self._services,
+                nodes=nodes,
+                warn=warn,
+            )
+            if networks.node is None:
+                side.found = mesh.offers.set
+            self._links.append(mesh)
+            self._tasks['watch nodes'] = watch.run
+        port = split_address(config.listen)[1]
+        if config.tls_cert and client.config.client_cert and port:
+            address = keeper.address, port + PORT_OFFSET
+            keeper.annotations[CARRIER_ANNOTATION] = join_address(*address)
+            self._links.append(
+                ClusterSet(config, client, address, slices=self._slices, is_pod=pool.__contains__, warn=warn)
+            )
+        return nodes
 
     def _annotate_node(self) -> None:
         """Tell the controllers which ports this node cannot serve, and where its name server is."""
@@ -181,9 +228,16 @@ class ServiceNetwork:
 
         policies = Informer(client, NETWORKPOLICIES, transform=strip_managed_fields)
         enforcer = Enforcer(
-            self._env.clock, self._networks, pool, workers, self._config.cluster_dns, policies=policies, slices=slices,
-            pods=pods, saved=SavedEgress(self._env.disk, self._config.data_dir),
-        )  # fmt: skip
+            self._env.clock,
+            self._networks,
+            pool,
+            workers,
+            self._config.cluster_dns,
+            policies=policies,
+            slices=slices,
+            pods=pods,
+            saved=SavedEgress(self._env.disk, self._config.data_dir),
+        )
         client.progress.track('NetworkPolicies', enforcer.has_work)
         self._tasks |= {
             'watch network policies': policies.run,
@@ -253,7 +307,14 @@ class ServiceNetwork:
         servers = self._mesh.servers if self._mesh else ()
         read_only = [split_address(text)[1] for text in (self._config.read_only_listen,) if text]
         return Facts(
-            self._config.name, self._keeper.address, zone, balancer, servers, self._reserved, private=self._pool.node,
-            agent_ports=(self._keeper.port, *read_only), published=self._published,
+            self._config.name,
+            self._keeper.address,
+            zone,
+            balancer,
+            servers,
+            self._reserved,
+            private=self._pool.node,
+            agent_ports=(self._keeper.port, *read_only),
+            published=self._published,
             api_address=api_address(self._pool.private) if self._pool.private else '',
-        )  # fmt: skip
+        )

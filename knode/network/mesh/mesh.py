@@ -12,7 +12,7 @@ from kclient.api import Client
 from kclient.informer import Informer
 from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
 from kcore.env import Env
-from kcore.ip import IPV4_LOOPBACK, covers, ip_address, ip_range, split_address
+from kcore.ip import IPV4_LOOPBACK, covers, ip_address, ip_range, join_address, split_address
 from kcore.meta.objects import Obj, namespace_of, uid_of
 from kcore.network.tls import Identity
 from knode.network.mesh import ingress, offers
@@ -78,7 +78,7 @@ class Mesh(Links):
         if networks.node is None:  # no machine listens at private addresses
             pods.on_change(partial(self._offer_declared, offers.of_pod))
             slices.on_change(partial(self._offer_declared, partial(offers.of_slice, config.name)))
-        keeper.annotations[CARRIER_ANNOTATION] = '{}:{}'.format(*self._address)
+        keeper.annotations[CARRIER_ANNOTATION] = join_address(*self._address)
 
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
         if old is None or new is None or peer_of(old, self._carried) != peer_of(new, self._carried):
