@@ -16,6 +16,7 @@ from kcore.meta.objects import Obj, status_of, uid_of
 from kcore.meta.restarts import restart_policy
 from knode.node.errors import ShimError
 from knode.node.linux import host as machine
+from knode.node.linux import loopback
 from knode.pods.checkpoint import FILE, Checkpoint
 from knode.pods.host import Host
 from knode.pods.logs import remove_logs
@@ -71,7 +72,7 @@ class Salvage:
             # Without its address a shim cannot go on. The driver ends one that does not match its handle.
             ticks = shim['start_ticks'] if address else -1
             directory = str(self._host.checkpoints.directory(uid))
-            handle = Handle('process', uid, directory, shim['pid'], ticks, address, _has_own_network(shim))
+            handle = Handle('process', uid, directory, shim['pid'], ticks, address, _has_own_network(shim, address))
         self._host.emit(pod, 'Warning', 'CheckpointDamaged', "The node's state of the pod was damaged, and is rebuilt")
         verdict = Verdict(status.get('reason', ''), status.get('message', ''))
         failed = verdict if status.get('phase') == 'Failed' else None
@@ -119,7 +120,9 @@ class Salvage:
         return state
 
 
-def _has_own_network(shim: State) -> bool:
+def _has_own_network(shim: State, address: str) -> bool:
+    if shim.get('traced'):  # every pod with a private address has one, and the tracer marks any other
+        return loopback.is_marked(address) or not loopback.owner_of(address)
     with contextlib.suppress(OSError):  # it has ended
         alive = machine.start_ticks(shim['pid']) == shim['start_ticks']
         return alive and os.readlink(f'/proc/{shim["pid"]}/ns/net') != os.readlink('/proc/self/ns/net')

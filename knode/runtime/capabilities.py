@@ -69,7 +69,12 @@ def _traced_rows(can: Capabilities, images: str, disk: Disk, why: str) -> Iterat
     yield Row('sandbox', f'{TRACED} ({why or "on request"})', remedy)
     yield Row('images', f'{NO_IMAGES} ({images})' if images else REAL_IMAGES)
     yield _users(Ids.TRACED, can.kept_ids)
-    yield Row('network', "the machine's" if 'network' in can.refusals else 'each pod has its own address and ports')
+    yield Row(
+        'network',
+        "the machine's"
+        if 'network' in can.refusals
+        else 'each pod has its own address and ports; NetworkPolicies are not enforced',
+    )
     yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
 
 

@@ -200,6 +200,8 @@ class NodeServer:
         state = worker.state if worker else None
         if not (state and state.handle and state.own_network and state.sandbox) or state.driver.capabilities.simulated:
             raise NotFoundError('there is no such pod with a network of its own')
+        if state.driver.capabilities.is_traced:
+            raise NotFoundError('the sockets of a traced pod are not known')
         return web.json_response(await asyncio.to_thread(listening, state.handle.pid))
 
     async def _logs(self, request: web.Request) -> web.StreamResponse:

@@ -150,7 +150,7 @@ class Collector:
             target.start_time,
             sorted(containers, key=lambda c: c.name),
             total,
-            target.handle.pid if target.handle.own_network else 0,
+            target.handle.pid if target.handle.own_network and not target.driver.capabilities.is_traced else 0,
         )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
 from ipaddress import IPv4Address, IPv4Network
 
@@ -12,22 +11,8 @@ from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.ingress import INGRESSES
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, machine_address
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
-from tests.support.containers.policies import NAMES, open_model, settled, tables
-from tests.support.containers.private import from_pod, serve
-
-
-async def from_machine(host, port, wanted):
-    async def wrong(_):
-        try:
-            reader, writer = await asyncio.open_connection(host, port)
-            with contextlib.closing(writer):
-                writer.write(b'GET / HTTP/1.0\r\nHost: site.test\r\n\r\n')
-                found = (await reader.read()).decode()
-        except OSError as e:
-            found = str(e)
-        return None if found.endswith(f'\n{wanted}') else (host, port, found)
-
-    await settled(wrong)
+from tests.support.containers.policies import NAMES, open_model, tables
+from tests.support.containers.private import from_machine, from_pod, serve
 
 
 async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(private_pods):

@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+
+from tests.support.containers.policies import settled
+
 SERVER = """
 import socket, sys, threading
 def serve(listener):
@@ -44,3 +49,17 @@ async def serve(pods, name, *ports, container=(), probe=(), **spec):
 
 async def from_pod(pods, name, *targets, **spec):
     return (await pods.output(name, 'python3', '-c', CLIENT, *targets, image='small-python', **spec)).splitlines()
+
+
+async def from_machine(host, port, wanted):
+    async def wrong(_):
+        try:
+            reader, writer = await asyncio.open_connection(host, port)
+            with contextlib.closing(writer):
+                writer.write(b'GET / HTTP/1.0\r\nHost: site.test\r\n\r\n')
+                found = (await reader.read()).decode()
+        except OSError as e:
+            found = str(e)
+        return None if found.endswith(f'\n{wanted}') else (host, port, found)
+
+    await settled(wrong)
