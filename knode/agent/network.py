@@ -142,8 +142,6 @@ class ServiceNetwork:
         )
         client.progress.track('Service proxy', self._proxier.has_work)
         keeper.informer.on_change(lambda old, new: self._proxier.look())
-        if self._mesh is not None:
-            self._mesh.on_servers = self._proxier.look
         self._tasks['service events'] = self._events.run
         self._servers: Tasks = {PROXY: self._proxier.run}
         self._running: dict[str, asyncio.Task[NoReturn]] = {}
@@ -195,6 +193,7 @@ class ServiceNetwork:
             )
             if networks.node is None:
                 side.found = mesh.offers.set
+            mesh.on_servers = self._on_facts
             self._links.append(mesh)
             self._tasks['watch nodes'] = watch.run
         port = split_address(config.listen)[1]
@@ -300,6 +299,9 @@ class ServiceNetwork:
             log.warning('pods ask the name servers of the machine', err=f'{join_address(address, PORT)}: {reason(e)}')
             return '', self._config.dns_listen or ''
         return address, join_address(address, PORT)
+
+    def _on_facts(self) -> None:
+        self._proxier.look()
 
     def _facts(self) -> Facts:
         zone = labels_of(self._keeper.known_node() or {}).get(ZONE_LABEL, '')

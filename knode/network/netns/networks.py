@@ -53,6 +53,14 @@ class Pod:
         self.listening.close()
 
 
+def _join_ends(server: tuple[str, int], client: tuple[str, int], then: Then, sock: socket.socket | None) -> None:
+    if sock is not None:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.bind(server)
+        sock.connect(client)
+    then(sock)
+
+
 class PodNetworks:
     """Creates the network namespaces of a node's pods, and opens sockets that reach them."""
 
@@ -242,15 +250,7 @@ class PodNetworks:
 
     def between(self, server: tuple[str, int], client: tuple[str, int], then: Then) -> None:
         """Call `then` with a UDP socket that has a non-pod server's address and is connected to a pod, or with None."""
-
-        def join(sock: socket.socket | None) -> None:
-            if sock is not None:
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                sock.bind(server)
-                sock.connect(client)
-            then(sock)
-
-        self._pools[socket.SOCK_DGRAM].take(join)
+        self._pools[socket.SOCK_DGRAM].take(partial(_join_ends, server, client, then))
 
     async def connect(
         self, address: str, port: int, *, client: str = '', kind: socket.SocketKind = socket.SOCK_STREAM

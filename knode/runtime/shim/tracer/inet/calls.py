@@ -7,7 +7,7 @@ import socket
 import struct
 from collections.abc import Callable, Mapping
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kcore.ip import IPV4, IPV6, family_of
 from knode.node.linux.loopback import Endpoint
@@ -41,6 +41,8 @@ GROWTH_BYTES = 256
 """The most by which a netlink datagram grows when it is rewritten."""
 MESSAGES_MAX = 1_024
 """UIO_MAXIOV, the most messages that one recvmmsg receives."""
+_STRICT_NETLINK = {1: [270], 2: [12]}
+"""The arguments that set NETLINK_GET_STRICT_CHK. The kernel would then filter listings by the machine's interfaces."""
 _MSGHDR = struct.Struct('=Qi4xQ32s')
 """struct msghdr: the name, its size, the buffers, and the rest."""
 _MMSGHDR = struct.Struct('=Qi52x')
@@ -48,9 +50,9 @@ _IOVEC = struct.Struct('=QQ')
 _IFCONF = struct.Struct('=i4xQ')
 
 
-def rules(network: Mapping[str, Any] | None) -> list[bytes]:
+def rules(network: object) -> list[bytes]:
     """The seccomp rules that let the calls of `Inet.calls` pass if they carry no address."""
-    if network is None:
+    if not isinstance(network, Mapping):
         return []
     return [
         seccomp.answer_if_given('accept', 1, seccomp.TRACE),
@@ -58,15 +60,16 @@ def rules(network: Mapping[str, Any] | None) -> list[bytes]:
         seccomp.when('recvfrom', {2: [MUSL_NETLINK_BYTES], 3: [socket.MSG_DONTWAIT]}, seccomp.TRACE),
         seccomp.answer_if_given('recvfrom', 4, seccomp.TRACE),
         seccomp.when('ioctl', {1: IOCTLS}, seccomp.TRACE, seccomp.ALLOW),
+        seccomp.when('setsockopt', _STRICT_NETLINK, seccomp.ERRNO | errno.ENOPROTOOPT),
     ]
 
 
 class Inet:
     """The handlers for one pod, by the names of their calls. A pod on the machine's network has none."""
 
-    def __init__(self, network: Mapping[str, Any] | None) -> None:
+    def __init__(self, network: object) -> None:
         self.calls: dict[str, Handler] = {}
-        if network is None:
+        if not isinstance(network, Mapping):
             return
         connections = _Connections(PodView(network))
         messages = _Messages(connections)

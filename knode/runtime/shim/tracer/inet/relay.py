@@ -125,7 +125,7 @@ def _carry_datagrams(inner: socket.socket, server: Endpoint) -> None:
                     inner.sendto(outer.recv(CHUNK_BYTES), client)
         with contextlib.suppress(OSError):  # none waits, or it is lost
             data, client = inner.recvfrom(CHUNK_BYTES)
-            flows[client] = flows.pop(client, None) or _connected(server)
+            flows[client] = flows.pop(client) if client in flows else _connected(server)
             flows[client].send(data)
         if len(flows) > CLIENTS_MAX:
             flows.pop(next(iter(flows))).close()
