@@ -9,6 +9,6 @@ MOVED = {
     'kctl.pytest_plugin': 'kubeling.pytest_plugin',
     **{f'kctl.testing.{name}': f'kubeling.testing.{name}' for name in _TESTING},
 }
-"""The paths of earlier releases. See `kcore.released`."""
+"""The new name of each module that earlier versions of Kubeling had under `kctl`. See `kcore.released`."""
 
 sys.meta_path.append(Finder(MOVED))

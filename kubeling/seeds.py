@@ -11,9 +11,9 @@ class Seeds:
 
     def __init__(self) -> None:
         self.start: datetime | None = None
-        """The start of clusters with `patch_time`, once one has asked for it."""
+        """The start time of clusters with `patch_time`; None until it is given or first needed."""
         self.on_foreign_loop = False
-        """An async test or fixture runs on the event loop of another plugin."""
+        """Whether an async test or fixture is running on the event loop of another plugin."""
         self.choose(None)
         self.rewind()
 
@@ -28,7 +28,10 @@ class Seeds:
         return self.first + self.drawn - 1
 
     def present(self) -> datetime:
-        """The time of the first call. It stays the same, so that one value replays every test."""
+        """Return the start time for clusters with `patch_time`, by default the time of the first call.
+
+        It stays the same, so that one value replays every test.
+        """
         self.start = self.start or datetime.now(UTC).replace(microsecond=0)
         return self.start
 

@@ -43,7 +43,7 @@ from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.cluster.supervisor.pods import kill_pods
 
 MARK = 'KUBELING_RUN_DIR'
-"""This variable identifies the command's processes, also those whose parent has exited."""
+"""The environment variable that identifies the command's processes, also those whose parent has exited."""
 GRACE_S = 5.0
 
 
@@ -89,7 +89,7 @@ class Throwaway:
         return environment.variables(Path(detail)) | own
 
     def adopt(self, pid: int) -> None:
-        """End this process with the cluster, even if it clears its environment."""
+        """Have the process `pid` ended with the cluster, even if it clears its environment."""
         with suppress(ConnectionError):
             self._socket.sendall(b'%d\n' % pid)
 

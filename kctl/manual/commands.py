@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 import click
 
 SHARED_FROM = 3
-"""An option that this many commands have is described once."""
+"""The number of commands that must have an option for it to be described once, as a shared option."""
 SAME_AS_ANOTHER = {'kctl cluster restart'}
-"""The description of these commands says whose options they take."""
+"""The commands whose options are not listed, because their description says whose options they take."""
 
 
 def commands(parent: click.Context) -> Iterator[click.Context]:

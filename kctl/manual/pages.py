@@ -16,10 +16,10 @@ INDEX = 'manual'
 """The topic of the page that lists all others."""
 RENAMED = {'docs/README.md': INDEX, 'CHANGELOG.md': 'changelog'}
 GENERATED = re.compile(r'<!-- generated (\w+) -->\n.*?<!-- end -->', re.DOTALL)
-"""The place of a generated reference. In the repository it holds a sentence that says where to read that."""
+"""Matches the placeholder of a generated reference. In the repository it says where to read that reference."""
 CODE_BLOCK = r'^ *```.*?^ *```$'
 HEADING = re.compile(rf'{CODE_BLOCK}|^(?P<marks>#+) (?P<title>[^\n]*)', re.DOTALL | re.MULTILINE)
-"""A heading, or else a code block, whose comments are no headings."""
+"""Matches a heading or a whole code block, so that comments in code are not taken for headings."""
 
 
 def _markdown_files(folder: Traversable, prefix: str = '') -> Iterator[str]:

@@ -19,7 +19,7 @@ MARKUP = re.compile(
     r'|\[(?P<label>(?:`[^`]+`|[^][`])+)\]\((?P<target>[^)\s]+)\)',
     re.DOTALL | re.MULTILINE,
 )
-"""Code, which stays as it is; a comment or a picture; or a link."""
+"""Matches a link, a comment, a picture, or code, which must stay as it is."""
 
 
 def without_links(text: str, topic: str) -> str:
@@ -72,7 +72,7 @@ class _Table(TableElement):
 
 
 class _Page(Markdown):
-    """Markdown with the elements above."""
+    """Rich's Markdown renderer with this module's headings, code blocks and tables."""
 
     elements: ClassVar[dict[str, type[MarkdownElement]]] = Markdown.elements | {
         'heading_open': _Heading,

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 MANAGER, SERVER_SIDE_MANAGER = 'kubectl-client-side-apply', 'kubectl'
-"""kubectl's own names: the two tools are one manager of the fields that they apply."""
+"""The field managers of `apply`. They are kubectl's, so that both tools count as one manager."""
 ATTEMPTS = 5
 """Most attempts of a patch that conflicts with another writer."""
 
@@ -115,7 +115,7 @@ def _recorders(obj: Obj, operation: str) -> list[Obj]:
 
 
 def _merged(obj: Obj, earlier: list[Obj], manager: str) -> list[Obj]:
-    """The object's managedFields, with the fields of the `earlier` entries in the one of `manager`."""
+    """Return the object's managedFields, with the `earlier` entries merged into the Apply entry of `manager`."""
     from kcore.meta.fieldsets import union  # noqa: PLC0415 — once in the life of an object
 
     kept = [entry for entry in obj['metadata']['managedFields'] if entry not in earlier]
@@ -151,7 +151,10 @@ def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) 
 
 
 def difference(wanted: Obj, live: Obj, known: Known) -> tuple[Obj, str]:
-    """The patch for `apply` and its kind. It is empty if neither the object nor its last-applied annotation changes."""
+    """Return the patch for `apply`, and the patch type.
+
+    The patch is empty if neither the object nor its last-applied annotation changes.
+    """
     from kapi.schemas import builtin  # noqa: PLC0415 — only when there is something to compare
     from kctl.verbs.lib import threeway  # noqa: PLC0415
 

@@ -237,7 +237,7 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
 @SHOWN_DATA_DIR
 @one_line_errors
 def status(data_dir: Path) -> None:
-    """Show every component, who leads, and where to look."""
+    """Show the cluster's components, leaders and addresses."""
     operations_in(data_dir).show_status()
 
 

@@ -18,7 +18,7 @@ from kctl.verbs.lib.users import create_user
 from kctl.verbs.lib.writing import Writer
 
 WRITING = ('dry_run', 'output', 'validate', 'field_manager', 'save_config')
-"""The options of every form but `create user`."""
+"""The options that every form of `kctl create` takes, except `create user`."""
 
 
 @click.command('create', cls=Verb)
@@ -75,7 +75,7 @@ def command(session: Session, **options: Any) -> None:
 
 
 def _allow(names: Collection[str]) -> None:
-    """Refuse the flags of other forms."""
+    """Raise a usage error for a given flag that is neither global nor in `names`."""
     ctx = click.get_current_context()
     for option in ctx.command.params:
         given = ctx.get_parameter_source(option.name or '') is ParameterSource.COMMANDLINE

@@ -38,7 +38,7 @@ PROTOCOLS = ('v5.channel.k8s.io', 'v4.channel.k8s.io')
 CHUNK = 32_768
 """Bytes of standard input in one message."""
 CHUNKS_WAITING_MAX = 16
-"""Messages read and not yet sent; at the limit reading waits."""
+"""The most chunks of standard input that may wait to be sent. At the limit, reading pauses."""
 
 
 @click.command('exec', cls=Verb, context_settings={'ignore_unknown_options': False, 'allow_interspersed_args': True})
@@ -108,7 +108,7 @@ async def _check_upgrade(response: aiohttp.ClientResponse) -> None:
 
 
 async def _talk(ws: aiohttp.ClientWebSocketResponse, options: dict[str, Any]) -> int:
-    """Pass bytes both ways until the Status comes; returns the exit code."""
+    """Relay the command's input and output until the server sends its Status, and return the exit code."""
     feeder = tasks.start_detached('standard input', _feed(ws)) if options['stdin'] else None
     if options['tty'] and sys.stdin.isatty():
         size = shutil.get_terminal_size()

@@ -97,13 +97,16 @@ class Getting:
             yield from chosen.pages(self.session, {**self.params, 'limit': limit}, **self.how)
 
     def _each(self, chosen: Sequence[Chosen]) -> Iterator[tuple[Chosen, Obj]]:
-        """Yield the pages of each choice. What cannot be read is reported, and the rest is still shown."""
+        """Yield the API's responses for each chosen object or selection. A failed read does not stop the others."""
         for each in chosen:
             with self.session.going_on(missing_ok=self.options['ignore_not_found']):
                 yield from [(each, page) for page in self._pages(each)]
 
     def tables(self, chosen: Sequence[Chosen]) -> None:
-        """Tables of several resources are separated by an empty line, their rows named `pod/x`."""
+        """Print the chosen objects as one table for each resource.
+
+        Tables of several resources are separated by an empty line, their rows named `pod/x`.
+        """
         several = len({each.known for each in chosen}) > 1
         shown = False
         for _, group in itertools.groupby(self._each(chosen), lambda pair: pair[0].known):
@@ -187,7 +190,7 @@ def _past(session: Session, options: dict[str, Any]) -> dict[str, str]:
 
 
 def _table(body: Obj) -> Obj:
-    """The answer itself, or NAME and creation time from a server without Tables."""
+    """Return a response as a Table. If the server sent none, build one of names and creation times."""
     if body.get('kind') == 'Table':
         return body
     items = body.get('items', [body])

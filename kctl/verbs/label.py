@@ -15,7 +15,7 @@ from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import Target, objects
 
 Changes = dict[str, str | None]
-"""The new values by key. None removes a key."""
+"""The new values of labels or annotations, by key. None removes a key."""
 
 _options: Callable[[Any], Any] = flags.together(
     flags.ARGS,

@@ -25,7 +25,7 @@ from kctl.verbs.lib.workloads import JOB_NAME, jobs_of, pods_of, selector_of
 from kubeling.text.durations import seconds
 
 STREAMS_MAX = 5
-"""Logs followed at once unless --max-log-requests says otherwise; more is an error."""
+"""The default of --max-log-requests: the most logs to follow at once. More are an error."""
 AROUND = click.IntRange(0, 1000)
 SELECTED_TAIL = 10
 """How many lines are shown of each pod that a selector chooses."""
@@ -33,7 +33,10 @@ _CONTEXT = ('before_context', 'after_context')
 
 
 class _Logs(Verb):
-    """Reads `-A` with a number as grep does. Without one, it means all namespaces, as for the other verbs."""
+    """The `logs` command, which reads `-A` with a number as grep does.
+
+    Without one, it means all namespaces, as for the other verbs.
+    """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         for at, (arg, following) in enumerate(pairwise([*args, ''])):
@@ -156,7 +159,10 @@ def _search(session: Session, options: dict[str, Any]) -> int:
 
 
 def _searched(session: Session, options: dict[str, Any]) -> tuple[str, str, list[str]]:
-    """Pod, container and matchers of labels, each of which may be empty. The pod need not exist any more."""
+    """Return the pod, the container and the label matchers to search, each of which may be empty.
+
+    The pod need not exist any more.
+    """
     args: list[str] = [*options['args'], '', '']
     target, container, *more = args
     if any(more):
@@ -262,7 +268,7 @@ def _containers(pod: Obj, options: dict[str, Any], pods: int) -> list[str]:
 
 
 def _read(session: Session, pod: Obj, container: str, options: dict[str, Any], *, end: bytes) -> Iterator[bytes]:
-    """One log, in pieces of whole lines as they arrive. `end` completes an unfinished last line."""
+    """Yield a container's log in chunks of whole lines, as they arrive. `end` completes an unfinished last line."""
     meta = pod['metadata']
     params = {
         'container': container,

@@ -26,7 +26,7 @@ READ_BYTES = 32 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Forward:
-    """One pair of ports; local 0 is any that is free."""
+    """A local port and the pod's port that it leads to. The local port 0 means any free one."""
 
     local: int
     remote: int
@@ -54,7 +54,10 @@ def command(session: Session, target: str, ports: tuple[str, ...], address: str)
 
 
 def _pod(session: Session, text: str) -> tuple[Obj, Obj | None]:
-    """The pod, and the Service that was named if one was. Raises CommandError, Refused."""
+    """Return the pod that an argument selects, and the Service if the argument names one.
+
+    Raises CommandError, Refused.
+    """
     from kctl.verbs.lib.workloads import pods_of  # noqa: PLC0415 — a pod needs none of it
 
     target = named(session, [text], default_kind='pods')[0]

@@ -80,7 +80,7 @@ def restart(session: Session, **options: Any) -> None:
 @_chosen
 @writing.OUTPUT
 def pause(session: Session, **options: Any) -> None:
-    """Let changes of the template wait."""
+    """Pause the rollouts of a Deployment."""
 
     def change(obj: Obj) -> Obj | str:
         if obj['kind'] != 'Deployment':
@@ -95,7 +95,7 @@ def pause(session: Session, **options: Any) -> None:
 @_chosen
 @writing.OUTPUT
 def resume(session: Session, **options: Any) -> None:
-    """Go on after a pause."""
+    """Resume the rollouts of a paused Deployment."""
 
     def change(obj: Obj) -> Obj | str:
         if obj['kind'] != 'Deployment':

@@ -110,7 +110,7 @@ def list_(session: Session) -> None:
 @with_session
 @click.argument('tokens', nargs=-1, required=True)
 def delete(session: Session, tokens: Sequence[str]) -> None:
-    """Take tokens (or their first halves) out of use."""
+    """Delete join tokens, given whole or by their ids."""
     numbers = [token.partition('.')[0] for token in tokens]
     for number in numbers:
         if not number or not set(number) <= set(ALPHABET):

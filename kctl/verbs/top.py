@@ -35,7 +35,7 @@ def command() -> None:
 @click.option('--sort-by', type=SORTS, help='Sort by usage, highest first.')
 @click.option('--no-headers', is_flag=True, help='Print no header line.')
 def node(session: Session, name: str, **options: Any) -> None:
-    """CPU and memory of nodes, and the share of what they can give to pods."""
+    """Show the CPU and memory use of nodes. Percentages refer to what a node can give to pods."""
     items = _ask(session, f'{METRICS}/nodes', name, options['selector'])
     nodes = session.items(session.catalog.find('nodes'), labels=options['selector'])
     allocatable = {n['metadata']['name']: status_of(n).get('allocatable') or {} for n in nodes}
@@ -73,7 +73,7 @@ def _share(used: int, of: str | None) -> str:
 @click.option('--sum', 'sum_', is_flag=True, help='Add the sum of all.')
 @click.option('--no-headers', is_flag=True, help='Print no header line.')
 def pod(session: Session, name: str, **options: Any) -> None:
-    """CPU and memory of pods."""
+    """Show the CPU and memory use of pods."""
     wide = options['all_namespaces']
     parts = options['containers']
     where = '' if wide else f'/namespaces/{session.namespace}'

@@ -111,7 +111,10 @@ def restore(session: Session, name: str, file: Path, source: str | None, passphr
 
 
 def hint_at_start(kubeconfig: Path) -> str:
-    """`default_class_hint` of a cluster. Empty if its API does not answer, which is no reason for a start to fail."""
+    """Return the advice about a missing default StorageClass for a cluster that has just started.
+
+    Empty if its API does not answer, which is no reason for a start to fail.
+    """
     with closing(Session(Flags(str(kubeconfig)))) as session, suppress(Refused, Unreachable):
         return default_class_hint(session)
     return ''

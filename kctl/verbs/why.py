@@ -18,7 +18,7 @@ from kctl.verbs.lib.targets import Target, objects
 from kubeling.text.explanations import label, lines
 
 ASKED_MAX = 100
-"""Objects of a type that are explained. Ready and completed pods do not count."""
+"""The most objects that `kctl why TYPE` explains. Ready and completed pods do not count."""
 
 
 @click.command('why', cls=Verb)

@@ -28,7 +28,7 @@ _NO_PROCESS = ContainerSpec(id='', name='', attempt=0, argv=(), env={}, cwd='', 
 
 class Container:
     def __init__(self, pod: Obj, spec: Obj, kind: Kind, env: Env, changed: Callable[[], None]) -> None:
-        """The container continues from the state in the pod's status."""
+        """Create the container in the state that the pod's status reports."""
         self._spec = spec
         self._kind = kind
         self._env = env
@@ -40,7 +40,7 @@ class Container:
         self._start_at: float | None = None
         self._signal_at: float | None = None
         self._failing_since: float | None = None
-        """These three times are wall seconds."""
+        """When the container began to fail its liveness check, in wall seconds like the two times above."""
         for known in status_of(pod).get(f'{WHERE[kind][:-1]}Statuses') or ():
             if known['name'] == spec['name']:
                 self._resume(pod['spec'], known)

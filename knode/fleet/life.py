@@ -35,7 +35,7 @@ from knode.pods.statuses import Statuses
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """What the pods of one node share."""
+    """The state and services that all pods of one simulated node share."""
 
     env: Env
     statuses: Statuses
@@ -47,7 +47,7 @@ class Site:
 
 class Life:
     def __init__(self, site: Site, pod: Obj) -> None:
-        """The pod continues from the state in its status."""
+        """Begin to simulate a pod, from the state that its status reports."""
         self.pod = pod
         self._site = site
         known = status_of(pod)
@@ -106,7 +106,7 @@ class Life:
         self._timer = None if self._done else asyncio.get_running_loop().call_later(after_s, self._turn)
 
     def _turn(self) -> None:
-        """Act until only time can change the pod, then report once."""
+        """Carry out all actions that are due for the pod, report its status, and schedule the next wake-up."""
         self._timer, now = None, self._site.env.clock.wall().timestamp()
         deadline = self._deadline()
         if deadline is not None and deadline <= now:

@@ -54,7 +54,7 @@ class _Answers(Generic[T]):
         self._kept: dict[Any, tuple[float, T]] = {}
 
     def get(self, key: Any) -> tuple[bool, T | None]:
-        """Whether there is a valid answer, and the answer."""
+        """Return whether the key has an unexpired result, and that result."""
         until, answer = self._kept.get(key, (0.0, None))
         return until > self._env.clock.monotonic(), answer
 

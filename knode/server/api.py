@@ -54,7 +54,7 @@ SHUTDOWN_S = 0.1
 HEAD_LINE_BYTES_MAX = 1 << 20
 """Limit of a header, and of the request line, which holds an exec's command. Source: the kubelet's MaxHeaderBytes."""
 URL_SETTINGS = frozenset({'registry_mirrors', 'log_forward_elasticsearch', 'log_forward_loki'})
-"""`/flagz` leaves these out, because a URL may hold a token."""
+"""The settings that `/flagz` leaves out, because their URLs may hold a token."""
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

@@ -26,7 +26,7 @@ AGENT = 'kubelet.log'
 QUERY_BYTES_MAX = 16 << 20
 """A query searches this much of the end of a file."""
 TAIL_LINES_MAX = 100_000
-"""A query for more lines gets 400."""
+"""The largest `tailLines` of a query. A larger one gets status 400."""
 TEXT = {'Content-Type': 'text/plain; charset=utf-8'}
 _TIME = re.compile(rb'(?:^|"ts": ")(\d{4}-\d\d-\d\dT[\d:.]+Z)')
 """Matches the time in a CRI record or in a line of the agent's log."""

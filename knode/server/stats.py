@@ -92,13 +92,13 @@ class StatsHandlers:
 
 
 def _sort(state: PodState) -> tuple[str, str, str]:
-    """The labels under which a pod is counted: its lifecycle, its origin, and whether it is static."""
+    """The metric labels under which a pod is counted: its lifecycle, its origin, and whether it is static."""
     cycle = 'terminated' if state.ended else 'terminating' if state.ending else 'sync'
     return cycle, 'orphan' if state.removed else 'desired', 'true' if is_static(state.pod) else ''
 
 
 def configz(config: NodeConfig) -> Obj:
-    """The settings as a KubeletConfiguration, as far as they are in it."""
+    """The node's settings as a KubeletConfiguration, without those for which it has no field."""
     address, _, port = config.listen.rpartition(':')
     return {
         'kind': 'KubeletConfiguration',

@@ -53,6 +53,6 @@ class Traffic:
 
 
 def path_of(request: web.Request) -> str:
-    """The fixed beginning of the route, since the rest may be anything: `metrics/cadvisor`, `exec`, else `other`."""
+    """A request's path as a metric label: its route's fixed prefix, such as `exec`, or `other` without a route."""
     resource = request.match_info.route.resource
     return resource.canonical.partition('{')[0].strip('/') if resource is not None else 'other'

@@ -67,7 +67,7 @@ class Role(dict[str, Any]):
 
 class Calls(list[Call]):
     def __init__(self, calls: Iterable[Call] = (), check: Callable[[Match], None] | None = None) -> None:
-        """check: called with the selection of each `where`."""
+        """Wrap a list of calls. `check` is called with the selection of each `where`."""
         super().__init__(calls)
         self._check = check
 

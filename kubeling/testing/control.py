@@ -43,7 +43,7 @@ class Api(Machine):
         self.agents: Mapping[str, str] = {}
         """The addresses of agents on the real network, by user agent."""
         self.may_work = asyncio.Event()
-        """Set by the owner to start the control loops."""
+        """The event that lets the API server start its control loops."""
         self._is_copy = saved is not None
         self._handlers: dict[asyncio.Task[None], None] = {}
         if saved is not None:

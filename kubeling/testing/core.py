@@ -42,7 +42,7 @@ from kubeling.testing.world import World
 
 TEMPLATES_MAX = 8
 BOOT = timedelta(seconds=5)
-"""A template starts this long before its clusters' start time."""
+"""How long before its clusters' start time a template cluster boots."""
 _templates: dict[str, Snapshot] = {}
 _building = threading.Lock()
 _running: dict[Cluster, asyncio.AbstractEventLoop] = {}
@@ -51,7 +51,10 @@ _seeded: WeakSet[LiveLoop] = WeakSet()
 
 
 class Cluster(Access):
-    """`async with Cluster() as cluster`, or `with Cluster() as cluster` and no `await` in synchronous code."""
+    """A Kubernetes cluster inside the test's process.
+
+    Use `async with Cluster() as cluster`, or `with Cluster() as cluster` and no `await` in synchronous code.
+    """
 
     def __init__(
         self,
@@ -120,7 +123,7 @@ class Cluster(Access):
         self._outer = ExitStack()
         self._serials = itertools.count(1)
         self._boots = False
-        """Start from an empty store instead of a template."""
+        """Whether the cluster starts from an empty store instead of a template."""
         self._is_template = False
 
     if not TYPE_CHECKING:
@@ -280,7 +283,10 @@ def end_test(loop: asyncio.AbstractEventLoop, failure: BaseException | None) -> 
 
 
 def _template(shape: Shape) -> Snapshot:
-    """A booted cluster. It is built on a loop of its own, so that a test does not depend on being the first."""
+    """Return the cached snapshot of a freshly booted cluster with these options.
+
+    It is built on a loop of its own, so that a test does not depend on being the first.
+    """
 
     async def boot() -> Snapshot:
         cluster = Cluster(seed=0)

@@ -17,7 +17,7 @@ from kubeling.text import explanations
 OBJECTS_SHOWN = 3
 LINES_SHOWN = 8
 ANSWER_S = 5.0
-"""The time for all requests together. The store or a node may be down."""
+"""The time limit for all requests of one diagnosis together. The store or a node may be down."""
 Subject = tuple[Resource, str | None, str]
 """The resource, the namespace and the name of an object, which need not exist."""
 

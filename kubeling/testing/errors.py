@@ -37,7 +37,7 @@ def as_usage() -> Iterator[None]:
 
 
 def is_plumbing(frame: FrameType) -> bool:
-    """Whether a frame is one of those between a test's line and the fixture's answer."""
+    """Whether a stack frame belongs to the fixture's internals, which tracebacks hide."""
     return _module(frame).startswith(_PLUMBING)
 
 
@@ -46,7 +46,10 @@ def _module(frame: FrameType) -> str:
 
 
 def own_frames(error: BaseException, traceback: TracebackType | None) -> TracebackType | None:
-    """A traceback without the plumbing. None if the fixture was not involved, or if the error is a bug in it."""
+    """Return a traceback without the fixture's internal frames.
+
+    None if the fixture was not involved, or if the error is a bug in it.
+    """
     entries: list[TracebackType] = []
     while traceback is not None:
         entries.append(traceback)

@@ -21,7 +21,7 @@ Condition = str | Callable[..., Any]
 EXISTS = ('exists', 'create')
 DELETED = ('deleted', 'delete')
 NOT_YET = (AssertionError, LookupError, NotFound)
-"""A condition function that raises one of these counts as false."""
+"""The exceptions that count as a false result when a condition function raises them."""
 OBJECTS_SHOWN = 3
 
 
@@ -64,7 +64,7 @@ class Expectation:
         """The object, the list of objects, or the function's result."""
         self.objects: list[Obj] | None = None
         self.unmet: list[Obj] = []
-        """Those of `objects` that fail a text condition, or all of them."""
+        """The objects that fail a text condition; all objects if the condition is a function."""
         self.checks = 0
         self.missing_keys: list[str] | None = []
         """The keys for which checks raised KeyError, or None once a check of an object has ended otherwise."""

@@ -14,7 +14,7 @@ from kubeling.testing.errors import as_usage
 
 
 class Fault:
-    """An added rule. As a context manager, it is removed at the end of the block."""
+    """The handle of a fault rule that a test has added. As a context manager, it is removed at the end of the block."""
 
     def __init__(self, engine: Faults, rule: Rule) -> None:
         self._engine = engine
@@ -35,7 +35,10 @@ class Fault:
 
 
 class ApiFaults:
-    """Rules apply to every client, the built-in controllers included, but not to helpers such as `cluster.get`."""
+    """Injects faults into a test cluster's API server.
+
+    Rules apply to every client, the built-in controllers included, but not to helpers such as `cluster.get`.
+    """
 
     def __init__(self, server: Callable[[], ApiServer], check: Callable[[Match], None] = lambda _: None) -> None:
         self._server = server

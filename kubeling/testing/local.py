@@ -22,7 +22,7 @@ from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import CommandFailed
 
 WORD_S = 120.0
-"""Longest time for one command."""
+"""The time limit of one `kctl` command."""
 _USUAL: Mapping[str, object] = {
     'nodes': 1,
     'pod-network': LOOPBACK,
@@ -49,7 +49,7 @@ class LocalCluster:
         return {**os.environ, 'KUBECONFIG': str(self.kubeconfig)}
 
     def kctl(self, *args: str, stdin: str | None = None) -> str:
-        """What `kctl` prints. Raises CommandFailed."""
+        """Run `kctl` against this cluster and return its output. Raises CommandFailed."""
         return self._run(args, stdin, WORD_S)
 
     def caught_up(self, *, within: Duration = '60s') -> None:

@@ -147,7 +147,7 @@ class Machine:
         (loop.pause if paused else loop.resume)(self._host)
 
     def _power_off(self) -> None:
-        """Lose what only memory holds."""
+        """Discard the state that a power cut would lose. Subclasses with such state override this."""
 
     def _set_disk(self, *, full: bool) -> None:
         """Fill or free the disk, if the machine has one."""

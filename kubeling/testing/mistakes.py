@@ -17,7 +17,7 @@ from kubeling.testing.errors import UsageError, is_plumbing
 
 F = TypeVar('F', bound=Callable[..., Any])
 Problem = Callable[[], str]
-"""Returns what is wrong with a name, or an empty text if it has matched something."""
+"""A function that says what is wrong with a name, or returns an empty text if the name has matched something."""
 
 
 class Block:
@@ -138,7 +138,10 @@ def _place(error: Exception) -> str:
 
 
 class _Awaited(functools.partial[Any]):
-    """A method that notes its coroutine. It is a `partial`, so that `inspect.iscoroutinefunction` sees through it."""
+    """An async method that records each coroutine it returns, to detect a missing `await`.
+
+    It is a `partial`, so that `inspect.iscoroutinefunction` sees through it.
+    """
 
     def __get__(self, owner: object, _: type | None = None) -> Any:
         return self if owner is None else MethodType(self, owner)
@@ -150,12 +153,12 @@ class _Awaited(functools.partial[Any]):
 
 
 def awaited(method: F) -> F:
-    """The test fails if it calls this async method and never awaits the result."""
+    """Decorate an async method, so that a test fails if it calls the method and never awaits the result."""
     return cast('F', functools.update_wrapper(_Awaited(method), method))
 
 
 def entered(method: F) -> F:
-    """The test fails if it calls this method and never enters the context manager that it returns."""
+    """Decorate a method, so that a test fails if it never enters the context manager that the method returns."""
 
     @functools.wraps(method)
     def call(owner: Any, /, *args: Any, **options: Any) -> Block:

@@ -194,7 +194,10 @@ class Names:
             self._ledger.require_by_the_end((argument, only_slips), pattern, problem)
 
     def image(self, name: str, programs: Mapping[str, Program]) -> None:
-        """An unused image is a mistake only if a pod ran an image with a similar name and without a script."""
+        """Check at the end of the test that an image's name was not mistyped.
+
+        An unused image is a mistake only if a pod ran an image with a similar name and without a script.
+        """
 
         def problem() -> str:
             unused = program_of({}, name)
@@ -214,7 +217,7 @@ def _alike(one: str, other: str) -> bool:
 
 
 def _last_word(name: str) -> str:
-    """The part that tells a user from other accounts, or a user agent from its version."""
+    """Shorten a user name to the part after its last colon, and a user agent to the part before its version."""
     return re.sub(r'/v?\d.*', '', name.rpartition(':')[2])
 
 

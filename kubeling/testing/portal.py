@@ -38,7 +38,10 @@ class FromThread:
 
 
 class Portal:
-    """An object of the runner's loop. On that loop it is unchanged. Elsewhere its methods block and need no `await`."""
+    """A proxy for an object that lives on the runner's event loop.
+
+    On that loop it acts like the object. Elsewhere its methods block and need no `await`.
+    """
 
     def __init__(self, target: Any, runner: Runs) -> None:
         vars(self).update(_target=target, _runner=runner)

@@ -42,7 +42,7 @@ def _opened(path: Path) -> Iterator[file.SavedFile]:
 def shaped(
     shape: Shape, path: Path, *, trust: bool, nodes: int | None, pod_network: Literal['loopback', 'private'] | None
 ) -> Shape:
-    """The shape with the file's settings, where the test has given none. Raises UsageError."""
+    """Complete a test's cluster options with the settings of a saved cluster. Raises UsageError."""
     with _opened(path) as saved:
         index = saved.index
         own = saved.index.settings

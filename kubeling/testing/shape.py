@@ -22,7 +22,7 @@ class Source:
     path: Path
     trust: bool
     time: datetime
-    """When it was written. This also tells it from a later file of the same name."""
+    """When the file was written. This also tells it from a later file of the same name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,10 @@ class Shape:
             raise UsageError(f'the keys of settings are "api", "manager", "node" or a node\'s name, not {unknown[0]!r}')
 
     def moved_to(self, release: str) -> Shape:
-        """The shape after an upgrade. Raises UsageError for an earlier release."""
+        """Return these options with another Kubernetes release, for an upgrade.
+
+        Raises UsageError for an earlier release.
+        """
         with as_usage():
             Choice.of(RequestedChoice(self.kubernetes)).after(RequestedChoice(release))
         return replace(self, kubernetes=release or self.kubernetes)

@@ -115,7 +115,10 @@ class Site:
         return self._config(NodeConfig, name, **({'devices': self._shape.devices} if self._shape.devices else {}))
 
     def simulated_shape(self) -> Shape:
-        """The shape of a copy with simulated pods. It keeps the address ranges, which stored objects refer to."""
+        """The options for a copy of this cluster with simulated pods.
+
+        They keep the address ranges, which stored objects refer to.
+        """
         settings = dict(self._shape.settings)
         for role, names in _RANGES.items():
             own = self._settings[f'{role}-1']

@@ -71,7 +71,7 @@ class MemoryStore(Store):
 
 
 class _Gated:
-    """A storage whose requests first pass a gate."""
+    """A storage wrapper that awaits `admit` before each read or write, so that faults can delay or fail it."""
 
     def __init__(self, storage: Storage, admit: Callable[[str], Awaitable[None]]) -> None:
         self._storage = storage

@@ -47,7 +47,7 @@ class World:
     gates: Gates = DEFAULT
     """The API server's gates, which the components in this process need not ask for."""
     built_in: frozenset[Resource] = frozenset()
-    """The built-in resources that it serves."""
+    """The built-in resources that the API server serves."""
 
     def __post_init__(self) -> None:
         self.switch.delay_s = (0.0, 0.0)  # so requests work while the clock is frozen
@@ -127,7 +127,7 @@ class Network(SimNetwork):
         super().__init__(world.switch, address)
         self.is_simulated = world.is_simulated
         self.down = False
-        """The machine has crashed: its tasks can send nothing while they end."""
+        """Whether the machine has crashed, so that its tasks can send nothing while they end."""
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None

@@ -19,7 +19,7 @@ class Columns:
         self._widths: list[int] = []
 
     def format(self, rows: Sequence[Sequence[str]]) -> list[str]:
-        """One line a row; the last cell is not padded."""
+        """Format each row as one aligned line. The last cell is not padded."""
         for row in rows:
             for i, cell in enumerate(row[:-1]):
                 width = max(COLUMN_MIN, len(cell) + PADDING)

@@ -45,7 +45,7 @@ EXISTING_FILE = _NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path
 
 
 def from_options(command: F) -> F:
-    """Adds `source` and `trust`."""
+    """Add `--from` and `--trust` to a command, as its parameters `source` and `trust`."""
     trust = click.option(
         '--trust', is_flag=True, help='With --from: let the file have pods that reach this machine, and any size.'
     )
@@ -84,7 +84,7 @@ def _data_of_kubeconfig(usual: Path, flags: Flags) -> Path | None:
 
 
 def meant_data(ctx: click.Context, usual: Path, *, only_shows: bool) -> Path:
-    """The directory on which a command acts.
+    """Choose the data directory on which a command acts.
 
     A command that changes a cluster follows the kubeconfig only if flags select it. Otherwise a script's clean-up in
     an empty directory would stop whichever cluster the user's kubeconfig names.

@@ -30,7 +30,7 @@ class Option(click.Option):
 
 
 def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = False) -> list[str]:
-    """The arguments in a form that click reads as kubectl would: `-o=name`, `--wait=0`, the last `--all` counts.
+    """Rewrite arguments so that click reads them as kubectl would: `-o=name`, `--wait=0`, the last `--all` counts.
 
     until_word: flags end at the first other word, which names a verb. Raises click.UsageError.
     """

@@ -30,12 +30,12 @@ from kcore.network import upgrade
 from kcore.network.serving import serving
 
 HOST, USUAL_PORT = '127.0.0.1', 8440
-"""A fixed port lets the browser keep its settings and its cache between runs."""
+"""The gateway's default address. A fixed port lets the browser keep its settings and its cache between runs."""
 USER_AGENT = f'kubeling-dashboard/{__version__}'
 BODY_BYTES_MAX = 4 * 2**20
 """The size limit of a request body. It is above the API server's own limit."""
 CODE_S = 120.0
-"""The browser's command line holds only a code, which gives the token once and within this time."""
+"""The lifetime of the one-time code for the token. The browser's command line holds only this code."""
 PUBLIC = re.compile(r'/(ui|swagger-ui)(/[\w-]+)*(/|\.\w+)?', re.ASCII)
 """Matches the paths of static files. It allows no dot segments or escapes, so a path cannot lead elsewhere."""
 PASSED_ON = frozenset({'accept', 'content-type', 'if-none-match', 'sec-websocket-key', 'sec-websocket-version'})

@@ -24,12 +24,15 @@ OUTPUT = click.option('-o', '--output', type=click.Choice(['json', 'yaml']), hel
 STATUS = click.option('--status', is_flag=True, help='Also show changes of the status.')
 NO_HISTORY = 'this server keeps no history: the command needs a current Kubeling API server'
 DIFF_LINES_MAX = 2_000
-"""Longer texts are not compared line by line, which can take quadratic time."""
+"""The most lines that two texts may have together for a diff by line, which can take quadratic time."""
 _CONTROL = re.compile(r'[\x00-\x08\x0b-\x1f\x7f-\x9f]')
 
 
 def moment(text: str) -> str:
-    """An age or a time, in the server's form. A time without a zone is local. Raises CommandError."""
+    """Convert an age such as `5m`, or a time, to the form that the server takes.
+
+    A time without a zone is local. Raises CommandError.
+    """
     try:
         if re.match(r'\d{4}-', text):
             return format_micro(datetime.fromisoformat(text).astimezone())
@@ -56,7 +59,10 @@ def ask(session: Session, route: str, params: Mapping[str, Any] | None = None) -
 
 
 def show(answer: Obj, output: str | None, lines: Iterable[str]) -> None:
-    """Print an answer. Control characters are escaped, because other users wrote much of the text."""
+    """Print the server's answer as JSON, YAML or the given lines, and warn of gaps in the history.
+
+    Control characters are escaped, because other users wrote much of the text.
+    """
     if output:
         say((printers.to_json if output == 'json' else printers.to_yaml)(answer).rstrip())
     elif text := '\n'.join(lines).rstrip():

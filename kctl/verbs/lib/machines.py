@@ -46,7 +46,10 @@ def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayo
 
 
 def operations_in(data_dir: Path) -> Operations:
-    """The operations for what the directory holds. Raises ClusterError."""
+    """Return the operations for a data directory: those of a local cluster, or of one machine among several.
+
+    Raises ClusterError.
+    """
     env = Env.real()
     layout = loaded(data_dir, env)
     with imports.quickly():

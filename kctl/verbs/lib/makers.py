@@ -21,7 +21,7 @@ from kctl.verbs.lib import flags, values
 from kubeling.files import read
 
 Maker = Callable[[str, Sequence[str], dict[str, Any]], Obj]
-"""(name, what follows it, options) → object."""
+"""A function that builds an object from its name, the arguments after the name, and the options."""
 
 
 class Form(NamedTuple):
@@ -33,7 +33,10 @@ class Form(NamedTuple):
 
 
 def form_of(args: Sequence[str]) -> tuple[Form, str, Sequence[str]]:
-    """The form, the object's name, and the command after `--`. Raises CommandError."""
+    """Parse the arguments of `kctl create` into the short form, the object's name, and the command after `--`.
+
+    Raises CommandError.
+    """
     kind, *rest = args
     if kind == 'cluster':
         raise CommandError('a cluster on this machine is made by `kctl cluster up`')

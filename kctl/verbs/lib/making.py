@@ -22,7 +22,7 @@ def create(session: Session, writer: Writer, obj: Obj, done: str = 'created') ->
 
 
 def annotated(obj: Obj) -> Obj:
-    """`obj` with itself, as compact JSON, in the annotation that kubectl uses for the same purpose."""
+    """Return a copy of `obj` that holds its own JSON in kubectl's last-applied annotation."""
     meta = obj['metadata']
     notes = {k: v for k, v in (meta.get('annotations') or {}).items() if k != LAST_APPLIED}
     bare = {**obj, 'metadata': {**meta, 'annotations': notes}}

@@ -26,7 +26,7 @@ NO_NAME = 'resource(s) were provided, but no name was specified'
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """One object. Its name is never empty, so its path never is that of a collection."""
+    """One named object that a command acts on. Its name is never empty, so its path never is that of a collection."""
 
     known: Known
     name: str
@@ -52,7 +52,10 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The objects of one resource that match. It can only be read: a verb changes its objects one by one."""
+    """The objects of one resource that match label and field selectors.
+
+    It can only be read: a verb changes its objects one by one.
+    """
 
     known: Known
     namespace: str | None
@@ -61,7 +64,7 @@ class Selection:
     fields: str = ''
 
     def pages(self, session: Session, params: Options | None = None, **how: str) -> Iterator[Obj]:
-        """The server's answers, to the last `continue`. Raises Refused."""
+        """List the selected objects, and yield each page of the list. Raises Refused."""
         asked = {'labelSelector': self.labels, 'fieldSelector': self.fields, 'limit': PAGE, **(params or {})}
         while True:
             yield (page := session.http.get(self.known.resource.path(self.namespace), asked, **how))
@@ -77,7 +80,9 @@ class Selection:
 
 
 def choose(session: Session, options: Options, *, bare: bool = False) -> Sequence[Target | Selection]:
-    """What the arguments and flags name. The objects of `-f` are not yet filtered by `-l`: `objects` does that.
+    """Resolve a command's arguments and flags to named objects and selections.
+
+    The objects of `-f` are not yet filtered by `-l`: `objects` does that.
 
     bare: a type without a name or a selector means all its objects. Raises CommandError.
     """

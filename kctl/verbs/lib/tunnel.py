@@ -23,7 +23,7 @@ CANCEL = 5
 
 
 class Connection:
-    """A pair of streams: data both ways, and what went wrong at the pod."""
+    """One forwarded connection: a stream for data in both directions, and one for errors at the pod."""
 
     def __init__(self, tunnel: Tunnel, data: int, error: int) -> None:
         self._tunnel = tunnel
@@ -31,7 +31,7 @@ class Connection:
         self.error = error
         self.arrived: asyncio.Queue[bytes] = asyncio.Queue(WAITING_FRAMES_MAX)
         self.over = False
-        """Incoming data have no reader any more."""
+        """Whether the local side has finished, so that incoming data are dropped."""
         self.problem = ''
 
     async def receive(self) -> bytes:

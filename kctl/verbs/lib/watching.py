@@ -1,4 +1,4 @@
-"""Waiting on one object: look, then watch from there, until something holds or time is up."""
+"""Follows the states of one object by list and watch, for commands that wait."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RETRY_S = 0.5
 
 
 def states(session: Session, target: Target, timeout_s: float | None) -> Iterator[Obj | None]:
-    """The object now and after every change, None when it does not exist; ends when `timeout_s` is over."""
+    """Yield the object now and after every change, until `timeout_s` is over; None while it does not exist."""
     clock = Env.real().clock
     give_up = None if timeout_s is None else clock.monotonic() + timeout_s
     collection = target.known.resource.path(target.namespace)

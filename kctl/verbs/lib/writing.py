@@ -1,4 +1,4 @@
-"""What the verbs that change something share: --dry-run, -o, --validate, the request and the line about it."""
+"""The shared part of verbs that write: --dry-run, -o, --validate, sending the request and printing its result."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ from knode.runtime.shim.logs import BACKLOG_FILES_MAX, FILE_BYTES_MAX, FILES_MAX
 log = structlog.get_logger('knode.logs')
 
 CHECK_S = 1.0
-"""How often a follower looks at a quiet log."""
+"""The interval at which a followed log is checked if no change is signalled."""
 GAP = (
     'kubeling: log lines are missing here: they were deleted before this client read them '
     f'(at most {BACKLOG_FILES_MAX * FILE_BYTES_MAX >> 20} MiB are kept for a slow client, less on a full disk)'
@@ -34,7 +34,9 @@ GAP = (
 async def read_log(
     path: Path, options: LogOptions, ended: Callable[[], bool], changed: asyncio.Event
 ) -> AsyncGenerator[bytes]:
-    """Pieces of text up to the byte limit or the end of the log. A followed log ends when `ended()` is true.
+    """Yield a container's log as chunks of text, up to the byte limit or the end of the log.
+
+    A followed log ends when `ended()` is true.
 
     changed:  set when the result of `ended` may have changed.
     """
@@ -69,7 +71,7 @@ async def _once(file: OpenFile) -> AsyncGenerator[bytes | None]:
 async def _follow(
     path: Path, file: OpenFile, ended: Callable[[], bool], changed: asyncio.Event
 ) -> AsyncGenerator[bytes | None]:
-    """Blocks of records from `file` on; None stands for a gap."""
+    """Yield blocks of records from `file` and its successors as they are written; None stands for a gap."""
     with contextlib.ExitStack() as stack:
         stack.callback(lambda: file.close())  # noqa: PLW0108 — `file` changes
         watch = DirectoryWatch(path.parent)

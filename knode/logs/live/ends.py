@@ -1,4 +1,4 @@
-"""The end of a file that a container may have replaced with something else."""
+"""Safely reads the end of a file that a container may have replaced with something else."""
 
 from __future__ import annotations
 

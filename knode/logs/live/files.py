@@ -17,7 +17,7 @@ class OpenFile:
     """One open file of the log at `path`. Its age is the number of rotations since it was the live file."""
 
     def __init__(self, path: Path, age: int = 0) -> None:
-        """Open the file of this age. Raises FileNotFoundError."""
+        """Open the log file that has been rotated `age` times; 0 is the live file. Raises FileNotFoundError."""
         self._path = path
         self._age = age
         self._rest = b''

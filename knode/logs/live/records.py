@@ -33,7 +33,7 @@ class Formatter:
         self._since = options.since
         self._stream = None if options.stream == 'All' else options.stream.lower().encode()
         self._in_line = False
-        """The last record was partial, so the next one continues its line."""
+        """Whether the last record was partial, so that the next one continues its line."""
 
     @property
     def full(self) -> bool:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger('knode.logstore')
 
 BATCH_S = 2.0
-"""Output gathers for this long before it is stored. A search does not wait for it."""
+"""How long container output is batched before it is stored. A search does not wait for it."""
 MAINTENANCE_S = 60.0
 FINISH_S = 60.0
 """The longest time for which the removal of a log waits for the store."""
@@ -59,7 +59,7 @@ class LogCollector:
         self.failure = ''
         """Why the last write failed."""
         self.written = asyncio.Event()
-        """Set, and replaced, when a container has written."""
+        """An event that is set, and replaced by a new one, whenever a container has written output."""
 
     def follow(self, path: Path, pod: Callable[[], Obj]) -> None:
         """Collect the log at `path`. pod: returns the pod with its present labels."""

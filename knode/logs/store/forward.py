@@ -82,7 +82,7 @@ class Forwarder:
         return {'Content-Type': self._target.content_type, **given}
 
     def _batch(self, store: Store) -> tuple[list[Run], dict[int, int]]:
-        """The next lines, and the position of each stream behind them. Blocking."""
+        """Read the next batch of unsent lines, and return it with each stream's position after it. Blocking."""
         runs: list[Run] = []
         positions = {}
         room = BATCH_BYTES

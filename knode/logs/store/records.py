@@ -17,7 +17,7 @@ from knode.runtime.shim import logs as shim
 
 STAMP_BYTES = 29
 LINE_BYTES_MAX = 256 << 10
-"""A longer line is stored as several. Source: the default `max_line_size` of Loki."""
+"""The size limit of a stored line. A longer line is stored as several. Source: the default `max_line_size` of Loki."""
 _HEAD = b'0000-00-00T00:00:00.000000000Z stdout F '
 _STREAM_COLUMN = _HEAD.index(b'out')
 _TAG_COLUMN = _HEAD.index(b'F')

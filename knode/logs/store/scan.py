@@ -18,7 +18,7 @@ from knode.logs.store.store import DamagedBlock, Span, Store, Stream
 from knode.logs.store.words import word_test
 
 WINDOW_BYTES = 64 << 10
-"""A regular expression runs over about this much text between two checks of the deadline."""
+"""About how much text a regular expression scans between two checks of the deadline."""
 _NEEDS_ONE_LINE = re.compile(r'\\[AzC]|\(\?\w*-')
 """Parts of a regular expression that mean something else in a text of many lines."""
 
@@ -27,7 +27,7 @@ class Scan:
     def __init__(
         self, store: Store, query: LogQuery, times: range, grants: Mapping[str, Grant] | None, check: Callable[[], None]
     ) -> None:
-        """check:  called often; raises to end the scan."""
+        """Prepare a scan of a time range. `check` is called often, and raises to end the scan."""
         self._store = store
         self._query = query
         self._grants = grants

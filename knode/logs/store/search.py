@@ -36,13 +36,13 @@ CHANGES_MAX = 200_000
 """Most points of a metric query at which a series changes its value."""
 TAIL_BYTES = 512 << 10
 TAIL_PIECES, TAIL_LINES = 256, 2000
-"""A tail answers when it has this much to send, or has read this many pieces of this many lines."""
+"""The most pieces that one answer of a tail reads, and the most lines in a piece."""
 TAIL_BYTES_MAX = 16 << 20
 
 
 class Searcher:
     def __init__(self, store: Store, search: Search, check: Callable[[], None]) -> None:
-        """check: called often; raises to end the search."""
+        """Prepare a search. `check` is called often, and raises to end the search."""
         self._store = store
         self._search = search
         self._check = check
@@ -113,7 +113,10 @@ class Searcher:
         return {'entries': [item[3] for item in sorted(best, reverse=True)], 'cut': overflowed and len(best) < limit}
 
     def _samples(self, part: Range) -> list[tuple[Key, list[tuple[int, int]]]]:
-        """For each series, by how much its count changes at which point. A window includes its end only."""
+        """Evaluate a range of a metric query: for each series, the points at which its sum changes, and by how much.
+
+        A window includes its end only.
+        """
         points = self._search.points
         step = self._search.step
         origin = points[0] - part.offset
@@ -166,7 +169,10 @@ def _streams(scan: Scan) -> Obj:
 
 
 def _following(scan: Scan, known: dict[str, int]) -> Obj:
-    """The lines behind the known positions, and the new positions. `more`: further lines are ready."""
+    """Answer a tail: the lines after each stream's known position, and the new positions.
+
+    `more`: further lines are ready.
+    """
     streams = list(scan.streams())
     positions = {str(stream.id): known.get(str(stream.id), 0) for stream in streams}
     unread = [scan.spans(s, positions[str(s.id)]) for s in streams if positions[str(s.id)] < s.lines]

@@ -51,7 +51,7 @@ class Source:
         self._resumed = False
         self._gap_before = b''
         self.behind = False
-        """The last read did not reach the end of the log."""
+        """Whether the last read may have stopped before the end of the log."""
         self.ended = False
         """Whether the container has stopped writing."""
 

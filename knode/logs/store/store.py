@@ -32,7 +32,10 @@ zstd = import_module('compression.zstd' if sys.version_info >= (3, 14) else 'bac
 
 PAGE_BYTES = 4096
 MERGED_BLOCKS, SMALL_BYTES = 8, 64 << 10
-"""Eight small blocks of one tier become one of the next tier. Slow output then compresses as well as a burst."""
+"""How many small blocks of one tier are merged into one of the next, and up to which size a block is small.
+
+Slow output then compresses as well as a burst.
+"""
 DROP_BYTES = 1 << 20
 """Most bytes dropped in one transaction, whose journal must fit on a full disk."""
 _ZSTD = {zstd.CompressionParameter.compression_level: 1, zstd.CompressionParameter.checksum_flag: 1}
@@ -86,7 +89,9 @@ class Span(NamedTuple):
 
 class Store:
     def __init__(self, path: Path, merge_span: int, running: RunningTime) -> None:
-        """merge_span: the longest time that a merged block may cover, because a block expires as a whole."""
+        """Open or create the database. merge_span: the longest time that a merged block may cover, because a block
+        expires as a whole.
+        """
         self._merge_span = merge_span
         self._running = running
         self._lock = threading.RLock()
@@ -226,7 +231,10 @@ class Store:
     # --- forwarding
 
     def unsent(self, target: str, most: int) -> list[tuple[Stream, int]]:
-        """Streams with the number of the first line that `target` lacks. The smallest backlog comes first."""
+        """Return the streams with lines that `target` lacks, each with the number of the first such line.
+
+        The smallest backlog comes first.
+        """
         rows = self._sql(
             'SELECT id, labels, s.lines, ifnull(f.lines, 0) AS sent FROM streams s '
             'LEFT JOIN forwarded f ON stream = id AND target = ? WHERE sent < s.lines ORDER BY s.lines - sent LIMIT ?',
@@ -249,7 +257,10 @@ class Store:
         return int(self._sql('SELECT count(*) FROM streams')[0][0])
 
     def drop_oldest(self, reason: str, *, age: int | None = None, size: int = DROP_BYTES) -> int:
-        """Drop about `size` bytes of blocks, with `age` only those that are so old. Returns the number of lines."""
+        """Drop about `size` bytes of the oldest blocks; with `age`, only blocks that are at least that old.
+
+        Returns the number of lines.
+        """
         dropped = 0
         size = min(size, DROP_BYTES)
         before = TIME_MAX if age is None else self._running.now_s() - age / SECOND - 1  # arrivals are rounded down

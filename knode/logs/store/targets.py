@@ -23,7 +23,7 @@ class Run(NamedTuple):
 
 
 class Retry(Exception):
-    """The target may accept the same lines later."""
+    """Forwarding failed, but the target may accept the same lines later."""
 
 
 class Target(Protocol):
@@ -84,7 +84,10 @@ class Loki:
         return orjson.dumps({'streams': streams})
 
     def rejections(self, status: int, body: bytes, lines: int) -> list[str]:
-        """A 400 counts as a rejection of all lines: Loki has stored the valid ones, but does not say how many."""
+        """Return a reason for each rejected line, or raise Retry.
+
+        A 400 counts as a rejection of all lines: Loki has stored the valid ones, but does not say how many.
+        """
         if status not in (200, 204, 400):
             raise Retry(_text(status, body))
         return [_text(status, body)] * lines if status == 400 else []

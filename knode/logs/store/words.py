@@ -21,7 +21,10 @@ _DELETED = bytes(set(range(256)) - set(_LETTERS + _LETTERS.upper() + _SEPARATORS
 _PHRASES = re.compile(r'(?:\(\?i\))?((?:[\w |.,:;=/"\'@#%&<>!~-]|(?<=\.)[*+]|\\[^\w|])*)', re.ASCII)
 """A regular expression of only literal text, wildcards and alternatives."""
 _PLAIN = b'!'
-"""Begins a list that was made without colour codes. The lists of release 0.2.0 lack it, and could hide a match."""
+"""The prefix of a word list that was built from text without colour codes.
+
+The lists of release 0.2.0 lack it, and could hide a match.
+"""
 _FOLDED = ('\N{KELVIN SIGN}'.encode(), '\N{LATIN SMALL LETTER LONG S}'.encode())
 """The non-ASCII letters that `(?i)k` and `(?i)s` match."""
 

@@ -19,9 +19,9 @@ from knode.logs.store.store import Store
 STREAMS_MAX = 50_000
 """The most sets of labels. Beyond it the oldest lines are dropped."""
 FREE_BYTES_MIN = 256 << 20
-"""The store shrinks to leave this much free: twice the default threshold at which pods are evicted."""
+"""The disk space that the store leaves free by shrinking: twice the default threshold for evicting pods."""
 SIZE_MIN = 1 << 20
-"""The store keeps this much even on a full disk, so that recent lines can be searched and followed."""
+"""The size that the store keeps even on a full disk, so that recent lines can be searched and followed."""
 RESERVE_BYTES = 4 << 20
 """The size of a reserve file that is deleted when the disk is full, because SQLite needs space to delete."""
 

@@ -27,7 +27,7 @@ END_OF_TRANSMISSION = b'\x04'
 
 
 def exit_status(code: int) -> dict[str, Any]:
-    """What the error stream says of an exit code."""
+    """The Status that reports a command's exit code on the error stream."""
     if code == 0:
         return {'metadata': {}, 'status': 'Success'}
     return {
@@ -53,7 +53,7 @@ class RemoteStreams(ABC):
         self._input: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
         self.left = asyncio.Event()
-        """The client is gone."""
+        """Set when the client is gone."""
         self.input_ended = asyncio.Event()
         """The command's input has been closed on this side."""
         self._end_key = True
@@ -65,7 +65,7 @@ class RemoteStreams(ABC):
     @property
     @abstractmethod
     def response(self) -> web.StreamResponse:
-        """What the handler returns at the end."""
+        """The HTTP response that the request's handler returns once the streams have ended."""
 
     @abstractmethod
     async def open(self, request: web.Request) -> None:
@@ -84,7 +84,7 @@ class RemoteStreams(ABC):
 
     @abstractmethod
     async def _take_all(self) -> None:
-        """Hand what arrives to `_feed`, `_resize` and `_end_input` until the client is gone."""
+        """Pass the client's messages to `_feed`, `_resize` and `_end_input` until the client is gone."""
 
     @abstractmethod
     async def _lost(self) -> None:

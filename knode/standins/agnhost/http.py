@@ -13,7 +13,7 @@ Answer = tuple[int, bytes]
 LINE_BYTES_MAX = 64 * 1024
 BODY_BYTES_MAX = 1 << 20
 LIVE_S = 10.0
-"""`liveness` answers /healthz well for this long, and with 500 from then on."""
+"""How long `agnhost liveness` reports health at /healthz. It answers with 500 from then on."""
 
 
 def host() -> str:

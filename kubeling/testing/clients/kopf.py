@@ -81,7 +81,10 @@ def registry_of(operator: Any) -> kopf.OperatorRegistry:
 
 
 def _part_of(registry: kopf.OperatorRegistry, module: ModuleType) -> kopf.OperatorRegistry:
-    """The handlers of the module's package and of those that it imports. Other tests may have loaded other ones."""
+    """Copy a kopf registry with only the handlers of the module's package and of the packages that it imports.
+
+    Other tests may have loaded other ones.
+    """
     packages = {_package(value) for value in (module, *vars(module).values())}
     part = copy.copy(registry)
     found = set()

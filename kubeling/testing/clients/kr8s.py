@@ -1,4 +1,7 @@
-"""`kr8s.api()` returns any client that it made earlier, also one of another cluster. Source: kr8s/asyncio/_api.py."""
+"""Adapts kr8s to test clusters.
+
+`kr8s.api()` returns any client that it made earlier, also one of another cluster. Source: kr8s/asyncio/_api.py.
+"""
 
 from __future__ import annotations
 

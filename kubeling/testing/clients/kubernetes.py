@@ -1,4 +1,7 @@
-"""The client `kubernetes` copies KUBECONFIG into a constant when it is imported. Source: config/kube_config.py."""
+"""Adapts the official Python client to test clusters.
+
+The client `kubernetes` copies KUBECONFIG into a constant when it is imported. Source: config/kube_config.py.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ def adapted() -> AbstractContextManager[Point]:
 
 @contextmanager
 def redirected(*packages: str) -> Iterator[Point]:
-    """A package that is imported during the block gets the user's value afterwards, as if it had been imported then."""
+    """Yield a function that sets these packages' default kubeconfig, and restore the default after the block.
+
+    A package that is imported during the block gets the user's value afterwards, as if it had been imported then.
+    """
 
     def holders() -> dict[str, dict[str, object]]:
         names = (name for package in packages for name in (package, f'{package}.kube_config'))

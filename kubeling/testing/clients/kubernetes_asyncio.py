@@ -1,4 +1,7 @@
-"""`kubernetes_asyncio` copies KUBECONFIG into a constant as `kubernetes` does. Source: config/kube_config.py."""
+"""Adapts kubernetes_asyncio to test clusters.
+
+`kubernetes_asyncio` copies KUBECONFIG into a constant as `kubernetes` does. Source: config/kube_config.py.
+"""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ class Library:
 
     @property
     def _is_imported(self) -> bool:
-        """A module of the user can have the same name. It belongs to no installed distribution."""
+        """Whether the library is imported and installed. A user's module of the same name has no distribution."""
         return self.name in sys.modules and bool(_version(self.name))
 
     def _problem(self) -> str:

@@ -1,4 +1,7 @@
-"""In a pod, as in many CI systems, lightkube prefers the pod's account to KUBECONFIG. Source: config/kubeconfig.py."""
+"""Adapts lightkube to test clusters.
+
+In a pod, as in many CI systems, lightkube prefers the pod's account to KUBECONFIG. Source: config/kubeconfig.py.
+"""
 
 from __future__ import annotations
 

@@ -43,7 +43,10 @@ def pointing_at(kubeconfig: Path) -> Iterator[None]:
 
 
 def _activate() -> None:
-    """Go straight from one cluster to the next, so that a running thread never sees the user's own in between."""
+    """Point the clients at the newest open cluster, or back at the user's own if none is open.
+
+    They go straight from one cluster to the next, so that a running thread never sees the user's own in between.
+    """
     kubeconfig = next(reversed(_kubeconfigs.values()), None)
     if kubeconfig is None:
         _undo.close()

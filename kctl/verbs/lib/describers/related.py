@@ -1,4 +1,4 @@
-"""What else a description needs from the server."""
+"""Fetches the related objects that `kctl describe` shows, such as events and pods."""
 
 from __future__ import annotations
 
