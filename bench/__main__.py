@@ -60,7 +60,7 @@ def write_page(args: argparse.Namespace) -> int:
 
 
 def write_plot(settings: Settings, path: Path, beside: int) -> None:
-    """Raises CannotRun."""
+    """Draw the results of `watch` into a file. Raises CannotRun."""
     from bench import plot  # noqa: PLC0415 — needs matplotlib
 
     caption = f'{", ".join(page.machine().values())}; runs: {settings.runs}; busy loops beside it: {beside}'
@@ -69,7 +69,7 @@ def write_plot(settings: Settings, path: Path, beside: int) -> None:
 
 
 def settings_of(args: argparse.Namespace) -> Settings:
-    """Raises CannotRun."""
+    """Build the settings from the command line. Raises CannotRun."""
     peers = etcds(args.bin) if args.vs == 'etcd' or args.plot else ()
     if args.vs == 'etcd' and not peers:
         raise CannotRun(NO_ETCD.format(python=sys.executable))
@@ -141,7 +141,7 @@ def measure(name: str, title: str, settings: Settings) -> None:
 
 
 def measure_all(args: argparse.Namespace) -> None:
-    """Raises CannotRun."""
+    """Run the benchmarks that the command line names. Raises CannotRun."""
     settings = settings_of(args)
     with busy_loops(args.beside):
         if args.name == 'all':

@@ -35,7 +35,7 @@ BENCHMARKS: Mapping[str, str] = {
     'dashboard': "load time, memory and CPU of the dashboard's list of pods",
     'logs': "storing and searching 1 GB in a node's log store",
 }
-"""In the order in which `all` runs them."""
+"""The summary of each benchmark, in the order in which `all` runs them."""
 SETS: Mapping[str, str] = {
     'store': "the store's cases that have a target, and whether they meet it",
     'all': 'every benchmark above',

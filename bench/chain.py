@@ -73,7 +73,7 @@ class Body:
 
 
 class TimedChain:
-    """The admission chain, and how long it took."""
+    """A wrapper of the admission chain that records how long each call takes."""
 
     def __init__(self, inner: Chain, samples: Samples) -> None:
         self._inner = inner
@@ -94,7 +94,7 @@ class TimedChain:
 
 @asynccontextmanager
 async def serving(directory: Path) -> AsyncIterator[tuple[ApiServer, bytes]]:
-    """A server on memory, and the certificate of a user whom RBAC lets edit everything."""
+    """Yield an API server with storage in memory, and the certificate of a user with the role `edit`."""
     env = Env.real(seed=1)
     authority = Authority(directory, env)
     cert, key = authority.ensure(Leaf('apiserver', 'kube-apiserver', serves=('127.0.0.1',)))
@@ -152,7 +152,7 @@ def context(server: ApiServer, raw: web.BaseRequest) -> Context:
 
 
 async def once(server: ApiServer, raw: web.BaseRequest, samples: Samples, wanted: int) -> None:
-    """One request as `pipeline.serve` does it, each stage timed."""
+    """Serve one request as `pipeline.serve` does, and record the time of each stage."""
     begun = last = now()
 
     def lap(name: str) -> None:

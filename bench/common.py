@@ -87,7 +87,7 @@ class Settings:
         progress.step(f'{label}, run {run + 1} of {self.runs}' if self.runs > 1 else label)
 
     def runs_of(self, case: str) -> Iterator[int]:
-        """The numbers of the runs. Each is a step of the progress bar."""
+        """Yield the number of each run of a case. Each is a step of the progress bar."""
         for run in range(self.runs):
             self.step(case, run)
             yield run
@@ -261,7 +261,7 @@ def _received(pipe: Any) -> Any:
 
 
 def load(worker: Worker, target: Target, shares: Sequence[dict[str, Any]]) -> list[Any]:
-    """Run `worker` in one process for each share; all start together once all say `ready`; their results.
+    """Run `worker` in one process for each share, start all together, and return their results.
 
     A worker is a coroutine function of module level: `await worker(target, options, pipe)`; it sends `ready`,
     receives `go`, and returns what it measured. Raises CannotRun.

@@ -38,7 +38,10 @@ ROWS = {
 }
 """The rows of the comparison with Kubernetes, and their labels."""
 _WIRES = ('start', 'deployments', '*/json-*', '*/protobuf-http2', 'create-pods/*', 'list-pods/*')
-"""In the other rows, protobuf over HTTP/1.1 is no better for either side than these wires."""
+"""The cases of `control-plane` that the page measures.
+
+In the other rows, protobuf over HTTP/1.1 is no better for either side than these wires.
+"""
 _ONE = '1 clients'
 _HUNDRED = '100 clients'
 _THOUSAND = '1000 clients'
@@ -174,7 +177,7 @@ TABLES = {
     'move': _table(['move'], View('to_etcd_s back_s', flat=True)),
     'saved': _table(['saved'], View('save_s file_mb up_s query_s cpu_s', flat=True)),
 }
-"""By name, the most important first."""
+"""The page's tables by name, the most important first."""
 
 SUMMARY = (
     Headline('create pods, per second', 'control-plane', 'control-plane', 'create-pods', 'ops_per_s'),

@@ -14,7 +14,7 @@ from bench.figures import Result
 
 GAP = 2
 CASE_WIDTH_MIN = 24
-"""A longer name of a case is wrapped if the figures need the room."""
+"""The width down to which the names of cases are wrapped if the figures need the space."""
 PEER_WORD_MAX = 10
 SHOWN: Mapping[str, Sequence[str]] = {'watch': ('events_per_s', 'p50_ms', 'p99_ms')}
 """The figures of those benchmarks whose table leaves some out."""
@@ -78,7 +78,7 @@ def _width(columns: Sequence[Column]) -> int:
 
 
 def _table(cases: Column, columns: Sequence[Column], width: int) -> Table:
-    """The headings stand on one line if there is room for that."""
+    """Build a table of cases and figures, with its headings on one line if they fit."""
     table = table_of([])
     table.add_column(cases.heading, overflow='fold')
     is_roomy = cases.width + sum(GAP + max(len(column.heading), column.width) for column in columns) <= width

@@ -27,7 +27,7 @@ Endpoints = list[tuple[str, int]]
 OnEvents = Callable[[Sequence[Any]], None]
 ENV = Env.real()
 PREFIX = f'/kubeling-bench-{secrets.token_hex(8)}/'.encode()
-"""No store has keys under this prefix. In a store that the user runs, no other key is touched."""
+"""The random prefix of all keys of this run. In a store that the user runs, no other key is touched."""
 
 
 class Driver(Protocol):
@@ -68,7 +68,7 @@ class KstoreDriver:
         self._client = client
         self.endpoint = client.endpoint
         self._errors: list[StoreError] = []
-        """What ended watches before their time."""
+        """The errors that ended watches early."""
         self.put = client.put
 
     @classmethod

@@ -52,7 +52,7 @@ MANAGER = 'system:kube-controller-manager'
 
 
 def known_as(server: Server, directory: Path, name: str) -> Server:
-    """The server as one user sees it."""
+    """Return a handle of the server that authenticates as the user `name`."""
     authority = Authority(directory / 'pki', Env.real())
     tls = ssl.create_default_context(cafile=str(authority.file))
     tls.load_cert_chain(*authority.ensure(Leaf(name.replace(':', '-'), name)))
@@ -60,7 +60,7 @@ def known_as(server: Server, directory: Path, name: str) -> Server:
 
 
 async def allow(admin: Server, listed: int) -> None:
-    """The objects of the measurement, and the right for all users to read and write pods."""
+    """Create the objects of the measurement, and give all users the role `edit`."""
     group = 'rbac.authorization.k8s.io'
     binding = {
         'metadata': {'name': 'everybody'},

@@ -1,4 +1,4 @@
-"""What a benchmark has measured, and its way out: as JSON at once, and kept for the tables at the end."""
+"""A benchmark's figures and their output: printed as JSON at once, and kept for the tables at the end."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ SETTLE_S = IDLE_S = 15.0
 
 
 def kctl(verb: str, *flags: str, group: str = 'cluster') -> float:
-    """Seconds from the start of the interpreter to its exit."""
+    """Run a `kctl` command, and return the seconds from the start of its interpreter to its exit."""
     argv = [sys.executable, '-m', 'kctl', group, verb, *flags]
     began = now()
     env = os.environ | OFFLINE | {'PYTHONDONTWRITEBYTECODE': ''}

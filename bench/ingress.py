@@ -80,7 +80,7 @@ end
 request = function() turn = turn + 1; return all[turn % 997] end""",
 }
 Mark = Callable[[], None]
-"""Reads the CPU time. The last two calls enclose the measurement."""
+"""A function that samples the CPU time. The last two calls enclose the measurement."""
 Load = Callable[[str, Mark], dict[str, float]]
 
 

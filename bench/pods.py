@@ -47,11 +47,14 @@ LOG_LINE = 'x' * 99
 LOG_LINES = 200_000
 PORT_BASE = 11900
 NODES = ('node-1', 'node-2', 'node-3')
-"""The nodes. Each has only 253 pod addresses, since its part of the cluster's range is a /24."""
+"""The names of the benchmark's nodes.
+
+Each has only 253 pod addresses, since its part of the cluster's range is a /24.
+"""
 
 
 class Costs:
-    """CPU time of the cluster's processes, by part: what the kernel has on its clock, no ticks."""
+    """Reads the CPU time of the cluster's processes by component, from the kernel's exact clocks instead of ticks."""
 
     def __init__(self, data: Path) -> None:
         self._components = {
@@ -73,7 +76,7 @@ class Costs:
         return parts
 
     def since(self, before: Mapping[str, Mapping[int, float]]) -> dict[str, float]:
-        """Part → milliseconds used since then by the processes that are there now."""
+        """The CPU milliseconds that each part's present processes have used since the sample `before`."""
         return {
             part: sum(ms - before[part].get(pid, 0.0) for pid, ms in used.items()) for part, used in self.now().items()
         }

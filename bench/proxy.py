@@ -140,7 +140,7 @@ def timed(side: Side, seconds: float, once: Callable[[], Any]) -> Figures:
 
 
 def connections(side: Side, seconds: float) -> Figures:
-    """A connection, a question and an answer, by several clients at once."""
+    """Measure short connections that exchange one byte each way, from several clients at once."""
 
     async def measure() -> list[float]:
         times: list[float] = []

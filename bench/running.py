@@ -25,7 +25,7 @@ from scripts.lab import guard
 T = TypeVar('T')
 ANSWER_S = 5.0
 LEASE_MARGIN_S = 300
-"""What a lease lasts longer than its measurement, for the start of the watchers and for their backlog."""
+"""How much longer than its measurement a lease lasts, for the start of the watchers and for their backlog."""
 PROTOCOLS = {'kubeling': "Kubeling's own protocol", 'etcd': "etcd's protocol"}
 
 

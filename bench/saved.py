@@ -82,7 +82,10 @@ def _start(file: Path, rows: int, figures: Figures) -> None:
 
 @contextlib.contextmanager
 def _directory() -> Iterator[Path]:
-    """A data directory. `kctl` deletes it, because containers leave files of other users."""
+    """Yield the path of a temporary data directory.
+
+    `kctl` deletes it, because containers leave files of other users.
+    """
     with tempfile.TemporaryDirectory(prefix='bench-') as parent:
         data = Path(parent) / 'cluster'
         try:

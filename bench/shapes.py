@@ -13,7 +13,7 @@ SHORT_SECONDS = 3.0
 WATCHERS_MAX = 100_000
 WRITERS_MAX = 1000
 VALUE_BYTES_MIN = 8
-"""A value begins with the time of its put."""
+"""The smallest size of a value, which must hold the time of its put."""
 VALUE_BYTES_MAX = 2**20
 IN_FLIGHT_MIB_MAX = 512
 """The most that the events of one put of each writer may take together."""

@@ -55,7 +55,7 @@ SETTLE_S = 0.3
 
 
 class Place(NamedTuple):
-    """Where a case is measured."""
+    """The store member, processes and key with which a case is measured."""
 
     server: tuple[str, int]
     """The member that serves the watches."""
@@ -122,7 +122,7 @@ async def receive(pipe: Any) -> Any:
 
 @dataclass
 class Writer:
-    """Puts in rounds. A round ends when all its events are delivered."""
+    """Writes the watched key in rounds. A round ends when all its events are delivered."""
 
     driver: Driver
     case: Case

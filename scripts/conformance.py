@@ -130,7 +130,10 @@ def marked() -> dict[str, dict[str, Test]]:
 
 
 def matched() -> tuple[dict[Name, Test], list[str]]:
-    """(our test by upstream's name, marks that name nothing). A mark may leave the group out where that is clear."""
+    """Return our test for each upstream name, and the marks that match no name.
+
+    A mark may leave the group out where that is clear.
+    """
     known = names()
     titles = Counter(plain(n.title) for n in known)
     keys = {plain(n.full): n for n in known}

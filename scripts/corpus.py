@@ -52,7 +52,7 @@ class Client:
         return answer.status, json.loads(text) if is_json else {'message': text.decode()}
 
     def place(self, api_version: str, kind: str) -> tuple[str, bool] | None:
-        """The collection's path with a gap for the namespace, and whether there is one; None: not served."""
+        """Return the path template of a kind's collection and whether it is namespaced; None if it is not served."""
         if (api_version, kind) not in self._paths:
             base = f'/apis/{api_version}' if '/' in api_version else f'/api/{api_version}'
             status, found = self.call('GET', base)
@@ -64,7 +64,7 @@ class Client:
         return self._paths.get((api_version, kind))
 
     def refusal(self, obj: Obj, *, dry_run: bool) -> str:
-        """Create an object; why that was refused, or nothing."""
+        """Create an object, and return why it was refused; empty if it was accepted or exists already."""
         found = self.place(obj['apiVersion'], obj['kind'])
         if found is None:
             return f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"'
@@ -93,7 +93,7 @@ def read(paths: Iterable[Path], refused: Callable[[str, str], None]) -> list[Man
 
 
 def prepare(client: Client, found: Sequence[Manifest]) -> None:
-    """The namespaces that are named and nowhere defined, and each one's default account."""
+    """Create every namespace that the manifests use or define, with its default ServiceAccount."""
     named = {(m.obj.get('metadata') or {}).get('namespace') or 'default' for m in found}
     defined = {m.name for m in found if kind_of(m) == ('v1', 'Namespace')}
     for name in sorted(named | defined):

@@ -65,7 +65,7 @@ def _groups(settings: Settings, *, ours: bool) -> list[list[Group]]:
 
 
 def _wanted(settings: Settings, side: Side) -> Iterator[list[Group]]:
-    """The lists of `_groups`, with those groups that have a wanted case."""
+    """Yield each list of `_groups`, reduced to the groups that have a selected case."""
     for groups in _groups(settings, ours=side not in settings.peers):
         wanted = [g for g in groups if any(settings.wants('api', f'kstore/{case}') for case in g.cases)]
         if wanted:

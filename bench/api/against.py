@@ -25,13 +25,16 @@ from scripts.lab.apiserver import Connection, Server, connected, request, servin
 
 WATCHERS = 100
 STEP = 5
-"""After so many requests each server waits for the other, so that both meet the same state of the machine."""
+"""The number of requests after which each server waits for the other, so that both meet the same load."""
 STARTS = 3
 """Fresh pairs of servers: two processes of the same code can differ by a percent or two."""
 
 
 async def one_round(server: Server, prefix: str, count: int, together: asyncio.Barrier) -> dict[str, float]:
-    """Microseconds for each request or event. A watch event includes its share of the patch that caused it."""
+    """Measure the server's CPU microseconds per request or event, for each verb.
+
+    A watch event includes its share of the patch that caused it.
+    """
     names = [f'{prefix}-{n}' for n in range(count)]
     change = b'{"metadata":{"annotations":{"turn":"%d"}}}'
 

@@ -14,7 +14,7 @@ from scripts.lab.usage import cpu_s
 
 PODS = '/api/v1/namespaces/default/pods'
 Cases = AsyncIterator[tuple[str, Figures]]
-"""One run of some cases, each with its name."""
+"""The figures of one run of some cases, each with the case's name."""
 
 
 def pod(name: str) -> bytes:

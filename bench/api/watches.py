@@ -21,7 +21,7 @@ from scripts.lab.apiserver import Server, request
 CONFIGMAPS = '/api/v1/namespaces/default/configmaps'
 WRITERS = (1, 32)
 TIMED_EVERY = 50
-"""One of so many watchers measures delays."""
+"""The sampling of watchers: one in this many measures the delay of its events."""
 
 
 class Watching(asyncio.Protocol):
@@ -105,7 +105,7 @@ async def fanout(server: Server, seconds: float, watchers: int) -> Cases:
 
 
 async def bystanders(server: Server, seconds: float, watchers: int) -> Cases:
-    """Creates of pods, while each watcher follows the pods of another node."""
+    """Measure creates of pods while watchers follow the pods of other nodes."""
     creates = (request('POST', PODS, placed_pod(i, 'elsewhere')) for i in itertools.count())
     for count in (1, watchers):
         paths = (f'/api/v1/pods?watch=true&fieldSelector=spec.nodeName%3Didle-{i}' for i in range(count))

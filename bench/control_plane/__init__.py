@@ -27,7 +27,10 @@ from scripts.lab import guard, progress
 NAME = 'control-plane'
 OURS = 'Kubeling'
 WIRES = {PODS: (JSON_1, PROTOBUF_1, PROTOBUF_2), CUSTOM: (JSON_1, JSON_2)}
-"""client-go uses the last of each. Custom resources have no protobuf."""
+"""The encodings and HTTP versions that are measured for each kind. client-go uses the last of each.
+
+Custom resources have no protobuf.
+"""
 ROWS = {
     'get-pods': (Work.get, PODS),
     'list-pods': (Work.list, PODS),
@@ -41,7 +44,10 @@ ROWS = {
     'create-pods-alone': (functools.partial(Work.create, clients=1), PODS),
     'create-pods': (Work.create, PODS),
 }
-"""The creates come last, since they leave more objects on the faster side."""
+"""The operation and the kind of each row, in the order of measurement.
+
+The creates come last, since they leave more objects on the faster side.
+"""
 CASES: dict[str, Callable[[Work], Measured]] = {
     'deployments': Work.deploy,
     **{
@@ -90,7 +96,7 @@ def _sides(settings: Settings) -> dict[str, Start]:
 
 
 def _measure(side: str, start: Start, cases: Sequence[str], settings: Settings) -> Iterator[tuple[str, Measured]]:
-    """One run on a fresh control plane."""
+    """Measure the cases once on a fresh control plane, and yield each with its figures."""
     sizes = Sizes(objects=60, watchers=5, replicas=1, idle_s=0) if settings.smoke else Sizes()
     progress.step(f'starting {side}')
     with start() as plane:

@@ -21,7 +21,7 @@ PATIENCE_S = 60.0
 RECORD_BYTES, RECORDS_MAX = 16 * 1024, 16
 """The size of a full TLS record, and how many of them a connection may deliver before the others have their turn."""
 KEPT_BYTES = 32 * 1024
-"""An answer's mark is sought in this many of its first bytes."""
+"""How many of a response's first bytes are kept, to check them for `Call.mark`."""
 
 
 @dataclass(frozen=True)
@@ -128,7 +128,7 @@ def _write(sock: ssl.SSLSocket, data: bytes) -> None:
 
 
 class Caller:
-    """One client. It checks each answer, notes its latency in `times`, and calls `proceed`."""
+    """One client of the load generator. It checks each answer, notes its latency in `times`, and calls `proceed`."""
 
     def __init__(self, connection: Connection, times: list[float], proceed: Callable[[Caller], None]) -> None:
         self._connection = connection
@@ -246,7 +246,7 @@ class Broadcast:
         self._audience.watch(path, watchers)
 
     def run(self, seconds: float) -> None:
-        """Raises WrongAnswer."""
+        """Write for `seconds`, then wait until all watchers have all events. Raises WrongAnswer."""
         self._deadline = now() + seconds
         self._write()
         audience = self._audience

@@ -17,7 +17,10 @@ APPS = 20
 NODES = 50
 GROUP = 'bench.example.com'
 SERIAL = 'XXXXXXX'
-"""Stands for an object's number. The number has the same length, so that it fits into encoded protobuf."""
+"""The placeholder for an object's serial number.
+
+The number has the same length, so that it fits into encoded protobuf.
+"""
 _TEXT = {'type': 'string'}
 _NUMBER = {'type': 'integer', 'minimum': 0}
 

@@ -29,9 +29,9 @@ from tests.support.ports import free_ports
 
 T = TypeVar('T')
 NODE_GRACE_S = 3600
-"""The nodes are objects without agents. With this grace period they stay Ready without heartbeats."""
+"""The controllers' grace period for nodes, long enough that nodes without agents stay Ready."""
 QUIET_S, QUIET_SHARE, SETTLE_MAX_S = 0.1, 0.15, 20.0
-"""A control plane is at rest when it uses less than this share of a core for this long."""
+"""How long, and below which share of a core, a control plane must idle to be at rest; and the longest wait for that."""
 
 
 @dataclass(frozen=True)
@@ -43,7 +43,7 @@ class Plane:
     pids: dict[int, str]
     """The role of each process: `store`, `api`, `manager` (with the scheduler) or another."""
     wire: Wire
-    """How its own node agents watch pods."""
+    """The encoding and HTTP version with which this control plane's own node agents watch pods."""
     began: float
 
     def ask(self, method: str, path: str, body: object = None) -> Any:
@@ -119,7 +119,10 @@ class Upstream:
 
     @staticmethod
     def find(folder: Path | None) -> Upstream:
-        """Raises SetupError if a program is neither in the folder nor on the PATH."""
+        """Find the programs and read their versions.
+
+        Raises SetupError if a program is neither in the folder nor on the PATH.
+        """
 
         def version(name: str) -> str:
             command = [sides.program(name, folder), '--version']
@@ -134,7 +137,7 @@ class Upstream:
 
     @contextlib.contextmanager
     def start(self) -> Iterator[Plane]:
-        """Run it at its fastest: no TLS to etcd, no election, and controllers without rate limits or RBAC."""
+        """Run Kubernetes at its fastest: no TLS to etcd, no election, and controllers without rate limits or RBAC."""
         with tempfile.TemporaryDirectory(prefix='bench-') as folder, contextlib.ExitStack() as stack:
             side = sides.Side('kubernetes', Path(folder), stack, self.folder)
             side.gates, began = self.gates, now()

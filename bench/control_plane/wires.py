@@ -68,7 +68,7 @@ class Connection(Protocol):
     def send(self, call: Call, receiver: Receiver) -> None: ...
 
     def read(self, data: bytes) -> None:
-        """Raises WrongAnswer."""
+        """Process bytes that the server has sent. Raises WrongAnswer."""
 
 
 class Http1:

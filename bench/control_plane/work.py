@@ -24,10 +24,14 @@ from kcore.env import Env
 CLIENTS = 50
 LISTERS = 4
 WRITERS = 10
-"""Changes on their way to the watchers. kube-apiserver may drop a watcher that is more than ten behind."""
+"""The number of concurrent writers in the watch cases. kube-apiserver may drop a watcher that is more than ten behind.
+"""
 STOCK, CREATED, DEPLOYED = NAMESPACES = 'stock', 'created', 'deployed'
 NEW_DEFINITION_S = 6.0
-"""kube-apiserver delays each create by two seconds while its CustomResourceDefinition is new."""
+"""How long a CustomResourceDefinition counts as new.
+
+While it is new, kube-apiserver delays each create by two seconds.
+"""
 RBAC = '/apis/rbac.authorization.k8s.io/v1'
 Measured = dict[str, float]
 
@@ -49,7 +53,10 @@ class Meter:
 
     @contextlib.contextmanager
     def running(self, writes_min: int = 0) -> Iterator[None]:
-        """The CPU time lasts beyond the last answer, until so many writes are done and the control plane is at rest."""
+        """Measure the block's duration, CPU time and writes.
+
+        The CPU time counts beyond the last answer, until `writes_min` writes are done and the control plane is at rest.
+        """
         plane = self._plane
         plane.settle()
         revision = plane.revision()
@@ -78,7 +85,10 @@ class Meter:
 
 
 class Work:
-    """The methods from `create` on each measure one row. They raise WrongAnswer."""
+    """The workloads for one control plane.
+
+    The methods from `create` on each measure one row. They raise WrongAnswer.
+    """
 
     def __init__(self, plane: Plane, sizes: Sizes, seconds: float) -> None:
         self._plane = plane
@@ -166,7 +176,7 @@ class Work:
         return self._calls(wire, CLIENTS, kind.patches(STOCK, self._sizes.objects, self._numbers))
 
     def list(self, kind: Kind, wire: Wire) -> Measured:
-        """Lists as an informer asks for them, which both sides answer from their caches."""
+        """Measure lists as an informer asks for them, which both sides answer from their caches."""
         self._stock(kind)
         path = kind.path(STOCK) + b'?resourceVersion=0'
 
@@ -183,7 +193,10 @@ class Work:
         return b'%b?watch=true&resourceVersion=%b' % (path, version.encode())
 
     def watch(self, kind: Kind, wire: Wire) -> Measured:
-        """An operation is one event at one watcher. Its cost includes its share of the patch."""
+        """Measure the delivery of patches to watchers.
+
+        An operation is one event at one watcher. Its cost includes its share of the patch.
+        """
         self._stock(kind)
         meter = Meter(self._plane)
         with self._session(wire) as load:
@@ -195,7 +208,9 @@ class Work:
         return meter.figures()
 
     def deploy(self) -> Measured:
-        """An operation is one pod. Its latency lasts from the first Deployment's creation to the pod's binding.
+        """Measure how fast the pods of new Deployments are created and bound.
+
+        An operation is one pod. Its latency lasts from the first Deployment's creation to the pod's binding.
 
         Each node's pods are watched, as its agent would.
         """

@@ -74,7 +74,7 @@ async def _objects(connection: Connection, count: int) -> None:
 
 
 async def _keys(connection: Connection, count: int) -> None:
-    """One object of many fields."""
+    """Create one ConfigMap with `count` keys."""
     data = {f'key-{i}': 'v' for i in range(count)}
     await _ask(connection, 'POST', MAPS, {'metadata': {'name': f'wide-{count}'}, 'data': data})
 

@@ -21,7 +21,10 @@ MB = 1_000_000
 
 @contextlib.contextmanager
 def _ready_pod(figures: Figures, **spec: Any) -> Iterator[LocalCluster]:
-    """A cluster with the pod `p`. Adds the agent's CPU time from the pod's creation to the end of the block."""
+    """Yield a new cluster whose pod `p` is ready.
+
+    Adds the agent's CPU time from the pod's creation to the end of the block.
+    """
     with cluster('--stores=1', '--nodes=1') as data:
         made = LocalCluster(data)
         agent = json.loads((data / 'run' / 'node-1.pid').read_text())['pid']

@@ -29,7 +29,7 @@ Objects = Iterable[tuple[Resource, Obj]]
 NAMESPACE = 'growth'
 PODS_PER_NODE = 10
 IDLE_S, IDLE_CPU_S = 1.0, 0.15
-"""A cluster is idle when it uses less CPU than this in such a time."""
+"""The sampling period, and the CPU time per period below which a cluster counts as idle."""
 TIMEOUT_S = 900.0
 
 

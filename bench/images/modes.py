@@ -51,7 +51,7 @@ def _sides(lab: Lab) -> list[Side]:
 
 
 def _turns(lab: Lab, per_run: int = 1) -> Iterator[tuple[int, Side]]:
-    """Each round with each side. The rounds begin with different sides."""
+    """Yield each round's number with each side. The rounds begin with different sides."""
     sides = _sides(lab)
     for n in range(lab.settings.runs * lab.count(per_run)):
         yield from ((n, sides[(n + i) % len(sides)]) for i in range(len(sides)))
@@ -82,7 +82,10 @@ def _traffic(lab: Lab, clusters: Mapping[str, Path]) -> None:
 
 
 def _starts(lab: Lab, clusters: Mapping[str, Path]) -> None:
-    """From a pod's creation until it is reported as running. CPU time is that of the agent and its helpers."""
+    """Measure the time from a pod's creation until it is reported as running.
+
+    CPU time is that of the agent and its helpers.
+    """
     image = lab.image(busybox)
     figures = {name: Figures() for name in clusters}
 
@@ -109,7 +112,7 @@ def _starts(lab: Lab, clusters: Mapping[str, Path]) -> None:
 
 
 def further_node(lab: Lab) -> None:
-    """The difference between a cluster with one node and one with NODES more, for each of those."""
+    """Measure the cost of one more node, by comparing a cluster of one node with one that has NODES more."""
     figures = {side.name: Figures() for side in _sides(lab)}
     more = lab.count(NODES)
     for _, side in _turns(lab):

@@ -83,14 +83,14 @@ def _varied_pod(i: int) -> Obj:
 
 class Workload(NamedTuple):
     measured: tuple[float, Make]
-    """Pods per node, and how to make one."""
+    """The number of measured pods per node, and the function that builds one."""
     initial: tuple[float, Make] = (0, pod)
     nodes: Make = node
     intruder: Make | None = None
     """A pod that arrives every `interval_s` and is not counted."""
     interval_s: float = 0.2
     churn: bool = False
-    """A node and a service arrive with the intruder, and all three are deleted one interval later."""
+    """Whether a node and a Service arrive with the intruder, and all three are deleted one interval later."""
 
 
 def _alike(rules: Obj, initial: float, measured: float) -> Workload:

@@ -119,7 +119,7 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
 
 
 def break_store(args: argparse.Namespace, directory: Path) -> Report:
-    """Raises Died, SetupError."""
+    """Run the faults against a store, with Kubernetes on it if asked. Raises Died, SetupError."""
     run = kubernetes.drive if args.kubernetes else drive
     failure: BaseException
     try:

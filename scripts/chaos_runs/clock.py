@@ -15,7 +15,10 @@ JUDGING_S = 8.0
 
 @contextlib.contextmanager
 def breaking(seconds: float, stop: Callable[[], object] = lambda: None) -> Iterator[None]:
-    """The block inflicts faults for `seconds`, and judges. A signal calls `stop`, and sets `guard.stopped()`."""
+    """Show the progress of a block that inflicts faults for `seconds` and then judges.
+
+    A signal calls `stop`, and sets `guard.stopped()`.
+    """
 
     def announce() -> None:
         print('chaos: stopping the faults, to judge the run so far; Ctrl-C again ends it now', file=sys.stderr)
@@ -31,7 +34,7 @@ def breaking(seconds: float, stop: Callable[[], object] = lambda: None) -> Itera
 
 @contextlib.contextmanager
 def breaking_until(until: asyncio.Event, seconds: float) -> Iterator[None]:
-    """`breaking` in an event loop. The event is set after `seconds`, or by a signal."""
+    """Like `breaking`, for an event loop: sets `until` after `seconds`, or at a signal."""
     loop = asyncio.get_running_loop()
     timer = loop.call_later(seconds, until.set)
     try:

@@ -61,7 +61,7 @@ class Contents:
         self.lines: set[str] = set()
 
     def install(self) -> None:
-        """A StatefulSet whose pod has a file on its volume, and a ConfigMap with a past."""
+        """Create a StatefulSet whose pod has a file on its volume, and the ConfigMap whose history is checked."""
         mount = {'volumeMounts': [{'name': 'data', 'mountPath': '/data'}]}
         template = {
             'metadata': {'labels': {'app': 'keeper'}},

@@ -42,7 +42,7 @@ class Witness:
         self._watchers: list[asyncio.Task[None]] = []
         self._ledger = Ledger(self.history.now, asyncio.get_running_loop().time)
         self._more = asyncio.Event()
-        """The ledger has grown."""
+        """Set whenever the ledger grows."""
 
     async def start(self, seconds: float) -> None:
         loop = asyncio.get_running_loop()

@@ -86,7 +86,7 @@ def _name(key: bytes) -> str:
 
 
 async def _start_kubernetes(side: Side, cluster: Cluster) -> None:
-    """Raises SetupError."""
+    """Start the real API server and controller manager on the store. Raises SetupError."""
     manager = side.program('kube-controller-manager')
     servers = ','.join(f'http://{host}:{port}' for host, port in cluster.endpoints)
     start_api_server(side, servers, '--etcd-compaction-interval=1m')

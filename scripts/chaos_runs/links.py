@@ -27,7 +27,7 @@ class Link:
         self._server: asyncio.Server | None = None
 
     async def serve(self) -> int:
-        """The port that leads to the target."""
+        """Start listening, and return the port that leads to the target."""
         self._server = await asyncio.start_server(self._accepted, '127.0.0.1', 0)
         return int(self._server.sockets[0].getsockname()[1])
 
@@ -76,7 +76,7 @@ class Links:
         self._links: dict[tuple[int, int], Link] = {}
 
     async def lay(self, source: int, target: int, port: int) -> int:
-        """The port at which `source` reaches member `target`, which listens on `port`."""
+        """Start a proxy from member `source` to member `target` at `port`, and return the proxy's port."""
         link = self._links[source, target] = Link(port)
         return await link.serve()
 

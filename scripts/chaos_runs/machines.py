@@ -104,7 +104,7 @@ def failed(cluster: LabCluster, server: Machine, fault: str) -> Iterator[None]:
 
 
 def run(directory: Path, servers: int, seconds: float, seed: int) -> Report:
-    """Raises LabError."""
+    """Form a cluster of several machines, and inflict faults on its servers. Raises LabError."""
     if unavailable():
         raise LabError(unavailable())
     with Lab(directory) as lab:

@@ -27,7 +27,10 @@ from kstore.server import run
 
 SECTOR = 512
 POWER_FAILS = signal.SIGUSR1
-"""After this signal no sync returns: the process stands between a write and its sync until it is killed."""
+"""The signal that simulates a power failure.
+
+After it no sync returns: the process stands between a write and its sync until it is killed.
+"""
 
 
 class Controls:
@@ -61,7 +64,7 @@ class Controls:
 
 
 def _tear(path: Path, synced: int, rng: random.Random) -> int:
-    """The end of the file is cut off somewhere, or any of its sectors keep their old content, which is zeros."""
+    """Damage a file's unsynced end, by truncating it or zeroing random sectors, and return that end's size."""
     with path.open('r+b') as file:
         end = synced + len(os.pread(file.fileno(), max(0, path.stat().st_size - synced), synced).rstrip(b'\0'))
         if end > synced and rng.random() < 0.5:

@@ -73,7 +73,7 @@ class Member:
             await process.wait()
 
     def limit_files(self, size: int) -> None:
-        """No file of the member may grow beyond `size`: writes fail as on a full disk."""
+        """Limit the member's files to `size` bytes, so that writes beyond it fail as on a full disk."""
         if self.process is not None:
             _, hard = resource.prlimit(self.process.pid, resource.RLIMIT_FSIZE)
             resource.prlimit(self.process.pid, resource.RLIMIT_FSIZE, (size, hard))

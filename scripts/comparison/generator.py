@@ -27,7 +27,7 @@ from scripts.comparison.values import Edit, plausible, samples, tried
 ROUND = 12
 """The number of updates of one stored object."""
 _SERVERS = frozenset({'resourceVersion', 'uid', 'selfLink', 'managedFields', 'generation', 'creationTimestamp'})
-"""Metadata that clients seldom set."""
+"""The metadata fields that the server owns, and that clients seldom set."""
 _SETTLED = {
     'CustomResourceDefinition': ('Established', {'True'}),
     'APIService': ('Available', {'True', 'False'}),
@@ -124,7 +124,10 @@ class Generator:
             yield Step(f'{edit}', partial(_create, base, edit.applied(base, subject.shape), form))
 
     def protobuf(self, subject: Subject, count: int, random: Random) -> Iterator[Step]:
-        """Creates as a Go client sends them, most with a zero. Half of them ask for an answer in protobuf."""
+        """Yield creates in protobuf as a Go client sends them, most with a field set to its zero value.
+
+        Half of them ask for an answer in protobuf.
+        """
         edits = self.edits(subject, 3 * count, random, lambda path: 0.02 if path[0] == 'status' else 1)
         edits.sort(key=lambda edit: random.random() * (4 if edit.value else 1))
         for edit in edits[:count]:
@@ -215,7 +218,7 @@ def _as_go_holds(obj: Obj, gates: Gates) -> Obj | None:
 
 
 def _verb(subject: Subject, edit: Edit, random: Random, table: bool) -> tuple[str, str]:
-    """How to write, and to which subresource."""
+    """Choose at random how an edit is written (a put or a type of patch), and to which subresource."""
     how = 'put' if table else random.choices(('put', *PATCHES), (6, 1, 1, 1, 2))[0]
     to_status = subject.has_status and (edit.path[0] == 'status') != (random.random() < 0.04)
     return how, 'status' if to_status else ''

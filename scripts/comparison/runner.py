@@ -19,7 +19,7 @@ from scripts.comparison.session import Case, CaseError, Exchange, Resources, Ses
 from scripts.comparison.shrink import shrink
 
 SMALL = 500
-"""A body of at most so many bytes is not shrunk."""
+"""The size in bytes up to which a request's body is not shrunk."""
 
 
 class Runner:

@@ -186,7 +186,7 @@ class Session:
 
     @contextlib.contextmanager
     def temporary(self) -> Iterator[None]:
-        """What this block creates is deleted at its end."""
+        """Delete the objects that the block has created, at its end."""
         before = len(self._created)
         yield
         self._clean(before)

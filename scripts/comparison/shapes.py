@@ -52,7 +52,10 @@ class Shape:
         return {key: Shape(value, definitions, key, self.name) for key, value in schema.get('properties', {}).items()}
 
     def walk(self, path: Path = (), above: tuple[str, ...] = ()) -> Iterator[tuple[Path, Shape, tuple[str, ...]]]:
-        """Every field below, with the definitions above it. A recursive definition is entered twice."""
+        """Yield every nested field: its path, its shape, and the names of the definitions that enclose it.
+
+        A recursive definition is entered twice.
+        """
         if not self.name or above.count(self.name) < 2:
             above = (*above, self.name)
             for step, child in self.children.items():

@@ -247,7 +247,9 @@ def both(
     release: str = '',
     gates: Sequence[str] = (),
 ) -> Iterator[tuple[Side, Side]]:
-    """The real side and ours, ready and without controllers. `existing` is the kubeconfig of a running real one.
+    """Yield the real API server and ours, ready and without controllers.
+
+    `existing` is the kubeconfig of a running real one.
 
     Ours serves the real one's release, which is its own or the `release` that it emulates. `gates` are set on both.
     To `calibrate` the comparison, a second real server takes the place of ours.

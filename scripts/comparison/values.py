@@ -153,7 +153,7 @@ class Edit:
         return len(self.path)
 
     def applied(self, obj: Obj, shape: Shape) -> Obj:
-        """A copy with the value. What lies on the way to it is filled with plausible values."""
+        """Return a copy of the object with the edit's value. Missing parents are filled with plausible values."""
         return dict(_placed(obj, shape, self.path, self.value))
 
 

@@ -105,7 +105,7 @@ log "Handler 'create_1' succeeded" "'create_2' failed with an exception" "Handle
 is '{.status.create_1.job1-status}{.status.create_2.job2-status}' 100100; event 'Normal AnyReason'; event 'Warning SomeReason Cannot do something'
 changed '{"spec":{"lst":["a"]}}'; log 'Handling the FIELD = None -> ' 'Handling the diff'; gone; log 'Deleted, really deleted'; stopped""",
 }
-"""Example → check; these may run at once."""
+"""The check of each example that may run at the same time as others."""
 
 ALONE: dict[str, str] = {
     '12-embedded': r"""start "$PYTHON" 12-embedded/example.py; log 'Hello, kopf-example-0!' 'Good bye, kopf-example-0!' 'Hello, kopf-example-1!' 'Exiting the main app'

@@ -30,7 +30,7 @@ class Clients:
     """The executable file of each program, by its name."""
     kubeconfig: Path
     home: Path
-    """Stands for the user's home, whose settings, plugins and caches must play no part."""
+    """The directory that replaces the user's home, whose settings, plugins and caches must play no part."""
     timeout_s: float
 
 

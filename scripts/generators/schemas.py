@@ -54,13 +54,13 @@ SCALARS: dict[str, tuple[str, Json, Any]] = {
     'float64': ('d', {'type': 'number', 'format': 'double'}, 0),
     '[]byte': ('y', _TEXT | {'format': 'byte'}, None),
 }
-"""The shape, the schema and the zero of each."""
+"""The shape, the schema and the zero value of each scalar Go type."""
 STRING_LISTS = ('.AttestationValue', '.ExtraValue', '.Verbs')
 """Slices that protobuf wraps in a message."""
 UNREFERRED = (f'{META}.Patch', 'k8s.io/apimachinery/pkg/version.Info')
 """Schemas that only paths refer to."""
 METRICS = 'k8s.io/metrics/pkg/apis/metrics'
-"""Upstream serves this API from another program, so its OpenAPI is not published."""
+"""The Go package of the metrics API. Upstream serves this API from another program, so its OpenAPI is not published."""
 POLICIES = ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
 """Kinds that we serve in v1 also in the releases that have them only in an earlier version."""
 ADMISSION = 'k8s.io/api/admissionregistration'
@@ -74,7 +74,7 @@ INTRODUCED = 'k8s:prerelease-lifecycle-gen:introduced'
 LAST_WITH_ITEM_DEFAULTS = 36
 """The last release whose OpenAPI gives the elements of lists and maps a default."""
 OVERLOOKED_ENUMS = {f'{ADMISSION}/v1.ScopeType': (33, 34), f'{ADMISSION}/v1.ReinvocationPolicyType': (34,)}
-"""The servers of these releases do not list the values of these types."""
+"""For each of these enum types, the minor releases whose servers do not list its values."""
 _COLLECTION = re.compile(r'(\[\]|map\[[^]]+\])(.+)')
 
 
@@ -119,7 +119,10 @@ def release(published: Json, source: Source, minor: int) -> Json:
 
 
 def stored_versions(kinds: dict[str, str], published: Json, source: Source, minor: int) -> Iterator[tuple[str, str]]:
-    """A kind that has just become stable is stored in its last beta version, which the release before can read."""
+    """Yield the storage version of each kind that is new in this release.
+
+    A kind that has just become stable is stored in its last beta version, which the release before can read.
+    """
     for key, name in kinds.items():
         if name in published and source.type(go_name(name)).markers.get(INTRODUCED) == f'1.{minor}':
             beta = re.compile(re.escape(name).replace(r'\.v1\.', r'\.(v1beta\d)\.'))
@@ -199,7 +202,7 @@ class Derivation:
                 yield from [(key, field)] if key else self._json_fields(field.type)
 
     def _underlying(self, expression: str) -> str:
-        """A scalar, a collection, or the name of a struct."""
+        """Resolve a named Go type to a scalar, a collection, or the name of a struct."""
         if expression in SPECIAL or not expression.startswith('k8s.io/'):
             return expression
         base = self._source.type(expression).base
@@ -272,7 +275,10 @@ def _without(schema: Json, word: str) -> Json:
 
 
 def _wrapped(schema: Json, *, described: bool = False) -> Json:
-    """OpenAPI v3 allows nothing beside a reference, not even a description."""
+    """Wrap a reference in `allOf` if it has siblings.
+
+    OpenAPI v3 allows nothing beside a reference, not even a description.
+    """
     if '$ref' not in schema or (len(schema) == 1 and not described):
         return schema
     return {'allOf': [{'$ref': schema['$ref']}]} | _without(schema, '$ref')

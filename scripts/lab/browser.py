@@ -21,7 +21,10 @@ FLAGS = (
     '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*',
     '--ignore-certificate-errors',
 )
-"""The browser contacts only loopback addresses, and behaves as if it trusted the cluster's authority."""
+"""Chromium's command-line flags.
+
+The browser contacts only loopback addresses, and behaves as if it trusted the cluster's authority.
+"""
 
 
 @contextlib.contextmanager

@@ -71,7 +71,7 @@ class LabCluster:
         return output
 
     def kctl(self, machine: Machine, *words: str, **options: Any) -> str:
-        """Standard output and error of a command."""
+        """Run `kctl` on a machine, and return its standard output and error."""
         done = machine.run('kctl', *words, env=self.env | options.pop('env', {}), **options)
         return done.stdout + done.stderr
 

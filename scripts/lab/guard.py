@@ -46,12 +46,15 @@ from scripts.lab import leftovers
 
 STOPS = frozenset((signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
 AT_ONCE = signal.SIGQUIT
-"""Ends everything without a result. The kernel sends it to the keeper when the command dies."""
+"""The signal that ends a script and its processes without a result.
+
+The kernel sends it to the keeper when the command dies.
+"""
 HANDLED = frozenset((*STOPS, AT_ONCE, signal.SIGTSTP, signal.SIGCHLD))
 GRACE_S = 90.0
 """How long a script may take to print its result after a signal."""
 ECHO_S = 1.0
-"""Signals within this time count as one: `timeout` signals the command and then its group."""
+"""The time within which signals count as one, because `timeout` signals the command and then its group."""
 RETRY_S = 0.05
 
 
@@ -230,7 +233,7 @@ def _stop(number: int, _frame: FrameType | None) -> None:
 
 
 def _fail_if_output_was_lost(name: str) -> None:
-    """A result that a full disk has swallowed is a failure. One whose reader has left is not."""
+    """Exit with 1 if output was lost, as on a full disk. A reader that has left is no failure."""
     error = output.loss()
     if error is not None and error.errno not in (errno.EPIPE, errno.EIO):
         print(f'{name}: the output is incomplete: {error.strerror}', file=sys.stderr)

@@ -128,7 +128,10 @@ class Machine:
         self.ip(f'addr add {self.address}/24 dev eth0', 'link set eth0 up', f'route add default via {gateway}')
 
     def kill(self) -> None:
-        """SIGKILL for every process. Peers see their connections close; `pull_cable` first simulates a power cut."""
+        """Kill every process of the machine with SIGKILL.
+
+        Peers see their connections close; `pull_cable` first simulates a power cut.
+        """
         if self._holder is None:
             return
         if self._init is not None:
@@ -183,7 +186,7 @@ class Machine:
 
     @contextlib.contextmanager
     def network(self) -> Iterator[None]:
-        """Sockets, threads and processes that this thread creates in the block belong to the machine's network.
+        """Move this thread into the machine's network for the block, with the sockets and children that it creates.
 
         Use addresses in it: names are resolved with the host's files.
         """

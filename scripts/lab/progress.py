@@ -30,7 +30,7 @@ T = TypeVar('T')
 MARK = '\x1e'
 """Begins a message for the bar among the printed lines. The message is a `Step` as JSON, or empty at the end."""
 TRUST_S = 10.0
-"""The plan counts as much as this many seconds of experience."""
+"""The weight of the planned pace against the observed one, in seconds, when the time left is estimated."""
 
 
 @dataclass(frozen=True)

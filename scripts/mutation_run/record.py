@@ -13,7 +13,10 @@ class Mutant(BaseModel):
     path: str
     diff: str
     verdict: Literal['unreached', 'survived', 'caught', 'imported'] = 'unreached'
-    """An `imported` mutant runs before the tests are forked. It cannot be switched on in time, and is not counted."""
+    """The result of testing the mutant.
+
+    An `imported` mutant runs before the tests are forked. It cannot be switched on in time, and is not counted.
+    """
     passed: list[str] = []
     """The tests that passed with this mutant."""
     caught_by: str = ''

@@ -62,7 +62,10 @@ async def create(client: Client, resource: Resource, obj: Obj) -> Obj:
 
 
 class Ledger:
-    """Counters in ConfigMaps. Each write is conditional on the one before, so it fails if that one was lost."""
+    """Detects lost writes with counters in ConfigMaps.
+
+    Each write is conditional on the one before, so it fails if that one was lost.
+    """
 
     def __init__(self, client: Client) -> None:
         self._client = client

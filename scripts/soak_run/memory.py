@@ -16,7 +16,7 @@ PARTS = 6
 JUDGED_S_MIN = 600.0
 """The shortest time over which memory is judged. In a shorter run the bounded windows are still filling."""
 SHORT_WINDOWS = {'KAPI_EVENT_TTL_S': '60', 'KAPI_WATCH_HISTORY_MIB': '8', 'KSTORE_COMPACT_AGE_S': '60'}
-"""With these settings, Events, watch history and old revisions reach their steady size before the judged time."""
+"""Settings with which Events, watch history and old revisions reach their steady size before the judged time."""
 ALLOWED_MB = {'store': 16, 'api': 16, 'simulator': 8, 'manager': 8}
 """The growth that each role is allowed for fragmentation and small caches."""
 

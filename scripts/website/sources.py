@@ -62,7 +62,7 @@ def navigation(index: str) -> str:
 
 
 def _additions(page: Path, text: str) -> str:
-    """A page with what only the site has."""
+    """Return a page's text with the navigation and the links that only the site has."""
     if page == ROOT / 'README.md':
         return text + navigation((ROOT / 'docs/README.md').read_text())
     if page.name == 'README.md' and page.parent.parent == ROOT / 'docs':

@@ -89,8 +89,9 @@ class Span(NamedTuple):
 
 class Store:
     def __init__(self, path: Path, merge_span: int, running: RunningTime) -> None:
-        """Open or create the database. merge_span: the longest time that a merged block may cover, because a block
-        expires as a whole.
+        """Open or create the database.
+
+        `merge_span` is the longest time that a merged block may cover, because a block expires as a whole.
         """
         self._merge_span = merge_span
         self._running = running

@@ -19,7 +19,7 @@ def _pod(container: Obj | None = None, notes: Obj | None = None, **spec: Any) ->
 
 
 def _try(api: Session, *pods: Obj) -> None:
-    """Dry-run each of these as a pod, and as a template."""
+    """Create each pod in a dry run, both as a Pod and as a PodTemplate."""
     for pod in pods:
         api.create(pod, dryRun='All')
         template = {'metadata': {'annotations': pod['metadata']['annotations']}, 'spec': pod['spec']}

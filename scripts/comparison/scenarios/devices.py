@@ -46,7 +46,10 @@ async def publish(p: Play, devices: list[Obj], name: str = 'a', *, on: int | Non
 
 
 def selectors(p: Play, *expressions: str) -> list[Obj]:
-    """`A.` stands for the attributes of the scenario's driver, and `C.` for its capacities."""
+    """Build CEL device selectors.
+
+    `A.` stands for the attributes of the scenario's driver, and `C.` for its capacities.
+    """
     own = f'device.attributes["{driver(p)}"].', f'device.capacity["{driver(p)}"].'
     return [{'cel': {'expression': text.replace('A.', own[0]).replace('C.', own[1])}} for text in expressions]
 
@@ -69,7 +72,7 @@ def wish(p: Play, *expressions: str, of: str = 'gpu', **more: Any) -> Obj:
 
 
 def spec_of_claim(requests: dict[str, Obj | list[Obj]], **more: Any) -> Obj:
-    """A list is one of alternatives, which are named `a`, `b` and `c`."""
+    """Build a ResourceClaim's spec. A request given as a list holds alternatives, named `a`, `b` and `c`."""
 
     def request(name: str, one: Obj | list[Obj]) -> Obj:
         if isinstance(one, dict):
