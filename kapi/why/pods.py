@@ -39,6 +39,7 @@ _SURPRISES = frozenset(
         'VolumesLost',
         'FailedPreStopHook',
         'UserNotSwitched',
+        'SystemCallRefused',
     }
 )
 """The reasons of warnings about a pod that runs, but not as its author expects."""

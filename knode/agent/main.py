@@ -104,7 +104,9 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
 
 
 def _choose_sandbox(config: NodeConfig) -> Choice:
-    setting = 'namespaces' if config.machine_programs == 'refuse' else config.sandbox
+    setting = config.sandbox
+    if setting == 'auto' and config.machine_programs == 'refuse':  # pods are not to reach the machine
+        setting = 'namespaces'
     return choose(setting, config.layer_store if 'registry' in config.image_sources else None)
 
 

@@ -236,12 +236,6 @@ class NodeConfig(Config):
         return self
 
     @model_validator(mode='after')
-    def _sandbox(self) -> Self:
-        if self.is_traced and self.machine_programs == 'refuse':
-            raise ValueError('machine_programs refuse needs namespaces: sandbox tracing cannot hide the machine')
-        return self
-
-    @model_validator(mode='after')
     def _log_store(self) -> Self:
         try:
             size = quantity.value(self.log_store_size)

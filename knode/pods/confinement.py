@@ -131,7 +131,7 @@ class Confinement:
         problem = f'the stand-in for image "{image.reference}" would see the machine\'s files'
         if not state.checkpoint.level and not self._programs_refused:
             raise self._refusal(problem, '')
-        if not can.isolates_fs:
+        if not can.has_mounts:
             raise RunError(
                 f'{problem}: this node has no mount namespaces (`kctl cluster status` shows how to get them)'
             )

@@ -8,7 +8,7 @@ from knode.node.errors import ContainerConfigError
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
-from knode.runtime.driver import ContainerSpec
+from knode.runtime.driver import ContainerSpec, Mount
 
 
 async def processes(state: PodState, container: Container, spec: ContainerSpec) -> Described:
@@ -23,6 +23,8 @@ async def processes(state: PodState, container: Container, spec: ContainerSpec) 
         if not running:
             raise ContainerConfigError(f'unable to find target container {target}')
         spec = replace(spec, pids_of=running[-1].id)
+    if pod.get('hostPID') and state.driver.capabilities.is_traced:  # the tracer then hides no process
+        spec = replace(spec, share_pids=True, mounts=(*spec.mounts, Mount('/proc', '/proc')))
     why = state.driver.capabilities.refusals.get('pids')
     if why and not pod.get('hostPID'):
         return spec, [Note('SharedProcesses', f'The container sees and can signal processes of the machine: {why}')]

@@ -34,6 +34,8 @@ class TracingSandbox:
                     os.makedirs(os.path.realpath(path))
 
     def become_user(self, spec: Spec, *, first: bool) -> dict[str, int]:
+        if spec.get('no_new_privs'):  # again, now that the tracer sees it
+            host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
         return identity.take(spec, Users())
 
     def before_exec(self, spec: Spec, program: str) -> None:
