@@ -54,6 +54,11 @@ def _remark(text: str) -> None:
         print(text, file=sys.stderr, flush=True)
 
 
+def _warn_always(text: str) -> None:
+    """Warn of a limit of this machine, also with `--quiet`: a script that works with kind may fail over it."""
+    click.echo(f'WARNING: {text}.', err=True)
+
+
 def _warn(text: str) -> None:
     _remark(f'WARNING: {text}.')
 
@@ -171,7 +176,7 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     apis = [f'{api}={state}' for api, state in read.runtime_config.items()]
     wish = in_a_fork(partial(nearest.wish, planned.release or defaults.release.release, gates, apis, _warn))
     given = defaults.where(lambda setting: Command.KIND in setting.commands) | given
-    given |= creation.settings_of(planned, _warn)
+    given |= creation.settings_of(planned, _warn_always, given.values.sandbox)
     _remark(f'Creating cluster "{name}" ...')
     progress = Progress(env, quiet=_is_quiet())
     layout = creation.create(data, planned, given, wish, env, progress=progress, retain=retain)

@@ -79,6 +79,7 @@ def node_flags(settings: ClusterSettings) -> dict[str, str]:
         'node-mounts': settings.mounts,
     }
     flags = {name: ','.join(items) for name, items in lists.items() if items}
+    flags['sandbox'] = settings.sandbox
     if settings.is_private:
         flags |= {'pod-network': PRIVATE, 'cluster-cidr': settings.pod_range, 'service-cidr': settings.service_range}
     return flags | _devices_flag(settings)

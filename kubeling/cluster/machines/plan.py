@@ -13,7 +13,6 @@ from kcore import __version__
 from kcore.contracts.revocation import SERVER_GROUP
 from kcore.env import Env
 from knode.agent.join import Credentials
-from knode.node.linux import userns
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys
 from kubeling.cluster.machines.roster import UID_LABEL, Roster, Server
@@ -21,6 +20,7 @@ from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, join
+from kubeling.cluster.settings.sandbox import has_sandbox
 
 
 def entry(layout: MachineLayout) -> Server:
@@ -80,7 +80,7 @@ class _MachinePlan(Plan):
         if lay.settings.network:
             flags['machine-network'] = lay.settings.network
         # A pod that listened on 0.0.0.0 of the machine would answer for the pods of other machines.
-        if not lay.settings.is_private and 'KNODE_POD_NETWORK' not in os.environ and userns.available():
+        if not lay.settings.is_private and 'KNODE_POD_NETWORK' not in os.environ and has_sandbox(lay.settings):
             flags['pod-network'] = 'own'
         return flags
 

@@ -174,6 +174,17 @@ class ClusterSettings:
         parse_all=values.devices,
         saved_pattern=r'[a-z0-9][-a-z0-9.]{0,62}=[0-9]{1,4}',
     )
+    sandbox: str = setting(
+        'auto',
+        'How containers run. tracing needs no privilege, and isolates nothing. auto takes it where namespaces '
+        'cannot run images (auto; namespaces for `kctl server` and `kctl agent`).',
+        commands=_IMAGES,
+        user_default=True,
+        earlier='namespaces',
+        on_machines='namespaces',
+        variable='KNODE_SANDBOX',
+        choices=('auto', 'namespaces', 'tracing'),
+    )
     machine_programs: str = setting(
         'allow',
         "Whether pods may run a machine's own programs, such as host: images (allow; refuse for `kctl server`).",

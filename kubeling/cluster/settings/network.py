@@ -24,6 +24,7 @@ PRIVATE_RANGES = tuple(map(IPv4Network, ('10.0.0.0/8', '172.16.0.0/12', '192.168
 """The ranges of RFC 1918 and RFC 6598."""
 USUAL_RANGES = ((CLUSTER_CIDR, SERVICE_CIDR), ('10.42.0.0/16', '10.43.0.0/16'), ('172.28.0.0/16', '172.29.0.0/16'))
 """The ranges of pods and Services. A new cluster takes the first ones that the machine's own networks leave free."""
+ALLOW_LOW_PORTS = '`sudo sysctl -w net.ipv4.ip_unprivileged_port_start=0`'
 SERVICE_PREFIXES = range(12, 28)
 
 
@@ -119,13 +120,16 @@ def check(layout: Layout) -> None:
 
 
 def require_namespaces(layout: Layout) -> None:
-    """Raise ClusterError if the layout is private and the kernel cannot give its nodes networks."""
-    from knode.node.linux import userns  # noqa: PLC0415 — Linux only
+    """Raise ClusterError if the layout is private or demands tracing, and the machine refuses its sandbox."""
+    settings = layout.settings
+    if not settings.nodes or not (settings.is_private or settings.sandbox == 'tracing'):
+        return
+    from kubeling.cluster.settings.sandbox import has_sandbox  # noqa: PLC0415 — Linux only
 
-    if layout.settings.is_private and layout.settings.nodes and userns.available() is None:
+    if not has_sandbox(settings):
         raise ClusterError(
             '--pod-network private needs user namespaces, which this machine refuses; `kctl help install` shows how to '
-            'allow them. A cluster with --pod-network loopback runs without.'
+            'allow them. A cluster with --sandbox tracing or --pod-network loopback runs without.'
         )
 
 
@@ -142,7 +146,7 @@ def require_published_ports(layout: Layout, holder_of: Callable[[int], str], but
             except OSError as e:
                 why = {
                     errno.EADDRINUSE: f"is taken{holder_of(port)}; name another port, or none with --publish ''",
-                    errno.EACCES: 'needs root; choose a port from 1024 on',
+                    errno.EACCES: f'needs root; choose a port from 1024 on, or run {ALLOW_LOW_PORTS}',
                     errno.EADDRNOTAVAIL: 'is no address of this machine',
                 }.get(e.errno or 0, f'cannot be used ({e.strerror})')
                 raise ClusterError(f'--publish: {ip}:{port} {why}.') from e

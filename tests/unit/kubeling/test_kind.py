@@ -141,7 +141,7 @@ def test_empty_values_of_a_template_mean_what_they_mean_in_kind():
 
 
 def test_a_mount_may_begin_at_home_and_a_missing_source_is_named(tmp_path, monkeypatch):
-    monkeypatch.setattr(create.userns, 'available', lambda: create.userns.Ids.SINGLE)
+    monkeypatch.setattr(create, 'has_sandbox', lambda settings: True)
     monkeypatch.setenv('HOME', str(tmp_path))
     monkeypatch.chdir(tmp_path)
     Path('data').mkdir()
@@ -153,8 +153,22 @@ def test_a_mount_may_begin_at_home_and_a_missing_source_is_named(tmp_path, monke
     assert 'variables are not expanded' in warning
 
 
-def test_without_user_namespaces_the_cluster_has_loopback_addresses(monkeypatch):
-    monkeypatch.setattr(create.userns, 'available', lambda: None)
+def test_a_port_that_needs_root_moves_up_and_the_warning_names_the_sysctl(monkeypatch):
+    def bind(_socket, address):
+        if address[1] < 1024:
+            raise PermissionError
+
+    monkeypatch.setattr(create, 'has_sandbox', lambda settings: True)
+    monkeypatch.setattr(create.socket.socket, 'bind', bind)
+    ports = '[{containerPort: 80, hostPort: 80}, {containerPort: 443, hostPort: 8443}]'
+    found, warnings = planned(f'nodes: [{{extraPortMappings: {ports}}}]')
+    published = create.settings_of(found, warnings.append).values.published
+    assert [create.Published.parse(text)[1:3] for text in published] == [(20080, 80), (8443, 443)]
+    assert '20080 is used; `sudo sysctl -w net.ipv4.ip_unprivileged_port_start=0`' in warnings[-1]
+
+
+def test_without_any_sandbox_the_cluster_has_loopback_addresses(monkeypatch):
+    monkeypatch.setattr(create, 'has_sandbox', lambda settings: False)
     warnings: list[str] = []
     options = create.settings_of(planned('networking: {podSubnet: 10.9.0.0/16}')[0], warnings.append).by_name
     assert (options['pod_network'], options.get('pod_range'), len(warnings)) == ('loopback', None, 1)

@@ -6,17 +6,20 @@ import asyncio
 import contextlib
 import os
 import re
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 
 from kclient.api import Client
 from kclient.errors import Conflict
 from kclient.kubeconfig import load
+from kcore.contracts.balancer import PORT_SHIFT
+from kcore.contracts.private import Published
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
+from kcore.ip import join_address
 from kcore.meta.gvk import NODES, SERVICEACCOUNTS
 from kcore.tasks import causes
-from knode.node.linux import userns
 from kubeling.cluster import release
 from kubeling.cluster.compat.kind import clusters, mounts
 from kubeling.cluster.compat.kind.plan import ROLE, NodePlan, Plan
@@ -29,7 +32,9 @@ from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import Watcher
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import LOOPBACK, PRIVATE
+from kubeling.cluster.settings.network import ALLOW_LOW_PORTS
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.sandbox import has_sandbox
 
 TAINT = {'key': ROLE, 'effect': 'NoSchedule'}
 FIELDS = {
@@ -42,10 +47,12 @@ FIELDS = {
 """The fields of kind's configuration, by the options of `kctl cluster up` that errors name."""
 
 
-def settings_of(plan: Plan, warn: Warn) -> Overrides:
+def settings_of(plan: Plan, warn: Warn, sandbox: str = 'auto') -> Overrides:
     """The settings of the cluster on this machine, which may be unable to give it private addresses."""
     given = plan.settings | override(stores=1, nodes=len(plan.nodes), node_names=tuple(n.name for n in plan.nodes))
-    if userns.available() is not None:
+    if given.values.published:
+        given |= override(published=tuple(_allowed_port(text, warn) for text in given.values.published))
+    if has_sandbox(override(sandbox=sandbox).values):
         for source in mounts.missing_sources(given.values.mounts):
             trap = '; variables are not expanded' if '$' in source else ''
             warn(f'extraMounts: {source} does not exist, and is created as an empty directory{trap}')
@@ -54,6 +61,21 @@ def settings_of(plan: Plan, warn: Warn) -> Overrides:
         raise ClusterError('extraMounts need user namespaces, which this machine refuses; see `kctl help install`.')
     warn('this machine refuses user namespaces, so pods get loopback addresses; see `kctl help install`')
     return given.without('pod_range', 'service_range') | override(pod_network=LOOPBACK)
+
+
+def _allowed_port(text: str, warn: Warn) -> str:
+    """A published port that this user may bind. Docker binds low ports for any user; here they move up."""
+    ip, port, target, protocol = Published.parse(text)
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind((ip, port))
+        except PermissionError:
+            moved = port + PORT_SHIFT
+            warn(f'extraPortMappings: port {port} needs root, so {moved} is used; {ALLOW_LOW_PORTS} would allow it')
+            return f'{join_address(ip, moved)}:{target}/{protocol.lower()}'
+        except OSError:  # the start of the cluster explains any other error
+            return text
+    return text
 
 
 def create(

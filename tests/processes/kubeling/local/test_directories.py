@@ -245,7 +245,7 @@ def test_an_existing_cluster_keeps_its_network(kctl, machine, start):
 
 def test_a_private_cluster_is_refused_without_user_namespaces(kctl, machine, monkeypatch):
     monkeypatch.setattr(userns, 'available', lambda: None)
-    assert 'needs user namespaces' in kctl(f'cluster up {PRIVATE}').err
+    assert 'needs user namespaces' in kctl(f'cluster up --sandbox namespaces {PRIVATE}').err
     assert kctl('cluster up').flags
 
 

@@ -1,0 +1,21 @@
+"""Checks a cluster's sandbox against the machine, before any node starts."""
+
+from __future__ import annotations
+
+from typing import cast
+
+from kcore.tasks import BadSetting
+from knode.node.linux import userns
+from knode.runtime.choice import SandboxKind, SandboxSetting, choose
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.model import ClusterSettings
+
+
+def has_sandbox(settings: ClusterSettings) -> bool:
+    """Whether the nodes will have namespaces or tracing. Raises ClusterError if tracing is demanded and refused."""
+    if settings.sandbox != SandboxKind.TRACING and userns.available() is not None:
+        return True
+    try:
+        return choose(cast('SandboxSetting', settings.sandbox), None).kind is SandboxKind.TRACING
+    except BadSetting as e:
+        raise ClusterError(f'{e}.') from e
