@@ -60,7 +60,7 @@ _EARLIER = {
     'tokencleaner': 'token-cleaner',
     'ttl-after-finished': 'ttl-after-finished',
 }
-"""Upstream's older aliases of controllers, each with its canonical name without `-controller`."""
+"""Upstream's older aliases that are not Kubeling's names, each with its canonical name without `-controller`."""
 
 
 def ours(name: str) -> tuple[str, ...]:

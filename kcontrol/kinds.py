@@ -1,4 +1,4 @@
-"""The API resources that only controllers use."""
+"""The API resources that the controllers and the scheduler use beyond those that all components know."""
 
 from __future__ import annotations
 

@@ -257,7 +257,10 @@ _JSON_WITHOUT_REPETITIONS = _decoder(object_pairs_hook=_without_repetitions)
 
 
 def _json(text: bytes | str, decoder: json.JSONDecoder) -> list[Any] | None:
-    """Parse a stream of JSON documents. Returns None if it is not JSON, so that the YAML parser can try."""
+    """Parse a stream of JSON objects.
+
+    Returns None for other or too deeply nested text, so that the YAML parser can try.
+    """
     if isinstance(text, bytes):
         if text.removeprefix(codecs.BOM_UTF8).lstrip()[:1] != b'{':
             return None

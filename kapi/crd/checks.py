@@ -143,7 +143,9 @@ class _Walk:
 
 
 def _unsupported_parts(props: Props, at: str) -> Iterator[tuple[Props, str]]:
-    """Check the subschemas under unsupported keywords.
+    """Yield the subschemas under unsupported keywords, each with its path.
+
+    They are refused anyway, but upstream reports their errors too.
 
     They are refused anyway, but upstream reports their errors too.
     """

@@ -244,7 +244,7 @@ class ServiceAddresses:
         return True
 
     def gives(self, key: str, *, ready: bool = False) -> bool:
-        """Whether the address of the claim `key` lies in a Service range; with `ready`, in a ready one."""
+        """Whether the claim `key` is for a port or an address in range; with `ready`, an address in a ready range."""
         prefix, _, address = key.rpartition('/')
         if f'{prefix}/' == PORTS:
             return int(address) in self._ports

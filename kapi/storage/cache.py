@@ -60,7 +60,7 @@ LOAD_PAGE_KEYS = 5_000
 def resource_prefix(key: str) -> str:
     """The resource prefix of a store key, such as `/registry/pods/` or `/registry/apps/deployments/`.
 
-    A first segment that is not a core resource is a group.
+    A first segment that has a dot, or is in DOTLESS_GROUPS, is a group.
     Core plurals never contain a dot, and the dotless groups are few and fixed, so the key alone tells.
     """
     parts = key.split('/', 4)

@@ -33,7 +33,7 @@ from kcore.meta.objects import Obj, annotations_of, controller_of, deleting, get
 LOOKS_MAX = 50_000
 """How often the search on one node may look at a device. An attempt starts no search after about as many looks."""
 SELECTOR_STEPS_MAX = 100_000
-"""The most evaluation steps that one scheduling attempt may spend on device selectors without a cached result."""
+"""The base of an attempt's budget of evaluation steps for device selectors without a cached result."""
 LOOKS_PER_DEVICE = 5
 """Each device of the cluster raises an attempt's limit of examined devices by this much."""
 STEPS_PER_DEVICE = 60

@@ -44,7 +44,7 @@ class Failure(NamedTuple):
 
 
 def failure_of(attempt: Attempt, budgets: Sequence[Budget], rng: random.Random) -> tuple[Failure, list[Refusal]]:
-    """Decide what follows when no node fits. Returns the failure, and the refusals that the pod must wait to end."""
+    """Decide what follows when no node fits. Returns the failure, and the refusals whose end could change it."""
     pod = attempt.pod
     gates = attempt.cache.gates
     if attempt.error:

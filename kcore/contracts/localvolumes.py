@@ -15,7 +15,7 @@ SNAPSHOTCONTENTS = Resource(
 )
 DRIVER = 'local.kubeling.dev'
 STORE = 'storage.kubeling.dev/store'
-"""The key for the id of a volume store: a label on its nodes, and an annotation on its volumes and claims."""
+"""The key for a volume store's id: a label on its nodes, an annotation on its volumes and on claims tied to it."""
 CAPACITY = 'storage.kubeling.dev/capacity'
 """Annotation of a node: the bytes that the volumes of its store may add up to."""
 OWN_ROOT = 'storage.kubeling.dev/own-root'

@@ -24,7 +24,7 @@ EXTENDED_CLAIM = 'resource.kubernetes.io/extended-resource-claim'
 CLASS_PREFIX = 'deviceclass.resource.kubernetes.io/'
 """The prefix that turns the name of any DeviceClass into the name of an extended resource."""
 OWN_DRIVERS = '.kubeling.dev'
-"""The suffix of the driver name for devices that a node declares itself, without a real driver."""
+"""The suffix of the driver name for devices that a node declares without naming a driver."""
 RESULTS_MAX = 32
 """The most devices of one claim."""
 

@@ -50,7 +50,10 @@ class EventBatch:
 
     @cached_property
     def responses(self) -> list[bytes]:
-        """The batch as encoded responses. It is split between revisions, as many clients refuse messages over 4 MiB."""
+        """The batch as encoded responses.
+
+        A large one is split between revisions, as many clients refuse messages over 4 MiB.
+        """
         return [b''.join([self._api.header_field(revision), *events]) for revision, events in self._parts()]
 
     @cached_property

@@ -121,6 +121,8 @@ class LeaseKeeper:
     def _surely_lives(self, lease_id: int, now: float) -> bool:
         """Whether a lease is certainly alive.
 
+        An entry that is not applied here may revoke it, and another member may have applied that entry.
+
         It is not while an unapplied entry could revoke it, as others may know that.
         """
         return self._node.all_applied and self._leases.remaining(lease_id, now) > 0
@@ -211,7 +213,7 @@ class LeaseKeeper:
             self._proposed = False
 
     def _within_keys(self, due: list[int]) -> list[int]:
-        """The leading part of `due` that one log entry expires: leases up to a total of EXPIRE_KEYS_MAX keys."""
+        """The first leases of `due`, up to and including the one with which they reach EXPIRE_KEYS_MAX keys."""
         keys = 0
         for count, lease in enumerate(map(self._fsm.store.leases.get, due), 1):
             keys += len(lease.keys) if lease else 0

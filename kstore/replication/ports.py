@@ -12,7 +12,7 @@ from kstore.raft.messages import ConfState, Entry, Message, SnapshotMeta
 LOG_KEEP_ENTRIES = 10_000
 """Applied entries kept for followers that lag; one that lags further gets a snapshot. The log is cut at twice this."""
 LOG_KEEP_BYTES = 32 << 20
-"""The size of the applied entries that are kept for lagging followers, in bytes of data."""
+"""The limit on the applied entries that are kept for lagging followers, in bytes of data."""
 FULL_RETRY_S = 0.5
 """Pause before a log batch or a snapshot that did not fit on the disk is retried."""
 

@@ -118,8 +118,8 @@ def _check_generated_labels(spec: Field, generated: dict[str, str]) -> None:
 def _check_template_update(template: Field, stored: Obj) -> None:
     """Validate a change of a Job's pod template.
 
-    A suspended Job that has never run may change its scheduling fields. With the gates, any suspended Job without
-    active pods may, and may also change its resources.
+    A suspended Job that has never run may change its scheduling fields. With the gates, so may a suspended
+    Job that has the condition Suspended and no active pods, and both may also change their resources.
     """
     suspended = spec_of(stored).get('suspend')
     started = get_path(stored, 'status.startTime')

@@ -23,7 +23,7 @@ _TOKEN_VOLUME = re.compile(f'{VOLUME_PREFIX}[a-z0-9]{{5}}')
 
 
 def once_for_replicas(check: Callable[[Field], None]) -> Callable[[Field], None]:
-    """Wrap a check of a pod so that it skips specs which have passed before.
+    """Wrap a check of a pod, so that it skips a new pod with `generateName` whose spec has passed before.
 
     The check may read only the spec and the gates.
     """

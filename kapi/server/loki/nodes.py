@@ -26,7 +26,7 @@ class Nodes:
     """The nodes that a request searches, with the user's rights."""
 
     def __init__(self, ctx: Context, queries: Sequence[LogQuery], warnings: set[str]) -> None:
-        """Prepare a log search for a request. `ask_all` and `lines` append their warnings to `warnings`."""
+        """Prepare a log search for a request. `ask_all` and `lines` add their warnings to `warnings`."""
         self._ctx = ctx
         self._queries = queries
         self.warnings = warnings

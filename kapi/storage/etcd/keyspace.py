@@ -158,7 +158,7 @@ class Keyspace:
 
 
 class Replaced(StorageError):
-    """The cluster's data in etcd were replaced since this client read them.
+    """etcd no longer continues what this client has read: its data were replaced, or its members differ.
 
     An API server exits, and loads them at its next start.
     """

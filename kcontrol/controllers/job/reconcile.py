@@ -32,7 +32,7 @@ CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 OURS = 'kubernetes.io/job-controller'
 GENERATED_PREFIX_MAX = 58
-"""The longest `generateName` of a Job's pod. The server cuts a longer one, which would lose the index."""
+"""The longest `generateName` of an indexed Job's pod. The server cuts a longer one, which would lose the index."""
 
 
 @controller('job', primary=JOBS, owns=[PODS], workers=5)

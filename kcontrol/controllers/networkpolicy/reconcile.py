@@ -34,7 +34,7 @@ PODS_NAMED = 5
 
 
 class _Groups:
-    """The peer groups of all NetworkPolicies by name, indexed by the labels that their pods must have."""
+    """The peer groups of all NetworkPolicies, indexed by the labels that their pods and namespaces must have."""
 
     def __init__(self) -> None:
         self.by_namespace = SelectorIndex[str, Group]()

@@ -30,7 +30,7 @@ _OURS = frozenset({NOT_READY, UNREACHABLE, UNSCHEDULABLE, *_PRESSURE.values()})
 _WATCHED = ('Ready', 'MemoryPressure', 'DiskPressure', 'PIDPressure')
 
 EVICTIONS_PER_S = 0.1
-"""How many nodes per second get their NoExecute taint in a healthy zone."""
+"""How many nodes per second get their NoExecute taint in a zone that is not partially disrupted."""
 SLOW_EVICTIONS_PER_S = 0.01
 """The eviction rate, in nodes per second, of a large zone that is partially disrupted. In a small one it is 0."""
 UNHEALTHY_SHARE = 0.55

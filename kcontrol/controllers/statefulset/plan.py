@@ -37,7 +37,7 @@ class StatefulSetPlan:
 
 @dataclass(frozen=True, slots=True)
 class StatefulSetView:
-    """The input of one pass: the StatefulSet, its current and update revisions, its pods by ordinal, and the time."""
+    """The input of one pass: the StatefulSet, the names of its two revisions, its pods by ordinal, and the time."""
 
     owner: Obj
     current: str
