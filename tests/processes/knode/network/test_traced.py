@@ -1,0 +1,137 @@
+"""The sockets of a traced pod beside the programs of its machine and of another host."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+
+import pytest
+
+from knode.network.traced import RouteLinks
+from tests.support.knode.network import traced_pod
+from tests.support.knode.network.two_hosts import FAR, MACHINE, two_hosts
+
+pytestmark = pytest.mark.needs('userns', 'busybox')
+
+POD = '10.244.0.5'
+SERVER = """
+from socket import *
+from select import select
+from sys import stdin
+stream = create_server(('', 8080))
+datagrams = socket(type=SOCK_DGRAM)
+datagrams.bind(('', 8080))
+print('listening')
+while stdin not in (ready := select([stdin, stream, datagrams], [], [])[0]):
+    if stream in ready:
+        sock, peer = stream.accept()
+        sock.send(peer[0].encode())
+        sock.close()
+    else:
+        peer = datagrams.recvfrom(1)[1]
+        datagrams.sendto(peer[0].encode(), peer)
+"""
+"""Tells each client of port 8080 its address, until its input ends."""
+CLIENT = """
+for kind in (SOCK_STREAM, SOCK_DGRAM):
+    for is_bound in (False, True):
+        sock = socket(type=kind)
+        if is_bound:
+            sock.bind(('', 0))
+        sock.connect(server)
+        sock.send(b'')
+        print(sock.recv(99).decode(), *sock.getpeername(), sock.getsockname()[0])
+sock = socket(type=SOCK_DGRAM)
+sock.sendto(b'', server)
+seen, peer = sock.recvfrom(99)
+print(seen.decode(), *peer)
+"""
+
+
+class Hosts:
+    def __init__(self, stack, folder):
+        self._stack = stack
+        self._folder = folder
+        self.machine, self.far = stack.enter_context(two_hosts())
+        self.routes = RouteLinks(folder / 'routes')
+
+    def _python(self, host, *words):
+        pipes = {'stdin': subprocess.PIPE, 'stdout': subprocess.PIPE, 'stderr': subprocess.STDOUT}
+        return self._stack.enter_context(subprocess.Popen([*host, sys.executable, '-u', *words], text=True, **pipes))
+
+    def serve(self, host):
+        server = self._python(host, '-ISc', SERVER)
+        assert server.stdout.readline() == 'listening\n'
+        return server
+
+    def pod(self, code, **network):
+        ranges = ['10.244.0.0/16', '10.96.0.0/16']
+        network = {'address': POD, 'ranges': ranges, 'routes': str(self.routes.folder)} | network
+        folder = tempfile.mkdtemp(dir=self._folder)
+        pod = self._python(self.machine, '-m', traced_pod.__name__, folder, json.dumps(network), code)
+        pod.tracer = int(pod.stdout.readline())
+        return pod
+
+    def output(self, code, **network):
+        return self.pod(code, **network).stdout.read().splitlines()
+
+    def expect(self, server, seen):
+        """Check that each kind of client reaches the server, which sees it as `seen`."""
+        line = f'{seen} {server} 8080'
+        assert self.output(f'server = {server!r}, 8080{CLIENT}') == [f'{line} {POD}'] * 4 + [line]
+
+
+@pytest.fixture
+def hosts(tmp_path):
+    with contextlib.ExitStack() as stack:
+        yield Hosts(stack, tmp_path)
+
+
+def test_bound_and_unbound_sockets_reach_another_host_unless_the_pod_is_offline(hosts):
+    hosts.serve(hosts.far)
+    hosts.expect(FAR, MACHINE)
+    assert hosts.output(f'print(socket().connect_ex(({FAR!r}, 8080)))', offline=True) == [str(errno.ENETUNREACH)]
+
+
+def test_a_pod_has_a_port_that_a_program_of_the_machine_has_on_all_addresses(hosts):
+    program = hosts.serve(hosts.machine)
+    code = f'for host in "127.0.0.1", {POD!r}, "10.244.0.9", "10.96.0.9": print(socket().connect_ex((host, 8080)))'
+    assert hosts.output(code) == [str(errno.ECONNREFUSED)] * 4
+    assert hosts.pod(SERVER, address='10.244.1.2').stdout.readline() == 'listening\n'
+    hosts.expect('10.244.1.2', POD)
+    program.communicate()
+    hosts.expect('10.244.1.2', POD)
+
+
+def test_a_pod_follows_the_route_of_a_service_until_the_next_agent_sweeps_it_away(hosts):
+    assert hosts.pod(SERVER, address='10.244.1.2').stdout.readline() == 'listening\n'
+    hosts.routes.set(('10.96.0.9', 80), [('10.244.1.2', 8080)])
+    code = 's = create_connection(("10.96.0.9", 80)); print(s.recv(99).decode(), *s.getpeername())'
+    assert hosts.output(code) == [f'{POD} 10.96.0.9 80']
+    RouteLinks(hosts.routes.folder).sweep()
+    assert 'Connection refused' in hosts.output(code)[-1]
+
+
+def test_data_flows_while_the_tracer_is_stopped(hosts):
+    pod = hosts.pod("""
+import os
+listener = create_server(('', 80))
+client = create_connection(('127.0.0.1', 80))
+server, _ = listener.accept()
+print('connected')
+client.send(os.read(0, 99))
+os.write(1, server.recv(99))
+""")
+    assert pod.stdout.readline() == 'connected\n'
+    os.kill(pod.tracer, signal.SIGSTOP)
+    try:
+        print('echo', file=pod.stdin, flush=True)
+        assert pod.stdout.readline() == 'echo\n'
+    finally:
+        os.kill(pod.tracer, signal.SIGCONT)
