@@ -48,7 +48,7 @@ def real_endpoint(addresses: AddressMap, kind: int, server: Endpoint) -> Endpoin
     address = addresses.real(server[0])
     if not address.startswith(IPV4_LOOPBACK_PREFIX):
         return server
-    return address, loopback.real_port(kind, address, server[1])
+    return address, addresses.real_port(kind, address, server[1])
 
 
 class RouteLinks:

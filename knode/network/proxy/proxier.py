@@ -35,7 +35,7 @@ from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import ALLOCATED, KINDS, Ports, reason
 from knode.network.proxy.remote import REMOTE_POD
 from knode.network.proxy.sockets import PRIVILEGED_PORTS, has_address
-from knode.network.proxy.traced import publish_route
+from knode.network.proxy.traced import publish_route, with_warnings
 from knode.network.proxy.work import Work
 from knode.network.traced import TracedNetwork
 
@@ -275,7 +275,10 @@ class Proxier:
             return host_ports(pod, facts, own=self._has_own_network(pod), has_address=has_address)
         service = self._services.store.get(key)
         slices_of = partial(self._slices.store.by_index, SERVICE_INDEX)
-        return NOTHING if service is None else plan(service, current(slices_of(key), slices_of), facts)
+        if service is None:
+            return NOTHING
+        made = plan(service, current(slices_of(key), slices_of), facts)
+        return made if self._traced is None else with_warnings(self._traced, service['spec'].get('clusterIP'), made)
 
     def _has_own_network(self, pod: Obj) -> bool:
         if self._traced is not None:

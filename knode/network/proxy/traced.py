@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import socket
+from dataclasses import replace
 
-from kcore.ip import IPV4
-from knode.network.proxy.model import Frontend
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
+from knode.network.proxy.model import Frontend, Plan, Target
 from knode.network.proxy.route import Route
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.udp import UdpPort
@@ -50,16 +51,30 @@ class TracedPort:
         self._port.close()
 
 
+def _is_direct(network: TracedNetwork, frontend: Frontend, target: Target) -> bool:
+    """Whether a tracer can choose the backend: over TCP, among pods, and without regard to the client."""
+    if frontend.protocol != 'TCP' or target.depends_on_client:
+        return False
+    if any(backend.via or not IPV4.is_address(backend.ip) for backend in target.backends):
+        return False
+    return all(loopback.owner_of(network.map.real(backend.ip)) == loopback.PODS for backend in target.backends)
+
+
 def publish_route(network: TracedNetwork, work: Work, frontend: Frontend, route: Route | None) -> None:
-    """Let pods dial a TCP frontend's backends, if all are pods of this machine and the choice ignores the client."""
-    if frontend.protocol != 'TCP':
-        return
-    backends = () if route is None or route.target.depends_on_client else route.target.backends
-    is_direct = all(
-        not backend.via
-        and IPV4.is_address(backend.ip)
-        and loopback.owner_of(network.map.real(backend.ip)) == loopback.PODS
-        and work.carrier_to(backend.ip) is None
-        for backend in backends
+    """Let pods dial the backends of a frontend without the agent, where that is possible."""
+    if frontend.protocol == 'TCP':
+        backends = route.target.backends if route and _is_direct(network, frontend, route.target) else ()
+        is_local = all(work.carrier_to(backend.ip) is None for backend in backends)
+        network.routes.set((frontend.ip, frontend.port), [backend.address for backend in backends if is_local])
+
+
+def with_warnings(network: TracedNetwork, cluster_ip: str | None, plan: Plan) -> Plan:
+    """A Service's plan, with a warning for each port of its cluster IP at which the agent must relay and cannot."""
+    warnings = (
+        f'traced pods cannot reach {frontend}: it needs a relay, and so a ServiceCIDR in 127.0.0.0/8'
+        for frontend, target in plan.targets.items()
+        if frontend.ip == cluster_ip
+        and not network.map.real(frontend.ip).startswith(IPV4_LOOPBACK_PREFIX)
+        and not _is_direct(network, frontend, target)
     )
-    network.routes.set((frontend.ip, frontend.port), [backend.address for backend in backends if is_direct])
+    return replace(plan, warnings=(*plan.warnings, *warnings))

@@ -87,6 +87,16 @@ class AddressMap:
                 return _text(private + offset)
         return address
 
+    def real_port(self, kind: int, address: str, port: int) -> int:
+        """The port to dial for a port of a real loopback address. kind: the socket's type. Raises OSError."""
+        if is_marked(moved_mark(kind, address, port)) or (port and refusal(kind, port) and self._is_exclusive(address)):
+            return substitute(port)
+        return port
+
+    def _is_exclusive(self, address: str) -> bool:
+        """Whether a program of the machine that listens on all addresses must not answer at this real address."""
+        return owner_of(address) in {SERVICES, BALANCERS} or self.shown(address) != address or is_marked(address)
+
 
 class Marks:
     """The marks that this process holds. The real address of each traced pod is a mark."""
@@ -149,15 +159,3 @@ def refusal(kind: int, port: int) -> int:
     """The errno with which the machine refuses a port at every loopback address; 0 if none. Raises OSError."""
     spare = _LOOPBACK + (1 << 16) + os.getpid() % ((PODS - 1) << 16)  # so that two processes' trials do not meet
     return bind_error(kind, _text(spare), port)
-
-
-def real_port(kind: int, address: str, port: int) -> int:
-    """The port to dial for a port of a real loopback address. Raises OSError.
-
-    A program of the machine that listens on all addresses must not answer in place of a traced pod or a Service.
-    """
-    if is_marked(moved_mark(kind, address, port)):
-        return substitute(port)
-    if port and refusal(kind, port) and (owner_of(address) in {SERVICES, BALANCERS} or is_marked(address)):
-        return substitute(port)
-    return port

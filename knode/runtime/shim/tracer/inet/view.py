@@ -121,7 +121,7 @@ class PodView:
         return mark in self._forwarded or (self._is_node and loopback.is_marked(mark))
 
     def _at(self, kind: int, address: str, port: int) -> Endpoint:
-        real = address, loopback.real_port(kind, address, port)
+        real = address, self.map.real_port(kind, address, port)
         if real[1] != port:
             self._ports[real] = port
         return real
