@@ -50,13 +50,13 @@ def choose(setting: SandboxSetting, directory: Path | None) -> Choice:
         if refusal:
             raise BadSetting(f'--sandbox tracing needs ptrace and seccomp, which this machine refuses: {refusal}')
         return Choice(SandboxKind.TRACING)
-    refusal = _namespace_refusal(directory)
+    refusal = namespace_refusal(directory)
     if refusal and not _try('tracing'):
         return Choice(SandboxKind.TRACING, refusal)
     return Choice(SandboxKind.NAMESPACES, refusal)
 
 
-def _namespace_refusal(directory: Path | None) -> str:
+def namespace_refusal(directory: Path | None) -> str:
     ids = userns.available()
     if ids is None:
         return f'the kernel gives user {os.geteuid()} {NO_NAMESPACE}'

@@ -21,25 +21,22 @@ from typing import IO
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from knode.images.layers import operations
 from knode.images.layers.tree import remove
 from knode.images.registry.manifests import LAYERS_MAX
-from knode.node.linux import userns
-from knode.node.linux.userns import Ids
 from kubeling.build import cache as caches
-from kubeling.build import hints, images, layers
+from kubeling.build import hints, images, layers, shared_memory
 from kubeling.build.cache import Cache, key_of
 from kubeling.build.cache_mounts import CacheMounts
 from kubeling.build.copying import copy_into
 from kubeling.build.errors import BuildError, DamagedCache, at
 from kubeling.build.forks import isolated
-from kubeling.build.hints import IDS_VARIABLE
 from kubeling.build.images import Image, Layer
 from kubeling.build.inputs import Inputs, Registries
 from kubeling.build.layers import Trees
 from kubeling.build.progress import Progress
 from kubeling.build.running import Surroundings
-from kubeling.build.sources import Pick, Source
+from kubeling.build.sandbox import BuildSandbox, available_ids, choose
+from kubeling.build.sources import OpenDirectory, Pick, Source
 from kubeling.build.steps import Context, Copy, Files, Run, Stage, Step
 from kubeling.build.tasks import Tasks, Work
 
@@ -73,38 +70,26 @@ class State:
     """How many of the layers are those of the base image."""
 
 
-def available_ids() -> Ids:
-    """The best kind of user ids that this machine gives a build. Raises BuildError."""
-    if sys.platform != 'linux':
-        raise BuildError('building images needs Linux')
-    ids = userns.available()
-    if ids is None:
-        raise BuildError(
-            'building images needs user namespaces, which this machine refuses; see `kctl help containers`'
-        )
-    return ids
-
-
 @contextmanager
 def builder(env: Env, options: Options, progress: Progress) -> Iterator[Builder]:
     """A builder with the cache, which is trimmed when the block ends, also by SIGTERM. Raises BuildError."""
     most_bytes = caches.size_bytes()
     best = available_ids()
-    chosen = os.environ.get(IDS_VARIABLE) or best
-    if chosen not in {best, Ids.SINGLE}:
-        raise BuildError(f'{IDS_VARIABLE} must be {" or ".join(dict.fromkeys((best, Ids.SINGLE)))} on this machine')
+    shared_memory.remove_abandoned()
     with at(0), caches.opened(env) as cache, ExitStack() as stack:
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
         began_ns = cache.draft().stat().st_mtime_ns
         stack.callback(isolated, best, partial(remove, str(cache.drafts)))
         stack.callback(cache.trim, most_bytes, kept_since_ns=began_ns)
-        inputs = Inputs(cache, Ids(chosen), options.registries, progress, stack)
-        yield Builder(cache, Ids(chosen), inputs, options, progress)
+        sandbox = choose(cache)
+        inputs = Inputs(cache, sandbox, options.registries, progress, stack)
+        yield Builder(cache, sandbox, inputs, options, progress)
 
 
 def prune(env: Env, waiting: Callable[[], None]) -> int:
     """Empty the cache as soon as no build runs. Returns the bytes freed. Raises BuildError."""
     ids = available_ids()
+    shared_memory.remove_abandoned()
     with at(0), caches.opened(env) as cache:
         freed = cache.trim(0, kept_since_ns=sys.maxsize, waiting=waiting)
         isolated(ids, partial(remove, str(cache.drafts)))
@@ -114,23 +99,24 @@ def prune(env: Env, waiting: Callable[[], None]) -> int:
 class Builder:
     """Builds the stages of a plan, and exports the result. Methods raise BuildError, ImageError and OSError."""
 
-    def __init__(self, cache: Cache, ids: Ids, inputs: Inputs, options: Options, progress: Progress) -> None:
+    def __init__(
+        self, cache: Cache, sandbox: BuildSandbox, inputs: Inputs, options: Options, progress: Progress
+    ) -> None:
         self.cache = cache
         self.inputs = inputs
-        self._ids = ids
+        self._sandbox = sandbox
         self._options = options
         self._progress = progress
-        self._trees = Trees(cache, ids)
-        self._mounts = CacheMounts(cache, ids, options.mount_namespace)
+        self._trees = Trees(cache, sandbox.form)
+        self._mounts = CacheMounts(cache, sandbox.form, options.mount_namespace)
         self._done: dict[Stage, State] = {}
         self._tasks = Tasks(
-            ids, inputs, self._trees, self._mounts, options.around, layers_of=lambda stage: self._done[stage].layers
+            sandbox, inputs, self._trees, self._mounts, options.around, layers_of=lambda stage: self._done[stage].layers
         )
         self._epoch: int | None = None
 
     def build(self, stages: Sequence[Stage]) -> Image:
         """Build the stages of a plan, and return the image of the last."""
-        self._prepare()
         target = stages[-1]
         self._epoch = target.epoch
         anew = [stage for stage in stages if self._options.no_cache or stage.name in self._options.no_cache_stages]
@@ -170,14 +156,16 @@ class Builder:
         except DamagedCache:
             raise
         except BuildError as e:
-            online = isinstance(step.action, Run) and not (step.action.offline or self._options.around.offline)
-            lines = (*self._progress.last_output, str(e))
-            advice = hints.for_failure(lines, machine_network=online, has_range=self._ids is Ids.RANGE)
+            known = dict(self._sandbox.advice)
+            if isinstance(step.action, Run):
+                known |= self._sandbox.runner.network_advice(
+                    offline=step.action.offline or self._options.around.offline
+                )
+            advice = hints.for_failure((*self._progress.last_output, str(e)), known)
             raise BuildError('\n'.join((str(e), *advice)), e.line) from e
 
     def receive(self, stream: IO[bytes]) -> tuple[Path, Path | None]:
         """Make a context of a stream. Returns its directory, and the stream's file if that is no archive."""
-        self._prepare()
         received = self.cache.draft() / self.cache.env.new_uid()
         with received.open('wb') as file:
             shutil.copyfileobj(stream, file)
@@ -185,10 +173,10 @@ class Builder:
         files = Files(Context(received.parent), received.name, unpack=True)
 
         def work() -> None:
-            picks = Source(os.open(received.parent, os.O_PATH)).pick(files)
-            copy_into(self._ids, directory, picks, Copy((files,), '/', '0:0'))
+            picks = Source(OpenDirectory(os.open(received.parent, os.O_PATH))).pick(files)
+            copy_into(partial(self._sandbox.form.open_output, directory), picks, Copy((files,), '/', '0:0'))
 
-        isolated(self._ids, work)
+        isolated(self._sandbox.ids, work)
         if not (directory / received.name).exists():
             return directory, None
         (directory / received.name).unlink()
@@ -198,10 +186,12 @@ class Builder:
         """Copy an image's files into a directory of the machine. They belong to the caller."""
 
         def work() -> None:
-            copy_into(self._ids, directory, [self._all_files(image)], Copy((), '/', '0:0'))
+            copy_into(
+                partial(self._sandbox.form.open_output, directory), [self._all_files(image)], Copy((), '/', '0:0')
+            )
 
         directory.mkdir(parents=True, exist_ok=True)
-        isolated(self._ids, work)
+        isolated(self._sandbox.ids, work)
 
     def export_archive(self, image: Image, out: IO[bytes]) -> None:
         """Write an image's files as a tar archive, with their owners."""
@@ -210,24 +200,10 @@ class Builder:
             out.writelines(layers.flatten(self._all_files(image)))
             out.flush()
 
-        isolated(self._ids, work)
+        isolated(self._sandbox.ids, work)
 
     def _all_files(self, image: Image) -> Pick:
         return self._trees.source(image.layers).pick(Files(Stage('', None, {}), '/'))[0]
-
-    def _prepare(self) -> None:
-        """Check once for each cache that the kernel mounts overlays in it."""
-        if self._trees.directory.exists() and self._mounts.directory.exists():
-            return
-        try:
-            isolated(self._ids, partial(operations.probe, str(self.cache.draft())))
-        except BuildError as e:
-            raise BuildError(
-                f'the cache {self.cache.root.parent} cannot hold layers: {e}; '
-                f'name a directory on a local disk in {caches.DIRECTORY_VARIABLE}'
-            ) from e
-        for directory in (self._trees.directory, self._mounts.directory):
-            directory.mkdir(0o700, exist_ok=True)
 
     def _begin(self, stage: Stage) -> State:
         base = stage.base
@@ -255,13 +231,15 @@ class Builder:
         """
         assert step.action is not None
         facts, work = self._tasks.of(step.action)
-        key = key_of(RULES, self._ids, state.key, facts)
+        key = key_of(RULES, self._sandbox.ids, state.key, facts)
         result = {} if anew else self.cache.recall(key)
         if result and (not result['layer'] or self.cache.has_blob(*result['layer'][:2])):
             self._progress.cached()
         else:
+            if isinstance(step.action, Run):
+                self._sandbox.runner.prepare(self._progress.warn)
             in_draft = partial(self._in_draft, state.layers, work, keep=not last)
-            made, stale, warnings = isolated(self._ids, in_draft, self._progress.output)
+            made, stale, warnings = isolated(self._sandbox.ids, in_draft, self._progress.output)
             result = {'layer': made, 'created': _text(self.cache.env.clock.wall()), 'warnings': warnings}
             if not stale:
                 self.cache.record(key, result)
@@ -275,8 +253,8 @@ class Builder:
     def _in_draft(self, below: Sequence[Layer], work: Work, *, keep: bool) -> tuple[Layer | None, bool, list[str]]:
         stack = self._trees.stack(below)
         draft = self.cache.draft()
-        links, stale, warnings = work(stack, draft)
-        layer = self._trees.commit(draft, below, links, warnings, keep=keep)
+        stale, warnings = work(stack, draft)
+        layer = self._trees.commit(draft, below, warnings, keep=keep)
         return layer, stale, warnings
 
 

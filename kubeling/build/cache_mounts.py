@@ -5,13 +5,15 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from knode.images.layers.overlay import FILES
-from knode.node.linux.userns import Ids
 from kubeling.build import layers
 from kubeling.build.cache import FACTS, Cache, key_of
-from kubeling.build.copying import copy_into
+from kubeling.build.copying import Copier
+from kubeling.build.forks import forked
+from kubeling.build.forms import LayerForm
 from kubeling.build.inputs import Input
 from kubeling.build.steps import Copy, Mount, Run, Stage
 
@@ -19,12 +21,12 @@ from kubeling.build.steps import Copy, Mount, Run, Stage
 class CacheMounts:
     """The cache mounts of one build. Methods raise BuildError and OSError."""
 
-    def __init__(self, cache: Cache, ids: Ids, namespace: str) -> None:
+    def __init__(self, cache: Cache, form: LayerForm, namespace: str) -> None:
         """namespace: builds with different ones share no cache mounts."""
         self._cache = cache
-        self._ids = ids
+        self._form = form
         self._namespace = namespace
-        self.directory = cache.root / f'mounts-{ids}'
+        self.directory = cache.root / f'mounts-{form.ids}'
         self._emptied: set[str] = set()
         """The ids of the cache mounts that this build has begun anew."""
 
@@ -43,11 +45,16 @@ class CacheMounts:
         entry = self.directory / key_of(cache_id, mount.uid, mount.gid, mount.mode, first and first.digest, *generation)
         if not self._cache.use(entry):
             draft = self._cache.draft()
-            picks = first.picks() if first else []
-            copy_into(self._ids, draft, picks, Copy((), f'/{FILES}/', f'{mount.uid}:{mount.gid}'))
-            os.chmod(draft / FILES, mount.mode)
+            forked(partial(self._fill, draft, mount, first))
             layers.publish(draft, entry)
         return entry
+
+    def _fill(self, draft: Path, mount: Mount, first: Input | None) -> None:
+        picks = first.picks() if first else []
+        copier = Copier(Copy((), f'/{FILES}/', f'{mount.uid}:{mount.gid}'), partial(self._form.open_mount, draft))
+        copier.copy(picks)
+        copier.root.set_mode(f'/{FILES}', mount.mode)
+        copier.root.finish()
 
     def record_size(self, entry: Path) -> None:
         """Measure an entry that a step has used, for the trimming of the cache."""

@@ -1,43 +1,36 @@
-"""Puts picked files into the caller's root directory, which is the image. So no link in it can lead outside.
+"""Puts picked files into a root directory, usually the image. No link in it can lead outside.
 
 Source: tonistiigi/fsutil copy/copy.go; BuildKit's solver/llbsolver/file.
 """
 
 from __future__ import annotations
 
-import errno
 import os
 import re
 import shutil
 import stat
-import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from importlib import import_module
-from pathlib import Path
 from types import ModuleType
-from typing import IO
+from typing import IO, NamedTuple
 
 from knode.images.layers import limits
-from knode.images.layers.apply import Applier
+from knode.images.layers.apply import Applier, open_new
 from knode.images.layers.errors import LayerError
-from knode.images.layers.roots import Root
+from knode.images.layers.roots import Owner, Root
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd
 from knode.images.layers.tar import Entry, TarReader
-from knode.node.linux.userns import Ids
 from knode.runtime.shim import accounts
 from kubeling.build import modes
 from kubeling.build.errors import BuildError
 from kubeling.build.forks import forked
 from kubeling.build.layers import sparse_warning
-from kubeling.build.owners import ROOT, Owner, Owners
-from kubeling.build.sources import Item, Pick, signature
+from kubeling.build.sources import ROOT_OWNER, Item, Pick, signature
 from kubeling.build.steps import Copy
 
 ID_MAX = (1 << 32) - 2
-DRAFT = '.kubeling-draft'
-"""The name of a file until it is finished and replaces another."""
 _MODULES = {'bz2': re.compile(rb'BZh[1-9]1AY&SY'), 'lzma': re.compile(rb'\xfd7zXZ\0')}
 """The compressions that archives of ADD may have besides those of layers, by their first bytes."""
 
@@ -50,11 +43,11 @@ class _Archive(TarReader):
 
 
 class Copier:
-    """Make it before the chroot, and use it afterwards. Methods raise BuildError, LayerError and OSError."""
+    """Copies the files of one step. Methods raise BuildError, LayerError and OSError."""
 
-    def __init__(self, step: Copy, owners: Owners) -> None:
+    def __init__(self, step: Copy, open_root: Callable[[], Root]) -> None:
+        """open_root: returns the destination. It may chroot, so it is called after all imports."""
         self._step = step
-        self._owners = owners
         self._first_names: dict[tuple[int, int], str] = {}
         """Where each file with several names was copied to."""
         self.stale = False
@@ -67,6 +60,7 @@ class Copier:
                 with suppress(ImportError):  # Python can be built without them
                     self._modules[name] = import_module(name)
         self._damage = (EOFError, getattr(self._modules.get('lzma'), 'LZMAError', EOFError))
+        self.root = open_root()
 
     @cached_property
     def _owner(self) -> Owner | None:
@@ -78,7 +72,7 @@ class Copier:
         if not self._step.chown:
             return None
         user, _, group = self._step.chown.partition(':')
-        uid, gid = self._account(user, f'{user}:', 'user') or ROOT
+        uid, gid = self._account(user, f'{user}:', 'user') or ROOT_OWNER
         if group:
             gid = (self._account(group, f'0:{group}', 'group') or (uid, gid))[1]
         return uid, gid
@@ -86,18 +80,23 @@ class Copier:
     def _account(self, name: str, query: str, kind: str) -> Owner | None:
         """The ids that the image has for a name or a number; None, with a warning, if it does not know the name."""
         if name in {'', 'root'}:
-            return ROOT
+            return ROOT_OWNER
         if name.isdecimal():
             if len(name) > len(str(ID_MAX)) or int(name) > ID_MAX:
                 raise BuildError(f'the {kind} {name[:80]} is past the largest id, {ID_MAX}')
             return int(name), int(name)
         try:
-            account = accounts.resolve(query)
+            account = accounts.resolve(query, self._locate)
         except LookupError:
             instead = 'root' if kind == 'user' else "the user's group"
             self.warnings.append(f'the image has no {kind} {name[:80]} yet, so the files belong to {instead}.')
             return None
         return account.uid, account.gid
+
+    def _locate(self, path: str) -> str:
+        """The real path of a regular file of the image; empty if there is none."""
+        resolved = self.root.resolve(path)
+        return self.root.locate(resolved) if self.root.kind(resolved) == stat.S_IFREG else ''
 
     def copy_top(self, pick: Pick) -> None:
         """Give the destination the owner, mode and attributes of a picked directory, which `copy` leaves out."""
@@ -111,12 +110,12 @@ class Copier:
             self._make_directories(destination)
         for pick in picks:
             top = pick.items[0]
-            target = os.path.realpath(destination)
+            target = self.root.resolve(destination)
             self._first_names.clear()
             if stat.S_ISDIR(top.stat.st_mode):
                 self._copy_directory(pick, target)
             elif not (pick.unpack and stat.S_ISREG(top.stat.st_mode) and self._unpack(pick, target)):
-                if destination.endswith('/') or os.path.isdir(target):
+                if destination.endswith('/') or self.root.leads_to_directory(target):
                     target = os.path.join(target, pick.name)
                 self._make_directories(os.path.dirname(target))
                 self._put(pick, top, target)
@@ -124,19 +123,19 @@ class Copier:
     def _make_directories(self, path: str, mode: int = 0o755) -> None:
         """Create what is missing of a path. As with mkdir(2), a set-gid directory passes on its group and that bit."""
         missing = []
-        path = os.path.realpath(path)
-        while not os.path.lexists(path):
+        path = self.root.resolve(path)
+        while not self.root.kind(path):
             missing.append(path)
             path = os.path.dirname(path)
-        if not os.path.isdir(path):
+        if not self.root.leads_to_directory(path):
             raise BuildError(f'{path} is not a directory in the image')
-        parent = os.stat(path)
+        parent = self.root.status(path)
         set_gid = parent.st_mode & stat.S_ISGID
-        group = self._owners.of(path, path, parent)[1] if set_gid else 0
+        group = parent.st_gid if set_gid else 0
         for made in reversed(missing):
-            os.mkdir(made)
-            self._own(made, self._owner or (0, group))
-            os.chmod(made, set_gid | (mode if made == missing[0] else 0o755))
+            self.root.create(made, os.mkdir)
+            set_owner(self.root, made, self._owner or (0, group))
+            self.root.set_mode(made, set_gid | (mode if made == missing[0] else 0o755))
 
     def _copy_directory(self, pick: Pick, target: str) -> None:
         self._make_directories(target, modes.changed(stat.S_IFDIR | 0o755, self._step.chmod))
@@ -144,43 +143,40 @@ class Copier:
             self._put(pick, item, os.path.join(target, item.name))
         for item in pick.items:  # last, because each new entry changes the time
             if stat.S_ISDIR(item.stat.st_mode):
-                os.utime(os.path.join(target, item.name), ns=(item.stat.st_mtime_ns,) * 2)
+                self.root.set_time(os.path.join(target, item.name, '.'), item.stat.st_mtime_ns)
 
     def _put(self, pick: Pick, item: Item, path: str) -> None:
         mode = item.stat.st_mode
         if stat.S_ISDIR(mode):
-            if os.path.islink(path) and os.path.isdir(path):  # such as /lib, which leads to /usr/lib
+            if self.root.kind(path) == stat.S_IFLNK and self.root.leads_to_directory(
+                path
+            ):  # such as /lib, which leads to /usr/lib
                 return
-            if not os.path.isdir(path):
-                if os.path.lexists(path):
+            if not self.root.leads_to_directory(path):
+                if self.root.kind(path):
                     raise BuildError(f'the directory {item.path} cannot replace the file {path}')
-                os.mkdir(path)
+                self.root.create(path, os.mkdir)
         elif not self._create(pick, item, path):
             return
-        self._own(path, self._owner or item.owner)
-        if not stat.S_ISLNK(mode):
-            os.chmod(path, modes.changed(mode, self._step.chmod))
+        set_owner(self.root, path, self._owner or item.owner)
         for name, value in item.attributes.items():
-            os.setxattr(path, name, value, follow_symlinks=False)
-        os.utime(path, ns=(item.stat.st_mtime_ns,) * 2, follow_symlinks=False)
+            self.root.set_attribute(path, name, value)
+        if not stat.S_ISLNK(mode):
+            self.root.set_mode(path, modes.changed(mode, self._step.chmod))
+        self.root.set_time(path, item.stat.st_mtime_ns)
 
     def _create(self, pick: Pick, item: Item, path: str) -> bool:
         """Create what is not a directory. Returns False for a further name of a file, and for a device."""
         if stat.S_ISCHR(item.stat.st_mode) or stat.S_ISBLK(item.stat.st_mode):
             return False
         first = self._first_name(item, path)
-        if not os.path.lexists(path):
+        if not self.root.kind(path):
             self._make(pick, item, path, first)
-        elif os.path.isdir(path) and not os.path.islink(path):
+        elif self.root.kind(path) == stat.S_IFDIR:
             raise BuildError(f'the file {item.path} cannot replace the directory {path}')
         else:  # in a directory of --output it is the user's earlier file
-            draft = os.path.join(os.path.dirname(path), DRAFT)
-            _discard(draft)
-            try:
+            with self.root.replacing(path) as draft:
                 self._make(pick, item, draft, first)
-                os.rename(draft, path)
-            finally:
-                _discard(draft)
         return not first
 
     def _first_name(self, item: Item, path: str) -> str:
@@ -194,26 +190,17 @@ class Copier:
     def _make(self, pick: Pick, item: Item, path: str, first_name: str) -> None:
         found = item.stat
         if stat.S_ISLNK(found.st_mode):
-            os.symlink(item.link, path)
+            self.root.create(path, partial(os.symlink, item.link))
         elif stat.S_ISFIFO(found.st_mode):
-            os.mkfifo(path)
+            self.root.create(path, os.mkfifo)
         elif first_name:
-            os.link(first_name, path)
+            self.root.link(first_name, path)
         else:
-            created = os.open(path, os.O_WRONLY | os.O_CREAT, found.st_mode & 0o777)
+            created = self.root.create(path, partial(open_new, mode=found.st_mode & 0o777 | stat.S_IWUSR))
             with os.fdopen(created, 'wb') as copy, pick.source.open(item) as source:
                 shutil.copyfileobj(source, copy, CHUNK_BYTES)
                 self.stale |= signature(os.fstat(source.fileno())) != signature(found)
             self.warnings += sparse_warning(item.path, found)
-
-    def _own(self, path: str, owner: Owner, within: str = '') -> bool:
-        try:
-            self._owners.set(path, owner, within)
-        except OSError as e:
-            if e.errno != errno.EINVAL:
-                raise
-            raise BuildError(f'the owner {owner[0]}:{owner[1]} of {path} is outside your range in /etc/subuid') from e
-        return True
 
     def _unpack(self, pick: Pick, target: str) -> bool:
         """Unpack a file into a directory, which none of its entries can leave. Returns False if it is no archive."""
@@ -226,19 +213,17 @@ class Copier:
                 return False
             self._make_directories(target)
             chosen = self._owner
-            root = os.open('/', os.O_PATH)
 
-            def chown(path: str, owner: Owner) -> bool:
-                return self._own(path, chosen or owner, target)
+            def set_chosen_owner(path: str, owner: Owner) -> bool:
+                set_owner(self.root, path, chosen or owner)
+                return True
 
-            os.chroot(target)
+            applier = Applier(self.root, limits.entries_max(item.stat.st_size), set_chosen_owner)
             try:
-                Applier(Root(), limits.entries_max(item.stat.st_size), chown).apply(self._reader(file, item))
+                with self.root.narrowed(target):
+                    applier.apply(self._reader(file, item))
             except self._damage as e:
                 raise BuildError(f'{item.path} cannot be decompressed: {e}') from e
-            os.fchdir(root)
-            os.chroot('.')
-            os.close(root)
             self.stale |= signature(os.fstat(file.fileno())) != signature(item.stat)
         return True
 
@@ -253,25 +238,32 @@ class Copier:
         return _Archive(LayerStream(file, limits.bytes_max(item.stat.st_size)))
 
 
-def copy_into(ids: Ids, directory: Path, picks: list[Pick], step: Copy, *, with_top: bool = False) -> bool:
-    """Copy files in a child that has a directory as its root. Returns whether they have changed since they were picked.
+class StepResult(NamedTuple):
+    """The outcome of a step, besides its files."""
+
+    stale: bool
+    """Whether a file has changed between its digest and its use."""
+    warnings: list[str]
+
+
+def copy_into(open_root: Callable[[], Root], picks: list[Pick], step: Copy, *, with_top: bool = False) -> StepResult:
+    """Copy files in a child process, in which `open_root` may change the root directory.
 
     with_top:  the destination gets the owner and the mode of the directory that is picked.
     """
 
-    def copy() -> bool:
-        copier = Copier(step, Owners(ids is not Ids.SINGLE, {}))
-        sys.meta_path.clear()  # an import would now run code of the image
-        os.chroot(directory)
-        os.chdir('/')
+    def copy() -> StepResult:
+        copier = Copier(step, open_root)
         copier.copy(picks)
         if with_top:
             copier.copy_top(picks[0])
-        return copier.stale
+        copier.root.finish()
+        return StepResult(copier.stale, copier.warnings)
 
-    return bool(forked(copy))
+    return StepResult(*forked(copy))
 
 
-def _discard(path: str) -> None:
-    with suppress(FileNotFoundError):
-        os.unlink(path)
+def set_owner(root: Root, path: str, owner: Owner, shown: str = '') -> None:
+    """Give a file its owner. Raises BuildError if the user's range lacks an id. shown: the path for that message."""
+    if not root.set_owner(path, owner):
+        raise BuildError(f'the owner {owner[0]}:{owner[1]} of {shown or path} is outside your range in /etc/subuid')

@@ -21,12 +21,14 @@ from kubeling.build.errors import BuildError, DamagedCache, at
 def isolated(ids: Ids, work: Callable[[], object], output: Reader | None = None) -> Any:
     """Call a function as root of the containers' user namespace, with mounts of its own. Raises BuildError.
 
+    With the ids of the tracing sandbox the child enters no namespace.
     output:  gets the standard output and error of the child and its descendants.
     """
 
     def with_own_mounts() -> object:
-        kernel.unshare(kernel.CLONE_NEWNS)
-        kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
+        if ids is not Ids.TRACED:
+            kernel.unshare(kernel.CLONE_NEWNS)
+            kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
         os.umask(0o022)
         return work()
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from kubeling.build.dockerfile import COMMENT_HINT
 
 IDS_VARIABLE = 'KUBELING_BUILD_IDS'
+Advice = Mapping[str, str]
+"""Sentences of advice, each under a regular expression for the messages that it explains."""
 _ALWAYS = {
     r'exec \S+: no such file|\^M: bad interpreter': (
         'The file exists, but its interpreter or loader does not. Check its #! line, also for Windows line ends.'
@@ -15,25 +17,22 @@ _ALWAYS = {
     r'exec format error': "The file is a script without a #! line, or for another processor than this machine's.",
     r'unable to find (?:user|group) [^#]{1,256} #': COMMENT_HINT,
 }
-_WITH_MACHINE_NETWORK = {
-    r'(?i)(?:bind|listen).{0,200}(?:permission denied|EACCES)|address (?:already )?in use|EADDRINUSE': (
-        "RUN has the machine's network, where ports may be taken and those below 1024 need root. "
-        'With `RUN --network=none` it has ports of its own.'
-    ),
+_PORT_REFUSED = r'(?i)(?:bind|listen).{0,200}(?:permission denied|EACCES)|address (?:already )?in use|EADDRINUSE'
+_MACHINE_PORTS = "RUN has the machine's network, where ports may be taken and those below 1024 need root."
+ONLINE_IN_NAMESPACES = {_PORT_REFUSED: f'{_MACHINE_PORTS} With `RUN --network=none` it has ports of its own.'}
+ONLINE_TRACED = {_PORT_REFUSED: _MACHINE_PORTS}
+OFFLINE_TRACED = {
+    r'(?i)network (?:is )?unreachable|ENETUNREACH': 'A traced RUN with --network=none has no loopback interface either.'
 }
-_WITH_RANGE = {
+WITH_RANGE = {
     r'(?i)(?:chown|ownership|set[a-z]{0,3}[ug]id|setgroups).{0,300}invalid argument|outside (?:your|the) range': (
         f'An id may be past your range in /etc/subuid or /etc/subgid. With {IDS_VARIABLE}=single every id works.'
     ),
 }
 
 
-def for_failure(lines: Iterable[str], *, machine_network: bool, has_range: bool) -> list[str]:
-    """The advice that fits a step's error and its last lines of output."""
-    known = dict(_ALWAYS)
-    if machine_network:
-        known |= _WITH_MACHINE_NETWORK
-    if has_range:
-        known |= _WITH_RANGE
+def for_failure(lines: Iterable[str], special: Advice) -> list[str]:
+    """The advice that fits a step's error and its last lines of output. special: more advice, for its sandbox."""
+    known = {**_ALWAYS, **special}
     text = '\n'.join(lines)
     return [advice for pattern, advice in known.items() if re.search(pattern, text)]

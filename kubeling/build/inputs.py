@@ -16,7 +16,6 @@ from urllib.parse import unquote, urlsplit
 
 from knode.images.reference import Reference, parse
 from knode.node.linux import host
-from knode.node.linux.userns import Ids
 from kubeling.build import credentials, images
 from kubeling.build.cache import Cache, key_of
 from kubeling.build.errors import BuildError
@@ -25,7 +24,8 @@ from kubeling.build.images import Image, Layer
 from kubeling.build.layers import Trees
 from kubeling.build.platforms import Platform
 from kubeling.build.progress import Progress
-from kubeling.build.sources import Digests, Pick, Source
+from kubeling.build.sandbox import BuildSandbox
+from kubeling.build.sources import Digests, OpenDirectory, Pick, Source
 from kubeling.build.steps import Context, Download, Files, Inline, Stage
 
 if TYPE_CHECKING:
@@ -50,10 +50,12 @@ class Registries:
 class Inputs:
     """Methods raise BuildError, ImageError and OSError."""
 
-    def __init__(self, cache: Cache, ids: Ids, registries: Registries, progress: Progress, stack: ExitStack) -> None:
+    def __init__(
+        self, cache: Cache, sandbox: BuildSandbox, registries: Registries, progress: Progress, stack: ExitStack
+    ) -> None:
         """stack: closes the directories that are opened here."""
         self._cache = cache
-        self._ids = ids
+        self._sandbox = sandbox
         self._registries = registries
         self._progress = progress
         self._stack = stack
@@ -110,7 +112,7 @@ class Inputs:
         key = key_of('context', str(context.directory))
         if context not in self._contexts:
             self._stack.callback(os.close, root := os.open(context.directory, os.O_PATH | os.O_DIRECTORY))
-            self._contexts[context] = Source(root, context.ignored), Digests(self._cache.recall(key))
+            self._contexts[context] = Source(OpenDirectory(root), context.ignored), Digests(self._cache.recall(key))
         source, digests = self._contexts[context]
         digests.now_ns = int(self._cache.env.clock.wall().timestamp() * 1e9)
         picks = source.pick(files)
@@ -123,13 +125,15 @@ class Inputs:
 
     def _of_stage(self, files: Files, layers: Sequence[Layer]) -> Input:
         def picks() -> list[Pick]:
-            return Trees(self._cache, self._ids).source(layers).pick(files)
+            return Trees(self._cache, self._sandbox.form).source(layers).pick(files)
 
         wanted = files.pattern, files.exclude, files.parents, files.wildcards
-        key = key_of('stage', self._ids, [layer.diff_id for layer in layers], wanted)
+        key = key_of('stage', self._sandbox.ids, [layer.diff_id for layer in layers], wanted)
         digest = self._cache.recall(key).get('digest')
         if not digest:
-            self._cache.record(key, {'digest': (digest := isolated(self._ids, lambda: Digests().of_picks(picks())))})
+            self._cache.record(
+                key, {'digest': (digest := isolated(self._sandbox.ids, lambda: Digests().of_picks(picks())))}
+            )
         return Input(digest, picks)
 
     def _download(self, source: Download) -> Input:
@@ -158,7 +162,9 @@ class Inputs:
         def picks() -> list[Pick]:
             directory = self._cache.draft()
             write(directory / 'file')
-            [pick] = Source(os.open(directory, os.O_PATH)).pick(Files(Context(directory), 'file', unpack=unpack))
+            [pick] = Source(OpenDirectory(os.open(directory, os.O_PATH))).pick(
+                Files(Context(directory), 'file', unpack=unpack)
+            )
             return [pick._replace(name=name)]
 
         return Input(key_of(name, digest, unpack), picks)

@@ -1,7 +1,6 @@
 """Layers as directories: unpacks those that a step runs on, and packs what it has changed. Use it in `isolated`.
 
-A step works in an overlay, so its changes are the overlay's upper directory.
-Source: the OCI layer format; the kernel's filesystems/overlayfs.rst.
+Source: the OCI layer format.
 """
 
 from __future__ import annotations
@@ -20,19 +19,18 @@ from knode.images.layers import limits, overlay
 from knode.images.layers.apply import Applier
 from knode.images.layers.errors import LayerError
 from knode.images.layers.overlay import FILES
-from knode.images.layers.roots import Root
+from knode.images.layers.roots import Owner
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream
 from knode.images.layers.tar import BLOCK, TarReader
 from knode.images.layers.tree import remove
 from knode.images.registry.manifests import chain_ids
-from knode.node.linux.userns import Ids
-from knode.runtime.shim import mounts
+from knode.runtime.shim.tracer.layers import OPAQUE, WHITEOUT
 from kubeling.build import images
 from kubeling.build.cache import FACTS, MB, Cache, key_of
 from kubeling.build.errors import BuildError
 from kubeling.build.forks import forked
+from kubeling.build.forms import LayerForm
 from kubeling.build.images import Layer
-from kubeling.build.owners import Owner, Owners, attributes
 from kubeling.build.sources import Pick, Source
 
 NAME_CHARS = 24
@@ -56,29 +54,23 @@ class Stack(NamedTuple):
 
     trees: list[Path]
     """Topmost first."""
-    owners: Owners
 
     @property
     def directories(self) -> list[str]:
         return [str(tree / FILES) for tree in self.trees]
 
-    def enter(self, draft: Path) -> None:
-        """Make the layers the caller's root directory, with the draft on top."""
-        os.chdir(self.trees[0].parent if self.trees else '/')
-        overlay.enter(str(draft), [tree.name for tree in self.trees])
-
 
 class Trees:
     """Methods raise BuildError and OSError."""
 
-    def __init__(self, cache: Cache, ids: Ids) -> None:
+    def __init__(self, cache: Cache, form: LayerForm) -> None:
         self._cache = cache
-        self._real = ids is not Ids.SINGLE
-        self.directory = cache.root / f'trees-{ids}'
+        self._form = form
+        self.directory = cache.root / f'trees-{form.ids}'
 
     def stack(self, layers: Sequence[Layer]) -> Stack:
         """The layers' directories. Those that are missing are unpacked."""
-        stack = Stack([], Owners(self._real, {}))
+        stack = Stack([])
         for layer, tree in zip(layers, self._paths(layers), strict=True):
             facts = self._facts(tree)
             if not facts:
@@ -88,7 +80,7 @@ class Trees:
                 if tree.exists() and not self._facts(tree):  # damaged
                     tree.rename(self._cache.draft() / 'damaged')
                 self._add(draft, tree, facts)
-            stack = Stack([tree, *stack.trees], Owners(self._real, facts['links']))
+            stack = Stack([tree, *stack.trees])
         return stack
 
     def _facts(self, tree: Path) -> dict[str, Any]:
@@ -111,25 +103,21 @@ class Trees:
 
     def source(self, layers: Sequence[Layer]) -> Source:
         """The files of a stage, for reading."""
-        stack = self.stack(layers)
-        empty = str(self._cache.draft())
-        mount = {'source': empty, 'sub_path': '', 'layers': stack.directories}
-        return Source(next(mounts.separate([mount])) if layers else os.open(empty, os.O_PATH), owners=stack.owners)
+        return Source(self._form.view(self.stack(layers).directories, self._cache.draft()), is_stage=True)
 
-    def commit(
-        self, draft: Path, below: Sequence[Layer], links: dict[str, Owner], warnings: list[str], *, keep: bool
-    ) -> Layer | None:
+    def commit(self, draft: Path, below: Sequence[Layer], warnings: list[str], *, keep: bool) -> Layer | None:
         """Make a layer of a step's changes; None if it has made none.
 
         warnings:  gets those about the layer's files.
         keep:      the draft becomes the layer's tree, which takes a sync of the whole file system.
         """
-        if not os.listdir(draft / FILES):
+        top = self._form.listing(str(draft / FILES))
+        if not (top.written or top.removed):
             return None
-        digest, size = images.store(self._cache, _pack(str(draft / FILES), Owners(self._real, links), warnings))
+        digest, size = images.store(self._cache, _pack(str(draft / FILES), self._form, warnings))
         layer = Layer(digest, size, digest)
         if keep:
-            self._add(draft, self._paths([*below, layer])[-1], {'bytes': disk_bytes(draft / FILES), 'links': links})
+            self._add(draft, self._paths([*below, layer])[-1], {'bytes': disk_bytes(draft / FILES)})
         return layer
 
     def _paths(self, layers: Sequence[Layer]) -> list[Path]:
@@ -137,27 +125,23 @@ class Trees:
         return [self.directory / name.removeprefix('sha256:')[:NAME_CHARS] for name in chain]
 
     def _unpack(self, layer: Layer, below: Stack, draft: Path) -> dict[str, object]:
-        def chown(path: str, owner: Owner) -> bool:
-            below.owners.set(path, owner)
-            return True
-
         blob = self._cache.blob(layer.digest)
         entries_max = limits.entries_max(layer.size)
         blobs = os.open(blob.parent, os.O_PATH)
-        applier = Applier(Root(), entries_max, None if self._real else chown)
         with blob.open('rb') as packed:
             stream = LayerStream(packed, limits.bytes_max(layer.size))
-            below.enter(draft)
+            root = self._form.open_draft(below.trees, draft)
             try:
                 reader = TarReader(stream)
-                applied = applier.apply(reader)
+                applied = Applier(root, entries_max).apply(reader)
                 reader.drain()
                 if stream.diff_id != layer.diff_id:
                     raise LayerError(f'its digest is {stream.diff_id}')
             except LayerError as e:
                 os.unlink(blob.name, dir_fd=blobs)  # the next build pulls or makes it again
                 raise BuildError(f'the layer {layer.diff_id} cannot be unpacked, and was removed: {e}') from e
-        return {'bytes': applied.bytes, 'links': below.owners.links}
+        root.finish()
+        return {'bytes': applied.bytes}
 
     def _add(self, draft: Path, tree: Path, facts: dict[str, object]) -> None:
         for name in set(os.listdir(draft)) - {FILES}:
@@ -173,6 +157,7 @@ def publish(draft: Path, entry: Path) -> None:
     fd = os.open(draft, os.O_RDONLY)
     overlay.sync(fd)
     os.close(fd)
+    entry.parent.mkdir(0o700, exist_ok=True)
     try:
         draft.rename(entry)
     except OSError as e:
@@ -219,18 +204,40 @@ def sparse_warning(name: str, found: os.stat_result) -> list[str]:
     return [f'{name} is a sparse file, but takes its full {found.st_size // MB} MB in the image.{advice}']
 
 
-def _pack(top: str, owners: Owners, warnings: list[str]) -> Iterator[bytes]:
-    """An overlay's upper directory as the tar archive of a layer."""
-    first_names: dict[tuple[int, int], str] = {}
-    for name, found in walk(top):
-        path = f'{top}/{name}'
-        if stat.S_ISCHR(found.st_mode) and not found.st_rdev:
-            yield _header(tarfile.TarInfo(os.path.join(os.path.dirname(name), f'.wh.{os.path.basename(name)}')))
+def _changes(top: str, form: LayerForm) -> Iterator[tuple[str, bool]]:
+    """List a layer in the order of its archive: each entry's name, and whether it is a whiteout or an opaque marker."""
+    waiting = [('', False)]
+    while waiting:
+        name, is_marker = waiting.pop()
+        is_directory = not is_marker and stat.S_ISDIR(os.lstat(f'{top}/{name}').st_mode)
+        if name:
+            yield name, is_marker
+        if not is_directory:
             continue
+        listing = form.listing(f'{top}/{name}')
+        for base in sorted(listing.written | listing.removed, reverse=True):
+            if base in listing.written:
+                waiting.append((os.path.join(name, base), False))
+            if base in listing.removed:
+                waiting.append((os.path.join(name, WHITEOUT + base), True))
+        if listing.is_opaque and name:
+            waiting.append((f'{name}/{OPAQUE}', True))
+
+
+def _pack(top: str, form: LayerForm, warnings: list[str]) -> Iterator[bytes]:
+    """The tar archive of an unpacked layer."""
+    first_names: dict[tuple[int, int], str] = {}
+    files = form.view_changes(top)
+    for name, is_marker in _changes(top, form):
+        if is_marker:
+            yield _header(tarfile.TarInfo(name))
+            continue
+        path = f'{top}/{name}'
+        found = files.status(f'/{name}')
         if stat.S_ISSOCK(found.st_mode):
             os.unlink(path)  # the directory stays in the cache, and must equal the archive
             continue
-        entry = _entry(name, found, owners.of(path, f'/{name}', found), attributes(path), first_names)
+        entry = _entry(name, found, (found.st_uid, found.st_gid), files.attributes(f'/{name}'), first_names)
         if entry.issym():
             entry.linkname = os.readlink(path)
         yield _header(entry)
@@ -238,8 +245,6 @@ def _pack(top: str, owners: Owners, warnings: list[str]) -> Iterator[bytes]:
             warnings += sparse_warning(f'/{name}', found)
             with Path(path).open('rb', buffering=0) as file:
                 yield from _content(file, entry.size)
-        elif entry.isdir() and 'user.overlay.opaque' in os.listxattr(path):
-            yield _header(tarfile.TarInfo(f'{name}/.wh..wh..opq'))
     yield END
 
 

@@ -6,6 +6,7 @@ Source: tonistiigi/fsutil copy/copy.go.
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import os
 import posixpath
@@ -14,15 +15,16 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import IO, NamedTuple
 
+from knode.images.layers.roots import Owner, Root, failure
 from knode.runtime.shim import kernel
 from kubeling.build import credentials
 from kubeling.build.errors import BuildError
-from kubeling.build.owners import ROOT, Owner, Owners, attributes
 from kubeling.build.patterns import Patterns, has_wildcard, matcher
 from kubeling.build.steps import Files
 
 DATA_DIRECTORY = '.kubeling'
 """A cluster's data directory, with its keys, often lies in the project's directory. No pattern brings it back."""
+ROOT_OWNER = (0, 0)
 LINKS_MAX = 255
 KNOWN_MAX = 200_000
 """The files of a context whose digests are kept. Further files are read in every build."""
@@ -56,21 +58,39 @@ def signature(found: os.stat_result) -> list[int]:
     return [found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns]
 
 
+class OpenDirectory(Root):
+    """A directory that is read through a descriptor. The caller resolves links, and passes paths without any."""
+
+    def __init__(self, fd: int) -> None:
+        self._fd = fd
+
+    def locate(self, path: str) -> str:
+        return f'/proc/self/fd/{self._fd}{path}'
+
+    def open(self, path: str) -> int:
+        """Open a regular file. This also works after a chroot, and if another process has put a link into the path."""
+        resolve = kernel.RESOLVE_BENEATH | kernel.RESOLVE_NO_SYMLINKS
+        fd = kernel.open_path(self._fd, path.lstrip('/'), resolve, os.O_RDONLY | os.O_NONBLOCK)
+        if fd < 0:
+            raise failure(errno.ENOENT, path)
+        return fd
+
+
 class Source:
-    def __init__(self, root: int, ignored: Sequence[str] = (), owners: Owners | None = None) -> None:
-        """root: a descriptor of the directory. owners: those of a stage; the files of a context belong to root."""
+    """A build context or the files of a stage, from which steps pick files."""
+
+    def __init__(self, root: Root, ignored: Sequence[str] = (), *, is_stage: bool = False) -> None:
+        """is_stage: the files keep their owners. The files of a context belong to root."""
         self._root = root
         self._ignored = Patterns(ignored)
-        self._owners = owners
-        self._prefix = f'/proc/self/fd/{root}/'
+        self._is_stage = is_stage
 
     def open(self, item: Item) -> IO[bytes]:
-        """Open a regular file. This also works after a chroot. Raises BuildError, OSError."""
-        resolve = kernel.RESOLVE_BENEATH | kernel.RESOLVE_NO_SYMLINKS
-        fd = kernel.open_path(self._root, item.path, resolve, os.O_RDONLY | os.O_NONBLOCK)
-        if fd < 0:
-            raise BuildError(f'{item.path} was removed during the build')
-        return os.fdopen(fd, 'rb')
+        """Open a regular file. Raises BuildError, OSError."""
+        try:
+            return os.fdopen(self._root.open(f'/{item.path}'), 'rb')
+        except FileNotFoundError:
+            raise BuildError(f'{item.path} was removed during the build') from None
 
     def pick(self, files: Files) -> list[Pick]:
         """The files that fit. A wildcard may find none. Raises BuildError, OSError."""
@@ -91,14 +111,14 @@ class Source:
                 if path and (items := self._walk(path, excluded.matches, excluded.excepts_below))
             ]
         except OSError as e:
-            e.filename = str(e.filename).removeprefix(self._prefix)
+            e.filename = str(e.filename).removeprefix(self._root.locate('/')).removesuffix('/.')
             raise
         if not picks and not several:
             raise self._missing(files.pattern)
         return picks
 
     def _missing(self, name: str) -> BuildError:
-        if self._owners:
+        if self._is_stage:
             return BuildError(f'{name} does not exist in the stage or image')
         path = _clean(name)
         if DATA_DIRECTORY in path.split('/'):
@@ -107,7 +127,7 @@ class Source:
             )
         if self._ignored.matches(path):
             return BuildError(f'{name} is excluded from the context by .dockerignore')
-        if name.startswith('../') or os.path.islink(self._prefix + path):
+        if name.startswith('../') or os.path.islink(self._root.locate(f'/{path}')):
             return BuildError(f'{name} leads to no file inside the context')
         return BuildError(f'{name} does not exist in the context')
 
@@ -130,7 +150,7 @@ class Source:
             elif (links := links + 1) > LINKS_MAX:
                 return ''
             else:
-                target = os.readlink(self._prefix + here)
+                target = os.readlink(self._root.locate(f'/{here}'))
                 done = [] if target.startswith('/') else done
                 waiting += target.split('/')[::-1]
         return '/'.join(done) or '.'
@@ -142,13 +162,13 @@ class Source:
 
     def _look(self, path: str) -> os.stat_result | None:
         """A file's status; None if it does not exist, or is ignored with all that is in it."""
-        if not self._owners and posixpath.basename(path) == DATA_DIRECTORY:
+        if not self._is_stage and posixpath.basename(path) == DATA_DIRECTORY:
             return None
         ignored = self._ignored.matches(path)
         if ignored and not self._ignored.excepts_below(path):
             return None
         try:
-            found = os.lstat(self._prefix + path)
+            found = self._root.status(f'/{path}')
         except (FileNotFoundError, NotADirectoryError):
             return None
         except PermissionError:
@@ -160,7 +180,7 @@ class Source:
     def _names_in(self, directory: str) -> list[str]:
         """The names in a directory, in order. An ignored one that cannot be read is not searched for exceptions."""
         try:
-            return sorted(os.listdir(self._prefix + directory))
+            return sorted(self._root.names(f'/{directory}'))
         except PermissionError:
             if directory != '.' and self._ignored.matches(directory):
                 return []
@@ -180,7 +200,7 @@ class Source:
         return paths
 
     def _is_directory(self, path: str) -> bool:
-        return stat.S_ISDIR(os.lstat(self._prefix + path).st_mode)
+        return stat.S_ISDIR(self._root.status(f'/{path}').st_mode)
 
     def _with_parents(self, files: Files, excluded: Patterns) -> Pick:
         """The files with their paths below the root, or below a `/./` in the pattern."""
@@ -205,7 +225,7 @@ class Source:
             return []
         items = list[Item]()
         pending = list[Item]()
-        waiting = [(top, '', os.lstat(self._prefix + top))]
+        waiting = [(top, '', self._root.status(f'/{top}'))]
         while waiting:
             path, name, found = waiting.pop()
             item = self._item(path, name, found)
@@ -225,10 +245,9 @@ class Source:
         return items
 
     def _item(self, path: str, name: str, found: os.stat_result) -> Item:
-        full = self._prefix + path
-        owner = self._owners.of(full, f'/{path}', found) if self._owners else ROOT
-        link = os.readlink(full) if stat.S_ISLNK(found.st_mode) else ''
-        return Item(path, name, found, owner, link, attributes(full))
+        owner = (found.st_uid, found.st_gid) if self._is_stage else ROOT_OWNER
+        link = os.readlink(self._root.locate(f'/{path}')) if stat.S_ISLNK(found.st_mode) else ''
+        return Item(path, name, found, owner, link, self._root.attributes(f'/{path}'))
 
 
 def _clean(path: str) -> str:

@@ -9,28 +9,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 from knode.images.layers.overlay import FILES
-from knode.node.linux.userns import Ids
 from kubeling.build import layers, running
 from kubeling.build.cache_mounts import CacheMounts, lock
-from kubeling.build.copying import Copier, copy_into
-from kubeling.build.forks import forked
+from kubeling.build.copying import StepResult, copy_into
+from kubeling.build.forms import Spec, mount_spec, owned_mount
 from kubeling.build.images import Layer
 from kubeling.build.inputs import Input, Inputs
-from kubeling.build.running import Spec, Surroundings, mount_spec
+from kubeling.build.running import Surroundings
+from kubeling.build.sandbox import BuildSandbox
 from kubeling.build.steps import Copy, Mount, Run, Stage
 
-
-class Result(NamedTuple):
-    """What a step reports besides its changes."""
-
-    links: dict[str, tuple[int, int]]
-    """The new table of `Owners.links`."""
-    stale: bool
-    """Whether a file has changed between its digest and its use."""
-    warnings: list[str]
-
-
-Work = Callable[[layers.Stack, Path], Result]
+Work = Callable[[layers.Stack, Path], StepResult]
 """Does a step on these layers, with its changes going into this draft."""
 
 
@@ -46,7 +35,7 @@ class Task(NamedTuple):
 class Tasks:
     """Makes the tasks of one build. Methods raise BuildError, ImageError and OSError."""
 
-    ids: Ids
+    sandbox: BuildSandbox
     inputs: Inputs
     trees: layers.Trees
     cache_mounts: CacheMounts
@@ -60,16 +49,13 @@ class Tasks:
     def _of_copy(self, step: Copy) -> Task:
         inputs = [self.inputs.of(source, self.layers_of) for source in step.sources]
 
-        def copy(stack: layers.Stack, draft: Path) -> Result:
+        def copy(stack: layers.Stack, draft: Path) -> StepResult:
             picks = [pick for found in inputs for pick in found.picks()]
-            copier = Copier(step, stack.owners)
-            stack.enter(draft)
-            copier.copy(picks)
-            return Result(stack.owners.links, copier.stale, copier.warnings)
+            return copy_into(partial(self.sandbox.form.open_draft, stack.trees, draft), picks, step)
 
         unpacked = [getattr(source, 'unpack', False) for source in step.sources]
         facts = [found.digest for found in inputs], unpacked, step.destination, step.chown, step.chmod
-        return Task(facts, lambda stack, draft: Result(*forked(partial(copy, stack, draft))))
+        return Task(facts, copy)
 
     def _of_run(self, step: Run) -> Task:
         inputs = {mount: self.inputs.of(mount.files, self.layers_of) for mount in step.mounts if mount.files}
@@ -78,22 +64,25 @@ class Tasks:
         facts = command, mounts, step.platform, step.offline, self.around.facts
         return Task(facts, partial(self._run, step, inputs))
 
-    def _run(self, step: Run, inputs: Mapping[Mount, Input], stack: layers.Stack, draft: Path) -> Result:
+    def _run(self, step: Run, inputs: Mapping[Mount, Input], stack: layers.Stack, draft: Path) -> StepResult:
         caches = [mount for mount in step.mounts if mount.kind == 'cache']
         entries = {mount: self.cache_mounts.entry(mount, inputs.get(mount)) for mount in caches}
-        for entry in sorted({entries[mount] for mount in caches if mount.locked}):
+        for entry in sorted(
+            {entries[mount] for mount in caches if mount.locked or not self.sandbox.form.shares_mounts}
+        ):
             lock(entry)
         stale = False
         specs = []
         for number, mount in enumerate(step.mounts):
             if mount.kind == 'cache':
-                specs.append(mount_spec(entries[mount] / FILES, mount.target, read_only=mount.read_only))
+                specs.append(owned_mount(entries[mount], mount.target, read_only=mount.read_only))
             elif mount.kind == 'bind':
                 spec, changed = self._bind(mount, inputs[mount], draft / f'bind-{number}')
                 specs.append(spec)
                 stale |= changed
         try:
-            return Result(forked(partial(running.run, step, stack, draft, specs, self.around)), stale, [])
+            running.run(self.sandbox, step, stack, draft, prepared=specs, around=self.around)
+            return StepResult(stale, [])
         finally:
             for entry in entries.values():
                 self.cache_mounts.record_size(entry)
@@ -108,7 +97,10 @@ class Tasks:
         origin = mount.files.origin
         if mount.read_only and isinstance(origin, Stage) and self.layers_of(origin):
             stacked = self.trees.stack(self.layers_of(origin)).directories
-            spec = mount_spec(directory, mount.target, read_only=True, layers=stacked, sub_path=mount.files.pattern)
-            return spec, False
-        stale = copy_into(self.ids, directory, found.picks(), Copy((mount.files,), f'/{FILES}'), with_top=True)
-        return mount_spec(directory, mount.target, read_only=mount.read_only, sub_path=FILES), stale
+            spec = mount_spec(directory, mount.target, read_only=True)
+            return spec | {'layers': stacked, 'sub_path': mount.files.pattern}, False
+        form = self.sandbox.form
+        copied = copy_into(
+            partial(form.open_mount, directory), found.picks(), Copy((mount.files,), f'/{FILES}'), with_top=True
+        )
+        return owned_mount(directory, mount.target, read_only=mount.read_only), copied.stale

@@ -13,7 +13,8 @@ import pytest
 KILL_EVERY = int(os.environ.get('KUBELING_TEST_KILL_EVERY', '11'))
 """The distance between the steps at which a build is killed."""
 ONE_ID = pytest.param('single', marks=pytest.mark.needs('userns', 'util-linux'))
-ALL_IDS = (ONE_ID, *(pytest.param(ids, marks=pytest.mark.needs('root', 'userns')) for ids in ('range', 'root')))
+TRACED = 'traced'
+ALL_IDS = (ONE_ID, TRACED, *(pytest.param(ids, marks=pytest.mark.needs('root', 'userns')) for ids in ('range', 'root')))
 
 
 @dataclass

@@ -173,9 +173,9 @@ class Applier:
             self.root.set_time(path, _nanoseconds(entry.mtime))
 
 
-def open_new(path: str) -> int:
-    """Create a private regular file, and return a descriptor for writing. Raises FileExistsError, also for a link."""
-    return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+def open_new(path: str, mode: int = 0o600) -> int:
+    """Create a regular file, and return a descriptor for writing. Raises FileExistsError, also for a link."""
+    return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
 
 
 def _absolute(name: bytes) -> str:

@@ -9,7 +9,8 @@ import errno
 import os
 import shutil
 import stat
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache
 from typing import TypeVar
@@ -111,6 +112,11 @@ class PlainRoot(DirectoryRoot):
         while forgotten:
             directory = forgotten.pop()
             forgotten += (f'{directory}/{inner}' for inner in self._listings.pop(directory, ()))
+
+    @contextmanager
+    def replacing(self, path: str) -> Iterator[str]:
+        self.delete(path)  # an unfinished layer is thrown away anyway
+        yield path
 
     def set_owner(self, path: str, owner: Owner) -> bool:
         resolved = self._resolve_parents(path)

@@ -19,6 +19,8 @@ OWNER = 'user.kubeling.owner'
 CAPABILITY = 'security.capability'
 OVERLAY_XATTRS = 'user.overlay.'
 """Extended attributes with this prefix control overlayfs itself, so an image may not bring them."""
+DRAFT = '.kubeling-draft'
+"""The name of a file until it is finished and replaces another."""
 LINKS_MAX = 40
 """The most symbolic links in one path, as in Linux."""
 Owner = tuple[int, int]
@@ -60,6 +62,10 @@ class Root:
         """The status of a file, with the mode and the owner that it has in the image."""
         return os.lstat(self.locate(path))
 
+    def open(self, path: str) -> int:
+        """Open a regular file for reading."""
+        return os.open(self.locate(path), os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
+
     def names(self, directory: str) -> list[str]:
         """The names in a directory, or in the directory that a link leads to."""
         return os.listdir(self.locate(f'{directory}/.'))
@@ -89,9 +95,14 @@ class Root:
 
     @contextmanager
     def replacing(self, path: str) -> Iterator[str]:
-        """Yield the path at which the block creates the replacement of a file."""
-        self.delete(path)
-        yield path
+        """Yield the path at which the block creates the replacement of a file. The file stays whole until then."""
+        draft = os.path.join(os.path.dirname(path), DRAFT)
+        self.delete(draft)
+        try:
+            yield draft
+            os.rename(self.locate(draft), self.locate(path))
+        finally:
+            self.delete(draft)
 
     def set_owner(self, path: str, owner: Owner) -> bool:
         """Give a file its owner. If the user namespace lacks one of the ids, note the owner and return False."""

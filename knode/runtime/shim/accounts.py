@@ -6,6 +6,7 @@ Source: OCI image-spec config.md (`User`), passwd(5), group(5).
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from typing import NamedTuple
 
 FILE_BYTES_MAX = 1 << 20
@@ -20,16 +21,19 @@ class Account(NamedTuple):
     home: str
 
 
-def resolve(text: str) -> Account:
-    """Resolve `USER[:GROUP]`. A numeric user without an entry gets group 0. Raises LookupError for an unknown name."""
+def resolve(text: str, locate: Callable[[str], str] = str) -> Account:
+    """Resolve `USER[:GROUP]`. A numeric user without an entry gets group 0. Raises LookupError for an unknown name.
+
+    locate:  returns the real path of an account file, for a caller whose root is not the image.
+    """
     user, _, group = text.partition(':')
     user = user or '0'
-    users = (row for row in _rows('/etc/passwd', 6) if row[3].isdecimal())
+    users = (row for row in _rows(locate('/etc/passwd'), 6) if row[3].isdecimal())
     entry = next((row for row in users if row[2 if user.isdecimal() else 0] == user), None)
     if entry is None and not user.isdecimal():
         raise LookupError(f'unable to find user {user}: no matching entries in passwd file')
     name, _, uid, gid, _, home = entry or ('', '', user, '0', '', '/')
-    groups = _rows('/etc/group', 4)
+    groups = _rows(locate('/etc/group'), 4)
     if group:
         gid = group if group.isdecimal() else next((row[2] for row in groups if row[0] == group), '')
         if not gid:

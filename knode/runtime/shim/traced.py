@@ -75,7 +75,7 @@ def _volume(mount: Spec) -> Mount:
         return Mount('/' + mount['sub_path'], target, read_only=True, layers=mount['layers'])
     source = mounts.open_beneath(mount['source'], mount['sub_path'], within=mount.get('within', ''))
     try:
-        return Mount(os.readlink(f'/proc/self/fd/{source}'), target, mount['read_only'])
+        return Mount(os.readlink(f'/proc/self/fd/{source}'), target, mount['read_only'], notes=bool(mount.get('notes')))
     finally:
         os.close(source)
 

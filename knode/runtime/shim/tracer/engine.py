@@ -177,8 +177,8 @@ class Engine:
             if container.settings.diff:
                 container.view.overlays[0].complete()
             for mount in container.settings.mounts:
-                if mount.notes:
-                    self._pod.notes.save(mount.source)
+                if mount.notes and not mount.read_only:
+                    self._pod.notes.save(os.path.dirname(mount.source))
         except OSError as e:
             self.failure = str(e)
         shutil.rmtree(container.directory, ignore_errors=True)  # the pod's directory may be gone

@@ -8,6 +8,7 @@ Source: OCI image-spec layer.md.
 from __future__ import annotations
 
 import json
+import os
 import stat
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -46,5 +47,5 @@ def read_notes(layer: str) -> dict[str, Note]:
 
 
 def write_notes(layer: str, notes: Mapping[str, Note]) -> None:
-    if notes:
+    if notes or os.path.lexists(f'{layer}/{NOTES}'):
         host.replace_file(f'{layer}/{NOTES}', json.dumps(notes, sort_keys=True).encode(), mode=0o644, sync=False)

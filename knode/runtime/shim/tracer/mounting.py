@@ -74,7 +74,7 @@ class Mounting:
         if mount.layers:
             return self._image_volume(mount)
         if mount.notes:
-            self._container.pod.notes.load(mount.source)
+            self._container.pod.notes.load(os.path.dirname(mount.source))
         host = _real(mount.source)
         tree = Proc(read_only=True, whole=True) if host == b'/proc' else Tree(read_only=mount.read_only)
         return Node(tree, None, b'', host, os.stat(host).st_mode & KIND)

@@ -37,13 +37,19 @@ class Notes:
         self.origins.pop(key(found), None)
 
     def load(self, directory: str) -> None:
-        """Take the notes out of a directory for which `save` has written them."""
+        """Read the notes of a directory. Files that a killed tracer could not note get the owner of their parent."""
         listed = layers.read_notes(directory)
-        for path, note in listed.items():
-            if os.path.lexists(directory + path):
-                self.set(os.lstat(directory + path), note)
-        if listed:
-            os.unlink(f'{directory}/{layers.NOTES}')
+        if not listed:
+            return
+        saved_ns = os.lstat(f'{directory}/{layers.NOTES}').st_ctime_ns
+        for path in _paths(directory):
+            found = os.lstat(path)
+            note = listed.get(path[len(directory) :])
+            if note:
+                self.set(found, note)
+            elif found.st_ctime_ns > saved_ns:
+                parent = self.of(os.lstat(os.path.dirname(path)))
+                self.set(found, Note(parent.uid, parent.gid, stat.S_IMODE(found.st_mode)))
 
     def save(self, directory: str) -> None:
         keys = ((path[len(directory) :] or '/', key(os.lstat(path))) for path in _paths(directory))

@@ -29,14 +29,16 @@ from knode.runtime.shim.tracer.settings import Mount, Settings
 BELL = signal.SIGURG
 _KEPT_CAPABILITIES = sum(1 << number for number in (1, 3, 4, 10, 13))
 """What a real root keeps: DAC_OVERRIDE, FOWNER, FSETID, NET_BIND_SERVICE and NET_RAW."""
+_SYS_PTRACE = 1 << 19
+"""The capability that only the tracer keeps, if it has it. Its processes then cannot read or change its memory."""
 
 
-def limit_privileges() -> None:
-    """Drop the capabilities that could harm the machine. The tracer and its processes then have the same ones."""
+def limit_privileges(also_kept: int = 0) -> None:
+    """Drop the capabilities that could harm the machine. also_kept: a mask of further ones to keep."""
     header = struct.pack('Ii', 0x20080522, 0)
     sets = ctypes.create_string_buffer(24)
     system.call('capget', header, sets)
-    kept = struct.unpack('6I', sets)[1] & _KEPT_CAPABILITIES
+    kept = struct.unpack('6I', sets)[1] & (_KEPT_CAPABILITIES | also_kept)
     system.call('capset', header, struct.pack('6I', kept, kept, 0, 0, 0, 0))
     host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
     host.prctl(host.PR_SET_DUMPABLE, 1)
@@ -59,7 +61,7 @@ class Service:
         os.setsid()
         os.chdir('/')
         os.umask(0)
-        limit_privileges()
+        limit_privileges(_SYS_PTRACE)
         host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

@@ -15,7 +15,7 @@ class Mount(NamedTuple):
     layers: Sequence[str] = ()
     """The layers of an image volume. `source` is then a path in that image."""
     notes: bool = False
-    """Whether the owners and modes in the directory outlast the container, as notes like those of a layer."""
+    """Whether the directory above `source` has notes as a layer does, so that owners outlast the container."""
 
 
 class Settings(NamedTuple):

@@ -16,7 +16,7 @@ import pytest
 from knode.images.layers.removal import remove_tree
 from scripts.lab.localcluster import OFFLINE
 from tests.support import subordinate
-from tests.support.builds import ONE_ID, Built
+from tests.support.builds import ONE_ID, TRACED, Built
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.paths import ROOT
 from tests.support.registry import recipes
@@ -50,7 +50,7 @@ class Project:
         self.context.mkdir()
         self.env = {'PATH': os.environ['PATH'], 'HOME': str(folder), 'KUBELING_BUILD_CACHE': str(cache)}
         self.env |= {'KUBELING_BUILD_IDS': ids, 'PYTHONPATH': str(ROOT), **OFFLINE}
-        users = {'single': ORDINARY, 'range': subordinate.prefix(folder / 'tools'), 'root': ()}
+        users = {'single': ORDINARY, TRACED: ORDINARY, 'range': subordinate.prefix(folder / 'tools'), 'root': ()}
         self.prefix = users[ids] if os.geteuid() == 0 else ()
 
     def write(self, contents):
@@ -101,7 +101,7 @@ class Project:
         return Built.read(self.folder / 'image.tar')
 
 
-@pytest.fixture(params=[ONE_ID])
+@pytest.fixture(params=[ONE_ID, TRACED])
 def ids(request):
     return request.param
 

@@ -135,4 +135,4 @@ def test_an_id_past_the_range_is_answered_with_the_way_out(project, text):
 
 def test_advice_is_given_only_where_it_applies():
     lines = ['bind: Permission denied', "chown: changing ownership of '/h': Invalid argument"]
-    assert hints.for_failure(lines, machine_network=False, has_range=False) == []
+    assert hints.for_failure(lines, {}) == []

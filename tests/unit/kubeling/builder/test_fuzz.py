@@ -15,7 +15,7 @@ from kubeling.build.cache import key_of
 from kubeling.build.errors import BuildError, at
 from kubeling.build.images import Image, encode
 from kubeling.build.plan import Request, plan
-from kubeling.build.sources import Digests, Source
+from kubeling.build.sources import Digests, OpenDirectory, Source
 from kubeling.build.steps import Context, Copy, Files
 from tests.support.kubeling.builder.damage import INSTRUCTIONS, damaged
 
@@ -67,7 +67,7 @@ def test_a_damaged_dockerfile_is_planned_or_refused(context):
             stages = plan(instructions, Request(Context(Path()), 'amd64'), any_image)
             copies = [step.action for step in stages[-1].steps if isinstance(step.action, Copy)]
             for source in (source for copy in copies for source in copy.sources if isinstance(source, Files)):
-                key_of(Digests().of_picks(Source(context).pick(source)))
+                key_of(Digests().of_picks(Source(OpenDirectory(context)).pick(source)))
             accepted += 1
     assert 200 < accepted < 1400
 
@@ -79,7 +79,7 @@ def test_a_damaged_list_of_patterns_is_applied_or_refused(context, tmp_path):
         (tmp_path / '.dockerignore').write_bytes(os.fsencode(damaged(rng, '**/[a-c]?\n!sub/**/a\n\\*.md')))
         with suppress(BuildError):
             found = contexts.context(str(tmp_path))
-            Source(context, found.ignored).pick(Files(found, '.'))
+            Source(OpenDirectory(context), found.ignored).pick(Files(found, '.'))
             accepted += 1
     assert accepted > 100
 

@@ -10,9 +10,12 @@ from kcore.env import Env
 from knode.node.linux.userns import Ids
 from kubeling.build import cache, images
 from kubeling.build.errors import BuildError
+from kubeling.build.forms import PlainForm
 from kubeling.build.inputs import Inputs, Registries
 from kubeling.build.platforms import Platform
 from kubeling.build.progress import Progress
+from kubeling.build.runners import OneIdRunner
+from kubeling.build.sandbox import BuildSandbox
 from kubeling.build.steps import Download
 
 ARM = Platform('arm', 'v7')
@@ -48,7 +51,13 @@ def inputs(tmp_path, monkeypatch, always_pull):
     monkeypatch.setenv(cache.DIRECTORY_VARIABLE, str(tmp_path))
     env = Env.real()
     with cache.opened(env) as blobs, ExitStack() as stack:
-        inputs = Inputs(blobs, Ids.SINGLE, Registries(always_pull=always_pull), Progress(env.clock, quiet=True), stack)
+        inputs = Inputs(
+            blobs,
+            BuildSandbox(Ids.SINGLE, PlainForm(), OneIdRunner()),
+            Registries(always_pull=always_pull),
+            Progress(env.clock, quiet=True),
+            stack,
+        )
         inputs.remote = Remote(blobs)
         yield inputs
 

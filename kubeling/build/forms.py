@@ -1,0 +1,162 @@
+"""The two forms of unpacked layers behind one interface: those of overlayfs, and the plain layers of the tracer.
+
+Use a form only in a child process, because the first one mounts and changes the root directory.
+Source: the kernel's filesystems/overlayfs.rst.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Protocol
+
+from knode.images.layers import operations
+from knode.images.layers.overlay import FILES, OPAQUE_XATTR
+from knode.images.layers.plain import PlainRoot
+from knode.images.layers.roots import DirectoryRoot, Owner, Root
+from knode.node.linux.userns import Ids
+from knode.runtime.shim import mounts
+from knode.runtime.shim.tracer.layers import NOTES, OPAQUE, WHITEOUT
+from kubeling.build.sources import OpenDirectory
+
+Spec = dict[str, Any]
+"""A container or a mount in the form that the node's runtime takes."""
+
+
+def mount_spec(source: Path, target: str, *, read_only: bool = False) -> Spec:
+    return {'source': str(source), 'target': target, 'read_only': read_only, 'sub_path': '', 'recursive': True}
+
+
+def owned_mount(directory: Path, target: str, *, read_only: bool) -> Spec:
+    """Describe the mount of a file or tree that was written through `LayerForm.open_mount`."""
+    return mount_spec(directory, target, read_only=read_only) | {'sub_path': FILES, 'notes': True}
+
+
+class LayerForm(Protocol):
+    """Reads and writes unpacked layers. Methods raise OSError."""
+
+    ids: Ids
+    """The kind of user ids that the files have. Each kind has its own directories in the cache."""
+    shares_mounts: bool
+    """Whether two builds can write to one cache mount at the same time."""
+
+    def open_draft(self, trees: Sequence[Path], draft: Path) -> Root:
+        """Begin a new layer in `draft`, on top of the layers in `trees`, which are given topmost first."""
+        store = str(trees[0].parent) if trees else '/'
+        return operations.open_root(self.ids, str(draft), store, [tree.name for tree in trees])
+
+    def open_mount(self, directory: Path) -> Root:
+        """Open an empty directory, to write the file or tree `/fs` that a RUN will mount with its owners."""
+
+    def open_output(self, directory: Path) -> Root:
+        """Open a directory of the machine, to write ordinary files of the caller."""
+
+    def view(self, layers: Sequence[str], empty: Path) -> Root:
+        """Open a stack of layers for reading. empty: a directory that the view may use."""
+
+    def view_changes(self, layer: str) -> Root:
+        """Open a single layer for reading."""
+
+    def listing(self, directory: str) -> DirectoryChanges:
+        """List a directory of a single layer."""
+
+
+@dataclass(frozen=True, slots=True)
+class DirectoryChanges:
+    """The changes that one layer makes to a directory."""
+
+    written: set[str]
+    removed: set[str]
+    is_opaque: bool
+    """Whether the directory hides the content that it has in lower layers."""
+
+
+class OverlayForm(LayerForm):
+    """Layers as the upper directories of overlayfs, with real owners. It needs root's ids or a range."""
+
+    shares_mounts = True
+
+    def __init__(self, ids: Ids) -> None:
+        self.ids = ids
+
+    def open_mount(self, directory: Path) -> Root:
+        return self.open_output(directory)
+
+    def open_output(self, directory: Path) -> Root:
+        sys.meta_path.clear()  # an import would now run code of the image
+        os.chroot(directory)
+        os.chdir('/')
+        return Root()
+
+    def view(self, layers: Sequence[str], empty: Path) -> Root:
+        if not layers:
+            return OpenDirectory(os.open(empty, os.O_PATH))
+        return OpenDirectory(next(mounts.separate([{'source': str(empty), 'sub_path': '', 'layers': layers}])))
+
+    def view_changes(self, layer: str) -> Root:
+        return OpenDirectory(os.open(layer, os.O_PATH))
+
+    def listing(self, directory: str) -> DirectoryChanges:
+        entries = list(os.scandir(directory))
+        removed = {entry.name for entry in entries if _is_whiteout(entry)}
+        return DirectoryChanges(
+            {entry.name for entry in entries} - removed, removed, OPAQUE_XATTR in os.listxattr(directory)
+        )
+
+
+def _is_whiteout(entry: os.DirEntry[str]) -> bool:
+    if entry.is_file(follow_symlinks=False):
+        return False
+    found = entry.stat(follow_symlinks=False)
+    return stat.S_ISCHR(found.st_mode) and not found.st_rdev
+
+
+class PlainForm(LayerForm):
+    """Layers as plain directories, with their owners in a file of notes. It needs no privilege."""
+
+    ids = Ids.TRACED
+    shares_mounts = False
+
+    def open_mount(self, directory: Path) -> Root:
+        return PlainRoot([], str(directory))
+
+    def open_output(self, directory: Path) -> Root:
+        return _OutputRoot(str(directory))
+
+    def view(self, layers: Sequence[str], empty: Path) -> Root:
+        return PlainRoot(layers or [str(empty)])
+
+    def view_changes(self, layer: str) -> Root:
+        return PlainRoot([layer])
+
+    def listing(self, directory: str) -> DirectoryChanges:
+        names = set(os.listdir(directory))
+        markers = {name for name in names if name.startswith(WHITEOUT)}
+        removed = {name.removeprefix(WHITEOUT) for name in markers - {NOTES, OPAQUE}}
+        return DirectoryChanges(names - markers, removed, OPAQUE in markers)
+
+
+class _OutputRoot(DirectoryRoot):
+    """A directory that an ordinary user can fill. Read-only directories get their modes only at the end."""
+
+    def __init__(self, directory: str) -> None:
+        super().__init__(directory)
+        self._closed: dict[str, int] = {}
+
+    def set_owner(self, path: str, owner: Owner) -> bool:
+        return True
+
+    def set_mode(self, path: str, mode: int) -> None:
+        if mode & stat.S_IRWXU != stat.S_IRWXU and self.kind(path) == stat.S_IFDIR:
+            self._closed[self._resolve_parents(path)] = mode
+            mode |= stat.S_IRWXU
+        super().set_mode(path, mode)
+
+    def finish(self) -> None:
+        for path, mode in sorted(self._closed.items(), reverse=True):
+            if self.kind(path) == stat.S_IFDIR:  # a later entry of an archive may have replaced it
+                super().set_mode(path, mode)
