@@ -136,7 +136,7 @@ class _Command:
     flags: Flags
     env: Env
     file: str = ''
-    """What errors call the Dockerfile."""
+    """The name of the Dockerfile in error messages."""
     instructions: Sequence[dockerfile.Instruction] = ()
 
     def run(self, directory: str) -> int:

@@ -69,7 +69,7 @@ class Delivery:
             self._progress.warn(f'{key} in --output has no effect.')
 
     def _find_nodes(self, session: Session) -> None:
-        """A name at the cluster's own registry is pushed, since nodes take such a name from there."""
+        """Find the nodes to load into. A name at the cluster's own image registry is pushed there instead."""
         try:
             self._nodes = nodes_of(session, self._flags.nodes)
             own = _own_registry(session) if any(name.host.startswith('localhost:') for name in self.names) else ''
@@ -83,7 +83,7 @@ class Delivery:
         return any(output.path == outputs.STANDARD_OUTPUT for output in self._outputs)
 
     def deliver(self, builder: Builder, image: Image) -> int:
-        """Returns the exit code. Raises DamagedCache before anything damaged has been written or accepted."""
+        """Push, write and load the image; return the exit code. Raises DamagedCache before damage is passed on."""
         cache = builder.cache
         digests = [layer.digest for layer in image.layers]
         written = [output for output in self._outputs if output.path]
@@ -122,7 +122,7 @@ class Delivery:
                     builder.export_archive(image, out)
 
     def _write_layout(self, cache: Cache, image: Image, directory: str) -> None:
-        """Write the index last, so that an earlier image in the directory stays whole until then."""
+        """Write an OCI layout. The index comes last, so that an earlier image there stays whole until then."""
         os.makedirs(os.path.join(directory, os.path.dirname(images.blob_path(image.id))), exist_ok=True)
         for layer in image.layers:
             path = os.path.join(directory, images.blob_path(layer.digest))
@@ -151,7 +151,7 @@ class Delivery:
 
 @contextmanager
 def _naming(path: str) -> Iterator[None]:
-    """Report a failure as one of this destination. A full disk is then not blamed on the cache."""
+    """Name this destination in the errors of the block, so that a full disk is not blamed on the cache."""
     try:
         yield
     except BrokenPipeError:

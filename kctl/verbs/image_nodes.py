@@ -30,6 +30,8 @@ NODES = click.option('--node', 'nodes', multiple=True, help='Only this node; may
 
 @dataclass(frozen=True, slots=True)
 class Node:
+    """A node whose `/images` routes are reached through the API server."""
+
     http: Http
     name: str
     architecture: str
@@ -72,7 +74,7 @@ def on_each(nodes: Sequence[Node], action: Callable[[Node], None]) -> int:
 
 
 def _by_name(images: Sequence[ArchivedImage], name: str | None) -> list[list[ArchivedImage]]:
-    """The platforms of each image, with full names."""
+    """Group the images of an archive by their full names. Each group has the platforms of one image."""
     if name:
         distinct = {(image.platform, image.digest or image.config_text) for image in images}
         if len(distinct) > len({platform for platform, _ in distinct}):

@@ -61,7 +61,7 @@ class ArchivedImage:
     config: ImageConfig
     layers: tuple[Member, ...]
     platform: str
-    """What its entry in an index names, or else its configuration."""
+    """The platform that the image's index entry names, or else its configuration."""
 
 
 Lookup = Callable[[str], Member | None]
@@ -69,7 +69,7 @@ Lookup = Callable[[str], Member | None]
 
 @contextmanager
 def open_archive(source: Path | IO[bytes]) -> Iterator[list[ArchivedImage]]:
-    """The images, whose layers can be read until the block ends. Raises ImageError, OSError."""
+    """Open an archive and yield its images, which can be read until the block ends. Raises ImageError, OSError."""
     with ExitStack() as stack:
         lookup: Lookup
         if isinstance(source, Path) and source.is_dir():
@@ -118,6 +118,8 @@ def _members(file: IO[bytes], stack: ExitStack) -> dict[str, Member]:
 
 @dataclass
 class _Contents:
+    """Finds the images among the files of an archive, and counts the documents that it reads."""
+
     lookup: Lookup
     documents: int = 0
     documents_bytes: int = 0

@@ -17,13 +17,17 @@ PERIOD_S = 0.25
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Waiter:
+    """A pod that waits for an image."""
+
     reference: str
     seen: str
-    """What the node offered under that name when the pod last tried."""
+    """The result of `Arrivals.offer` for this image when the pod last tried to get it."""
     wake: Callable[[], None]
 
 
 class Arrivals:
+    """Wakes the pods whose images have been loaded or pushed."""
+
     def __init__(self, offer: Callable[[str], str]) -> None:
         """offer: returns a text that changes whenever an image of that name arrives."""
         self.offer = offer
@@ -31,7 +35,7 @@ class Arrivals:
         self._task: asyncio.Task[None] | None = None
 
     def add(self, waiter: Waiter) -> None:
-        """Wake the waiter once, when the offer differs from what it has seen."""
+        """Register a waiter, which is woken once when the node's image of that name changes."""
         self._waiters[waiter] = None
         if self._task is None or self._task.done():
             self._task = start_detached('image arrivals', self._poll())

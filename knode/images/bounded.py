@@ -1,4 +1,4 @@
-"""Runs a command of a build with the capabilities of the container that caused it, and without the agent's settings.
+"""Runs a command that builds a `venv:` image, with the container's capabilities and without the agent's settings.
 
 Arguments: the numbers of the capabilities, separated by commas, or `all`; then the command.
 

@@ -33,7 +33,7 @@ _WELL_KNOWN_REPOS = frozenset({
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """What a container starts from."""
+    """The files, command and settings from which a container starts."""
 
     reference: str
     id: str
@@ -49,15 +49,15 @@ class Image:
     cwd: str = ''
     stop_signal: str = ''
     volumes: tuple[str, ...] = ()
-    """Paths of its VOLUME instructions."""
+    """The paths of the image's VOLUME instructions."""
     digest: str = ''
     """Digest of the manifest or index in the registry."""
     borrowed: tuple[str, ...] = ()
-    """Paths of the machine that are mounted read-only into its layers."""
+    """Paths of the machine that are mounted read-only into the image's root."""
     pages: tuple[str, bytes] | None = None
     """For the stand-in of a web server: the directory that it serves, and its `index.html`."""
     logins: tuple[str, ...] = ()
-    """The `Login.marks` of which a pod needs one to use the image; empty if every pod may."""
+    """The `Login.marks` of the logins that may use this private image; empty if every pod may."""
 
 
 def _python(target: str) -> tuple[str, ...]:
@@ -79,11 +79,11 @@ NAMED: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     **dict.fromkeys(('pause', 'pause-amd64'), (_python('knode.standins.pause:main'), ())),
     'agnhost': (_python('knode.standins.agnhost:main'), ('pause',)),
 }
-"""Short name → (entrypoint, default arguments); tags are ignored."""
+"""The entrypoint and default arguments of each stand-in, by the image's short name. Tags are ignored."""
 
 
 def is_program(reference: str) -> bool:
-    """Whether it names a program of this machine, not an image."""
+    """Whether an image reference names a program of this machine."""
     return reference.startswith(('host:', 'py://'))
 
 

@@ -1,4 +1,4 @@
-"""Runs a helper program (the unpacker, pip, a credential helper) and collects its output."""
+"""Runs a helper program, such as pip or a credential helper, and collects its output."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OUTPUT_BYTES_MAX = 1 << 16
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """Exit code, and the last OUTPUT_BYTES_MAX bytes of each stream."""
+    """A program's exit code, and the last OUTPUT_BYTES_MAX bytes of each output stream."""
 
     code: int
     stdout: str

@@ -29,12 +29,14 @@ EVERYTHING = 1 << 62
 
 @dataclass(frozen=True, slots=True)
 class GcPolicy:
+    """The thresholds of image garbage collection."""
+
     high_percent: int
     """Disk usage at which collection starts; 100 turns it off."""
     low_percent: int
     """Disk usage at which collection stops."""
     minimum_age_s: float
-    """An image that was in use more recently stays."""
+    """The time for which an image must have been unused before it may be removed."""
     maximum_age_s: float = 0.0
     """An image that is unused for longer is removed at any disk usage; 0 turns this off."""
 
@@ -49,13 +51,15 @@ class GcPolicy:
 
 
 def excess(available: int, capacity: int, policy: GcPolicy) -> int:
-    """Bytes to free."""
+    """The number of bytes that garbage collection has to free at this disk usage."""
     if policy.high_percent == 100 or 100 - available * 100 // capacity < policy.high_percent:
         return 0
     return max(0, capacity * (100 - policy.low_percent) // 100 - available)
 
 
 class Counters(Protocol):
+    """The metrics of image garbage collection."""
+
     def image_collected(self, reason: str) -> None: ...
 
 
@@ -79,7 +83,7 @@ class ImageCollector:
         self._metrics = metrics
         self._warn = warn
         self._failed = False
-        """The previous collection failed."""
+        """Whether the previous collection failed."""
         self.disk: Callable[[Path], tuple[int, int]] = _disk
 
     async def run(self) -> NoReturn:
@@ -172,6 +176,6 @@ def _text(error: OSError | ImageError) -> str:
 
 
 def _disk(directory: Path) -> tuple[int, int]:
-    """Available and total bytes. The directory is created with the first image."""
+    """The available and total bytes of the file system of a directory, which need not exist yet."""
     files = os.statvfs(next(path for path in (directory, *directory.parents) if path.exists()))
     return files.f_bavail * files.f_frsize, files.f_blocks * files.f_frsize

@@ -44,7 +44,7 @@ def installed() -> list[str]:
 
 
 def confined(image: Image, layer: Path, disk: Disk) -> Image:
-    """The stand-in with its own root. layer: a directory of the pod, which is filled if incomplete. Raises OSError."""
+    """Give a stand-in a root of its own. layer: a directory of the pod, filled if incomplete. Raises OSError."""
     if not disk.exists(layer / 'etc/group'):
         _fill(layer, disk)
     entrypoint, cmd = (

@@ -30,14 +30,16 @@ SCHEME = 'venv:'
 ID_PREFIX = 'venv://'
 BUILD_TIMEOUT_S = 600.0
 READY = 'ready'
-"""Marks a complete environment and holds its size in bytes."""
+"""The file that marks a complete environment, and holds its size in bytes."""
 NODES = 'nodes'
 ENTRY_PY = str(Path(__file__).with_name('venv_entry.py'))
 Capabilities = tuple[int, ...] | None
-"""What a build keeps of root's capabilities; None: all that the agent has."""
+"""The Linux capabilities with which an environment is built; None for all that the agent has."""
 
 
 class Environments:
+    """The `venv:` images of one node."""
+
     def __init__(self, env: Env, root: Path, shared: Path) -> None:
         self._env = env
         self._root = root

@@ -43,8 +43,10 @@ _ID = re.compile(r'(?:sha256:)?([0-9a-f]{12,64})')
 
 
 class Upload(BaseModel):
+    """The description of an image that precedes its layers in a load request."""
+
     config: str
-    """The exact text, whose digest is the image's id."""
+    """The exact text of the image's configuration, whose digest is the image's id."""
     names: list[str] = Field(min_length=1)
     digest: str = Field(pattern=r'^(sha256:[0-9a-f]{64})?$')
     sizes: list[NonNegativeInt]
@@ -54,6 +56,8 @@ class Upload(BaseModel):
 
 
 class ImageHandlers:
+    """The HTTP handlers of the `/images` routes."""
+
     def __init__(self, store: ImageStore, in_use: InUse) -> None:
         assert store.registry is not None
         self._store = store
@@ -155,7 +159,7 @@ class ImageHandlers:
 
 
 def _checked(handler: Handler) -> Handler:
-    """Turns failures into responses. The body is read first, because a client that is still sending sees none."""
+    """Wrap a handler to answer its failures. The body is drained first, or a sending client would see no answer."""
 
     async def handle(request: web.Request) -> web.StreamResponse:
         try:

@@ -28,7 +28,7 @@ _IDENTIFIER = re.compile(r'[0-9a-f]{64}')
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """A complete name: `tag` is empty only where a digest stands alone."""
+    """A complete image name. `tag` is empty only where a digest stands alone."""
 
     host: str
     repository: str

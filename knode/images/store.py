@@ -68,7 +68,7 @@ class Kept:
 
 @dataclass(slots=True, eq=False)
 class Pull:
-    """A pull or a build. Times are monotonic seconds."""
+    """A running pull of an image, or build of a `venv:` image. Times are monotonic seconds."""
 
     reference: str
     asked_s: float
@@ -96,6 +96,8 @@ class Pull:
 
 
 class ImageStore:
+    """All images of one node, and the pulls that are under way."""
+
     def __init__(
         self,
         env: Env,
@@ -122,7 +124,7 @@ class ImageStore:
         """Monotonic second of the last use, by `Image.id`."""
 
     async def prepare(self, unfit: str = '') -> None:
-        """unfit: why the runtime cannot give a container a root of its own; empty if it can."""
+        """Find out whether OCI images work. unfit: why a container cannot have its own root; empty if it can."""
         if self.registry is None:
             return
         self.registry.unfit = unfit
@@ -165,7 +167,7 @@ class ImageStore:
         raise ImageError(f'image "{reference}" not found: this node asks no registry (--image-sources); {remedy}')
 
     def _offer(self, reference: str) -> str:
-        """What the node and the cluster's own registry have under this name, as a text to compare."""
+        """A text that changes when an image of this name is loaded, or pushed to the cluster's image registry."""
         try:
             hosted = self.registry.hosted(parse(reference)) if self.registry and self.is_hosted(reference) else None
             pushed = hosted.pushed(parse(reference)) if hosted else ''
@@ -184,7 +186,7 @@ class ImageStore:
             return ''
 
     def is_hosted(self, reference: str) -> bool:
-        """Whether the name is one of the cluster's own registry, which counts whatever the sources are."""
+        """Whether a name is at the cluster's own image registry, which is used whatever the image sources are."""
         try:
             return self.registry is not None and self.registry.hosted(parse(reference)) is not None
         except InvalidImageName:

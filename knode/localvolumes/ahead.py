@@ -13,9 +13,9 @@ from knode.node.linux import host
 
 LARGE_BYTES = 1 << 20
 SETTLED_NS = 2 * 10**9
-"""A file that has changed this recently is left for the pause. Its time may be too coarse to show the next write."""
+"""The time for which a file must be unchanged to be copied early. Coarse timestamps could hide the next write."""
 FILE_SYSTEMS = {b'ext4', b'xfs'}
-"""Where the first write through a memory map after a sync sets the time of change. On tmpfs and NFS it need not."""
+"""The file systems on which a write through a memory map after a sync updates ctime. tmpfs and NFS need not."""
 
 
 def is_useful(directory: str) -> bool:
@@ -29,7 +29,7 @@ def is_useful(directory: str) -> bool:
 
 
 class Ahead:
-    """A directory of copies. Each is named after the inode, the time of change and the size of its original."""
+    """A directory of early copies of large files. Each is named after the inode, ctime and size of its original."""
 
     def __init__(self, directory: str) -> None:
         os.makedirs(directory, 0o700, exist_ok=True)
@@ -37,7 +37,7 @@ class Ahead:
         self._by_inode = {int(name.partition('-')[0]): name for name in os.listdir(directory)}
 
     def fill(self, root: str) -> None:
-        """Copy the large files of a tree that are at rest."""
+        """Copy the large files of a tree that have not changed recently."""
         for entry in trees.walk(root):
             found = entry.stat
             is_large = stat.S_ISREG(found.st_mode) and found.st_size >= LARGE_BYTES

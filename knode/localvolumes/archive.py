@@ -36,7 +36,7 @@ def pack(
     whiteouts: bool = False,
     walk: Callable[[str], Iterator[trees.Entry]] = trees.walk,
 ) -> int:
-    """Write a tree to the stream, and return the `room` that `unpack` needs. Raises OSError.
+    """Write a tree to the stream, and return the disk space that `unpack` needs for it. Raises OSError.
 
     A file that changes meanwhile keeps the size it had when found. whiteouts: keep overlayfs's marks of deleted files.
     """
@@ -81,6 +81,8 @@ def _blocks(at: int, length: int) -> int:
 
 
 class _Room:
+    """The disk space that an archive may still take while it is unpacked."""
+
     def __init__(self, size: float) -> None:
         self._left = size
 
@@ -161,7 +163,7 @@ def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO, left: _
 
 @contextlib.contextmanager
 def _place(root: str, path: str, left: _Room, *, directory: bool) -> Iterator[str]:
-    """A short name for a path of the archive. Creates its directories, and passes through nothing else."""
+    """Yield the real path for an entry of the archive. It creates the parent directories, and follows no link."""
     top, *names = path.split('/')
     if top != '.' or {'', '.', '..'} & {*names} or len(names) > trees.DEPTH_MAX or not (names or directory):
         raise ValueError(f'{path[:100]!r} is not a path inside the volume')

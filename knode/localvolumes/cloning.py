@@ -1,4 +1,4 @@
-"""Creates a snapshot or a clone of a volume that running pods have.
+"""Creates a snapshot or a clone of a volume that running pods have mounted.
 
 The helper process keeps its locks for the whole operation, and asks the agent for a pause only while it reads the
 source. It sends one byte to ask, gets one when the pods have stopped, and sends another when they may go on.

@@ -23,15 +23,17 @@ OUTSIDER = 'something that is not paused has written to it'
 
 
 class Receiver(Protocol):
+    """The destination of exported volumes."""
+
     async def stream(self, name: str, call: Call) -> Obj:
-        """Make a call that writes a volume's archive, pass that on, and return the call's result."""
+        """Run an operation that writes a volume's archive, forward the archive, and return the operation's result."""
 
     async def finish(self, name: str, outcome: Obj) -> None:
         """Tell how the export of a volume went. A torn one has `torn` and `why`, and a failed one has `error`."""
 
 
 class Export:
-    """One request for volumes."""
+    """Sends the volumes of one export request."""
 
     def __init__(self, store: Store, receiver: Receiver, env: Env, *, pause_max_s: float) -> None:
         self._store = store
@@ -50,7 +52,7 @@ class Export:
                 await self._finish(name, await self._send_in_place(name, None))
 
     async def _send_from_one_moment(self, pauser: Pauser, scratch: str) -> None:
-        """Send the volumes that pods have. Begin again if a copy is torn, as when another pod has started."""
+        """Send the mounted volumes. Begin again if one changes while it is copied, as when another pod starts."""
         names = pauser.in_use
         homes = [self._store.home(name) for name in names]
         if scratch:  # what fails here is done during the pause

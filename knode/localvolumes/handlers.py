@@ -41,6 +41,8 @@ NAME = '[a-z0-9][-a-z0-9.]*'
 
 
 class VolumeHandlers:
+    """The HTTP handlers of the `/volumes` routes."""
+
     def __init__(self, store: Store, env: Env, *, pause_max_s: float) -> None:
         self._store = store
         self._env = env

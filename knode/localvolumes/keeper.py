@@ -38,12 +38,14 @@ WORKERS = 4
 RETRY_BASE_S = 0.25
 RETRY_CAP_S = 30.0
 ABANDONED_S = 1.0
-"""The period of the search for pods whose pauser is gone."""
+"""How often the agent looks for pods that are still paused by a process that has died."""
 PAUSE_FACTOR = 50
 """The pause after measuring is at least this many times as long as the measuring."""
 
 
 class VolumeKeeper:
+    """The node's controller for LocalVolumes: creates, copies, resizes, measures and deletes their directories."""
+
     def __init__(
         self, config: NodeConfig, client: Client, announce: Callable[[Obj, Obj], None], root: NodeRoot | None = None
     ) -> None:
@@ -150,7 +152,7 @@ class VolumeKeeper:
         return result
 
     async def _perform(self, call: Call) -> Obj:
-        """Make a call. A directory to recycle lies in the node's own root, unless it is one of the store."""
+        """Run a volume operation. A path to recycle is looked up in the node's own root, unless it is in the store."""
         root = self._root
         path = str(call[1])
         if call[0] != 'recycle' or root is None or path.startswith(f'{self.store.root}/'):

@@ -26,7 +26,7 @@ DATA = 'data'
 DRAFT = 'draft'
 AHEAD = 'ahead'
 COPY_ATTEMPTS = 3
-"""A copy is repeated if its source changed meanwhile. The last one is kept, and reported as torn."""
+"""How often a copy is made while its source keeps changing. The last copy is kept, and reported as torn."""
 SCRATCH = '.scratch'
 """The directory of a store for copies that are being sent or received."""
 FREE_SHARE_MIN = 0.2
@@ -144,7 +144,7 @@ def copy_aside(home: str, scratch: str, before: int | None) -> Status:
 
 @contextlib.contextmanager
 def _within_room(home: str, own: str) -> Iterator[None]:
-    """Refuse a copy into `own` that would fill the disk, and remove one that fails."""
+    """Refuse a copy of a volume into the directory `own` if it would fill the disk, and remove a copy that fails."""
     os.makedirs(own, 0o700, exist_ok=True)
     try:
         disk = os.statvfs(own)
@@ -193,7 +193,7 @@ def replace(home: str, size: int, aside: str, fd: int) -> Status:
 
 
 def put_in_place(new: str, home: str, aside: str) -> Status:
-    """Make `new` the volume's home. An existing one becomes `aside`."""
+    """Rename the directory `new` to a volume's home directory. An existing home is renamed to `aside`."""
     kept = os.path.lexists(home)
     if kept:
         os.makedirs(os.path.dirname(aside), 0o700, exist_ok=True)
@@ -273,7 +273,7 @@ def give_to_group(path: str, gid: int, always: bool) -> Status:
 
 
 def give_to_root(path: str) -> Status:
-    """Give a tree to the one id that containers will have."""
+    """Make root the owner of a whole tree, before the node changes to one user id."""
     for entry in _all_of(path):
         if entry.stat.st_uid or entry.stat.st_gid:
             os.chown(entry.pinned, 0, 0)

@@ -24,7 +24,7 @@ from knode.runtime.shim.state import STATE_FILE, latest
 log = structlog.get_logger('knode.ownership')
 
 RECORD = '.user-ids'
-"""A symbolic link whose text is the kind. It needs no free block, and cannot be torn."""
+"""The name of the symbolic link that records the kind of user ids. A link needs no free block, and is atomic."""
 KINDS = (Ids.RANGE, Ids.SINGLE, Ids.TRACED)
 
 

@@ -33,6 +33,8 @@ class PauseFailed(Exception):
 
 
 class PausedPod(NamedTuple):
+    """The record from which a paused pod is resumed."""
+
     shim: int
     start_ticks: int
     stopped_before: list[int]
@@ -71,11 +73,13 @@ class Pause:
         yield from _stop(shims, self._env)
 
     def end(self) -> None:
-        """Let the pods go on. It may be called again."""
+        """Resume the pods. A second call does nothing."""
         self._held.close()
 
 
 class User(NamedTuple):
+    """A running pod that has mounted some of the wanted volumes."""
+
     shim: int
     volumes: set[str]
 
@@ -102,7 +106,7 @@ def is_paused(pod: Path, env: Env) -> bool:
 
 
 def resume_abandoned(node: Path, env: Env) -> bool:
-    """Resume a node's pods if their pauser is gone, and return whether it was. Raises OSError."""
+    """Resume a node's pods if the process that paused them has died. Returns whether it did so. Raises OSError."""
     if not env.disk.exists(node / RECORD):
         return False
     with _locked(node) as is_free:
@@ -145,8 +149,9 @@ def _resume(node: Path, env: Env) -> bool:
 
 
 def _stop(shims: Collection[int], env: Env) -> Iterator[None]:
-    """Stop parents first: `su` and shells react to a stopped child. The last round finds nothing that could fork.
+    """Stop all processes below these shims, parents first, because `su` and shells react to a stopped child.
 
+    It repeats until a round finds no process that could fork.
     A thread that waits uninterruptibly, as after vfork(2), stops before it runs its program again.
     """
     deadline = env.clock.monotonic() + STOP_S

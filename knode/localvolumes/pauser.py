@@ -22,7 +22,7 @@ class Pauser:
         mounted = {store.data(name): name for name in names}
         users = [user for node in store.agents() for user in users_of(node, mounted, env).values()]
         self.in_use = sorted({mounted[volume] for user in users for volume in user.volumes})
-        """The names of those volumes that running pods have."""
+        """The names of the requested volumes that running pods have mounted."""
         self.failure = '' if limit_s else 'its pods are not paused, because KNODE_VOLUME_PAUSE_MAX_S is 0'
         """Why the pods run although they should be paused. After a failure they are not paused again."""
 

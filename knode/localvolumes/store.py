@@ -28,6 +28,8 @@ Call = Sequence[object]
 
 @dataclass(frozen=True, slots=True)
 class Store:
+    """The directory that holds the local volumes of one or more nodes."""
+
     root: Path
 
     def open(self, new_id: str) -> tuple[str, int]:
@@ -65,7 +67,7 @@ class Store:
 
 
 async def perform(*calls: Call, fds: Sequence[int] = ()) -> list[Obj]:
-    """Make the calls in one child process. The result of one that failed has the key `error`. Raises OSError."""
+    """Run volume operations in one child process. The result of a failed one has the key `error`. Raises OSError."""
     try:
         return list(await RootCall(userns.in_use(), partial(operations.perform_all, calls), fds=fds).run())
     except ChildFailed as e:
@@ -73,7 +75,7 @@ async def perform(*calls: Call, fds: Sequence[int] = ()) -> list[Obj]:
 
 
 async def perform_with(call: Call, connection: socket.socket) -> Obj:
-    """Make a call with a socket as its last argument, and then close the socket. Raises OSError."""
+    """Run a volume operation with a socket as its last argument, and then close the socket. Raises OSError."""
     with connection:
         [result] = await perform((*call, connection.fileno()), fds=[connection.fileno()])
     return result
@@ -86,7 +88,7 @@ async def converse(
     sent: Callable[[], Awaitable[None]] | None = None,
     receive: Callable[[bytes], Awaitable[None]] | None = None,
 ) -> Obj:
-    """Make a call whose last argument is a socket. It first reads all of `given`; then `receive` gets what it writes.
+    """Run a volume operation that streams: it first reads all of `given`, and then `receive` gets its output.
 
     If `given` raises, the call is killed before it sees the end of its input. Raises OSError.
     """

@@ -16,12 +16,14 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 DEPTH_MAX = 256
-"""A deeper tree cannot be copied, measured, recycled or given to an `fsGroup`. Its volume can still be deleted."""
+"""The deepest tree that can be copied, measured, recycled or given to an `fsGroup`. A deeper one can be deleted."""
 FICLONE = 0x40049409
 CHUNK_BYTES = 1 << 30
 
 
 class Entry(NamedTuple):
+    """An open file or directory that `walk` has reached."""
+
     path: str
     """The path relative to the tree's root, which is `.`."""
     fd: int
@@ -34,11 +36,13 @@ class Entry(NamedTuple):
 
     @property
     def pinned(self) -> str:
-        """A path that leads to this very file."""
+        """A path in /proc that leads to this file even if its name is replaced."""
         return f'/proc/self/fd/{self.fd}'
 
 
 class Attributes(NamedTuple):
+    """The metadata that a copy of a file keeps."""
+
     mode: int
     uid: int
     gid: int
@@ -120,7 +124,7 @@ def has_reflinks(directory: str) -> bool:
 
 
 def extents(fd: int, size: int, bytes_max: int) -> Iterator[tuple[int, int]]:
-    """Offsets and lengths of what is not a hole in a file's first `size` bytes."""
+    """The offsets and lengths of the data in a file's first `size` bytes, without the holes."""
     at = 0
     with _ignoring(errno.ENXIO):  # the rest is a hole
         while (at := os.lseek(fd, at, os.SEEK_DATA)) < size:

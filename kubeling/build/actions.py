@@ -22,7 +22,7 @@ from kubeling.build.words import expand
 SCRIPTS = '/dev/pipes'
 """The directory in which RUN finds a here-document that is a program."""
 PATH_CHARS_MAX = 4096
-"""The kernel's limit. It also bounds the value of --chmod, which is read again for each file."""
+"""The longest path, as in the kernel. It also bounds the value of --chmod, which is read again for each file."""
 _OWNER = ('uid', 'gid', 'mode')
 MOUNT_KEYS = {
     'bind': ('from', 'source'),
@@ -40,7 +40,7 @@ _SIZE = re.compile(r'(\d{1,15}(?:\.\d+)?) ?([kmgt]?)i?b?', re.IGNORECASE | re.AS
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """An instruction, and what it can refer to."""
+    """An instruction, with the stage, sources and secrets that its arguments can refer to."""
 
     instruction: Instruction
     stage: Stage
@@ -64,7 +64,7 @@ class Scope:
 
 
 def copy(scope: Scope) -> Copy:
-    """Raises BuildError."""
+    """Plan a COPY or ADD instruction. Raises BuildError."""
     instruction = scope.instruction
     *words, last = instruction.arguments
     heredocs = {heredoc.word: heredoc for heredoc in reversed(instruction.heredocs)}
@@ -118,7 +118,7 @@ def _source(scope: Scope, word: str) -> Files | Download:
 
 
 def run(scope: Scope) -> Run:
-    """Raises BuildError."""
+    """Plan a RUN instruction. Raises BuildError."""
     instruction = scope.instruction
     config = scope.stage.config
     if 'device' in instruction.flags:
@@ -212,7 +212,7 @@ def _secret(scope: Scope, mount: Mount, given: dict[str, str]) -> Mount:
 
 
 def is_true(given: dict[str, str], key: str, default: bool = False) -> bool:
-    """The value of a switch among `fields`. Raises BuildError."""
+    """The value of a boolean key in a parsed `key=value` list. Raises BuildError."""
     value = given.get(key, str(default)).lower()
     if value not in {'1', 't', 'true', '0', 'f', 'false'}:
         raise BuildError(f'{key} must be true or false')

@@ -1,4 +1,4 @@
-"""Carries out a plan. Each step that the cache does not know runs on the layers below it, and adds one.
+"""Carries out the plan of a build. Each step that is not cached runs on the layers below it, and adds a layer.
 
 A step's key covers the key and the result of the step before it, the step itself, and the content of the files that it
 reads. That of a RUN also covers its platform, its network and the names of --add-host, but no secret and no proxy.
@@ -41,12 +41,14 @@ from kubeling.build.steps import Context, Copy, Files, Run, Stage, Step
 from kubeling.build.tasks import Tasks, Work
 
 RULES = 3
-"""Part of each step's key. It grows when the builder gives another result for the same step."""
+"""The version of the builder's behaviour, which is part of each cache key. Raise it when a step's result changes."""
 _EPOCH = '1970-01-01T00:00:00Z'
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
+    """The settings of a build that do not come from the Dockerfile."""
+
     registries: Registries = field(default_factory=Registries)
     around: Surroundings = field(default_factory=Surroundings)
     no_cache: bool = False
@@ -55,12 +57,12 @@ class Options:
     keeps_file_times: bool = False
     """Whether SOURCE_DATE_EPOCH changes only the times in the configuration."""
     mount_namespace: str = ''
-    """Builds with different values share no cache mounts."""
+    """A prefix for the ids of cache mounts. Builds with different prefixes share none."""
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """A stage after some of its steps."""
+    """The layers, cache key and history of a stage after some of its steps."""
 
     layers: tuple[Layer, ...] = ()
     key: str = ''
@@ -150,7 +152,7 @@ class Builder:
 
     @contextmanager
     def _advising(self, step: Step) -> Iterator[None]:
-        """Add to the error of a step what may be its cause."""
+        """Add advice about likely causes to the error of a step."""
         try:
             yield
         except DamagedCache:

@@ -33,11 +33,11 @@ DIRECTORY_VARIABLE = 'KUBELING_BUILD_CACHE'
 SIZE_VARIABLE = 'KUBELING_BUILD_CACHE_MB'
 SIZE_MB = 10_000
 ENTRIES_MAX = 5_000
-"""Bounds the time that each build spends on looking for entries to remove."""
+"""The most entries that the cache keeps. It bounds the time that each build spends on trimming."""
 MB = 1_000_000
 BLOCK_BYTES = 4096
 FACTS = 'entry.json'
-"""The file in which a directory of the cache has its size."""
+"""The file in which a directory of the cache records its size and its fingerprint."""
 
 
 def key_of(*parts: object) -> str:
@@ -73,7 +73,7 @@ def opened(env: Env) -> Iterator[Cache]:
 
 
 class Cache:
-    """Methods raise OSError."""
+    """The builder's cache as one build sees it: blobs, records and drafts. Methods raise OSError."""
 
     def __init__(self, env: Env, root: Path, lock: int) -> None:
         self.env = env
@@ -125,7 +125,7 @@ class Cache:
             raise DamagedCache(f'the cache had a damaged copy of {", ".join(damaged)}')
 
     def recall(self, key: str) -> dict[str, Any]:
-        """A record; empty if it is missing or damaged."""
+        """Read the record with this key; empty if it is missing or damaged."""
         path = self.root / 'records' / key
         return self.read(path) if self.use(path) else {}
 

@@ -36,7 +36,7 @@ _MODULES = {'bz2': re.compile(rb'BZh[1-9]1AY&SY'), 'lzma': re.compile(rb'\xfd7zX
 
 
 class _Archive(TarReader):
-    """Leaves out the entry for the directory that the archive is unpacked into."""
+    """Reads an archive of ADD, without the entry for the directory that it is unpacked into."""
 
     def __iter__(self) -> Iterator[Entry]:
         return (entry for entry in super().__iter__() if os.path.normpath(b'/' + entry.name).strip(b'/'))
@@ -166,7 +166,7 @@ class Copier:
         self.root.set_time(path, item.stat.st_mtime_ns)
 
     def _create(self, pick: Pick, item: Item, path: str) -> bool:
-        """Create what is not a directory. Returns False for a further name of a file, and for a device."""
+        """Create any file but a directory. Returns False for a hard link and a device, which get no metadata."""
         if stat.S_ISCHR(item.stat.st_mode) or stat.S_ISBLK(item.stat.st_mode):
             return False
         first = self._first_name(item, path)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 HEAD_BYTES = 1 << 18
-"""How much of a file is searched."""
+"""The number of bytes at the start of each file that are searched for keys."""
 NAMED_MAX = 10
 DATA_DIRECTORY = "a cluster's data directory"
 _KEY = "a private key, such as those in a cluster's pki"
@@ -26,11 +26,11 @@ _TEXTS = (
     (b'resourceVersion', rb'kind"?: *"?Secret"?,?\r?\n', 'a copy of Secrets from a cluster'),
     (b'"port_base"', rb'"stores": *\d', DATA_DIRECTORY),
 )
-"""A word that is quick to search for, a pattern that the text must also have, and what the file is then."""
+"""The signs of text files with secrets: a word that is quick to find, a pattern, and the file's description."""
 
 
 def recognise(path: str, head: bytes) -> str:
-    """What a file that begins with `head` is; empty if it is not known to hold keys or Secrets."""
+    """Describe a file that begins with `head`, if it is known to hold keys or Secrets; otherwise return nothing."""
     found = _BEGINNING.match(head)
     if found:
         assert found.lastindex is not None

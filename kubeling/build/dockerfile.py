@@ -39,8 +39,10 @@ Lines = Iterator[tuple[int, str]]
 
 @dataclass(frozen=True, slots=True)
 class Heredoc:
+    """A here-document of an instruction."""
+
     word: str
-    """How the instruction refers to it, such as `<<-"EOF"`."""
+    """The word by which the instruction refers to the here-document, such as `<<-"EOF"`."""
     name: str
     raw: str
 
@@ -55,6 +57,8 @@ class Heredoc:
 
 @dataclass(frozen=True, slots=True)
 class Instruction:
+    """One instruction of a Dockerfile, before its variables are expanded."""
+
     name: str
     text: str
     """The instruction on one line, without its here-documents."""
@@ -62,7 +66,7 @@ class Instruction:
     escape: str
     flags: dict[str, list[str]] = field(default_factory=dict)
     arguments: tuple[str, ...] = ()
-    """For ENV and LABEL, names and values in turn. For a command that a shell runs, one string."""
+    """The arguments: for ENV and LABEL names and values in turn, and for a shell command one string."""
     is_json: bool = False
     heredocs: tuple[Heredoc, ...] = ()
 
@@ -92,7 +96,7 @@ def decode(data: bytes) -> str:
 
 
 def parse(text: str) -> list[Instruction]:
-    """Raises BuildError."""
+    """Parse the text of a Dockerfile. Raises BuildError."""
     if '\0' in text:
         raise BuildError('the file has a NUL byte', text.count('\n', 0, text.index('\0')) + 1)
     lines = text.split('\n')
@@ -131,7 +135,7 @@ def _is_blank(line: str) -> bool:
 
 
 def _joined(line: str, following: Lines, escape: str) -> str:
-    """A line with those that continue it. Comments and empty lines between them are dropped."""
+    """Join a line with its continuation lines. Comments and empty lines between them are dropped."""
     parts = []
     while (stripped := line.rstrip(' \t\r')).endswith(escape) and not stripped.endswith(escape * 2):
         parts.append(stripped[:-1])
@@ -267,7 +271,7 @@ def _pairs(name: str, rest: str, escape: str) -> list[str]:
 
 
 def _from(words: list[str]) -> list[str]:
-    """The image, and the stage's name or an empty string."""
+    """Split the arguments of FROM into the image and the stage's name, which may be empty."""
     if len(words) == 1:
         return [words[0], '']
     if len(words) != 3 or words[1].upper() != 'AS':

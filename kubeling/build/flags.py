@@ -93,7 +93,7 @@ def _configured_proxies(env: Env) -> dict[str, str]:
 
 
 def request(flags: Flags, context: Context, given: dict[str, str]) -> Request:
-    """What the planner needs. given: the build arguments. Raises BuildError, OSError."""
+    """Make the planner's request from the flags. given: the build arguments. Raises BuildError, OSError."""
     sources = _pairs('build-context', flags.build_context)
     return Request(
         context,
@@ -108,7 +108,7 @@ def request(flags: Flags, context: Context, given: dict[str, str]) -> Request:
 
 
 def options(flags: Flags, outputs: Sequence[Output], given: dict[str, str]) -> Options:
-    """What the builder needs. given: the build arguments. Raises BuildError, ImageError, OSError."""
+    """Make the builder's options from the flags. given: the build arguments. Raises BuildError, ImageError, OSError."""
     mirrors: dict[str, str] = {}
     for mirror in flags.registry_mirror:
         host, _, url = mirror.rpartition('=')

@@ -27,6 +27,8 @@ _COMPRESSIONS = {b'\x1f\x8b': '+gzip', b'\x28\xb5': '+zstd'}
 
 
 class Layer(NamedTuple):
+    """A packed layer in the builder's cache."""
+
     digest: str
     """The digest of the blob, which is compressed if it differs from `diff_id`."""
     size: int
@@ -35,10 +37,12 @@ class Layer(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Image:
+    """An image in the builder's cache."""
+
     config_text: bytes
     layers: tuple[Layer, ...]
     pulled_as: str = ''
-    """The digest that its name had at the registry; empty if it was not pulled."""
+    """The digest that the image's name had at its registry; empty if it was not pulled."""
 
     @property
     def id(self) -> str:
@@ -129,7 +133,7 @@ def manifest(cache: Cache, image: Image) -> bytes:
 
 
 def documents(cache: Cache, image: Image, names: Sequence[Reference]) -> dict[str, bytes]:
-    """The files besides the layers that make both an OCI layout and what `docker load` reads, by their paths.
+    """The JSON files of an image's archive, by path. They make it an OCI layout that `docker load` also reads.
 
     Each comes after those that it names.
     """

@@ -33,22 +33,26 @@ if TYPE_CHECKING:
 
 
 class Input(NamedTuple):
+    """The files of one source of a step."""
+
     digest: str
     """A hash of the files' names, modes, owners and contents."""
     picks: Callable[[], list[Pick]]
-    """Returns the files. Call it in `isolated`."""
+    """A function that returns the files. Call it only in a child process of `forks.isolated`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Registries:
+    """A build's settings for image registries."""
+
     mirrors: Mapping[str, str] = field(default_factory=dict)
-    """The URLs for each registry, separated by blanks."""
+    """The URLs of the mirrors of each registry, separated by blanks."""
     insecure: Sequence[str] = ()
     always_pull: bool = False
 
 
 class Inputs:
-    """Methods raise BuildError, ImageError and OSError."""
+    """Finds the images and files that the steps of a build read. Methods raise BuildError, ImageError and OSError."""
 
     def __init__(
         self, cache: Cache, sandbox: BuildSandbox, registries: Registries, progress: Progress, stack: ExitStack
@@ -84,7 +88,7 @@ class Inputs:
         return known if name.digest else self._refreshed(name, platform, known)
 
     def _refreshed(self, name: Reference, platform: Platform, known: Image) -> Image:
-        """The image that a tag names now. The one in the cache stands in only if no registry tells."""
+        """The image that a tag names now. The cached one is used if it is current, or if no registry answers."""
         try:
             digest = asyncio.run(self.remote.current_digest(name))
         except BuildError as e:

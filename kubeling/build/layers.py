@@ -34,7 +34,7 @@ from kubeling.build.images import Layer
 from kubeling.build.sources import Pick, Source
 
 NAME_CHARS = 24
-"""Length of a tree's name. 127 of them must fit into the options of one mount."""
+"""The length of the directory name of an unpacked layer. 127 of them must fit into the options of one mount."""
 END = bytes(2 * BLOCK)
 HOLES_BYTES_MAX = 100 * MB
 """A sparse file with more bytes in its holes gets a warning."""
@@ -50,10 +50,10 @@ _KINDS = {
 
 
 class Stack(NamedTuple):
-    """Unpacked layers."""
+    """The unpacked layers of a stage."""
 
     trees: list[Path]
-    """Topmost first."""
+    """The directories of the layers in the cache, topmost first."""
 
     @property
     def directories(self) -> list[str]:
@@ -61,7 +61,7 @@ class Stack(NamedTuple):
 
 
 class Trees:
-    """Methods raise BuildError and OSError."""
+    """The unpacked layers in the builder's cache. Methods raise BuildError and OSError."""
 
     def __init__(self, cache: Cache, form: LayerForm) -> None:
         self._cache = cache
@@ -84,7 +84,7 @@ class Trees:
         return stack
 
     def _facts(self, tree: Path) -> dict[str, Any]:
-        """What is recorded of a tree; empty if it is missing, or if any of its files has changed since it was made.
+        """The record of an unpacked layer; empty if it is missing, or if any of its files has changed since.
 
         A build looks at the files of each tree once. It notes that among its drafts, since each step is a new process.
         """
@@ -166,7 +166,7 @@ def publish(draft: Path, entry: Path) -> None:
 
 
 def walk(top: str) -> Iterator[tuple[str, os.stat_result]]:
-    """All that is in a directory, by relative path and in order. What vanishes meanwhile is left out."""
+    """List a tree in order, with each file's relative path and status. Files that vanish meanwhile are left out."""
     waiting = ['']
     while waiting:
         name = waiting.pop()
@@ -263,7 +263,7 @@ def flatten(pick: Pick) -> Iterator[bytes]:
 
 
 def clamped(cache: Cache, layer: Layer, epoch: int) -> Layer:
-    """A layer that a build has made, with `epoch` in place of all later times. It needs no `isolated`."""
+    """Rewrite a layer of this build with `epoch` in place of all later file times. It needs no child process."""
 
     def chunks() -> Iterator[bytes]:
         with tarfile.open(cache.blob(layer.digest), 'r:', encoding='utf-8') as archive:
@@ -291,7 +291,7 @@ def _entry(
     extended: Mapping[str, bytes],
     first_names: dict[tuple[int, int], str],
 ) -> tarfile.TarInfo:
-    """The entry of a file, without the target of a symbolic link. first_names: those of the hard links so far."""
+    """The tar header of a file, without a symbolic link's target. first_names: the first path of each inode so far."""
     entry = tarfile.TarInfo(name)
     entry.type = _KINDS[stat.S_IFMT(found.st_mode)]
     entry.mode = stat.S_IMODE(found.st_mode)

@@ -32,11 +32,13 @@ _WITHOUT_EFFECT = (
     'store',
     'unpack',
 )
-"""The beginnings of Docker's other keys."""
+"""The prefixes of the keys of --output that Docker has and this builder ignores."""
 
 
 @dataclass(frozen=True, slots=True)
 class Output:
+    """One destination of the built image."""
+
     kind: str
     """The image as an ARCHIVE or a LAYOUT; its FILES or a FILES_ARCHIVE of them; PUSH, LOAD, or only the CACHE."""
     path: str = ''
@@ -50,7 +52,7 @@ class Output:
 
 
 def parse(text: str) -> Output:
-    """An output with a usable destination. A path alone is an archive if it ends with .tar. Raises BuildError."""
+    """Parse a value of --output. A path alone is an archive if it ends with .tar. Raises BuildError."""
     if '=' in text:
         given = fields(text)
     else:

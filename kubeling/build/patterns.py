@@ -22,7 +22,7 @@ _WILDCARD = re.compile(r'(?:\\.|[^*?[\\])*+[*?[]', re.DOTALL)
 
 
 def compiled(expression: str) -> Any:
-    """An expression in which a dot also matches a line break. Raises BuildError."""
+    """Compile a regular expression with RE2, so that a dot also matches a line break. Raises BuildError."""
     options = re2.Options()
     options.log_errors = False
     options.dot_nl = True
@@ -73,7 +73,7 @@ class Patterns:
     """A list in which the last pattern that fits a path or one of its parents decides. `!` marks an exception."""
 
     def __init__(self, lines: Iterable[str] = ()) -> None:
-        """Raises BuildError."""
+        """Compile the lines of a pattern list. Raises BuildError."""
         texts = [(not line.startswith('!'), line.removeprefix('!').strip()) for line in map(str.strip, lines)]
         rules = [(chosen, posixpath.normpath(text).lstrip('/')) for chosen, text in texts if text]
         if sum(text.count('/') + 1 for _, text in rules) > PARTS_MAX:
@@ -91,7 +91,7 @@ class Patterns:
         return False
 
     def excepts_below(self, directory: str) -> bool:
-        """Whether an exception may apply to something in this directory."""
+        """Whether a pattern with `!` may match a path in this directory."""
         return any(exception.reaches_below(directory) for exception in self._exceptions)
 
 

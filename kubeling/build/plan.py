@@ -37,7 +37,7 @@ _TYPES = {
 }  # fmt: skip
 """The fields of a base image's configuration that instructions read or extend."""
 _HISTORY_ENTRY_BYTES = 192
-"""What a step adds to the configuration besides its text: its time, and the digest of its layer."""
+"""The bytes that a step adds to the image's configuration besides its text: its time and its layer's digest."""
 
 Find = Callable[[str | Path, Platform], Image]
 """Returns the image that has this name, or is in this archive."""
@@ -45,9 +45,11 @@ Find = Callable[[str | Path, Platform], Image]
 
 @dataclass(frozen=True, slots=True)
 class Request:
+    """All that the planner needs besides the Dockerfile."""
+
     context: Context
     architecture: str
-    """That of this machine."""
+    """The processor architecture of this machine."""
     platform: str = ''
     target: str = ''
     arguments: Mapping[str, str] = field(default_factory=dict)
@@ -63,6 +65,8 @@ def plan(instructions: Sequence[Instruction], request: Request, find: Find) -> l
 
 
 class _Planner:
+    """Turns the instructions of one Dockerfile into stages."""
+
     def __init__(self, instructions: Sequence[Instruction], request: Request, find: Find) -> None:
         self._request = request
         self._find = find
@@ -119,7 +123,7 @@ class _Planner:
         return int(text) if text else None
 
     def _weigh(self, stage: Stage) -> None:
-        """Check the size of a stage's configuration, and pay for the copy that the next step may make of it."""
+        """Check the size of a stage's configuration, and charge the budget for a copy of it."""
         size = len(images.encode(stage.document))
         if size + stage.history_bytes > manifests.MANIFEST_BYTES_MAX:
             raise BuildError(

@@ -21,6 +21,8 @@ _IMPLIED = {'amd64': 'v1', 'arm64': 'v8', 'arm': 'v7'}
 
 
 class Platform(NamedTuple):
+    """A processor architecture with its variant, such as arm/v7."""
+
     architecture: str
     variant: str = ''
 
@@ -72,7 +74,7 @@ class Platform(NamedTuple):
 
     @property
     def level(self) -> tuple[int, ...]:
-        """The variant's place among those of its processor; empty if they have no order."""
+        """The version of the variant, for comparison; empty if the processor's variants have no order."""
         found = _NUMBERED.fullmatch(self.variant or _IMPLIED.get(self.architecture, ''))
         return (int(found[1]), int(found[2] or 0)) if found else ()
 

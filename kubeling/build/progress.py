@@ -17,12 +17,12 @@ TITLE_CHARS = 160
 LINE_BYTES_MAX = 1 << 16
 TAIL_LINES = 30
 SECRET_LINE_BYTES_MIN = 8
-"""Shorter lines of a secret with several lines, such as a brace, are not masked."""
+"""The shortest line of a multi-line secret that is masked in the output. A single brace is not."""
 NOTE_PERIOD_S = 2.0
 
 
 class Progress:
-    """Lines on standard error. A quiet build shows only the last lines of a step that fails."""
+    """Prints a build's progress on standard error. A quiet build shows only the last lines of a failed step."""
 
     def __init__(self, clock: Clock, *, quiet: bool, secrets: Iterable[bytes] = ()) -> None:
         self._clock = clock
@@ -83,7 +83,7 @@ class Progress:
             self.say(f'  {text}')
 
     def output(self, data: bytes) -> None:
-        """Show the complete lines of a command's output. A line that is overwritten counts as a note."""
+        """Show the complete lines of a command's output. Lines that it overwrites are shown only now and then."""
         text = self._rest + data
         for secret in self._masked:
             text = text.replace(secret, b'****')
@@ -109,7 +109,7 @@ class Progress:
 
 
 class JsonProgress(Progress):
-    """The same as lines of JSON, in which each step is a vertex. Source: SolveStatus in BuildKit's client/graph.go."""
+    """Prints a build's progress as JSON lines. Source: SolveStatus in BuildKit's client/graph.go."""
 
     def __init__(self, clock: Clock, secrets: Iterable[bytes] = ()) -> None:
         super().__init__(clock, quiet=False, secrets=secrets)

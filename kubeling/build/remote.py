@@ -50,7 +50,7 @@ T = TypeVar('T')
 
 @dataclass(frozen=True, slots=True)
 class Remote:
-    """Methods raise BuildError, ImageError and OSError."""
+    """A build's client for image registries and downloads. Methods raise BuildError, ImageError and OSError."""
 
     cache: Cache
     hosts: Hosts
@@ -87,7 +87,7 @@ class Remote:
             raise BuildError(f'{name.host} or its mirror is not a valid address: {e}') from e
 
     async def _from_first(self, name: Reference, ask: Callable[[Repository], Awaitable[T]], failure: str) -> T:
-        """The answer of the first of the mirrors and the registry that gives one. failure: begins the error."""
+        """Ask the mirrors and then the registry, and return the first answer. failure: the prefix of an error."""
         refused = ''
         unreachable = ''
         async with self._web() as web:
@@ -258,7 +258,7 @@ class _ReadAhead:
 
 
 async def _resolve(repository: Repository, name: Reference, platform: Platform) -> Resolved:
-    """An image's manifest and configuration. A node takes the oldest variant, but a build the one that it is for."""
+    """Read an image's manifest and configuration for the build's processor variant, where a node takes the oldest."""
     text = await repository.document(f'manifests/{name.target}')
     digest = manifests.digest_of(text)
     if name.digest not in {'', digest}:

@@ -23,20 +23,22 @@ from kubeling.build.patterns import Patterns, has_wildcard, matcher
 from kubeling.build.steps import Files
 
 DATA_DIRECTORY = '.kubeling'
-"""A cluster's data directory, with its keys, often lies in the project's directory. No pattern brings it back."""
+"""The name of a cluster's data directory. It has keys, so it is left out of every context, whatever the patterns."""
 ROOT_OWNER = (0, 0)
 LINKS_MAX = 255
 KNOWN_MAX = 200_000
-"""The files of a context whose digests are kept. Further files are read in every build."""
+"""The most files of a context whose digests are cached. Further files are read in every build."""
 SETTLED_NS = 2_000_000_000
-"""A file that changed more recently may change again without getting another time, so its digest is not kept."""
+"""The time for which a file must be unchanged before its digest is cached. Coarse timestamps could hide a write."""
 
 
 class Item(NamedTuple):
+    """One file, link or directory that a step reads."""
+
     path: str
-    """Relative to the source."""
+    """The file's path, relative to the context or stage."""
     name: str
-    """Relative to the picked directory."""
+    """The file's path, relative to the picked directory."""
     stat: os.stat_result
     owner: Owner
     link: str
@@ -44,17 +46,17 @@ class Item(NamedTuple):
 
 
 class Pick(NamedTuple):
-    """A file, or a directory with its content."""
+    """A file, or a directory with its content, that a source pattern has selected."""
 
     source: Source
     name: str
     items: list[Item]
-    """The picked file or directory is first, and each directory comes before its content."""
+    """The selected file or directory, followed by its content, with parents before their children."""
     unpack: bool
 
 
 def signature(found: os.stat_result) -> list[int]:
-    """What changes whenever a file's content does."""
+    """The fields of a file's status that change whenever its content does."""
     return [found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns]
 
 
@@ -93,7 +95,7 @@ class Source:
             raise BuildError(f'{item.path} was removed during the build') from None
 
     def pick(self, files: Files) -> list[Pick]:
-        """The files that fit. A wildcard may find none. Raises BuildError, OSError."""
+        """Select the files that match a source pattern. A wildcard may find none. Raises BuildError, OSError."""
         excluded = Patterns(files.exclude)
         pattern = _clean(files.pattern)
         several = files.wildcards and has_wildcard(pattern)
@@ -203,7 +205,7 @@ class Source:
         return stat.S_ISDIR(self._root.status(f'/{path}').st_mode)
 
     def _with_parents(self, files: Files, excluded: Patterns) -> Pick:
-        """The files with their paths below the root, or below a `/./` in the pattern."""
+        """Select files for `COPY --parents`, with their paths below the root or below a `/./` in the pattern."""
         top, pivot, rest = files.pattern.partition('/./')
         top, pattern = (self.resolve(_clean(top)), _clean(rest)) if pivot else ('.', _clean(top))
         others = Patterns(['**', f'!{pattern}'] if pattern else [])
@@ -217,7 +219,7 @@ class Source:
         return Pick(self, '', items, unpack=False)
 
     def _walk(self, top: str, unwanted: Callable[[str], bool], search: Callable[[str], bool]) -> list[Item]:
-        """A file, or a directory with its content.
+        """List a file, or a directory with its content.
 
         An unwanted or ignored directory is searched if `search` says so, and listed only if something in it is.
         """
@@ -263,7 +265,7 @@ class Digests:
     now_ns: int = 0
     changed: bool = False
     recognised: dict[str, str] = field(default_factory=dict)
-    """The files with keys or Secrets that the last `of_picks` has met: what each is, by its path."""
+    """A description of each file with keys or Secrets that the last `of_picks` has read, by path."""
 
     def of_picks(self, picks: Sequence[Pick]) -> str:
         """The digest of all that a copy depends on. Times are left out. Raises BuildError, OSError."""
@@ -274,7 +276,7 @@ class Digests:
         return summed.hexdigest()
 
     def saved(self) -> dict[str, list[object]]:
-        """What the next build gets as `known`: the files that were read last."""
+        """The digests to store for the next build: at most KNOWN_MAX, of the files that were read last."""
         self.changed = False
         return dict(list(self.known.items())[-KNOWN_MAX:])
 

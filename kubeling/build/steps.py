@@ -41,6 +41,8 @@ class Context:
 
 @dataclass(frozen=True, slots=True)
 class Files:
+    """A source pattern of COPY, ADD or a mount, in a context or a stage."""
+
     origin: Stage | Context
     pattern: str
     exclude: tuple[str, ...] = ()
@@ -51,12 +53,16 @@ class Files:
 
 @dataclass(frozen=True, slots=True)
 class Inline:
+    """A file whose text is a here-document."""
+
     name: str
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class Download:
+    """A URL as a source of ADD."""
+
     url: str
     checksum: str
     unpack: bool
@@ -64,7 +70,7 @@ class Download:
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """COPY and ADD, and without sources WORKDIR."""
+    """The action of a COPY or ADD. Without sources it only creates a directory, as WORKDIR does."""
 
     sources: tuple[Files | Inline | Download, ...]
     destination: str
@@ -75,10 +81,12 @@ class Copy:
 
 @dataclass(frozen=True, slots=True)
 class Mount:
+    """One `--mount` of a RUN."""
+
     kind: str
-    """bind, cache, tmpfs, secret or ssh. The last is optional, and nothing is mounted for it."""
+    """The type of the mount: bind, cache, tmpfs, secret or ssh. Nothing is mounted for ssh."""
     target: str
-    """Empty for a secret that is only a variable."""
+    """The path in the container; empty for a secret that is only a variable."""
     read_only: bool = False
     files: Files | None = None
     """The content of a bind mount, and the first content of a cache."""
@@ -93,6 +101,8 @@ class Mount:
 
 @dataclass(frozen=True, slots=True)
 class Run:
+    """The action of a RUN: a command with its environment and mounts."""
+
     argv: tuple[str, ...]
     env: dict[str, str]
     user: str
@@ -106,7 +116,9 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Step:
+    """One planned instruction."""
+
     line: int
     text: str
     action: Copy | Run | None
-    """None for an instruction that changes only the configuration."""
+    """The step's change to the files; None if it changes only the configuration."""

@@ -20,14 +20,14 @@ from kubeling.build.sandbox import BuildSandbox
 from kubeling.build.steps import Copy, Mount, Run, Stage
 
 Work = Callable[[layers.Stack, Path], StepResult]
-"""Does a step on these layers, with its changes going into this draft."""
+"""A function that carries out a step on a stack of layers, and writes its changes into a draft directory."""
 
 
 class Task(NamedTuple):
     """A step whose inputs have been read."""
 
     facts: object
-    """All that its result depends on besides the layers below it, in a form that fits JSON."""
+    """The step's part of its cache key: all inputs besides the lower layers, in a form that fits JSON."""
     work: Work
 
 

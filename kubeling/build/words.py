@@ -15,7 +15,7 @@ from kubeling.build.patterns import compiled, literal
 CHARS_MAX = 1 << 20
 """Limit of an expanded argument. Each line could otherwise double a variable."""
 DEPTH_MAX = 32
-"""A Dockerfile whose variables are nested deeper is refused."""
+"""The deepest nesting of variables that a Dockerfile may have."""
 _NAME = re.compile(r'\d+|[@*#?$!-]|\w*')
 _OPERATOR = re.compile(r':?[-+?]|##?|%%?|//?|}')
 _PATTERN_PART = re.compile(r'\\.|.', re.DOTALL)
@@ -34,6 +34,8 @@ def expand(text: str, variables: Mapping[str, str], budget: Budget, escape: str 
 
 
 class _Scanner:
+    """Expands one argument, character by character."""
+
     def __init__(self, text: str, variables: Mapping[str, str], budget: Budget, escape: str, quotes: bool) -> None:
         self._budget = budget
         self._text = text
@@ -114,7 +116,7 @@ class _Scanner:
         return value if is_set else word
 
     def _pattern(self, end: str, value: str) -> str:
-        """The pattern up to the character `end`. Matching it may compare each of its parts with all of the value."""
+        """Read a pattern up to the character `end`, and charge the budget for matching it against a value."""
         pattern = self.until(end, raw=True)
         self._budget.spend(OBJECT + (len(pattern) + 1) * (len(value) + ENTRY))
         return pattern

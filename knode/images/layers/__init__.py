@@ -1,1 +1,1 @@
-"""Unpacked image layers: a store that the nodes of one machine share, and the program that unpacks into it."""
+"""Unpacked image layers: a store that the nodes of one machine share, and the code that unpacks into it."""

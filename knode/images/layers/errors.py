@@ -1,4 +1,4 @@
-"""Why a layer was not unpacked."""
+"""The error for a layer that cannot be unpacked."""
 
 from __future__ import annotations
 

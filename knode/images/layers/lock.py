@@ -15,7 +15,7 @@ from pathlib import Path
 from knode.node.linux.inotify import IN_CLOSE_WRITE, DirectoryWatch
 
 F_OFD_SETLK = 37
-"""A lock of the open file, not of the process: it also holds between two tasks."""
+"""The fcntl command that locks for an open file and not for the process, so that it also excludes other tasks."""
 POLL_S = 1.0
 """Polling interval. The inotify event for a killed holder can arrive before its lock is released."""
 

@@ -18,8 +18,11 @@ OPAQUE_XATTR = 'user.overlay.opaque'
 OPTIONS_BYTES_MAX = 4095
 """Limit of mount options: one page. With relative names it fits 127 layers, the most that any builder makes."""
 OVERLAY = 'userxattr,volatile,index=off'
-"""`userxattr` lets unprivileged mounts read the layer, and `volatile` leaves syncs to the caller. Some kernels have
-`index` on by default, which keeps hard links in the work directory."""
+"""The mount options of an overlay.
+
+`userxattr` lets unprivileged mounts read the layer, and `volatile` leaves syncs to the caller. Some kernels have
+`index` on by default, which keeps hard links in the work directory.
+"""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 

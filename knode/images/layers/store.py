@@ -82,7 +82,7 @@ class LayerStore:
         return held(self.root / 'lock', name)
 
     def path(self, chain: str) -> Path:
-        """The layer's files."""
+        """The directory with the files of a layer."""
         return self._layers / name_of(chain) / FILES
 
     def has(self, chain: str) -> bool:
@@ -95,7 +95,7 @@ class LayerStore:
             return {}
 
     async def verify(self, chains: Sequence[str]) -> list[str]:
-        """Check those layers that this agent has not checked yet. Returns the damaged ones, which are missing now."""
+        """Check the layers that this agent has not checked yet. Returns the damaged ones, which it has set aside."""
         damaged = []
         for chain in chains:
             if chain not in self._verified and self.path(chain).parent.exists():

@@ -35,6 +35,8 @@ _NO_SIZE = frozenset((HARD_LINK, LINK, CHARACTER, DEVICE, DIRECTORY, FIFO))
 
 @dataclass(slots=True)
 class Entry:
+    """The header of one file in a tar archive."""
+
     name: bytes
     kind: bytes
     mode: int

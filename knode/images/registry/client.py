@@ -53,7 +53,7 @@ _MOVED = frozenset((301, 302, 303, 307, 308))
 
 @dataclass(frozen=True, slots=True)
 class Web:
-    """What all requests to registries share."""
+    """The HTTP session and the settings that all requests to image registries share."""
 
     env: Env
     hosts: Hosts
@@ -80,16 +80,16 @@ class Repository:
         self._authorizing = asyncio.Lock()
         self._pushing = pushing
         self._login_note = f'the login is in {login.file}' if login is not None and login.file else ''
-        """What a denial says about the user's login."""
+        """The remark about the user's login that is added to the message of a denial."""
         self._knows_scheme = False
         self._contexts: dict[str, ssl.SSLContext | bool] = {}
         self.marks: tuple[str, ...] = ()
-        """The marks of the logins that hosts have asked for so far."""
+        """The `Login.marks` of all logins that the requests have needed so far."""
 
     async def request(
         self, method: str, path: str | URL, headers: Mapping[str, str], body: Callable[[], object] = lambda: None
     ) -> aiohttp.ClientResponse:
-        """A successful response, which the caller reads or releases. Raises RegistryUnreachable, RegistryRefused.
+        """Send a request; the caller reads or releases the response. Raises RegistryUnreachable, RegistryRefused.
 
         path:  relative to the repository, or the location that the registry has named for an upload.
         body:  returns the body anew for each attempt.
@@ -179,7 +179,7 @@ class Repository:
         return next(iter(self._keyring.logins(f'{host_of(url)}{url.path.removeprefix("/v2")}')), None)
 
     async def _token(self, asker: URL, challenge: Challenge, login: Login | None) -> str:
-        """A bearer token. Raises RegistryRefused. A pull goes on without a login of the user that is refused."""
+        """Get a bearer token. If the user's own login is refused, a pull asks without it. Raises RegistryRefused."""
         if login is not None and login.username == BEARER_USER:
             return login.password
         url = URL(challenge.realm)
@@ -232,7 +232,7 @@ class Repository:
             raise RegistryRefused(f'{url} gave no token') from None
 
     async def _choose_scheme(self) -> None:
-        """Use HTTPS if an insecure registry speaks it, as Docker does. So does one with its own certificates."""
+        """Switch to HTTPS if an insecure registry speaks it, as Docker does, or if certs.d has files for the host."""
         self._hosts = await self._hosts.resolved(self.endpoint.url)
         host = self.endpoint.host
         secure = Endpoint.of(host, 'https')
@@ -284,7 +284,7 @@ class Repository:
             raise RegistryRefused(f'{self.endpoint.url} leads to {url.with_query(None)}, which is not HTTPS')
 
     def _plain(self, url: URL) -> bool:
-        """A registry without TLS may redirect to other hosts without TLS."""
+        """Whether a redirect may use plain HTTP. A registry without TLS may redirect to other such hosts."""
         return self.endpoint.url.scheme == 'http' or self._hosts.plain(url)
 
     async def _send(
@@ -323,7 +323,7 @@ def _was_cut(error: BaseException | None) -> bool:
 
 
 def _is_inner(url: URL) -> bool:
-    """Whether only this machine reaches what is at that address."""
+    """Whether a URL has a loopback, unspecified or link-local address, which only this machine can reach."""
     try:
         address = ip_address(url.host or '')
     except ValueError:

@@ -27,10 +27,10 @@ from knode.node.errors import ImageError
 log = structlog.get_logger('knode.images')
 
 HELPER_TIMEOUT_S = 20.0
-"""A pull goes on without the login of a credential helper that takes longer."""
+"""The time that a credential helper may take. After it, the pull goes on without that login."""
 HUB_SERVER = 'https://index.docker.io/v1/'
 HUB_NAMES = (DOCKER_HUB, HUB_ADDRESS)
-"""Keys that become HUB_KEY. Otherwise they would hide the logins that pods have under that one."""
+"""Other names of Docker Hub, which are stored as HUB_KEY so that they do not hide the pods' logins for it."""
 NOT_FOUND = 'credentials not found in native keychain'
 
 

@@ -87,7 +87,7 @@ async def download(
 
 
 def check_room(directory: Path, size: int) -> None:
-    """Raises ImageError instead of filling the disk, which the cluster's store may share."""
+    """Raise ImageError if a directory's disk has less free space than `size`. The cluster's store may share it."""
     if size > (free := shutil.disk_usage(directory).free):
         raise ImageError(f'no space left on device: {size} bytes are needed and {free} are free')
 

@@ -64,6 +64,8 @@ class Files:
 
 @dataclass(frozen=True, slots=True)
 class _Repository:
+    """Reads the manifests and configurations of one repository from the registry's directory."""
+
     files: Files
     name: str
 
@@ -87,12 +89,14 @@ def _former_ports(disk: Disk, images: Path) -> list[str]:
 
 
 def add_former_port(disk: Disk, images: Path, port: int) -> None:
-    """Keep the names with a saved cluster's port, which its pods have, leading to this registry. Raises OSError."""
+    """Make image names with the registry port of a saved cluster refer to this image registry. Raises OSError."""
     ports = dict.fromkeys([*_former_ports(disk, images), str(port)])
     disk.replace(images / FOLDER / FORMER_PORTS, ' '.join(ports).encode())
 
 
 class Hosted:
+    """A node's access to the cluster's own image registry."""
+
     def __init__(self, disk: Disk, images: Path, port: int) -> None:
         """images: the nodes' image directory. port: that of the registry on localhost."""
         self._files = Files(disk, images / FOLDER)
@@ -112,7 +116,7 @@ class Hosted:
     async def install(
         self, installer: Installer, reference: Reference, architecture: str, progress: Progress
     ) -> StoredImage:
-        """Unpack a pushed image, and also what is pushed under its tag meanwhile. Raises ImageError."""
+        """Unpack a pushed image, and again if its tag has moved meanwhile. Raises ImageError."""
         try:
             while True:
                 stored = await installer.install(await self._incoming(installer, reference, architecture), progress)

@@ -18,6 +18,8 @@ LOOKUP_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
+    """A server from which images are pulled: an image registry, or one of its mirrors."""
+
     url: URL
     """The endpoint's base URL. A mirror's path comes before the repository's name."""
     host: str
@@ -34,7 +36,7 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class Hosts:
-    """The node's settings. mirrors: host → URLs, tried in order before the host itself."""
+    """A node's settings for image registries. mirrors: the URLs to try, in order, before each host."""
 
     mirrors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     insecure: frozenset[str] = frozenset()
@@ -42,7 +44,7 @@ class Hosts:
     networks: tuple[IPRange, ...] = ()
     """The networks in which every host is insecure."""
     is_in_networks: Mapping[str, bool] = field(default_factory=dict)
-    """What `resolved` has found out about each name or address."""
+    """For each host name that has been looked up, whether it lies in the insecure `networks`."""
 
     @classmethod
     def of(cls, mirrors: Mapping[str, str], insecure: Collection[str]) -> Hosts:
@@ -57,7 +59,7 @@ class Hosts:
         return (*(Endpoint(url, host_of(url), host) for url in mirrors), own)
 
     async def resolved(self, url: URL) -> Hosts:
-        """These settings with the knowledge of whether the URL's host is in `networks`.
+        """Look up a URL's host, and return a copy of these settings that knows whether it is in `networks`.
 
         It is if all its addresses are, because a connection may go to any of them. Source: isCIDRMatch in moby.
         """
@@ -74,7 +76,7 @@ class Hosts:
         return replace(self, is_in_networks={**self.is_in_networks, name: bool(inside) and all(inside)})
 
     def is_listed(self, url: URL) -> bool:
-        """Whether the URL's host is itself among the insecure ones, with its port or, for the usual one, without."""
+        """Whether the URL's host is named in `insecure`. The default port may be left out there."""
         return url.authority in self.insecure or host_of(url) in self.insecure
 
     def is_insecure(self, url: URL) -> bool:

@@ -52,6 +52,8 @@ class Place:
 
 
 class RegistryImages:
+    """Finds, pulls, verifies and removes the OCI images of one node."""
+
     def __init__(self, env: Env, place: Place) -> None:
         self._env = env
         self.place = place
@@ -68,7 +70,7 @@ class RegistryImages:
         """Why the runtime cannot give a container a root of its own."""
 
     async def prepare(self) -> None:
-        """Test once what the kernel allows. On a full disk the next call repeats the test."""
+        """Test once whether this node can unpack and run images. On a full disk the next call repeats the test."""
         async with self._preparing:
             if self._prepared or self.refusal:
                 return
@@ -113,7 +115,7 @@ class RegistryImages:
         return stored is not None and self._installer is not None and bool(self._installer.missing(stored.chain))
 
     def hosted(self, reference: Reference) -> Hosted | None:
-        """The cluster's own registry, if the name is one of its names."""
+        """The cluster's own image registry if the reference points to it; otherwise None."""
         hosted = self.place.hosted
         return hosted if hosted is not None and reference.host in hosted.hosts else None
 

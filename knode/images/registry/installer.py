@@ -38,7 +38,7 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class Incoming:
-    """An image in a registry or an upload."""
+    """An image that is about to be installed, from a registry or an upload."""
 
     image: StoredImage
     references: Sequence[Reference]
@@ -48,11 +48,13 @@ class Incoming:
     fetch: Callable[[int], Awaitable[Path]]
     """Returns a file with the packed layer of that index. The installer removes it."""
     marks: Callable[[], Sequence[str]] = tuple
-    """Returns the marks of the logins that the fetches have needed."""
+    """Returns the `Login.marks` of the logins that the downloads have needed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Installer:
+    """Adds images to a node's layer store and to its records."""
+
     store: LayerStore
     records: Records
 

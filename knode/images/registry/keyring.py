@@ -31,12 +31,14 @@ BEARER_USER = '<bearer>'
 
 @dataclass(frozen=True, slots=True)
 class Login:
+    """The credentials for an image registry."""
+
     username: str
     password: str = field(repr=False)
     marks: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    """For a pod's login: the uid of its Secret, and its hash. What it pulls is only for pods with one of these."""
+    """The identifiers of a pod's login: its Secret's uid and its hash. Only pods with one may use what it pulls."""
     file: str = field(default='', compare=False)
-    """For a login of the machine's user: the file that has it, or names its helper."""
+    """The configuration file from which a login of the machine's user comes; empty for a pod's login."""
 
 
 @dataclass(frozen=True, slots=True)

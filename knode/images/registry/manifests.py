@@ -23,7 +23,7 @@ ACCEPTED = ', '.join((*INDEXES, *MANIFESTS))
 MANIFEST_BYTES_MAX = 4 << 20
 LAYERS_MAX = 127
 INDEX_DEPTH_MAX = 4
-"""A pull or load fails if indexes are nested deeper."""
+"""The deepest nesting of image indexes that a pull or load accepts."""
 T = TypeVar('T')
 ALSO_RUNS = {'amd64': '386', 'arm64': 'arm'}
 """The 32-bit architecture that a processor takes if an image has nothing better."""
@@ -52,7 +52,7 @@ class Descriptor:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """One platform's image. Layers: the lowest first."""
+    """The blobs of an image for one platform. The lowest layer is first."""
 
     config: Descriptor
     layers: tuple[Descriptor, ...]
@@ -64,7 +64,7 @@ class Manifest:
 
 @dataclass(frozen=True, slots=True)
 class ImageConfig:
-    """What containers of an image start with."""
+    """The parts of an image's configuration that a node uses."""
 
     diff_ids: tuple[str, ...]
     """Digests of the unpacked layers, the lowest first."""
@@ -112,7 +112,7 @@ def is_index(document: Obj) -> bool:
 
 
 def best(candidates: Iterable[tuple[str, T]], architecture: str) -> T:
-    """The first of the candidates whose platform suits this processor best. An empty one is last. Raises ImageError."""
+    """Pick the candidate whose platform suits a processor best. One without a platform is last. Raises ImageError."""
     by_platform: dict[str, T] = {}
     for platform, candidate in candidates:
         by_platform.setdefault(platform, candidate)
@@ -174,7 +174,7 @@ def config(text: bytes) -> ImageConfig:
 
 
 def _folded(document: Obj) -> Obj:
-    """Go reads the names of fields in any case, so configurations that were written by hand have `cmd` for `Cmd`."""
+    """Put the keys of a document into lower case. Go ignores their case, so some images have `cmd` for `Cmd`."""
     return {name.lower(): value for name, value in document.items()}
 
 

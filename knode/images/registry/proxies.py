@@ -13,7 +13,7 @@ from kcore.ip import ip_address, ip_range
 from knode.images.registry.hosts import is_local
 
 SOCKS = frozenset(('socks5', 'socks5h'))
-"""With either scheme the proxy resolves the names."""
+"""The URL schemes of SOCKS proxies. With either, the proxy resolves the names."""
 SOCKS_PORT = 1080
 
 

@@ -27,6 +27,8 @@ DOWNLOADS_MAX = 3
 
 @dataclass(frozen=True, slots=True)
 class Puller:
+    """Pulls images from registries into the store of one node."""
+
     web: Web
     installer: Installer
     architecture: str

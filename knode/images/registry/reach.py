@@ -18,6 +18,8 @@ REMEMBERED_S = 60.0
 
 
 class Reach:
+    """Tests whether image registries accept connections."""
+
     def __init__(self, env: Env, hosts: Hosts) -> None:
         self._env = env
         self._hosts = hosts

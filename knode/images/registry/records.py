@@ -26,12 +26,14 @@ log = structlog.get_logger('knode.images')
 RECORD = '.json'
 LEASE = '.lease'
 MARKS_MAX = 200
-"""The marks kept for one repository. A pod with an older login pulls again."""
+"""The most `Login.marks` that an image keeps for one repository. A pod with an older login pulls again."""
 REPAIR = 'The image is pulled again. If it came from an archive, repeat `kctl image load`'
 
 
 @dataclass(frozen=True, slots=True)
 class StoredImage:
+    """The record of an image that a node has."""
+
     id: str
     """Digest of the configuration."""
     config: ImageConfig
@@ -46,11 +48,13 @@ class StoredImage:
     loaded: bool = False
     """Whether the image came from an archive, so that it may not be possible to pull it again."""
     logins: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    """For each repository from which only pods' logins have pulled it: their `Login.marks`."""
+    """The `Login.marks` that may use the image, for each repository from which only pods' logins have pulled it."""
 
 
 @dataclass
 class Records:
+    """The image records of one node, in memory and on disk."""
+
     env: Env
     root: Path
     node: str
@@ -115,7 +119,7 @@ class Records:
         return image
 
     def allow(self, image: StoredImage, name: str, marks: Sequence[str]) -> StoredImage:
-        """Record that the registry has confirmed the image for logins with these marks, or for anybody."""
+        """Record that logins with these `Login.marks` may use an image. Without marks, every pod may."""
         image = _allowed(image, name, marks)
         self._write(image)
         return image
@@ -176,7 +180,7 @@ class Records:
 
 
 def _allowed(image: StoredImage, name: str, marks: Sequence[str]) -> StoredImage:
-    """The image after a pull from the repository `name`. What every pod may use stays so."""
+    """Add the logins of a pull from the repository `name` to an image's record. A public image stays public."""
     logins = dict(image.logins)
     known = logins.pop(name, ())
     is_new = not any(other.startswith((f'{name}:', f'{name}@')) for other in (*image.tags, *image.digests))
@@ -186,7 +190,7 @@ def _allowed(image: StoredImage, name: str, marks: Sequence[str]) -> StoredImage
 
 
 def _encoded(image: StoredImage) -> bytes:
-    """Agents of release 0.2 may share the store, and read only records without `logins`."""
+    """Encode a record. Empty `logins` are left out, since agents of version 0.2 may share the store and refuse them."""
     return seal(orjson.dumps({key: value for key, value in asdict(image).items() if value or key != 'logins'}))
 
 

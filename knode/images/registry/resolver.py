@@ -15,6 +15,8 @@ from knode.node.errors import ImageError, RegistryRefused
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
+    """The manifest and the configuration to which an image name refers."""
+
     digest: str
     """Digest of the index if there is one, else of the manifest."""
     manifest: Manifest
@@ -26,7 +28,7 @@ class Documents(Protocol):
     """A repository from which manifests and configurations can be read."""
 
     async def document(self, path: str) -> bytes:
-        """path: `manifests/TAG`, `manifests/DIGEST` or `blobs/DIGEST`. Raises ImageError."""
+        """Read `manifests/TAG`, `manifests/DIGEST` or `blobs/DIGEST`. Raises ImageError."""
 
 
 async def resolve(repository: Documents, reference: Reference, architecture: str) -> Resolved:

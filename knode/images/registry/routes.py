@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def add_routes(connector: aiohttp.BaseConnector, node: NodeNetwork | None) -> None:
-    """node: the node's own network, from which it reaches a registry in a pod; None if it has the machine's."""
+    """Let a connector use SOCKS proxies, and the node's private network, if any, to reach a registry in a pod."""
     directly = connector._create_connection
 
     async def create(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:

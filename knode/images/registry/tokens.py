@@ -18,6 +18,8 @@ _PART = re.compile(r'([\w-]+)(\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,]*)))?')
 
 @dataclass(frozen=True, slots=True)
 class Challenge:
+    """One challenge of a WWW-Authenticate header."""
+
     scheme: str
     """The scheme in lower case: `bearer`, `basic`."""
     realm: str = ''

@@ -7,15 +7,17 @@ from typing import NamedTuple
 
 
 class Measured(NamedTuple):
+    """The disk usage of a directory tree."""
+
     bytes: int
-    """Blocks, not lengths. A file with several links counts once."""
+    """The size of the allocated blocks. A file with several links counts once."""
     inodes: int
     closed: bool
     """Whether a part was closed to this user, and is missing from the figures."""
 
 
 def measure(root: str, skip: tuple[str, ...]) -> Measured:
-    """What is below `root`, without other file systems and the names that end in one of `skip`."""
+    """Measure the tree below `root`, without other file systems and the names that end in one of `skip`."""
     total = count = 0
     closed = False
     waiting = [root]

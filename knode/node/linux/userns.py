@@ -27,6 +27,8 @@ _NOTHING = 'none'
 
 
 class Ids(StrEnum):
+    """The kinds of user ids that containers can get."""
+
     ROOT = 'root'
     """The process has the machine's real ids and needs no user namespace."""
     RANGE = 'range'
@@ -70,7 +72,7 @@ def use_tracing() -> None:
 
 
 def in_use() -> Ids | None:
-    """The ids that containers get: those `available`, but no range for data that were written with one id."""
+    """The kind of ids that containers get: the best available, unless the sandbox or the stored data have one id."""
     if _chosen:
         return _chosen[0]
     return Ids.SINGLE if kept() is Ids.SINGLE else available()
@@ -127,7 +129,7 @@ def _lines(ranges: Sequence[tuple[int, int]]) -> list[str]:
 
 
 def _enter_range(commands: Sequence[tuple[str, ...]]) -> None:
-    """A child stays outside and maps the ids, which only a process of the parent namespace can do."""
+    """Enter a user namespace with a range of ids. A child maps them, since that works only from outside."""
     ready, entered = os.pipe2(os.O_CLOEXEC)
     answer, theirs = os.pipe2(os.O_CLOEXEC)
     pid = os.fork()

@@ -96,7 +96,7 @@ class Guard(asyncio.Protocol):
 
 
 def refuse_pages(headers: Mapping[str, str]) -> None:
-    """Raise Refusal for a request that a page has made in the owner's browser, also through a name of its own."""
+    """Raise Refusal for a request that a web page has made in the owner's browser, also by DNS rebinding."""
     if 'Origin' in headers or headers.get('Sec-Fetch-Site', 'none') != 'none':
         raise Refusal(403, 'DENIED', 'this registry does not serve web pages')
     if not _HOST.fullmatch(headers.get('Host', '')):

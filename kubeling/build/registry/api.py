@@ -29,10 +29,12 @@ _PATH = re.compile(r'/v2/(.+)/(manifests|blobs/uploads|blobs|tags(?=/list$)|refe
 _RANGE = re.compile(r'(\d{1,18})-(\d{1,18})', re.ASCII)
 _HEADERS = {'Docker-Distribution-API-Version': 'registry/2.0', 'X-Content-Type-Options': 'nosniff'}
 Handler = Callable[[web.Request, str, str], Awaitable[web.StreamResponse]]
-"""Gets the request, the repository's name, and the last part of the path."""
+"""A route's handler. It gets the request, the repository's name, and the last part of the path."""
 
 
 class Api:
+    """Answers the requests to the cluster's image registry."""
+
     def __init__(self, storage: Storage, uploads: Uploads) -> None:
         self._storage = storage
         self._uploads = uploads

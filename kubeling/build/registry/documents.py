@@ -16,6 +16,8 @@ MEDIA_TYPES = (*manifests.MANIFESTS, *manifests.INDEXES)
 
 @dataclass(frozen=True, slots=True)
 class Document:
+    """A pushed manifest or index."""
+
     text: bytes
     digest: str
     media_type: str
@@ -34,7 +36,7 @@ class Document:
 
 
 def parse(text: bytes, content_type: str) -> Document:
-    """content_type: as the client has sent it; empty if it has not. Raises Refusal."""
+    """Parse a pushed manifest or index. content_type: the request's header, which may be empty. Raises Refusal."""
     try:
         return _parse(text, content_type)
     except ImageError as e:

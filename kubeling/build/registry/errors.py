@@ -6,6 +6,8 @@ import orjson
 
 
 class Refusal(Exception):
+    """An error response of the image registry."""
+
     def __init__(self, status: int, code: str, message: str) -> None:
         super().__init__(message)
         self.status = status

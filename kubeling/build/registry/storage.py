@@ -34,13 +34,17 @@ Kind = Literal['tagged', 'named', 'part']
 
 @dataclass(frozen=True, slots=True)
 class Stored:
+    """A manifest of a repository, with the way in which it was pushed."""
+
     document: Document
     kind: Kind
 
 
 class Storage:
+    """Reads and writes the manifests, tags and blobs of the image registry."""
+
     def __init__(self, env: Env, root: Path) -> None:
-        """Raises DataLost if a newer release has written the directory."""
+        """Open or create the directory. Raises DataLost if a newer Kubeling version has written it."""
         self.env = env
         self.files = Files(env.disk, root)
         self._disk = env.disk
@@ -80,7 +84,7 @@ class Storage:
         return None
 
     def put_manifest(self, name: str, document: Document, tags: Sequence[str]) -> None:
-        """Raises Refusal if the repository lacks something that the manifest names."""
+        """Store a manifest under these tags. Raises Refusal if the repository lacks a blob that it names."""
         files = self.files
         needed = [
             (blob, files.link(name, blob.digest)) for blob in document.blobs if blob.digest not in document.foreign
@@ -118,7 +122,7 @@ class Storage:
         return True
 
     def _note_use(self, name: str, tag: str) -> None:
-        """The age of a manifest counts from the time at which it loses its tag."""
+        """Reset the age of the manifest that is about to lose this tag."""
         digest = self.files.digest(name, tag)
         if digest:
             self._touch(self.files.entry(name, digest))

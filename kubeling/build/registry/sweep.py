@@ -17,14 +17,14 @@ from pathlib import Path
 from kubeling.build.registry.storage import Storage, Stored
 
 GRACE_S = 3600.0
-"""What was written or asked for this recently stays, because a push may be under way."""
+"""The time for which a file stays after it was written or asked for, because a push may be under way."""
 UNTAGGED_MAX = 10
-"""Manifests of a repository that stay after they have lost their tag. A Deployment keeps as many revisions."""
+"""How many manifests of a repository stay after they have lost their tag. A Deployment keeps as many revisions."""
 _TILTS_TAG = re.compile(r'tilt-(build-\d+|[0-9a-f]{16})')
 
 
 async def sweep(storage: Storage) -> int:
-    """Returns the number of files of content that were removed. Raises OSError."""
+    """Remove unneeded manifests and blobs, and return their number. Raises OSError."""
     disk = storage.env.disk
     files = storage.files
     for name in storage.repositories():

@@ -17,16 +17,18 @@ UPLOADS_MAX = 256
 """The most unfinished uploads. A further one ends the one that has waited longest, or gets 429 if none waits."""
 IDLE_S = 900.0
 FREE_BYTES_MIN = 256 << 20
-"""Room that a push leaves on the disk, which the cluster's store shares. Nodes evict pods at half of it."""
+"""The free space that a push must leave on the disk, which the cluster's store shares. Nodes evict at half of it."""
 
 
 def require_room(directory: Path, size: int) -> None:
-    """Raises OSError, as a full disk does."""
+    """Raise the OSError of a full disk if writing `size` bytes would leave less than FREE_BYTES_MIN."""
     if shutil.disk_usage(directory).free - size < FREE_BYTES_MIN:
         raise OSError(errno.ENOSPC, f'{os.strerror(errno.ENOSPC)}: a push must leave {FREE_BYTES_MIN >> 20} MiB free')
 
 
 class Upload:
+    """A blob that is being pushed."""
+
     def __init__(self, env: Env, name: str, path: Path) -> None:
         """name: the repository."""
         self._env = env
@@ -56,6 +58,8 @@ class Upload:
 
 
 class Uploads:
+    """The unfinished uploads of the image registry."""
+
     def __init__(self, env: Env, directory: Path) -> None:
         self._env = env
         self.directory = directory
@@ -76,7 +80,7 @@ class Uploads:
         return upload
 
     def find(self, name: str, session: str) -> Upload:
-        """Raises Refusal."""
+        """The unfinished upload with this id in a repository. Raises Refusal."""
         upload = self._open.get(session)
         if upload is None or upload.name != name:
             raise Refusal(404, 'BLOB_UPLOAD_UNKNOWN', 'this upload has ended or expired; start the push again')

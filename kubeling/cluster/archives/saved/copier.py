@@ -28,7 +28,7 @@ from kubeling.cluster.archives.saved.plain_layers import PlainReader, PlainWrite
 SYNC_FILE_RANGE_WRITE = 2
 LARGE_BYTES = 1 << 18
 KEPT = ('user.', 'security.capability', 'system.posix_acl_')
-"""The extended attributes that travel. Others, such as `trusted.*` and SELinux labels, belong to the machine."""
+"""The extended attributes that are saved. Others, such as `trusted.*` and SELinux labels, belong to the machine."""
 OPAQUE = (OPAQUE_XATTR, b'y')
 """The only attribute of overlayfs that a layer needs: its directory hides those of the layers below."""
 
@@ -45,7 +45,7 @@ class Job:
     """A tree of the kind `files` has only directories and regular files, whose attributes do not matter."""
     tree: Path
     checksum: int | None = None
-    """What a layer must have to be packed."""
+    """The checksum that a layer must have to be packed."""
     part: parts.Part | None = None
     size: int = 0
     """The capacity of a volume that is unpacked."""
@@ -62,7 +62,7 @@ class Copier:
         self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
 
     def pack(self, jobs: Sequence[Job]) -> dict[str, Any]:
-        """Append the trees to the file. `changed` has those that were not the same from before the first to the end."""
+        """Append the trees to the file. `changed` names each tree that was written to while any was packed."""
         before = [trees.fingerprint(str(job.tree)) for job in jobs]
         packed = [self._pack(str(job.tree), job.kind, job.checksum) for job in jobs]
         changed = [job.what for job, was in zip(jobs, before, strict=True) if trees.fingerprint(str(job.tree)) != was]

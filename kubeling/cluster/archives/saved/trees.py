@@ -1,4 +1,4 @@
-"""Has copiers (`copier`) move directory trees into a saved cluster's file and out of it."""
+"""Moves directory trees into a saved cluster's file and out of it, in child processes that run `copier`."""
 
 from __future__ import annotations
 
