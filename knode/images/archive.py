@@ -29,8 +29,9 @@ from knode.images.registry.manifests import Descriptor, ImageConfig
 from knode.node.errors import ImageError
 
 ENTRIES_MAX = 20_000
-DOCUMENTS_MAX, DOCUMENTS_BYTES_MAX = 2_000, 32 << 20
-"""Limits of all the manifests and configurations that are read from one archive."""
+DOCUMENTS_MAX = 2_000
+"""The most manifests and configurations that are read from one archive."""
+DOCUMENTS_BYTES_MAX = 32 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +94,8 @@ def _file_in(directory: Path, stack: ExitStack, name: str) -> Member | None:
 def _members(file: IO[bytes], stack: ExitStack) -> dict[str, Member]:
     """Index a tar archive. A pipe or a compressed archive is copied to a temporary file."""
     if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
-        pipe, file = file, stack.enter_context(TemporaryFile())  # noqa: SIM115 — the stack closes it
+        pipe = file
+        file = stack.enter_context(TemporaryFile())  # noqa: SIM115 — the stack closes it
         shutil.copyfileobj(pipe, file)
     file.seek(0)
     stream = LayerStream(file, limits.bytes_max(os.fstat(file.fileno()).st_size))

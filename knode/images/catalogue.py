@@ -23,12 +23,22 @@ RUN_PY = str(Path(__file__).with_name('run.py'))
 _TAG = r'(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?'
 """Matches the tag or digest that charts append to every image."""
 _PYTHON = re.compile(rf'py://([A-Za-z_][\w.]*):([A-Za-z_]\w*){_TAG}')
-_WELL_KNOWN_REPOS = frozenset({
-    'docker.io/library', 'public.ecr.aws/docker/library', 'registry.k8s.io', 'registry.k8s.io/e2e-test-images',
-    'k8s.gcr.io', 'gcr.io/google-containers', 'gcr.io/google_containers', 'gcr.io/google-samples',
-    'us-docker.pkg.dev/google-samples/containers/gke', 'docker.io/hashicorp', 'docker.io/curlimages',
-    'docker.io/nginxinc',
-})  # fmt: skip
+_WELL_KNOWN_REPOS = frozenset(
+    {
+        'docker.io/library',
+        'public.ecr.aws/docker/library',
+        'registry.k8s.io',
+        'registry.k8s.io/e2e-test-images',
+        'k8s.gcr.io',
+        'gcr.io/google-containers',
+        'gcr.io/google_containers',
+        'gcr.io/google-samples',
+        'us-docker.pkg.dev/google-samples/containers/gke',
+        'docker.io/hashicorp',
+        'docker.io/curlimages',
+        'docker.io/nginxinc',
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -155,10 +155,13 @@ class ImageStore:
             return catalogue.program(reference)
         if reference.startswith(SCHEME):
             return self.environments.find(reference)
-        if self.registry is not None and (image := self.registry.find(parse(reference))):
+        image = self.registry.find(parse(reference)) if self.registry is not None else None
+        if image:
             return image
         lost = self.registry is not None and self.registry.is_incomplete(parse(reference))
-        if stand_in and self._sources[0] == 'catalogue' and not lost and (image := catalogue.stand_in(reference)):
+        if stand_in and self._sources[0] == 'catalogue' and not lost:
+            image = catalogue.stand_in(reference)
+        if image:
             return image
         if 'registry' in self._sources or self.is_hosted(reference):
             return None
@@ -241,7 +244,8 @@ class ImageStore:
             raise ImageError('this node asks no registry (--image-sources)')
         reference = parse(pull.reference)
         stand_in = catalogue.stand_in(pull.reference) if may_stand_in else None
-        if stand_in is not None and (why := await self.registry.why_not(reference)):
+        why = await self.registry.why_not(reference) if stand_in is not None else ''
+        if stand_in is not None and why:
             log.warning('using a stand-in', image=pull.reference, why=why)
             pull.began_s = pull.asked_s
             pull.notice = why

@@ -47,7 +47,8 @@ def pack(
         path = entry.path
         head: dict[str, Any] = {'path': path}
         if stat.S_ISREG(s.st_mode):
-            if s.st_nlink > 1 and (first := linked.setdefault((s.st_dev, s.st_ino), path)) != path:
+            first = linked.setdefault((s.st_dev, s.st_ino), path) if s.st_nlink > 1 else path
+            if first != path:
                 head['same'] = first
             else:
                 head['size'] = s.st_size
@@ -59,7 +60,7 @@ def pack(
         head['attributes'] = [*numbers, {name: base64.b64encode(value).decode() for name, value in extended.items()}]
         text = json.dumps(head).encode()
         out.write(LENGTH.pack(len(text)) + text)
-        room += len(text) + BLOCK_BYTES * (1 + entry.is_directory)
+        room += len(text) + BLOCK_BYTES * (2 if entry.is_directory else 1)
         if 'size' in head:
             with trees.opened(entry.pinned) as fd:
                 for at, count in trees.extents(fd, s.st_size, EXTENT_BYTES_MAX):
@@ -131,7 +132,8 @@ def unpack(
                     make_whiteout(new)
                 else:
                     _create(new, attributes.mode, head, source, left)
-                    disowned += not set_attributes(new, attributes)
+                    if not set_attributes(new, attributes):
+                        disowned += 1
         if source.read(1):
             raise ValueError('something follows its end')
     except (ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError) as e:
@@ -144,13 +146,15 @@ def unpack(
 def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO, left: _Room) -> None:
     if stat.S_ISREG(mode):
         with trees.opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as fd:
-            while (extent := EXTENT.unpack(_read(source, EXTENT.size)))[1]:
-                at = extent[0]
-                data = memoryview(_read(source, extent[1]))
-                left.take(_blocks(*extent))
+            while True:
+                at, length = EXTENT.unpack(_read(source, EXTENT.size))
+                if not length:
+                    break
+                data = memoryview(_read(source, length))
+                left.take(_blocks(at, length))
                 while data:  # a short write is followed by the error that explains it
                     written = os.pwrite(fd, data, at)
-                    at = at + written
+                    at += written
                     data = data[written:]
             os.ftruncate(fd, head['size'])
     elif stat.S_ISLNK(mode):

@@ -137,7 +137,8 @@ class VolumeKeeper:
             result = await self._copy(call, volume['spec']['source'])
         else:
             result = await self._perform(call)
-        done = {} if 'error' in result else {'phase': 'Deleted' if volume['spec'].get('deleted') else 'Ready'}
+        phase = 'Deleted' if volume['spec'].get('deleted') else 'Ready'
+        done = {} if 'error' in result else {'phase': phase}
         await self._report(volume, result | done, 'uid')
         return str(result.get('error', ''))
 

@@ -55,13 +55,15 @@ def start_project(directory: int) -> None:
 
 def limit(directory: int, size: int) -> None:
     """Limit the directory's project, if it has one. 0 lifts the limit."""
-    if works(directory) and (project := _project(directory)):
+    project = _project(directory) if works(directory) else 0
+    if project:
         _control(directory, Q_SETQUOTA, project, DQBLK.pack(-(-size // BLOCK_BYTES), 0, 0, 0, 0, 0, 0, 0, QIF_BLIMITS))
 
 
 def used_bytes(directory: int) -> int | None:
     """The bytes that the directory's project uses; None if no quota applies."""
-    return _read(directory, project)[2] if works(directory) and (project := _project(directory)) else None
+    project = _project(directory) if works(directory) else 0
+    return _read(directory, project)[2] if project else None
 
 
 def _attributes(directory: int) -> tuple[int, ...]:

@@ -104,8 +104,9 @@ async def converse(
             ours.shutdown(socket.SHUT_WR)
             if sent is not None:
                 await sent()
-            while receive is not None and (data := await _next(ours)):
-                await receive(data)
+            if receive is not None:
+                while data := await _next(ours):
+                    await receive(data)
             return await task
         finally:
             await stop(task)

@@ -89,7 +89,10 @@ def copy_content(entry: Entry, new: str) -> None:
         size = os.fstat(source).st_size
         for begin, count in extents(source, size, CHUNK_BYTES):
             at = os.lseek(target, begin, os.SEEK_SET)
-            while at < begin + count and (sent := os.sendfile(target, source, at, begin + count - at)):
+            while at < begin + count:
+                sent = os.sendfile(target, source, at, begin + count - at)
+                if not sent:
+                    break
                 at += sent
         os.ftruncate(target, size)
 

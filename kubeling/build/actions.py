@@ -78,7 +78,7 @@ def copy(scope: Scope) -> Copy:
     destination = scope.word(last)
     chmod = _short(scope.word(instruction.flag('chmod')))
     modes.changed(0, chmod)
-    slash = '/' * (posixpath.basename(destination) in {'', '.'})
+    slash = '/' if posixpath.basename(destination) in {'', '.'} else ''
     return Copy(sources, scope.path(destination).rstrip(slash) + slash, scope.word(instruction.flag('chown')), chmod)
 
 
@@ -220,6 +220,7 @@ def is_true(given: dict[str, str], key: str, default: bool = False) -> bool:
 
 
 def _number(given: dict[str, str], key: str, default: str, base: int) -> int:
-    if not re.fullmatch(r'[0-7]{1,5}' if base == 8 else r'[0-9]{1,9}', text := given.get(key, default)):
+    text = given.get(key, default)
+    if not re.fullmatch(r'[0-7]{1,5}' if base == 8 else r'[0-9]{1,9}', text):
         raise BuildError(f'{key}={text} is not {"an octal" if base == 8 else "a"} number')
     return int(text, base)

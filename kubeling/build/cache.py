@@ -167,8 +167,8 @@ class Cache:
         for used_ns, size, path in entries:
             if (total - freed <= most_bytes and count <= ENTRIES_MAX) or used_ns >= kept_since_ns:
                 break
-            freed = freed + size
-            count = count - 1
+            freed += size
+            count -= 1
             unwanted.append(Path(path))
         for number, entry in enumerate(sorted(unwanted, key=Path.is_dir)):  # files first, for a full disk
             if entry.is_dir():

@@ -27,7 +27,8 @@ def apply(scope: Scope, *, has_command: bool) -> None:
     arguments = scope.instruction.arguments
     match instruction.name:
         case 'ENV':
-            set_environment(scope.stage.config, values := _pairs(scope))
+            values = _pairs(scope)
+            set_environment(scope.stage.config, values)
             scope.stage.variables |= values
         case 'LABEL':
             config.setdefault('Labels', {}).update(_pairs(scope))

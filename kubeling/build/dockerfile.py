@@ -16,12 +16,25 @@ from kubeling.build.errors import BuildError, at
 BYTES_MAX = 1 << 20
 _FILE_FLAGS = ('chown', 'chmod', 'link', 'exclude')
 FLAGS = {
-    'ADD': (*_FILE_FLAGS, 'checksum', 'unpack', 'keep-git-dir'), 'ARG': (), 'CMD': (),
-    'COPY': (*_FILE_FLAGS, 'from', 'parents'), 'ENTRYPOINT': (), 'ENV': (), 'EXPOSE': (), 'FROM': ('platform',),
-    'HEALTHCHECK': ('interval', 'timeout', 'start-period', 'start-interval', 'retries'), 'LABEL': (), 'MAINTAINER': (),
-    'ONBUILD': (), 'RUN': ('mount', 'network', 'security', 'device'), 'SHELL': (), 'STOPSIGNAL': (), 'USER': (),
-    'VOLUME': (), 'WORKDIR': (),
-}  # fmt: skip
+    'ADD': (*_FILE_FLAGS, 'checksum', 'unpack', 'keep-git-dir'),
+    'ARG': (),
+    'CMD': (),
+    'COPY': (*_FILE_FLAGS, 'from', 'parents'),
+    'ENTRYPOINT': (),
+    'ENV': (),
+    'EXPOSE': (),
+    'FROM': ('platform',),
+    'HEALTHCHECK': ('interval', 'timeout', 'start-period', 'start-interval', 'retries'),
+    'LABEL': (),
+    'MAINTAINER': (),
+    'ONBUILD': (),
+    'RUN': ('mount', 'network', 'security', 'device'),
+    'SHELL': (),
+    'STOPSIGNAL': (),
+    'USER': (),
+    'VOLUME': (),
+    'WORKDIR': (),
+}
 """Every instruction, with its flags."""
 SWITCHES = ('link', 'parents', 'unpack', 'keep-git-dir')
 REPEATABLE = ('mount', 'exclude', 'device')
@@ -137,7 +150,10 @@ def _is_blank(line: str) -> bool:
 def _joined(line: str, following: Lines, escape: str) -> str:
     """Join a line with its continuation lines. Comments and empty lines between them are dropped."""
     parts = []
-    while (stripped := line.rstrip(' \t\r')).endswith(escape) and not stripped.endswith(escape * 2):
+    while True:
+        stripped = line.rstrip(' \t\r')
+        if not stripped.endswith(escape) or stripped.endswith(escape * 2):
+            break
         parts.append(stripped[:-1])
         line = next((text for _, text in following if not _is_blank(text)), '')
     return ''.join(parts) + line

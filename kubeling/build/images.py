@@ -118,7 +118,8 @@ def store(cache: Cache, chunks: Iterable[bytes]) -> tuple[str, int]:
         for chunk in chunks:
             summed.update(chunk)
             size += file.write(chunk)
-    cache.add_blob(path, digest := f'sha256:{summed.hexdigest()}')
+    digest = f'sha256:{summed.hexdigest()}'
+    cache.add_blob(path, digest)
     return digest, size
 
 

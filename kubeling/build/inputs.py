@@ -115,7 +115,8 @@ class Inputs:
     def _of_context(self, files: Files, context: Context) -> Input:
         key = key_of('context', str(context.directory))
         if context not in self._contexts:
-            self._stack.callback(os.close, root := os.open(context.directory, os.O_PATH | os.O_DIRECTORY))
+            root = os.open(context.directory, os.O_PATH | os.O_DIRECTORY)
+            self._stack.callback(os.close, root)
             self._contexts[context] = Source(OpenDirectory(root), context.ignored), Digests(self._cache.recall(key))
         source, digests = self._contexts[context]
         digests.now_ns = int(self._cache.env.clock.wall().timestamp() * 1e9)
@@ -135,9 +136,8 @@ class Inputs:
         key = key_of('stage', self._sandbox.ids, [layer.diff_id for layer in layers], wanted)
         digest = self._cache.recall(key).get('digest')
         if not digest:
-            self._cache.record(
-                key, {'digest': (digest := isolated(self._sandbox.ids, lambda: Digests().of_picks(picks())))}
-            )
+            digest = isolated(self._sandbox.ids, lambda: Digests().of_picks(picks()))
+            self._cache.record(key, {'digest': digest})
         return Input(digest, picks)
 
     def _download(self, source: Download) -> Input:
@@ -146,7 +146,8 @@ class Inputs:
         if known and not self._cache.has_blob(known['digest'], known['size']):
             known = {}
         if not source.checksum or known.get('digest') != source.checksum:
-            self._cache.record(key, known := asyncio.run(self.remote.download(source.url, known)))
+            known = asyncio.run(self.remote.download(source.url, known))
+            self._cache.record(key, known)
         if source.checksum not in {'', known['digest']}:
             raise BuildError(f'the download has the checksum {known["digest"]}, not {source.checksum}')
 

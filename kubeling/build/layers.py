@@ -271,7 +271,8 @@ def clamped(cache: Cache, layer: Layer, epoch: int) -> Layer:
                 entry.mtime = min(int(entry.mtime), epoch)
                 entry.pax_headers = {key: value for key, value in entry.pax_headers.items() if key.startswith(_XATTR)}
                 yield _header(entry)
-                if entry.size and (file := archive.extractfile(entry)):
+                file = archive.extractfile(entry) if entry.size else None
+                if file:
                     yield from _content(file, entry.size)
         yield END
 

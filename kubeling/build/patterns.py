@@ -63,7 +63,8 @@ def _expression(pattern: str) -> str:
         elif len(part) > 2 and part.endswith(']'):
             members = re.findall(r'\\.|.', part[1:-1].removeprefix('^'), re.DOTALL)
             inner = ''.join(member if member == '-' else literal(member[-1]) for member in members)
-            expression.append(f'[{"^" * part.startswith("[^")}{inner}]')
+            negation = '^' if part.startswith('[^') else ''
+            expression.append(f'[{negation}{inner}]')
         else:
             raise BuildError(f'the pattern {pattern[:80]} has a [ without a ]')
     return ''.join(expression)

@@ -32,9 +32,17 @@ ARCHIVE = 'oci-layout://'
 EPOCH = 'SOURCE_DATE_EPOCH'
 PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 _TYPES = {
-    'User': str, 'WorkingDir': str, 'Env': list, 'Cmd': list, 'Entrypoint': list, 'Shell': list, 'OnBuild': list,
-    'Labels': dict, 'Volumes': dict, 'ExposedPorts': dict,
-}  # fmt: skip
+    'User': str,
+    'WorkingDir': str,
+    'Env': list,
+    'Cmd': list,
+    'Entrypoint': list,
+    'Shell': list,
+    'OnBuild': list,
+    'Labels': dict,
+    'Volumes': dict,
+    'ExposedPorts': dict,
+}
 """The fields of a base image's configuration that instructions read or extend."""
 _HISTORY_ENTRY_BYTES = 192
 """The bytes that a step adds to the image's configuration besides its text: its time and its layer's digest."""
@@ -159,7 +167,9 @@ class _Planner:
             except BuildError as e:
                 raise BuildError(f'an ONBUILD of the base image: {e}') from None
         has_command = False
-        for instruction in triggers + rest * (self._names[index] not in self._request.named):
+        if self._names[index] in self._request.named:  # a named context replaces the stage
+            rest = []
+        for instruction in triggers + rest:
             with at(instruction.line):
                 self._count(instruction, stage)
                 origin = partial(self._origin, index)

@@ -94,7 +94,8 @@ class Progress:
         if overwritten:
             self.note(f'| {_visible(overwritten)}')
             self._rest = last + self._rest[-1:]
-        if len(self._rest) > LINE_BYTES_MAX + (kept := max(map(len, self._masked), default=1)):
+        kept = max(map(len, self._masked), default=1)
+        if len(self._rest) > LINE_BYTES_MAX + kept:
             self._show(self._rest[:-kept])  # the end may be the beginning of a secret
             self._rest = self._rest[-kept:]
 

@@ -131,7 +131,8 @@ class Remote:
 
         async def fetch(blob: Descriptor) -> None:
             async with slots:
-                await download(self.cache.env, repository, blob, path := self.cache.draft() / 'blob', report)
+                path = self.cache.draft() / 'blob'
+                await download(self.cache.env, repository, blob, path, report)
             self.cache.add_blob(path, blob.digest)
 
         try:
@@ -189,7 +190,8 @@ class Remote:
         if not known or not self.cache.has_blob(*known):
             self.cache.verify([layer.digest])
             self.progress.note(f'compressing {layer.size // MB} MB')
-            self.cache.record(key, {'blob': (known := images.store(self.cache, chunks()))})
+            known = images.store(self.cache, chunks())
+            self.cache.record(key, {'blob': known})
         return Layer(known[0], known[1], layer.diff_id)
 
     async def _upload(self, repository: Repository, digest: str, size: int) -> None:
@@ -237,7 +239,8 @@ class Remote:
             raise BuildError(f'the proxy answered {e.status} {e.message}') from e
         except (aiohttp.ClientError, TimeoutError, ValueError) as e:
             raise BuildError(f'the download failed: {str(e) or type(e).__name__}') from e
-        self.cache.add_blob(path, digest := f'sha256:{summed.hexdigest()}')
+        digest = f'sha256:{summed.hexdigest()}'
+        self.cache.add_blob(path, digest)
         mtime = 0.0
         with suppress(ValueError, OverflowError):
             mtime = parsedate_to_datetime(answer.headers.get('Last-Modified', '')).timestamp()

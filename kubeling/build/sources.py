@@ -141,7 +141,8 @@ class Source:
         while waiting:
             name = waiting.pop()
             if name in {'', '.', '..'}:
-                del done[len(done) - (name == '..') :]
+                if name == '..' and done:
+                    done.pop()
                 continue
             here = '/'.join([*done, name])
             found = self._look(here)
@@ -149,9 +150,10 @@ class Source:
                 return ''
             if not stat.S_ISLNK(found.st_mode):
                 done.append(name)
-            elif (links := links + 1) > LINKS_MAX:
+            elif links == LINKS_MAX:
                 return ''
             else:
+                links += 1
                 target = os.readlink(self._root.locate(f'/{here}'))
                 done = [] if target.startswith('/') else done
                 waiting += target.split('/')[::-1]
@@ -206,8 +208,9 @@ class Source:
 
     def _with_parents(self, files: Files, excluded: Patterns) -> Pick:
         """Select files for `COPY --parents`, with their paths below the root or below a `/./` in the pattern."""
-        top, pivot, rest = files.pattern.partition('/./')
-        top, pattern = (self.resolve(_clean(top)), _clean(rest)) if pivot else ('.', _clean(top))
+        before, pivot, after = files.pattern.partition('/./')
+        top = self.resolve(_clean(before)) if pivot else '.'
+        pattern = _clean(after if pivot else before)
         others = Patterns(['**', f'!{pattern}'] if pattern else [])
 
         def unwanted(name: str) -> bool:
@@ -241,9 +244,9 @@ class Source:
             if is_directory and (not skipped or search(name)):
                 for base in reversed(self._names_in(path)):
                     below = base if path == '.' else f'{path}/{base}'
-                    waiting += (
-                        [(below, f'{name}/{base}' if name else base, inner)] if (inner := self._look(below)) else []
-                    )
+                    inner = self._look(below)
+                    if inner:
+                        waiting.append((below, f'{name}/{base}' if name else base, inner))
         return items
 
     def _item(self, path: str, name: str, found: os.stat_result) -> Item:

@@ -59,7 +59,7 @@ class _Scanner:
             if char == '$':
                 part = self._variable()
             elif char == self._escape and (not quoted or self._text.startswith(('"', '$', char), self._at)):
-                part = char * raw + self._take()
+                part = char + self._take() if raw else self._take()
             elif char == '"' and self._quotes:
                 part = self.until('"', raw=raw)
             elif char == "'" and self._quotes and not quoted:
@@ -79,7 +79,8 @@ class _Scanner:
 
     def _match(self, expression: re.Pattern[str]) -> str:
         found = expression.match(self._text, self._at)
-        self._at += len(text := found[0] if found else '')
+        text = found[0] if found else ''
+        self._at += len(text)
         return text
 
     def _single_quoted(self) -> str:

@@ -11,8 +11,12 @@ from collections.abc import Sequence
 CLONE_NEWNS = 0x00020000
 MS_REC = 16384
 MS_PRIVATE = 1 << 18
-FILES, WORK, ROOT = 'fs', 'work', 'root'
-"""Directories of a draft: the new layer, overlayfs's work directory, the mount point."""
+FILES = 'fs'
+"""The subdirectory with the files of a layer."""
+WORK = 'work'
+"""The subdirectory of an unfinished layer that overlayfs needs for its own work."""
+ROOT = 'root'
+"""The subdirectory of an unfinished layer at which its overlay is mounted."""
 OPAQUE_XATTR = 'user.overlay.opaque'
 """The extended attribute of a directory that hides the directories of the layers below."""
 OPTIONS_BYTES_MAX = 4095

@@ -18,6 +18,7 @@ def temporary_directory() -> Path:
     made = Path(tempfile.mkdtemp(prefix=PREFIX))
     with suppress(OSError):  # the node reports what does not work in the first one
         if hasattr(os, 'setxattr') and not has_attributes(str(made)):  # only Linux has it, and runs images
-            made, unfit = Path(tempfile.mkdtemp(prefix=PREFIX, dir=ON_DISK)), made
+            unfit = made
+            made = Path(tempfile.mkdtemp(prefix=PREFIX, dir=ON_DISK))
             unfit.rmdir()
     return made

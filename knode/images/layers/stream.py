@@ -76,8 +76,8 @@ class LayerStream:
 
     def _decompress(self) -> bytes:
         while member := self._member or self._next_member():
-            packed = b''
-            if member.needs_input and not (packed := self._take()):
+            packed = self._take() if member.needs_input else b''
+            if member.needs_input and not packed:
                 raise LayerError('the archive is truncated')
             try:
                 data = member.decompress(packed, CHUNK_BYTES)

@@ -18,13 +18,20 @@ HEADER_BYTES_MAX = 1 << 20
 """Limit of a PAX header or a long name, which are held in memory."""
 HEADERS_MAX = 8
 """Most PAX headers and long names before one entry."""
-RECORDS_MAX, RECORDS_PER_ENTRY = 10_000, 32
-"""An archive may have so many PAX records, and so many more for each entry."""
+RECORDS_MAX = 10_000
+"""The most PAX records of an archive, besides RECORDS_PER_ENTRY for each entry."""
+RECORDS_PER_ENTRY = 32
 PATH_BYTES_MAX = 4095
 TRAILER_BYTES_MAX = 16 << 20
 """Limit of the padding after the last entry."""
 ID_MAX = 2**32 - 1
-FILE, HARD_LINK, LINK, CHARACTER, DEVICE, DIRECTORY, FIFO = b'0', b'1', b'2', b'3', b'4', b'5', b'6'
+FILE = b'0'
+HARD_LINK = b'1'
+LINK = b'2'
+CHARACTER = b'3'
+DEVICE = b'4'
+DIRECTORY = b'5'
+FIFO = b'6'
 _PAX = b'x'
 _GLOBAL_PAX = b'g'
 _LONG_NAME = b'L'
@@ -67,25 +74,25 @@ class TarReader:
         extended: dict[bytes, bytes] = {}
         headers = 0
         records_left = RECORDS_MAX
-        while (header := self._header()) is not None:
+        while header := self._header():
             entry = _entry(header)
             if entry.kind not in {_PAX, _LONG_NAME, _LONG_LINK, _GLOBAL_PAX}:
                 _extend(entry, extended)
                 _validate(entry)
                 extended = {}
                 headers = 0
-                records_left = records_left + RECORDS_PER_ENTRY
+                records_left += RECORDS_PER_ENTRY
                 entry.size = 0 if entry.kind in _NO_SIZE else entry.size
                 self._expect(entry.size)
                 yield entry
                 continue
-            headers = headers + 1
+            headers += 1
             if headers > HEADERS_MAX:
                 raise LayerError(f'an entry has more than {HEADERS_MAX} extended headers')
             text = self._text(entry.size)
             if entry.kind == _PAX:
                 records = list(_records(text))
-                records_left = records_left - len(records)
+                records_left -= len(records)
                 if records_left < 0:
                     raise LayerError(f'the archive has more than {RECORDS_PER_ENTRY} PAX records per entry')
                 extended.update(records)
@@ -177,11 +184,12 @@ def _extend(entry: Entry, more: dict[bytes, bytes]) -> None:
         raise LayerError('the archive has a sparse file, which is not supported')
     if not more:
         return
-    entry.name, entry.link = more.get(b'path') or entry.name, more.get(b'linkpath') or entry.link
+    entry.name = more.get(b'path') or entry.name
+    entry.link = more.get(b'linkpath') or entry.link
     try:
-        entry.size, entry.uid, entry.gid = (
-            int(more.get(key) or now) for key, now in ((b'size', entry.size), (b'uid', entry.uid), (b'gid', entry.gid))
-        )
+        entry.size = int(more.get(b'size') or entry.size)
+        entry.uid = int(more.get(b'uid') or entry.uid)
+        entry.gid = int(more.get(b'gid') or entry.gid)
         entry.mtime = float(more.get(b'mtime') or entry.mtime)
     except ValueError:
         raise LayerError('an entry has a damaged PAX header') from None

@@ -32,8 +32,10 @@ log = structlog.get_logger('knode.images')
 
 TRIES_MAX = 4
 """Attempts of a request that gets a BUSY status, or whose connection breaks before the answer."""
-PAUSE_S, PAUSE_MAX_S = 0.5, 10.0
-"""The first pause, doubled each time; the longest that `Retry-After` imposes on a pull that is under way."""
+PAUSE_S = 0.5
+"""The pause before the first retry of a request. It doubles each time."""
+PAUSE_MAX_S = 10.0
+"""The longest `Retry-After` for which a running pull waits."""
 REDIRECTS_MAX = 10
 ANSWER_BYTES_MAX = 64 * 1024
 """Limit of a token or an error body."""

@@ -69,7 +69,8 @@ async def _of_file(env: Env, file: Path, hosts: Sequence[str]) -> Keyring:
     for host in hosts:
         server = HUB_SERVER if host == DOCKER_HUB else host
         helper = helpers.get(server, helpers.get(host, config.get('credsStore')))
-        if helper and (login := await _ask(env, f'docker-credential-{helper}', server)):
+        login = await _ask(env, f'docker-credential-{helper}', server) if helper else None
+        if login:
             entries.append((host, login))
     return Keyring(tuple(entries)) + of_config(config.get('auths'))
 

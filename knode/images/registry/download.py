@@ -71,7 +71,8 @@ async def download(
             try:
                 await _continue(env, repository, blob, partial, report)
             except (aiohttp.ClientError, TimeoutError) as e:
-                stalls, furthest = (0, partial.size) if partial.size > furthest else (stalls + 1, furthest)
+                stalls = 0 if partial.size > furthest else stalls + 1
+                furthest = max(furthest, partial.size)
                 log.info('download interrupted', blob=blob.digest, at=partial.size, err=str(e) or type(e).__name__)
                 if stalls == INTERRUPTIONS_MAX:
                     raise RegistryUnreachable(f'the download of {blob.digest} was interrupted: {e}') from e
@@ -88,7 +89,8 @@ async def download(
 
 def check_room(directory: Path, size: int) -> None:
     """Raise ImageError if a directory's disk has less free space than `size`. The cluster's store may share it."""
-    if size > (free := shutil.disk_usage(directory).free):
+    free = shutil.disk_usage(directory).free
+    if size > free:
         raise ImageError(f'no space left on device: {size} bytes are needed and {free} are free')
 
 

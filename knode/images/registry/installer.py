@@ -89,7 +89,8 @@ class Installer:
         await self.store.verify(incoming.image.chain)
         missing = self.missing(incoming.image.chain)
         progress.done = progress.unpacked = 0  # a mirror may have failed half-way
-        progress.layers, progress.total = len(missing), sum(incoming.sizes[index] for index in missing)
+        progress.layers = len(missing)
+        progress.total = sum(incoming.sizes[index] for index in missing)
         try:
             async with asyncio.TaskGroup() as group:
                 below: asyncio.Task[None] | None = None

@@ -126,10 +126,10 @@ def _matches(key: str, name: str) -> bool:
 
     Globs apply to parts of the host; the path is a literal prefix, the port literal.
     """
-    (key_host, _, key_path) = key.partition('/')
-    (host, _, path) = name.partition('/')
-    (key_host, _, key_port) = key_host.partition(':')
-    (host, _, port) = host.partition(':')
+    key_host, _, key_path = key.partition('/')
+    host, _, path = name.partition('/')
+    key_host, _, key_port = key_host.partition(':')
+    host, _, port = host.partition(':')
     patterns = key_host.split('.')
     parts = host.split('.')
     if key_port != port or len(patterns) != len(parts) or not path.startswith(key_path):

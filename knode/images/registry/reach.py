@@ -11,8 +11,10 @@ from kcore.tasks import start
 from knode.images.registry.hosts import Endpoint, Hosts
 from knode.images.registry.proxies import proxy_of
 
-LOOKUP_S, CONNECT_S = 2.0, 3.0
-"""A machine without a network fails the lookup. One that passes it gets time for a lost packet."""
+LOOKUP_S = 2.0
+"""The time for looking up a registry's name, which fails on a machine without a network."""
+CONNECT_S = 3.0
+"""The time for connecting to a registry. It allows for a lost packet."""
 REMEMBERED_S = 60.0
 """How long a registry counts as unreachable after a failure."""
 

@@ -42,7 +42,8 @@ async def resolve(repository: Documents, reference: Reference, architecture: str
             unlabelled = not manifests.platform_of_entry(entry)
             document, _digest = await _document(repository, Descriptor.of(entry).digest)
     manifest = manifests.manifest(document)
-    config = manifests.config(text := await _blob(repository, manifest.config))
+    text = await _blob(repository, manifest.config)
+    config = manifests.config(text)
     if unlabelled:
         config = manifests.best([(config.platform, config)], architecture)
     manifests.check_runnable(config, len(manifest.layers))

@@ -44,6 +44,6 @@ def measure(root: str, skip: tuple[str, ...]) -> Measured:
                 waiting.append(entry.path)
             elif found.st_nlink > 1:
                 seen.add(found.st_ino)
-            total = total + found.st_blocks * 512
-            count = count + 1
+            total += found.st_blocks * 512
+            count += 1
     return Measured(total, count, closed)

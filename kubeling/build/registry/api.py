@@ -148,7 +148,8 @@ class Api:
         return _progress(204, self._uploads.find(name, session))
 
     async def _append(self, request: web.Request, name: str, session: str) -> web.Response:
-        with self._uploads.using(upload := self._uploads.find(name, session)):
+        upload = self._uploads.find(name, session)
+        with self._uploads.using(upload):
             await _receive(request, upload)
         return _progress(202, upload)
 
@@ -167,7 +168,8 @@ class Api:
         return _created(name, 'blobs', digest)
 
     async def _cancel(self, request: web.Request, name: str, session: str) -> web.Response:
-        with self._uploads.using(upload := self._uploads.find(name, session)):
+        upload = self._uploads.find(name, session)
+        with self._uploads.using(upload):
             self._uploads.end(upload)
         return web.Response(status=204)
 
@@ -244,9 +246,11 @@ def _no_blob(name: str, digest: str) -> Refusal:
 def _page(request: web.Request, fields: Mapping[str, str], key: str, names: list[str]) -> web.Response:
     """The part of a sorted list that the parameters `last` and `n` select."""
     later = [name for name in names if name > request.query.get('last', '')]
-    if not re.fullmatch(r'[0-9]{1,18}', text := request.query.get('n', str(len(later)))):
+    text = request.query.get('n', str(len(later)))
+    if not re.fullmatch(r'[0-9]{1,18}', text):
         raise Refusal(400, 'UNSUPPORTED', 'n must be a number of entries')
-    response = _json({**fields, key: (page := later[: int(text)])})
+    page = later[: int(text)]
+    response = _json({**fields, key: page})
     if 0 < len(page) < len(later):
         response.headers['Link'] = f'<{request.rel_url.update_query(last=page[-1])}>; rel="next"'
     return response

@@ -97,8 +97,12 @@ class Storage:
                 raise Refusal(400, 'MANIFEST_INVALID', f'{part.digest} has {size} bytes, not {part.size}')
         before = self.manifest(name, document.digest)
         self._disk.replace(files.blob(document.digest), document.text)
-        first: Kind = 'part' if document.subject else 'named'
-        self._enter(name, document, 'tagged' if tags else before.kind if before else first)
+        kind: Kind = 'part' if document.subject else 'named'
+        if tags:
+            kind = 'tagged'
+        elif before:
+            kind = before.kind
+        self._enter(name, document, kind)
         for digest in dict.fromkeys(child.digest for child in document.children):
             child = self.manifest(name, digest)
             if child and child.kind == 'named':
@@ -133,7 +137,8 @@ class Storage:
         file = self.files.blob(digest)
         try:
             self._touch(link)
-            if self._intact.get(digest) != (seen := _identity(file)):
+            seen = _identity(file)
+            if self._intact.get(digest) != seen:
                 if await self.env.disk.offload(_digest_of, file) != digest:
                     log.warning('blob is damaged', repository=name, digest=digest, repair='push the image again')
                     return None
@@ -174,7 +179,8 @@ class Storage:
         self._touch(path)
 
     def _touch(self, path: Path) -> None:
-        os.utime(path, (now := self.env.clock.wall().timestamp(), now))
+        now = self.env.clock.wall().timestamp()
+        os.utime(path, (now, now))
 
 
 def _identity(file: Path) -> tuple[int, int]:

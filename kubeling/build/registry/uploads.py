@@ -98,7 +98,8 @@ class Uploads:
             self.end(upload)
             raise
         finally:
-            upload.is_busy, upload.used_s = False, self._env.clock.monotonic()
+            upload.is_busy = False
+            upload.used_s = self._env.clock.monotonic()
 
     def end(self, upload: Upload) -> None:
         self._open.pop(upload.path.name, None)
