@@ -16,7 +16,7 @@ from bench.figures import Figures, emit
 from kcore.env import Env
 from knode.images.layers.unpacker import remove_trees
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.node.linux.userns import Ids
 from knode.node.machine import architecture
 from tests.support.registry.recipes import Recipe, agnhost, busybox
@@ -52,7 +52,7 @@ class Lab:
         """An empty image store."""
         env = Env.real()
         root = self.directory / 'store'
-        images = RegistryImages(env, Place(root, 'bench', architecture(), Hosts(), self.directory))
+        images = RegistryImages(env, ImageSettings(root, 'bench', architecture(), Hosts(), self.directory))
         try:
             await images.prepare()
             yield images

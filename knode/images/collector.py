@@ -16,7 +16,7 @@ import structlog
 
 from kcore import routine
 from kcore.env import Env
-from knode.images.store import ImageStore, InUse, Kept
+from knode.images.store import ImageOnDisk, ImageStore, InUse
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageError, ImageGcFailed, os_text
 
@@ -160,7 +160,7 @@ class ImageCollector:
             )
         return freed
 
-    def _candidates(self) -> dict[str, Kept]:
+    def _candidates(self) -> dict[str, ImageOnDisk]:
         """The images that may be removed, by id, the least recently used first. Notes the use of the others."""
         in_use = self._in_use()
         if in_use is None:

@@ -28,10 +28,10 @@ from knode.images.environments import ID_PREFIX, SCHEME
 from knode.images.layers.stream import CHUNK_BYTES
 from knode.images.reference import parse
 from knode.images.registry import manifests
-from knode.images.registry.download import check_room
+from knode.images.registry.download import check_free_space
 from knode.images.registry.installer import Incoming, Progress
 from knode.images.registry.records import StoredImage
-from knode.images.store import ImageStore, InUse, Kept
+from knode.images.store import ImageOnDisk, ImageStore, InUse
 from knode.node.errors import BadRequestError, ImageError, NotFoundError
 
 log = structlog.get_logger('knode.images')
@@ -95,7 +95,7 @@ class ImageHandlers:
             await self._store.remove(image)
         return web.json_response({'result': 'removed'})
 
-    def _lookup(self, name: str) -> tuple[Kept, str]:
+    def _lookup(self, name: str) -> tuple[ImageOnDisk, str]:
         """The image with this name, id or id prefix, and the name in its full form."""
         images = self._store.kept()
         prefix = _ID.fullmatch(name)
@@ -180,7 +180,7 @@ async def _read(request: web.Request, size: int) -> bytes:
 
 
 async def _receive(request: web.Request, path: Path, size: int) -> None:
-    check_room(path.parent, size)
+    check_free_space(path.parent, size)
     with path.open('wb') as file:
         for at in range(0, size, CHUNK_BYTES):
             file.write(await request.content.readexactly(min(CHUNK_BYTES, size - at)))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from kcore.env import Env
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.store import ImageStore
 from knode.network.netns.node import NodeNetwork
 from knode.node.config import NodeConfig
@@ -23,7 +23,9 @@ def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None
         from knode.images.registry.hosted import Hosted  # noqa: PLC0415 — few clusters have a registry
 
         hosted = Hosted(env.disk, shared, config.registry_port)
-    registry = RegistryImages(env, Place(shared, config.name, architecture(), hosts, docker_config, network, hosted))
+    registry = RegistryImages(
+        env, ImageSettings(shared, config.name, architecture(), hosts, docker_config, network, hosted)
+    )
     at_once = 1 if config.serialize_image_pulls else config.max_parallel_image_pulls
     return ImageStore(
         env, config.data_dir / 'images', registry=registry, sources=config.image_sources, at_once=at_once, shared=shared

@@ -50,7 +50,7 @@ class Secrets:
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class ImageOnDisk:
     """An image that takes disk space."""
 
     id: str
@@ -254,15 +254,17 @@ class ImageStore:
             pull.began_s = self._env.clock.monotonic()
             return await self.registry.pull(reference, await secrets.read(), pull.progress)
 
-    def kept(self) -> list[Kept]:
-        images = [Kept(f'{ID_PREFIX}{name}', size) for name, size in self.environments.built().items()]
+    def kept(self) -> list[ImageOnDisk]:
+        images = [ImageOnDisk(f'{ID_PREFIX}{name}', size) for name, size in self.environments.built().items()]
         stored = self.registry.records.all() if self.registry is not None else ()
-        return images + [Kept(i.id, i.size_bytes, i.tags, i.digests, pinned=i.loaded and bool(i.tags)) for i in stored]
+        return images + [
+            ImageOnDisk(i.id, i.size_bytes, i.tags, i.digests, pinned=i.loaded and bool(i.tags)) for i in stored
+        ]
 
     def touch(self, image_id: str) -> None:
         self._used[image_id] = self._env.clock.monotonic()
 
-    def last_used(self, image: Kept) -> float:
+    def last_used(self, image: ImageOnDisk) -> float:
         """The monotonic time of the image's last use.
 
         One from before the agent's start counts as used when first seen.
@@ -271,7 +273,7 @@ class ImageStore:
             self.touch(image.id)
         return max(self._used[image_id] for image_id in image.ids & self._used.keys())
 
-    async def remove(self, image: Kept) -> int:
+    async def remove(self, image: ImageOnDisk) -> int:
         """Remove an image that no container uses. Returns the bytes freed. Raises OSError, ImageError."""
         if self.registry is None or image.id.startswith(ID_PREFIX):
             freed = await self.environments.remove(image.id.removeprefix(ID_PREFIX))

@@ -28,7 +28,7 @@ def is_useful(directory: str) -> bool:
     return any(fields[2] == number and fields[fields.index(b'-') + 1] in FILE_SYSTEMS for fields in mounts)
 
 
-class Ahead:
+class EarlyCopies:
     """A directory of early copies of large files. Each is named after the inode, ctime and size of its original."""
 
     def __init__(self, directory: str) -> None:

@@ -81,7 +81,7 @@ def _blocks(at: int, length: int) -> int:
     return -(-(at % BLOCK_BYTES + length) // BLOCK_BYTES) * BLOCK_BYTES
 
 
-class _Room:
+class _SpaceBudget:
     """The disk space that an archive may still take while it is unpacked."""
 
     def __init__(self, size: float) -> None:
@@ -113,7 +113,7 @@ def unpack(
     os.mkdir(root, 0o700)
     disowned = 0
     path = ''
-    left = _Room(room)
+    left = _SpaceBudget(room)
     try:
         while path != '.':
             (length,) = LENGTH.unpack(_read(source, LENGTH.size))
@@ -143,7 +143,7 @@ def unpack(
     return disowned
 
 
-def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO, left: _Room) -> None:
+def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO, left: _SpaceBudget) -> None:
     if stat.S_ISREG(mode):
         with trees.opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as fd:
             while True:
@@ -166,7 +166,7 @@ def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO, left: _
 
 
 @contextlib.contextmanager
-def _place(root: str, path: str, left: _Room, *, directory: bool) -> Iterator[str]:
+def _place(root: str, path: str, left: _SpaceBudget, *, directory: bool) -> Iterator[str]:
     """Yield the real path for an entry of the archive. It creates the parent directories, and follows no link."""
     top, *names = path.split('/')
     if top != '.' or {'', '.', '..'} & {*names} or len(names) > trees.DEPTH_MAX or not (names or directory):

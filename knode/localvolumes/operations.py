@@ -87,7 +87,7 @@ def _copy(source: str, home: str, agent: int | None) -> bool:
         if not trees.has_reflinks(store) and trees.used_bytes(data) > disk.f_bavail * disk.f_frsize:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), store)
         try:
-            early = ahead.Ahead(f'{home}/{AHEAD}')
+            early = ahead.EarlyCopies(f'{home}/{AHEAD}')
             if agent is not None and ahead.is_useful(home):
                 early.fill(data)
             for _ in range(COPY_ATTEMPTS):
@@ -127,8 +127,8 @@ def copy_ahead(home: str, scratch: str) -> Status:
     """Do as much of `copy_aside` as is possible while the volume's pods run."""
     own = f'{scratch}/{os.path.basename(home)}'
     if ahead.is_useful(scratch):
-        with _locked(home, fcntl.LOCK_SH), _within_room(home, own):
-            ahead.Ahead(f'{own}/{AHEAD}').fill(f'{home}/{DATA}')
+        with _locked(home, fcntl.LOCK_SH), _within_free_space(home, own):
+            ahead.EarlyCopies(f'{own}/{AHEAD}').fill(f'{home}/{DATA}')
     return {}
 
 
@@ -137,13 +137,13 @@ def copy_aside(home: str, scratch: str, before: int | None) -> Status:
     own = f'{scratch}/{os.path.basename(home)}'
     draft = f'{own}/{DRAFT}'
     remove(draft)
-    with _locked(home, fcntl.LOCK_SH), _within_room(home, own):
-        trees.copy(f'{home}/{DATA}', draft, ahead.Ahead(f'{own}/{AHEAD}').copy_content)
+    with _locked(home, fcntl.LOCK_SH), _within_free_space(home, own):
+        trees.copy(f'{home}/{DATA}', draft, ahead.EarlyCopies(f'{own}/{AHEAD}').copy_content)
         return {'path': draft, 'torn': trees.fingerprint(f'{home}/{DATA}') != before}
 
 
 @contextlib.contextmanager
-def _within_room(home: str, own: str) -> Iterator[None]:
+def _within_free_space(home: str, own: str) -> Iterator[None]:
     """Refuse a copy of a volume into the directory `own` if it would fill the disk, and remove a copy that fails."""
     os.makedirs(own, 0o700, exist_ok=True)
     try:

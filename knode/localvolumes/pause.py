@@ -77,14 +77,14 @@ class Pause:
         self._held.close()
 
 
-class User(NamedTuple):
+class MountingPod(NamedTuple):
     """A running pod that has mounted some of the wanted volumes."""
 
     shim: int
     volumes: set[str]
 
 
-def users_of(node: Path, volumes: Collection[str], env: Env) -> dict[str, User]:
+def users_of(node: Path, volumes: Collection[str], env: Env) -> dict[str, MountingPod]:
     """The running pods of a node that have some of these volumes, by uid."""
     wanted = {os.path.realpath(volume): volume for volume in volumes}
     users = {}
@@ -96,7 +96,7 @@ def users_of(node: Path, volumes: Collection[str], env: Env) -> dict[str, User]:
             if used:
                 state = latest(env.disk.read(folder.with_name(STATE_FILE)))
                 if host.start_ticks(state['pid']) == state['start_ticks'] != 0:
-                    users[uid] = User(state['pid'], used)
+                    users[uid] = MountingPod(state['pid'], used)
     return users
 
 

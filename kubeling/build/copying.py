@@ -21,7 +21,7 @@ from knode.images.layers.apply import Applier, open_new
 from knode.images.layers.errors import LayerError
 from knode.images.layers.roots import Owner, Root
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd
-from knode.images.layers.tar import Entry, TarReader
+from knode.images.layers.tar import TarEntry, TarReader
 from knode.runtime.shim import accounts
 from kubeling.build import modes
 from kubeling.build.errors import BuildError
@@ -38,7 +38,7 @@ _MODULES = {'bz2': re.compile(rb'BZh[1-9]1AY&SY'), 'lzma': re.compile(rb'\xfd7zX
 class _Archive(TarReader):
     """Reads an archive of ADD, without the entry for the directory that it is unpacked into."""
 
-    def __iter__(self) -> Iterator[Entry]:
+    def __iter__(self) -> Iterator[TarEntry]:
         return (entry for entry in super().__iter__() if os.path.normpath(b'/' + entry.name).strip(b'/'))
 
 

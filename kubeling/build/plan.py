@@ -121,7 +121,7 @@ class _Planner:
         if self._request.platform:
             target.document.pop('variant', None)
             target.document.update(self._platform.fields)
-        self._weigh(target)
+        self._check_size(target)
         return list(self._planned.values())
 
     def _epoch(self) -> int | None:
@@ -130,7 +130,7 @@ class _Planner:
             raise BuildError(f'{EPOCH} must be a number of seconds, not {text[:80]!r}')
         return int(text) if text else None
 
-    def _weigh(self, stage: Stage) -> None:
+    def _check_size(self, stage: Stage) -> None:
         """Check the size of a stage's configuration, and charge the budget for a copy of it."""
         size = len(images.encode(stage.document))
         if size + stage.history_bytes > manifests.MANIFEST_BYTES_MAX:
@@ -161,7 +161,7 @@ class _Planner:
             stage = self._begin(index)
             texts = stage.config.pop('OnBuild', ())
             self._budget.spend(sum(OBJECT + ENTRY * len(text) for text in texts))
-            self._weigh(stage)
+            self._check_size(stage)
             try:
                 triggers = [replace(found, line=first.line) for text in texts for found in dockerfile.parse(text)]
             except BuildError as e:
@@ -175,7 +175,7 @@ class _Planner:
                 origin = partial(self._origin, index)
                 scope = actions.Scope(instruction, stage, origin, self._request.secrets, self._budget)
                 stage.steps.append(self._step(scope, has_command=has_command))
-                self._weigh(stage)
+                self._check_size(stage)
             has_command |= instruction.name == 'CMD'
         self._planned[index] = stage
         return stage

@@ -25,7 +25,7 @@ from kcore.network.http import session
 from kcore.tasks import causes, start
 from knode.images.reference import Reference
 from knode.images.registry import manifests
-from knode.images.registry.client import CONNECT_S, PULL_DENIED, SILENCE_S, USER_AGENT, Repository, Web
+from knode.images.registry.client import CONNECT_S, PULL_DENIED, SILENCE_S, USER_AGENT, RegistrySession, Repository
 from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.download import CHUNK_BYTES, download
 from knode.images.registry.hosts import Endpoint, Hosts
@@ -65,14 +65,14 @@ class Remote:
         raise structlog.DropEvent
 
     @asynccontextmanager
-    async def _web(self) -> AsyncIterator[Web]:
+    async def _web(self) -> AsyncIterator[RegistrySession]:
         async with session(self.cache.env, auto_decompress=False, read_bufsize=CHUNK_BYTES) as http:
             assert http.connector is not None
             add_routes(http.connector, None)
-            yield Web(self.cache.env, self.hosts, http)
+            yield RegistrySession(self.cache.env, self.hosts, http)
 
     async def _repositories(
-        self, web: Web, endpoint: Endpoint, name: Reference, *, pushing: bool = False
+        self, web: RegistrySession, endpoint: Endpoint, name: Reference, *, pushing: bool = False
     ) -> list[Repository]:
         """The repository at an endpoint, once for each login that may fit."""
         directory = Path(os.environ.get('DOCKER_CONFIG') or Path.home() / '.docker')

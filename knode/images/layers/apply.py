@@ -120,7 +120,7 @@ class Applier:
             elif self.root.kind(path) == stat.S_IFDIR:
                 self._empty(path)
 
-    def _make(self, path: str, entry: tar.Entry, reader: tar.TarReader) -> None:
+    def _make(self, path: str, entry: tar.TarEntry, reader: tar.TarReader) -> None:
         links_to_device = entry.kind == tar.HARD_LINK and _absolute(entry.link) in self._devices
         if entry.kind in {tar.CHARACTER, tar.DEVICE} or links_to_device:
             self._devices.add(path)
@@ -135,7 +135,7 @@ class Applier:
         if entry.kind != tar.HARD_LINK:
             self._set_metadata(path, entry)
 
-    def _create(self, path: str, entry: tar.Entry, reader: tar.TarReader) -> None:
+    def _create(self, path: str, entry: tar.TarEntry, reader: tar.TarReader) -> None:
         """Create the file for an entry. Raises FileExistsError before any of its content is read."""
         match entry.kind:
             case tar.FILE:
@@ -158,7 +158,7 @@ class Applier:
             case _:
                 raise LayerError(f'the layer has an entry of unknown kind {entry.kind!r}')
 
-    def _set_metadata(self, path: str, entry: tar.Entry) -> None:
+    def _set_metadata(self, path: str, entry: tar.TarEntry) -> None:
         """Give a file its owner, attributes, mode and time. The owner comes first, since chown clears set-uid bits."""
         set_owner = self.set_owner or self.root.set_owner
         if not set_owner(path, (entry.uid, entry.gid)):

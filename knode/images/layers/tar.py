@@ -41,7 +41,7 @@ _NO_SIZE = frozenset((HARD_LINK, LINK, CHARACTER, DEVICE, DIRECTORY, FIFO))
 
 
 @dataclass(slots=True)
-class Entry:
+class TarEntry:
     """The header of one file in a tar archive."""
 
     name: bytes
@@ -70,7 +70,7 @@ class TarReader:
         """Position of the next unread byte in the uncompressed archive."""
         return self._stream.position - len(self._buffer) + self._at
 
-    def __iter__(self) -> Iterator[Entry]:
+    def __iter__(self) -> Iterator[TarEntry]:
         extended: dict[bytes, bytes] = {}
         headers = 0
         records_left = RECORDS_MAX
@@ -165,7 +165,7 @@ class TarReader:
         return piece
 
 
-def _entry(block: bytes) -> Entry:
+def _entry(block: bytes) -> TarEntry:
     name = _text_of(block[:100])
     kind = block[156:157]
     if block[257:263] == b'ustar\0' and block[345]:
@@ -175,10 +175,10 @@ def _entry(block: bytes) -> Entry:
     mode, uid, gid, size, mtime = (
         _number(block[a:b]) for a, b in ((100, 108), (108, 116), (116, 124), (124, 136), (136, 148))
     )
-    return Entry(name, kind, mode & 0o7777, uid, gid, mtime, size, _text_of(block[157:257]))
+    return TarEntry(name, kind, mode & 0o7777, uid, gid, mtime, size, _text_of(block[157:257]))
 
 
-def _extend(entry: Entry, more: dict[bytes, bytes]) -> None:
+def _extend(entry: TarEntry, more: dict[bytes, bytes]) -> None:
     """Apply the values of extended headers. An empty one keeps that of the entry's own header."""
     if entry.kind == b'S' or any(key.startswith(b'GNU.sparse.') for key in more):
         raise LayerError('the archive has a sparse file, which is not supported')
@@ -196,7 +196,7 @@ def _extend(entry: Entry, more: dict[bytes, bytes]) -> None:
     entry.xattrs = {key.removeprefix(_XATTR): value for key, value in more.items() if key.startswith(_XATTR)}
 
 
-def _validate(entry: Entry) -> None:
+def _validate(entry: TarEntry) -> None:
     """Refuse values that no system call accepts."""
     for name in (entry.name, entry.link, *entry.xattrs):
         if len(name) > PATH_BYTES_MAX:

@@ -54,7 +54,7 @@ _MOVED = frozenset((301, 302, 303, 307, 308))
 
 
 @dataclass(frozen=True, slots=True)
-class Web:
+class RegistrySession:
     """The HTTP session and the settings that all requests to image registries share."""
 
     env: Env
@@ -66,7 +66,14 @@ class Repository:
     """One repository at one endpoint, with one login."""
 
     def __init__(
-        self, web: Web, endpoint: Endpoint, name: str, login: Login | None, keyring: Keyring, *, pushing: bool = False
+        self,
+        web: RegistrySession,
+        endpoint: Endpoint,
+        name: str,
+        login: Login | None,
+        keyring: Keyring,
+        *,
+        pushing: bool = False,
     ) -> None:
         """keyring: the credentials for hosts that the endpoint redirects to. pushing: each token has to allow that."""
         self._web = web

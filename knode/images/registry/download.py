@@ -23,7 +23,7 @@ INTERRUPTIONS_MAX = 5
 """Most consecutive interruptions of a download without progress."""
 
 
-class Partial:
+class PartialBlob:
     """The downloaded part of a blob. Opening it reads the whole file."""
 
     def __init__(self, path: Path) -> None:
@@ -59,14 +59,14 @@ async def download(
     env: Env, repository: Repository, blob: Descriptor, path: Path, report: Callable[[int], None]
 ) -> None:
     """Download a blob to `path`. report: called with the size of each chunk. Raises ImageError, OSError."""
-    partial: Partial = await env.disk.offload(Partial, path)
+    partial: PartialBlob = await env.disk.offload(PartialBlob, path)
     report(min(partial.size, blob.size))
     stalls = 0
     furthest = partial.size
     try:
         if partial.size > blob.size:
             partial.restart()
-        check_room(path.parent, blob.size - partial.size)
+        check_free_space(path.parent, blob.size - partial.size)
         while partial.size < blob.size:
             try:
                 await _continue(env, repository, blob, partial, report)
@@ -87,7 +87,7 @@ async def download(
         partial.close()
 
 
-def check_room(directory: Path, size: int) -> None:
+def check_free_space(directory: Path, size: int) -> None:
     """Raise ImageError if a directory's disk has less free space than `size`. The cluster's store may share it."""
     free = shutil.disk_usage(directory).free
     if size > free:
@@ -95,7 +95,7 @@ def check_room(directory: Path, size: int) -> None:
 
 
 async def _continue(
-    env: Env, repository: Repository, blob: Descriptor, partial: Partial, report: Callable[[int], None]
+    env: Env, repository: Repository, blob: Descriptor, partial: PartialBlob, report: Callable[[int], None]
 ) -> None:
     """Request the rest of the blob."""
     headers = {'Range': f'bytes={partial.size}-'} if partial.size else {}

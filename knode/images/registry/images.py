@@ -15,7 +15,7 @@ from kcore.network.http import session
 from knode.images.catalogue import Image
 from knode.images.layers.store import LayerStore
 from knode.images.reference import Reference
-from knode.images.registry.client import Web
+from knode.images.registry.client import RegistrySession
 from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.installer import Installer, Progress
@@ -36,7 +36,7 @@ READ_BYTES = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ImageSettings:
     """Where a node stores and pulls images. root: the store, which nodes may share. node: a name unique among them."""
 
     root: Path
@@ -54,7 +54,7 @@ class Place:
 class RegistryImages:
     """Finds, pulls, verifies and removes the OCI images of one node."""
 
-    def __init__(self, env: Env, place: Place) -> None:
+    def __init__(self, env: Env, place: ImageSettings) -> None:
         self._env = env
         self.place = place
         self.records = Records(env, place.root, place.node)
@@ -144,7 +144,7 @@ class RegistryImages:
             return _image(installer.store, reference, stored)
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
         keyring += await docker_logins(self._env, place.docker_config, hosts)
-        puller = Puller(Web(self._env, place.hosts, self._session()), installer, place.architecture)
+        puller = Puller(RegistrySession(self._env, place.hosts, self._session()), installer, place.architecture)
         return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
 
     async def why_not(self, reference: Reference) -> str:

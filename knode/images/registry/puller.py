@@ -13,7 +13,7 @@ from pathlib import Path
 
 from knode.images.reference import Reference
 from knode.images.registry import manifests
-from knode.images.registry.client import Repository, Web
+from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.download import download
 from knode.images.registry.installer import Incoming, Installer, Progress
 from knode.images.registry.keyring import Keyring, Login
@@ -29,7 +29,7 @@ DOWNLOADS_MAX = 3
 class Puller:
     """Pulls images from registries into the store of one node."""
 
-    web: Web
+    web: RegistrySession
     installer: Installer
     architecture: str
     """The processor architecture by Go's name: amd64, arm64."""

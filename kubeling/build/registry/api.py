@@ -19,7 +19,7 @@ from kubeling.build.registry import documents
 from kubeling.build.registry.access import refuse_pages
 from kubeling.build.registry.errors import Refusal
 from kubeling.build.registry.storage import Storage
-from kubeling.build.registry.uploads import Upload, Uploads, require_room
+from kubeling.build.registry.uploads import Upload, Uploads, require_free_space
 
 log = structlog.get_logger('kctl.registry')
 
@@ -98,7 +98,7 @@ class Api:
         document = documents.parse(bytes(text), request.headers.get('Content-Type', '').partition(';')[0].strip())
         if ':' in target and _digest(target) != document.digest:
             raise Refusal(400, 'DIGEST_INVALID', f'the manifest has the digest {document.digest}')
-        require_room(self._uploads.directory, len(text))
+        require_free_space(self._uploads.directory, len(text))
         self._storage.put_manifest(name, document, tags)
         log.info('manifest pushed', repository=name, tags=tags, digest=document.digest)
         response = _created(name, 'manifests', document.digest)
@@ -199,7 +199,7 @@ async def _receive(request: web.Request, upload: Upload) -> None:
             raise Refusal(416, 'BLOB_UPLOAD_INVALID', f'the next Content-Range must be {upload.size}-END')
         if request.content_length not in {None, int(found[2]) + 1 - upload.size}:
             raise Refusal(400, 'SIZE_INVALID', 'the Content-Length is not the length of the Content-Range')
-    require_room(upload.path.parent, request.content_length or 0)
+    require_free_space(upload.path.parent, request.content_length or 0)
     await upload.add(_body(request))
 
 

@@ -20,7 +20,7 @@ FREE_BYTES_MIN = 256 << 20
 """The free space that a push must leave on the disk, which the cluster's store shares. Nodes evict at half of it."""
 
 
-def require_room(directory: Path, size: int) -> None:
+def require_free_space(directory: Path, size: int) -> None:
     """Raise the OSError of a full disk if writing `size` bytes would leave less than FREE_BYTES_MIN."""
     if shutil.disk_usage(directory).free - size < FREE_BYTES_MIN:
         raise OSError(errno.ENOSPC, f'{os.strerror(errno.ENOSPC)}: a push must leave {FREE_BYTES_MIN >> 20} MiB free')
@@ -47,7 +47,7 @@ class Upload:
         """Append bytes. Those that arrive before an interruption stay, and the client can go on after them."""
         with closing(self._env.disk.open_append(self.path)) as file:
             async for chunk in chunks:
-                require_room(self.path.parent, len(chunk))
+                require_free_space(self.path.parent, len(chunk))
                 file.append(chunk)
                 self._hash.update(chunk)
                 self.size += len(chunk)

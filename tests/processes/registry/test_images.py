@@ -19,7 +19,7 @@ from kcore.env import Env
 from knode.images.collector import GcPolicy, ImageCollector
 from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring, Login
 from knode.images.store import ImageStore
@@ -241,7 +241,7 @@ async def test_docker_logins_come_from_the_file_and_from_helpers(open_images, se
 
 
 async def test_a_runtime_that_cannot_change_the_root_pulls_nothing(tmp_path, served):
-    images = RegistryImages(Env.real(), Place(tmp_path, 'a', 'amd64', Hosts(), tmp_path))
+    images = RegistryImages(Env.real(), ImageSettings(tmp_path, 'a', 'amd64', Hosts(), tmp_path))
     await ImageStore(Env.real(), tmp_path / 'own', registry=images).prepare('Invalid argument')
     with pytest.raises(ImageError, match='a container cannot have its own root: Invalid argument'):
         await pull(images, served, 'app:1')

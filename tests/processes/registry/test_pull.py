@@ -15,7 +15,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from kcore.env import Env
-from knode.images.registry.client import Repository, Web
+from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.hosts import Endpoint, Hosts
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring, Login
@@ -161,7 +161,7 @@ async def test_a_registry_that_redirects_to_another_one_keeps_its_login_to_itsel
 async def test_a_login_is_not_sent_without_tls_or_to_the_nodes_own_ports(insecure, why):
     challenge = CIMultiDict({'WWW-Authenticate': 'Bearer realm="http://127.0.0.1:1/token"'})
     http = SimpleNamespace(request=AsyncMock(return_value=Mock(status=401, headers=challenge)))
-    web = Web(Env.real(), Hosts.of({}, insecure), http)
+    web = RegistrySession(Env.real(), Hosts.of({}, insecure), http)
     endpoint = Endpoint(URL('https://r.test'), 'r.test')
     with pytest.raises(RegistryRefused, match=why):
         await Repository(web, endpoint, 'app', Login('u', 'p'), Keyring()).request('GET', 'manifests/1', {})
@@ -172,7 +172,9 @@ async def test_an_insecure_network_does_not_let_a_registry_lead_to_the_nodes_own
     moved = Mock(status=302, headers={'Location': 'http://127.0.0.1:1/'})
     http = SimpleNamespace(request=AsyncMock(return_value=moved))
     hosts = Hosts(is_in_networks={'127.0.0.1': True})
-    repository = Repository(Web(Env.real(), hosts, http), Endpoint.of('r.test', 'https'), 'app', None, Keyring())
+    repository = Repository(
+        RegistrySession(Env.real(), hosts, http), Endpoint.of('r.test', 'https'), 'app', None, Keyring()
+    )
     with pytest.raises(RegistryRefused, match='which is an address of the node'):
         await repository.request('GET', 'manifests/1', {})
 

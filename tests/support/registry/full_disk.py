@@ -10,7 +10,7 @@ from pathlib import Path
 from kcore.env import Env
 from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
 from knode.node.errors import ImageError
@@ -20,7 +20,7 @@ from tests.support.registry.server import RegistryServer
 
 async def main(disk: Path, registry: RegistryServer) -> None:
     """Prints the outcome of each pull."""
-    images = RegistryImages(Env.real(), Place(disk / 'store', 'a', 'amd64', Hosts(), disk))
+    images = RegistryImages(Env.real(), ImageSettings(disk / 'store', 'a', 'amd64', Hosts(), disk))
 
     async def pull(*sizes: int) -> None:
         registry.content.image('app', '1', [[Entry('file', bytes(size))] for size in sizes])

@@ -7,7 +7,7 @@ import pytest
 from kcore.env import Env
 from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
 
@@ -18,7 +18,9 @@ async def open_images(tmp_path):
     opened = []
 
     async def make(node='a', hosts=None):
-        images = RegistryImages(Env.real(), Place(tmp_path / 'layers', node, 'amd64', hosts or Hosts(), tmp_path))
+        images = RegistryImages(
+            Env.real(), ImageSettings(tmp_path / 'layers', node, 'amd64', hosts or Hosts(), tmp_path)
+        )
         await images.prepare()
         opened.append(images)
         return images

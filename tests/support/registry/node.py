@@ -11,7 +11,7 @@ import pytest
 from kcore.env import Env
 from knode.images.layers.store import LayerStore
 from knode.images.reference import parse
-from knode.images.registry.client import Web
+from knode.images.registry.client import RegistrySession
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.installer import Installer, Progress
 from knode.images.registry.keyring import Keyring
@@ -45,7 +45,7 @@ class Node:
         self.records = Records(env, self.root, self.name)
         self.records.load()
         self.http = aiohttp.ClientSession(auto_decompress=False)
-        self.puller = Puller(Web(env, self.hosts, self.http), Installer(self.store, self.records), 'amd64')
+        self.puller = Puller(RegistrySession(env, self.hosts, self.http), Installer(self.store, self.records), 'amd64')
         return self
 
     async def __aexit__(self, *_):

@@ -14,7 +14,7 @@ from aiohttp import web
 
 from kcore.env import Env
 from kcore.network.http import session
-from knode.images.registry.client import Repository, Web
+from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.keyring import Keyring, Login, of_config
@@ -102,7 +102,7 @@ async def connect():
         def repository(registry, login=None, *, insecure=(), **options):
             hosts = Hosts.of({}, insecure)
             [endpoint] = hosts.endpoints(registry.address)
-            return Repository(Web(env, hosts, http), endpoint, 'app', login, Keyring(), **options)
+            return Repository(RegistrySession(env, hosts, http), endpoint, 'app', login, Keyring(), **options)
 
         yield repository
 

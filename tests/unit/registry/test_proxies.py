@@ -13,7 +13,7 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.network.http import session
-from knode.images.registry.client import Repository, Web
+from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.proxies import proxy_of
@@ -81,7 +81,9 @@ async def proxy(serve):
 async def manifest(hosts, node=None):
     async with session(Env.real()) as http:
         add_routes(http.connector, node)
-        repository = Repository(Web(Env.real(), hosts, http), hosts.endpoints('r.test')[0], 'app', None, Keyring())
+        repository = Repository(
+            RegistrySession(Env.real(), hosts, http), hosts.endpoints('r.test')[0], 'app', None, Keyring()
+        )
         return await (await repository.request('GET', 'manifests/1', {})).read()
 
 

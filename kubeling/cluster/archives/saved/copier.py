@@ -51,7 +51,7 @@ class Job:
     """The capacity of a volume that is unpacked."""
 
 
-class Copier:
+class TreeCopier:
     """Moves trees into and out of the open file `fd`, and translates their owners for one kind of user ids."""
 
     def __init__(self, fd: int, ids: userns.Ids, *, durable: bool) -> None:
@@ -183,12 +183,12 @@ def _kept(attributes: trees.Attributes, kind: str) -> dict[str, bytes]:
 
 def pack(fd: int, jobs: Sequence[Job], ids: userns.Ids) -> dict[str, Any]:
     """Append trees to a file. Returns their `parts`, and the names of the trees that `changed` meanwhile."""
-    return Copier(fd, ids, durable=False).pack(jobs)
+    return TreeCopier(fd, ids, durable=False).pack(jobs)
 
 
 def unpack(fd: int, jobs: Sequence[Job], ids: userns.Ids, synced: Sequence[Path]) -> None:
     """Create trees from a file, and sync the file systems of the directories `synced`. Raises Damaged, OSError."""
-    Copier(fd, ids, durable=bool(synced)).unpack(jobs)
+    TreeCopier(fd, ids, durable=bool(synced)).unpack(jobs)
     for directory in synced:
         with trees.opened(str(directory)) as opened:
             sync(opened)

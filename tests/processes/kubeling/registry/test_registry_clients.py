@@ -11,7 +11,7 @@ import pytest
 
 from knode.images.registry.hosted import Hosted
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.registry.installer import Installer
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError
@@ -23,7 +23,7 @@ from tests.support.registry.content import Content, Entry
 def node(served, name='node-1'):
     """The images of a node that asks no registry."""
     root = served.storage.files.root.parent
-    place = Place(root, name, 'amd64', Hosts(), root, hosted=Hosted(served.env.disk, root, served.port))
+    place = ImageSettings(root, name, 'amd64', Hosts(), root, hosted=Hosted(served.env.disk, root, served.port))
     return ImageStore(served.env, root, registry=RegistryImages(served.env, place))
 
 

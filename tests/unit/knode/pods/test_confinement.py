@@ -13,7 +13,7 @@ from kcore.contracts.programs import ENFORCE, HELLO
 from knode.images.catalogue import program, stand_in
 from knode.images.registry.hosted import Hosted
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.store import ImageStore
 from knode.node.errors import ContainerConfigError, ImageError, RunError
 from knode.pods.checkpoint import Checkpoint
@@ -38,7 +38,7 @@ def node(env, tmp_path):
 
         driver = SimpleNamespace(capabilities=can)
         hosts = Hosts(insecure=frozenset({'localhost:5000'}))
-        place = Place(tmp_path, 'node', 'amd64', hosts, tmp_path, hosted=Hosted(env.disk, tmp_path, 6455))
+        place = ImageSettings(tmp_path, 'node', 'amd64', hosts, tmp_path, hosted=Hosted(env.disk, tmp_path, 6455))
         host = SimpleNamespace(
             env=env,
             default_driver=driver,
