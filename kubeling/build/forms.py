@@ -1,7 +1,6 @@
 """The two forms of unpacked layers behind one interface: those of overlayfs, and the plain layers of the tracer.
 
 Use a form only in a child process, because the first one mounts and changes the root directory.
-Source: the kernel's filesystems/overlayfs.rst.
 """
 
 from __future__ import annotations
@@ -10,17 +9,16 @@ import os
 import stat
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
-from knode.images.layers import operations
-from knode.images.layers.overlay import FILES, OPAQUE_XATTR
+from knode.images.layers import changes, operations
+from knode.images.layers.changes import DirectoryChanges
+from knode.images.layers.overlay import FILES
 from knode.images.layers.plain import PlainRoot
 from knode.images.layers.roots import DirectoryRoot, Owner, Root
 from knode.node.linux.userns import Ids
 from knode.runtime.shim import mounts
-from knode.runtime.shim.tracer.layers import NOTES, OPAQUE, WHITEOUT
 from kubeling.build.sources import OpenDirectory
 
 Spec = dict[str, Any]
@@ -65,16 +63,6 @@ class LayerForm(Protocol):
         """List a directory of a single layer."""
 
 
-@dataclass(frozen=True, slots=True)
-class DirectoryChanges:
-    """The changes that one layer makes to a directory."""
-
-    written: set[str]
-    removed: set[str]
-    is_opaque: bool
-    """Whether the directory hides the content that it has in lower layers."""
-
-
 class OverlayForm(LayerForm):
     """Layers as the upper directories of overlayfs, with real owners. It needs root's ids or a range."""
 
@@ -101,18 +89,7 @@ class OverlayForm(LayerForm):
         return OpenDirectory(os.open(layer, os.O_PATH))
 
     def listing(self, directory: str) -> DirectoryChanges:
-        entries = list(os.scandir(directory))
-        removed = {entry.name for entry in entries if _is_whiteout(entry)}
-        return DirectoryChanges(
-            {entry.name for entry in entries} - removed, removed, OPAQUE_XATTR in os.listxattr(directory)
-        )
-
-
-def _is_whiteout(entry: os.DirEntry[str]) -> bool:
-    if entry.is_file(follow_symlinks=False):
-        return False
-    found = entry.stat(follow_symlinks=False)
-    return stat.S_ISCHR(found.st_mode) and not found.st_rdev
+        return changes.of_overlay(directory)
 
 
 class PlainForm(LayerForm):
@@ -134,10 +111,7 @@ class PlainForm(LayerForm):
         return PlainRoot([layer])
 
     def listing(self, directory: str) -> DirectoryChanges:
-        names = set(os.listdir(directory))
-        markers = {name for name in names if name.startswith(WHITEOUT)}
-        removed = {name.removeprefix(WHITEOUT) for name in markers - {NOTES, OPAQUE}}
-        return DirectoryChanges(names - markers, removed, OPAQUE in markers)
+        return changes.of_plain(directory)
 
 
 class _OutputRoot(DirectoryRoot):

@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Any, NamedTuple
 
-from knode.images.layers import limits, overlay
+from knode.images.layers import changes, limits, overlay
 from knode.images.layers.apply import Applier
 from knode.images.layers.errors import LayerError
 from knode.images.layers.overlay import FILES
@@ -24,7 +24,6 @@ from knode.images.layers.stream import CHUNK_BYTES, LayerStream
 from knode.images.layers.tar import BLOCK, TarReader
 from knode.images.layers.tree import remove
 from knode.images.registry.manifests import chain_ids
-from knode.runtime.shim.tracer.layers import OPAQUE, WHITEOUT
 from kubeling.build import images
 from kubeling.build.cache import FACTS, MB, Cache, key_of
 from kubeling.build.errors import BuildError
@@ -204,31 +203,11 @@ def sparse_warning(name: str, found: os.stat_result) -> list[str]:
     return [f'{name} is a sparse file, but takes its full {found.st_size // MB} MB in the image.{advice}']
 
 
-def _changes(top: str, form: LayerForm) -> Iterator[tuple[str, bool]]:
-    """List a layer in the order of its archive: each entry's name, and whether it is a whiteout or an opaque marker."""
-    waiting = [('', False)]
-    while waiting:
-        name, is_marker = waiting.pop()
-        is_directory = not is_marker and stat.S_ISDIR(os.lstat(f'{top}/{name}').st_mode)
-        if name:
-            yield name, is_marker
-        if not is_directory:
-            continue
-        listing = form.listing(f'{top}/{name}')
-        for base in sorted(listing.written | listing.removed, reverse=True):
-            if base in listing.written:
-                waiting.append((os.path.join(name, base), False))
-            if base in listing.removed:
-                waiting.append((os.path.join(name, WHITEOUT + base), True))
-        if listing.is_opaque and name:
-            waiting.append((f'{name}/{OPAQUE}', True))
-
-
 def _pack(top: str, form: LayerForm, warnings: list[str]) -> Iterator[bytes]:
     """The tar archive of an unpacked layer."""
     first_names: dict[tuple[int, int], str] = {}
     files = form.view_changes(top)
-    for name, is_marker in _changes(top, form):
+    for name, is_marker in changes.walk(top, form.listing):
         if is_marker:
             yield _header(tarfile.TarInfo(name))
             continue

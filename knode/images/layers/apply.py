@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Protocol
 
 from knode.images.layers import tar
 from knode.images.layers.errors import LayerError
@@ -19,6 +20,15 @@ from knode.runtime.shim.tracer.layers import OPAQUE, WHITEOUT
 
 AUFS = '.wh..wh.'
 BLOCK_BYTES = 4096
+
+
+class Entries(Protocol):
+    """The entries of a layer, in the order of its archive."""
+
+    def __iter__(self) -> Iterator[tar.TarEntry]: ...
+
+    def content(self) -> Iterator[bytes]:
+        """The content of the current entry, in chunks."""
 
 
 @dataclass(slots=True)
@@ -52,7 +62,7 @@ class Applier:
     _parent: str = ''
     """The most recent parent directory, which is known to exist."""
 
-    def apply(self, reader: tar.TarReader) -> Applied:
+    def apply(self, reader: Entries) -> Applied:
         """Apply all entries of a layer. Raises LayerError, OSError."""
         for entry in reader:
             self._count(entry.size)
@@ -120,7 +130,7 @@ class Applier:
             elif self.root.kind(path) == stat.S_IFDIR:
                 self._empty(path)
 
-    def _make(self, path: str, entry: tar.TarEntry, reader: tar.TarReader) -> None:
+    def _make(self, path: str, entry: tar.TarEntry, reader: Entries) -> None:
         links_to_device = entry.kind == tar.HARD_LINK and _absolute(entry.link) in self._devices
         if entry.kind in {tar.CHARACTER, tar.DEVICE} or links_to_device:
             self._devices.add(path)
@@ -135,7 +145,7 @@ class Applier:
         if entry.kind != tar.HARD_LINK:
             self._set_metadata(path, entry)
 
-    def _create(self, path: str, entry: tar.TarEntry, reader: tar.TarReader) -> None:
+    def _create(self, path: str, entry: tar.TarEntry, reader: Entries) -> None:
         """Create the file for an entry. Raises FileExistsError before any of its content is read."""
         match entry.kind:
             case tar.FILE:

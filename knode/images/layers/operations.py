@@ -11,8 +11,9 @@ from dataclasses import asdict
 from typing import NamedTuple
 
 from knode.images.layers import overlay
-from knode.images.layers.apply import Applier
+from knode.images.layers.apply import Applied, Applier
 from knode.images.layers.checksum import checksum
+from knode.images.layers.conversion import UnpackedLayer
 from knode.images.layers.errors import LayerError
 from knode.images.layers.plain import PlainRoot
 from knode.images.layers.roots import Root
@@ -66,6 +67,20 @@ def unpack(request: Unpacking) -> dict[str, int]:
         root.finish()
     if stream.diff_id != request.diff_id:
         raise LayerError(f'the unpacked layer is {stream.diff_id} instead of {request.diff_id}')
+    return _complete(draft, applied)
+
+
+def convert(old: str, old_ids: Ids, *, ids: Ids, draft: str, layers: str, below: Sequence[str]) -> dict[str, int]:
+    """Like `unpack`, but read the layer from the directory `old`, in which it has the other form."""
+    opened = os.open(draft, os.O_RDONLY | os.O_DIRECTORY)
+    entries = UnpackedLayer(old, old_ids)
+    root = open_root(ids, draft, layers, below)
+    applied = Applier(root, sys.maxsize).apply(entries)
+    root.finish()
+    return _complete(opened, applied)
+
+
+def _complete(draft: int, applied: Applied) -> dict[str, int]:
     os.fchdir(draft)
     remove(overlay.WORK)
     overlay.sync(draft)

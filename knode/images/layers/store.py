@@ -154,11 +154,34 @@ class LayerStore:
                 entries_max=limits.entries_max(packed),
             )
             applied = await unpacker.call(self._ids, partial(operations.unpack, request))
-            write_state(self._env.disk, draft / METADATA, {**asdict(layer), **applied})
-            self._set_aside(layer.chain)  # its metadata were damaged after it was verified
-            self._env.disk.rename(draft, self.path(layer.chain).parent)
-        self._verified.add(layer.chain)
+            self._add(layer, draft, applied)
         log.info('layer unpacked', layer=layer.diff_id, packed=packed, **applied)
+
+    async def convert(self, layer: Layer) -> bool:
+        """Take a layer over from the store of the other sandbox, if that has it intact. The caller holds its lock."""
+        is_traced = self._ids is Ids.TRACED
+        for ids in (Ids.ROOT, Ids.RANGE, Ids.SINGLE) if is_traced else (Ids.TRACED,):
+            other = LayerStore(self._env, self.root, self._drafts.name, ids)
+            if not await other._is_intact(layer.chain):
+                continue
+            async with self.draft() as draft:
+                below = [name_of(chain) for chain in layer.below]
+                old = str(other.path(layer.chain))
+                work = partial(
+                    operations.convert, old, ids, ids=self._ids, draft=str(draft), layers=str(self._layers), below=below
+                )
+                # Only a process in the user namespace sees the true owners, and the checksum depends on that view.
+                applied = await unpacker.call(ids if is_traced else self._ids, work)
+                applied['checksum'] = await unpacker.call(self._ids, partial(operations.check, str(draft)))
+                self._add(layer, draft, applied)
+            return True
+        return False
+
+    def _add(self, layer: Layer, draft: Path, applied: dict[str, int]) -> None:
+        write_state(self._env.disk, draft / METADATA, {**asdict(layer), **applied})
+        self._set_aside(layer.chain)  # its metadata were damaged after it was verified
+        self._env.disk.rename(draft, self.path(layer.chain).parent)
+        self._verified.add(layer.chain)
 
     async def sweep(self, used: Callable[[], set[str]]) -> int:
         """Remove layers that belong to no image, and downloads of pulls that have ended. Returns the bytes freed.

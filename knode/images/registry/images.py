@@ -90,6 +90,7 @@ class RegistryImages:
                     self.refusal = f'{NO_OVERLAY} in {self.place.root}: {getattr(e, "strerror", e)}'
                     return
             self._installer = Installer(store, self.records)
+            await self._installer.convert_loaded()
 
     async def installer(self) -> Installer:
         """The image installer. Raises ImageError if this node cannot run OCI images."""

@@ -10,12 +10,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import structlog
+
 from kcore.env import is_full
 from kcore.tasks import causes, start
 from knode.images.layers.store import RECORDS, Layer, LayerStore
 from knode.images.reference import Reference
 from knode.images.registry.records import Records, StoredImage
 from knode.node.errors import ImageError
+
+log = structlog.get_logger('knode.images')
 
 MB = 1_000_000
 
@@ -77,6 +81,18 @@ class Installer:
                 await self.sweep()
             raise
 
+    async def convert_loaded(self) -> None:
+        """Convert the loaded images that the node had with the other sandbox. One that fails counts as missing."""
+        for image in self.records.all():
+            try:
+                for index in self.missing(image.chain) if image.loaded else ():
+                    layer = _layer(image, index)
+                    async with self.store.lock(layer.chain):
+                        if not (self.store.has(layer.chain) or await self.store.convert(layer)):
+                            break
+            except (ImageError, OSError) as e:
+                log.warning('image not converted', image=image.id, err=str(e), repair='repeat `kctl image load`')
+
     async def sweep(self) -> int:
         """Remove the layers that no node needs. Returns the bytes freed."""
         return await self.store.sweep(self.records.chains_in_use)
@@ -102,8 +118,7 @@ class Installer:
     async def _add_layer(
         self, incoming: Incoming, index: int, below: asyncio.Task[None] | None, progress: Progress
     ) -> None:
-        chain = incoming.image.chain
-        layer = Layer(chain[index], incoming.image.config.diff_ids[index], chain[:index][::-1])
+        layer = _layer(incoming.image, index)
         async with self.store.lock(layer.chain):
             if self.store.has(layer.chain):  # another pull was first
                 progress.add(incoming.sizes[index])
@@ -118,3 +133,7 @@ class Installer:
                 finally:
                     blob.unlink()
         progress.unpacked += 1
+
+
+def _layer(image: StoredImage, index: int) -> Layer:
+    return Layer(image.chain[index], image.config.diff_ids[index], image.chain[:index][::-1])

@@ -5,13 +5,15 @@ from __future__ import annotations
 import os
 import random
 import tarfile
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
 from knode.node.linux.asroot import RootCall
 from knode.node.linux.userns import Ids
-from tests.support.registry.content import Entry, tar
+from tests.support.registry.content import Entry, directory, link, tar
+from tests.support.registry.node import KINDS, Node
 from tests.support.registry.views import views
 
 STACKS = 16
@@ -47,3 +49,31 @@ def test_random_layers_give_the_same_files_and_errors_as_with_overlayfs(tmp_path
     for stack, of_kernel, of_plain in zip(stacks, expected, found, strict=True):
         assert of_plain == of_kernel, stack
     assert sum(isinstance(results[-1], dict) for results in expected) > STACKS // 4
+
+
+@pytest.mark.needs('userns')
+@pytest.mark.parametrize('ids', [kind for kind in KINDS if kind is not Ids.TRACED])
+@pytest.mark.parametrize('to_tracing', [True, False])
+async def test_a_loaded_image_outlives_a_change_of_the_sandbox(tmp_path, served, ids, to_tracing):
+    lower = [Entry('gone'), directory('home', mode=0o500, uid=7), Entry('home/su', b'program', mode=0o4511, gid=8)]
+    upper = [Entry('.wh.gone'), Entry('same', kind=tarfile.LNKTYPE, link='home/su'), link('link', 'same')]
+    served.content.image('x', '1', [lower, upper])
+    old, new = (ids, Ids.TRACED) if to_tracing else (Ids.TRACED, ids)
+    async with Node(tmp_path / 'changed', old) as node:
+        image = await node.pull(f'{served.address}/x:1')
+        node.records.put(replace(image, loaded=True), [], '')
+    async with Node(tmp_path / 'changed', new) as node:
+        await node.puller.installer.convert_loaded()
+    async with Node(tmp_path / 'changed', new) as node, Node(tmp_path / 'fresh', new) as fresh:
+        assert await node.store.verify(image.chain) == []
+        await fresh.pull(f'{served.address}/x:1')
+
+    def described(layer):
+        found = {str(path.relative_to(layer)): path for path in layer.rglob('*')}
+        return {
+            name: (path.lstat()[0], path.lstat()[3:6], path.is_file() and path.read_bytes())
+            for name, path in found.items()
+        }
+
+    for chain in image.chain:
+        assert described(node.store.path(chain)) == described(fresh.store.path(chain))
