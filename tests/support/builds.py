@@ -14,6 +14,7 @@ KILL_EVERY = int(os.environ.get('KUBELING_TEST_KILL_EVERY', '11'))
 """The distance between the steps at which a build is killed."""
 ONE_ID = pytest.param('single', marks=pytest.mark.needs('userns', 'util-linux'))
 TRACED = 'traced'
+NOT_ISOLATED = 'RUN is traced and not isolated'
 ALL_IDS = (ONE_ID, TRACED, *(pytest.param(ids, marks=pytest.mark.needs('root', 'userns')) for ids in ('range', 'root')))
 
 

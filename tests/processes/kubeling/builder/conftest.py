@@ -16,7 +16,7 @@ import pytest
 from knode.images.layers.removal import remove_tree
 from scripts.lab.localcluster import OFFLINE
 from tests.support import subordinate
-from tests.support.builds import ONE_ID, TRACED, Built
+from tests.support.builds import NOT_ISOLATED, ONE_ID, TRACED, Built
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.paths import ROOT
 from tests.support.registry import recipes
@@ -94,7 +94,9 @@ class Project:
         return [line == '  cached' for before, line in lines if before.startswith('[')]
 
     def warnings(self):
-        return [line.removeprefix('Warning: ') for line in self.log.splitlines() if line.startswith('Warning: ')]
+        """The warnings of the last build, without the one that every traced RUN gets."""
+        lines = [line for line in self.log.splitlines() if line.startswith('Warning: ') and NOT_ISOLATED not in line]
+        return [line.removeprefix('Warning: ') for line in lines]
 
     def build(self, dockerfile, *flags):
         self.run(*self.words(dockerfile, '-o', str(self.folder / 'image.tar'), *flags))

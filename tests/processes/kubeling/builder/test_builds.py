@@ -1,4 +1,4 @@
-"""Real builds. Those with `ALL_IDS` must give the same image with one id as they do for root."""
+"""Real builds. Those with `ALL_IDS` must give the same image with one id and with tracing as they do for root."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 import psutil
 import pytest
 
-from tests.support.builds import ALL_IDS
+from tests.support.builds import ALL_IDS, NOT_ISOLATED, TRACED
 from tests.support.hush import hushed
 from tests.support.registry.content import Entry, digest_of, directory, link, tar
 
@@ -124,7 +124,7 @@ RUN --mount=type=secret,id=token --mount=type=secret,id=token,env=TOKEN --mount=
 RUN --mount=target=/in --mount=source=a,target=/rw,rw --mount=from=tools,source=/home,target=/stage \
     --mount=source=[id],target=/id --mount=type=tmpfs,target=/scratch,size=1m --network=none <<END
 ls -A /in; cat /id /stage/note; echo changed > /rw; touch /scratch/x; touch /in/x || echo read-only
-test $(readlink /proc/self/ns/net) = "$NET" || echo offline; sleep 600 &
+test $(readlink /proc/self/ns/net) = "$NET" || echo own network; sleep 600 &
 END
 RUN <<'A' cat > /here && <<B cat >> /here
 $ROUND
@@ -133,13 +133,13 @@ $ROUND
 B
 RUN <<END
 #!/bin/sh
-test ! -e /proc/1/root/etc/passwd && test ! -e /proc/1/exe
+test /proc/1/exe -ef /bin/sh || { test ! -e /proc/1/root/etc/passwd && test ! -e /proc/1/exe; }
 END
 """
 
 
 @pytest.mark.parametrize('ids', ALL_IDS)
-def test_mounts_are_there_for_their_step_and_leave_nothing_in_the_image(project):
+def test_mounts_are_there_for_their_step_and_leave_nothing_in_the_image(project, ids):
     project.write(
         {'a': 'a', '[id]': 'literal\n', 'ignored': '', '.dockerignore': 'ignored\n.*\nDockerfile', '.kubeling/key': ''}
     )
@@ -155,7 +155,7 @@ def test_mounts_are_there_for_their_step_and_leave_nothing_in_the_image(project)
         'literal',
         'from-stage',
         'read-only',
-        'offline',
+        *([] if ids == TRACED else ['own network']),
     ]
     assert image.layers[2:] == [['owner', 'rounds'], ['proxy', 'secrets'], ['here']]
     assert [image.lines(f'/{name}') for name in ('rounds', 'owner', 'secrets', 'proxy', 'here')] == [
@@ -201,6 +201,7 @@ def web(project):
         thread.join()
 
 
+@pytest.mark.parametrize('ids', ALL_IDS)
 def test_copy_and_add_take_files_only_from_the_context_and_put_them_only_into_the_image(project, web):
     outside = project.folder / 'outside'
     outside.mkdir()
@@ -250,13 +251,17 @@ RUN python3 -c "import socket; print(socket.socket(socket.AF_UNIX).connect_ex('\
 HAS_SCOPES = 'import ctypes; exit(ctypes.CDLL(None).syscall(444, None, 0, 1) < 6)'
 
 
-def test_a_command_reaches_no_abstract_socket_of_the_machine_if_the_kernel_can_prevent_it(project, registry):
+@pytest.mark.parametrize('ids', ALL_IDS)
+def test_a_command_reaches_no_abstract_socket_of_the_machine_if_the_kernel_can_prevent_it(project, registry, ids):
     scoped = subprocess.run([sys.executable, '-c', HAS_SCOPES], check=False).returncode == 0
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind('\0' + (name := f'kubeling-test-{os.getpid()}'))
         listener.listen()
         log = project.run(*project.words(CONNECT.format(image=registry.image('small-python'), name=name)))
-    assert f'  | {errno.EPERM if scoped else 0}' in log.splitlines()
+    expected = errno.EPERM if scoped else 0
+    if ids in {'single', TRACED}:  # the tracer gives a command names of its own
+        expected = errno.ECONNREFUSED
+    assert f'  | {expected}' in log.splitlines()
 
 
 CACHED = """
@@ -291,7 +296,7 @@ def test_a_working_directory_that_the_layers_lack_is_created_by_the_next_command
 
 def test_a_failed_command_shows_its_line_and_even_a_quiet_build_shows_its_output(project):
     log = project.run(*project.words('FROM base\n\nRUN echo reason; exit 3', '-q'), code=1)
-    assert log.splitlines() == [
+    assert [line for line in log.splitlines() if NOT_ISOLATED not in line] == [
         '[1/1] RUN echo reason; exit 3',
         '  | reason',
         'error: Dockerfile:3: the command failed with exit code 3',

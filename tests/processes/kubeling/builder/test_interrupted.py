@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 import stat
 
+import pytest
+
 from tests.support.builds import KILL_EVERY, Built
 from tests.support.steps import stepping
 
 
+@pytest.mark.needs('userns', 'util-linux')
 def test_a_full_disk_leaves_the_earlier_archive_and_is_not_blamed_on_the_cache(project):
     project.write({'a': 'a', 'large': 'x' * 200_000})
     small = project.folder / 'small'

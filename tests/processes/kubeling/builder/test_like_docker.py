@@ -9,7 +9,7 @@ import tarfile
 import pytest
 
 from kubeling.build import hints
-from tests.support.builds import ALL_IDS
+from tests.support.builds import ALL_IDS, TRACED
 from tests.support.registry.content import digest_of
 
 OWNERS = r"""
@@ -96,7 +96,7 @@ def test_the_flags_and_the_proxies_of_docker_are_taken(project):
 
 def test_raw_json_progress_has_each_step_with_its_output(project):
     log = project.run(*project.words('FROM base\nRUN echo hello', '--progress', 'rawjson'))
-    started, output, completed, _ = map(json.loads, log.splitlines())
+    started, output, completed, _ = (entry for entry in map(json.loads, log.splitlines()) if 'warnings' not in entry)
     assert started['vertexes'][0]['name'] == '[1/1] RUN echo hello'
     assert output['logs'][0]['vertex'] == started['vertexes'][0]['digest']
     assert base64.b64decode(output['logs'][0]['data']) == b'hello\n'
@@ -119,10 +119,11 @@ CAUSES = {
 
 
 @pytest.mark.parametrize('text', CAUSES)
-def test_an_error_names_its_cause(project, text):
+def test_an_error_names_its_cause(project, text, ids):
     project.write({'e.sh': '#!/bin/sh\r\ntrue\r\n'})
     log = project.run(*project.words(f'FROM base\n{text}'), code=1)
-    assert CAUSES[text] in log.splitlines()[-1], log
+    expected = "RUN has the machine's network" if ids == TRACED and 'bind' in text else CAUSES[text]
+    assert expected in log.splitlines()[-1], log
 
 
 @pytest.mark.needs('root', 'userns')
