@@ -159,10 +159,8 @@ class Builder:
             raise
         except BuildError as e:
             known = dict(self._sandbox.advice)
-            if isinstance(step.action, Run):
-                known |= self._sandbox.runner.network_advice(
-                    offline=step.action.offline or self._options.around.offline
-                )
+            if isinstance(step.action, Run) and not (step.action.offline or self._options.around.offline):
+                known |= hints.WITH_MACHINE_NETWORK
             advice = hints.for_failure((*self._progress.last_output, str(e)), known)
             raise BuildError('\n'.join((str(e), *advice)), e.line) from e
 

@@ -17,12 +17,11 @@ _ALWAYS = {
     r'exec format error': "The file is a script without a #! line, or for another processor than this machine's.",
     r'unable to find (?:user|group) [^#]{1,256} #': COMMENT_HINT,
 }
-_PORT_REFUSED = r'(?i)(?:bind|listen).{0,200}(?:permission denied|EACCES)|address (?:already )?in use|EADDRINUSE'
-_MACHINE_PORTS = "RUN has the machine's network, where ports may be taken and those below 1024 need root."
-ONLINE_IN_NAMESPACES = {_PORT_REFUSED: f'{_MACHINE_PORTS} With `RUN --network=none` it has ports of its own.'}
-ONLINE_TRACED = {_PORT_REFUSED: _MACHINE_PORTS}
-OFFLINE_TRACED = {
-    r'(?i)network (?:is )?unreachable|ENETUNREACH': 'A traced RUN with --network=none has no loopback interface either.'
+WITH_MACHINE_NETWORK = {
+    r'(?i)(?:bind|listen).{0,200}(?:permission denied|EACCES)|address (?:already )?in use|EADDRINUSE': (
+        "RUN has the machine's network, where ports may be taken and those below 1024 need root. "
+        'With `RUN --network=none` it has ports of its own.'
+    ),
 }
 WITH_RANGE = {
     r'(?i)(?:chown|ownership|set[a-z]{0,3}[ug]id|setgroups).{0,300}invalid argument|outside (?:your|the) range': (

@@ -5,7 +5,6 @@ A runner leaves the command's changes in the container's upper directory, and no
 
 from __future__ import annotations
 
-import errno
 import fcntl
 import os
 import signal
@@ -20,10 +19,10 @@ from typing import Any, Protocol
 
 from kcore.env import Disk
 from knode.node.linux import callee, host
-from knode.runtime.shim import child, kernel, mounts, rootfs, seccomp
+from knode.runtime.shim import child, kernel, mounts, rootfs
 from knode.runtime.shim.namespaced import NamespaceSandbox
 from knode.runtime.shim.sandbox import ShimSandbox, StartError
-from kubeling.build import hints, shared_memory
+from kubeling.build import shared_memory
 from kubeling.build.errors import BuildError
 from kubeling.build.forks import forked
 from kubeling.build.forms import Spec, mount_spec
@@ -36,9 +35,6 @@ _UP = 1
 
 class Runner(Protocol):
     """Runs the commands of one build. `run` and the temporary directories are for use in `isolated`."""
-
-    def network_advice(self, *, offline: bool) -> hints.Advice:
-        """The advice for a command that fails because of its network."""
 
     def prepare(self, warn: Callable[[str], None]) -> None:
         """Check that a command can run, and warn of any weakness of the sandbox. Raises BuildError."""
@@ -55,9 +51,6 @@ class Runner(Protocol):
 
 class NamespaceRunner:
     """Isolates a command by namespaces. The container's first process is ours, and all others end with it."""
-
-    def network_advice(self, *, offline: bool) -> hints.Advice:
-        return {} if offline else hints.ONLINE_IN_NAMESPACES
 
     def prepare(self, warn: Callable[[str], None]) -> None:
         """Do nothing, because the choice of the sandbox has tried the namespaces."""
@@ -130,9 +123,6 @@ class TracingRunner:
         self._disk = disk
         self._reason = reason
 
-    def network_advice(self, *, offline: bool) -> hints.Advice:
-        return hints.OFFLINE_TRACED if offline else hints.ONLINE_TRACED
-
     def prepare(self, warn: Callable[[str], None]) -> None:
         refusal = _tracing_refusal()
         if refusal:
@@ -155,9 +145,7 @@ class TracingRunner:
     def run(self, spec: Spec, draft: Path, *, offline: bool) -> None:
         def work() -> None:
             host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)
-            if offline:
-                _forbid_network()
-            _run_traced(spec, f'{draft}/tracer')
+            _run_traced(spec, f'{draft}/tracer', network={'offline': True} if offline else None)
 
         forked(work)
 
@@ -171,19 +159,11 @@ def _tracing_refusal() -> str:
     return refusal()
 
 
-def _forbid_network() -> None:
-    """Deny this process and its descendants all sockets but those of Unix and netlink."""
-    local = [socket.AF_UNIX, socket.AF_NETLINK]
-    rule = seccomp.when('socket', {0: local}, seccomp.ALLOW, otherwise=seccomp.ERRNO | errno.ENETUNREACH)
-    host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
-    kernel.filter_calls(seccomp.program(rule, foreign=seccomp.ERRNO | errno.ENOSYS))
-
-
-def _run_traced(spec: Spec, directory: str) -> None:
+def _run_traced(spec: Spec, directory: str, network: object = None) -> None:
     """Run a command under a tracer of its own. A failure names the system calls that the tracer could not emulate."""
     from knode.runtime.shim.traced import TracingSandbox  # noqa: PLC0415 — a cached build needs no tracer
 
-    sandbox = TracingSandbox(directory, owners=True, diff=True)
+    sandbox = TracingSandbox(directory, network, owners=True, diff=True)
     try:
         _run_command(spec, sandbox)
     except BuildError as e:

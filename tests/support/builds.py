@@ -15,6 +15,9 @@ KILL_EVERY = int(os.environ.get('KUBELING_TEST_KILL_EVERY', '11'))
 ONE_ID = pytest.param('single', marks=pytest.mark.needs('userns', 'util-linux'))
 TRACED = 'traced'
 NOT_ISOLATED = 'RUN is traced and not isolated'
+BOTH_SANDBOXES = (ONE_ID, TRACED)
+BOTH_FORMS = (TRACED, pytest.param('range', marks=pytest.mark.needs('root', 'userns')))
+"""A kind of ids for each form of unpacked layers."""
 ALL_IDS = (ONE_ID, TRACED, *(pytest.param(ids, marks=pytest.mark.needs('root', 'userns')) for ids in ('range', 'root')))
 
 

@@ -1,9 +1,17 @@
-"""A command prefix that imitates a kernel without user namespaces."""
+"""Command prefixes that imitate machines on which namespaces cannot run images."""
 
 from __future__ import annotations
+
+import sys
+from pathlib import Path
 
 WITHOUT_NAMESPACES = (
     'unshare', '--map-user=4242', '--map-group=4242', '--keep-caps', 'sh', '-c',
     'echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --inh-caps=-all --ambient-caps=-all "$@"', '-',
 )  # fmt: skip
 """A command prefix that forbids further namespaces. The limit belongs to a new user namespace, not to the machine."""
+_DENY = (sys.executable, '-IS', str(Path(__file__).with_name('deny.py')))
+AS_UBUNTU = (*_DENY, 'EACCES', 'mount,fsopen,open_tree')
+"""Ubuntu's AppArmor allows a user namespace, and denies every mount in it."""
+AS_GVISOR = (*_DENY, 'ENOSYS', 'mount_setattr,openat2')
+WITHOUT_PTRACE = (*_DENY, 'EPERM', 'ptrace')

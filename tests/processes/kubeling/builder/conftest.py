@@ -16,7 +16,7 @@ import pytest
 from knode.images.layers.removal import remove_tree
 from scripts.lab.localcluster import OFFLINE
 from tests.support import subordinate
-from tests.support.builds import NOT_ISOLATED, ONE_ID, TRACED, Built
+from tests.support.builds import NOT_ISOLATED, TRACED, Built
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.paths import ROOT
 from tests.support.registry import recipes
@@ -103,8 +103,9 @@ class Project:
         return Built.read(self.folder / 'image.tar')
 
 
-@pytest.fixture(params=[ONE_ID, TRACED])
+@pytest.fixture(params=[TRACED])
 def ids(request):
+    """Tracing, which every machine allows. Tests whose result may depend on the sandbox name further kinds."""
     return request.param
 
 

@@ -18,7 +18,7 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 import psutil
 import pytest
 
-from tests.support.builds import ALL_IDS, NOT_ISOLATED, TRACED
+from tests.support.builds import ALL_IDS, BOTH_FORMS, BOTH_SANDBOXES, NOT_ISOLATED, TRACED
 from tests.support.hush import hushed
 from tests.support.registry.content import Entry, digest_of, directory, link, tar
 
@@ -106,6 +106,7 @@ RUN for d in $DIRECTORIES; do \
 """
 
 
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_new_directory_has_its_owner_as_soon_as_another_process_can_see_it(project):
     made = project.build(RACE.replace('$DIRECTORIES', ' '.join(map(str, range(60))))).below('/tmp')
     assert (len(made), set(made.values())) == (240, {'1000:1000 755', '1000:1000 644'})
@@ -275,6 +276,7 @@ COPY last /
 """
 
 
+@pytest.mark.parametrize('ids', BOTH_FORMS)
 def test_a_step_runs_again_only_if_what_it_reads_has_changed_or_the_cache_has_lost_it(project):
     project.write({'source': 'a1', 'last': '1'})
     first = project.build(CACHED, '-t', 'app:1')
@@ -290,10 +292,12 @@ def test_a_step_runs_again_only_if_what_it_reads_has_changed_or_the_cache_has_lo
     assert set(first.document['rootfs']['diff_ids']) - blobs == {first.document['rootfs']['diff_ids'][-1]}
 
 
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_working_directory_that_the_layers_lack_is_created_by_the_next_command(project):
     assert '/gone' in project.build('FROM base\nWORKDIR /gone\nRUN rm -r /gone\nRUN true').files
 
 
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_failed_command_shows_its_line_and_even_a_quiet_build_shows_its_output(project):
     log = project.run(*project.words('FROM base\n\nRUN echo reason; exit 3', '-q'), code=1)
     assert [line for line in log.splitlines() if NOT_ISOLATED not in line] == [
@@ -305,6 +309,7 @@ def test_a_failed_command_shows_its_line_and_even_a_quiet_build_shows_its_output
 
 
 @pytest.mark.parametrize('number', [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_build_that_is_interrupted_beside_another_leaves_no_process_and_a_usable_cache(project, number):
     with project.start(*project.words('FROM base\nRUN touch /a; setsid sleep 600 & echo waiting; sleep 600')) as build:
         assert '  | waiting\n' in iter(build.stdout.readline, '')

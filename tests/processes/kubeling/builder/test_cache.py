@@ -6,6 +6,9 @@ import os
 from functools import partial
 from http.server import HTTPServer, SimpleHTTPRequestHandler
 
+import pytest
+
+from tests.support.builds import BOTH_FORMS, BOTH_SANDBOXES
 from tests.support.registry.content import Entry
 from tests.support.registry.server import RegistryServer
 from tests.support.servers import serving
@@ -61,6 +64,7 @@ RUN --mount=type=cache,target=/c cp /c/rounds /
 """
 
 
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_build_without_the_cache_begins_with_empty_cache_mounts(project):
     def rounds(number, *flags):
         return project.build(ROUNDS, '--build-arg', f'ROUND={number}', *flags).lines('/rounds')
@@ -72,6 +76,7 @@ def test_a_build_without_the_cache_begins_with_empty_cache_mounts(project):
     assert project.cached() == [True, False, False]
 
 
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_command_runs_again_with_another_network_or_other_hosts(project):
     text = 'FROM base\nRUN cp /etc/hosts /hosts'
     project.build(text)
@@ -89,6 +94,7 @@ def test_a_copy_runs_again_if_two_files_have_become_one(project):
     assert project.build('FROM scratch\nCOPY . /').files['/b'].linkname == 'a'
 
 
+@pytest.mark.parametrize('ids', BOTH_FORMS)
 def test_damaged_blobs_and_trees_are_made_again(project):
     text = 'FROM scratch AS first\nCOPY a /\nWORKDIR /w\nFROM first\nCOPY --from=first {} /copied'
     project.write({'a': 'good'})

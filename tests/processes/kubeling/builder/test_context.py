@@ -6,6 +6,8 @@ import gzip
 import os
 import shutil
 
+import pytest
+
 from kcore.env import Env
 from kstore import wire
 from kstore.state.fsm import SNAPSHOT_MAGIC
@@ -14,6 +16,7 @@ from kubeling.cluster.archives.saved.file import HEAD
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from kubeling.cluster.settings.layout import Layout
+from tests.support.builds import BOTH_FORMS
 from tests.support.registry.content import Entry, tar
 
 SECRET = 'apiVersion: v1\ndata:\n  a: Yg==\nkind: Secret\nmetadata:\n  name: s\n  resourceVersion: "7"\n'
@@ -68,6 +71,7 @@ def test_each_file_with_keys_or_secrets_is_named_also_by_a_quiet_build_from_the_
     (project.folder / 'image.tar').unlink()
 
 
+@pytest.mark.parametrize('ids', BOTH_FORMS)
 def test_standard_input_is_an_archive_of_the_context_or_a_dockerfile_without_one(project, tmp_path):
     def built(data, *flags):
         (tmp_path / 'input').write_bytes(data)

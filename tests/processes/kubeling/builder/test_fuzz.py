@@ -5,6 +5,9 @@ from __future__ import annotations
 import os
 import random
 
+import pytest
+
+from tests.support.builds import BOTH_SANDBOXES
 from tests.support.kubeling.builder.damage import INSTRUCTIONS, damaged
 from tests.support.steps import stepping
 
@@ -22,6 +25,7 @@ ODD = [
 ]
 
 
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_odd_values_that_pass_the_plan_are_built_or_refused(project):
     rng = random.Random(1)
     changing = [text for text in INSTRUCTIONS if text.startswith(('COPY', 'RUN', 'WORKDIR'))]

@@ -9,7 +9,7 @@ import tarfile
 import pytest
 
 from kubeling.build import hints
-from tests.support.builds import ALL_IDS, TRACED
+from tests.support.builds import ALL_IDS, BOTH_FORMS, BOTH_SANDBOXES
 from tests.support.registry.content import digest_of
 
 OWNERS = r"""
@@ -53,6 +53,7 @@ def test_owners_groups_and_modes_are_those_of_docker(project):
     assert with_group == '50'
 
 
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_builds_with_a_source_date_epoch_give_the_same_archive(project):
     text = 'FROM base\nARG SOURCE_DATE_EPOCH\nCOPY f .\nRUN echo $SOURCE_DATE_EPOCH > g; ln g h; touch -d @7 old'
     project.env['SOURCE_DATE_EPOCH'] = '1000'
@@ -68,6 +69,7 @@ def test_builds_with_a_source_date_epoch_give_the_same_archive(project):
     assert image.document['created'] == '1970-01-01T00:16:40Z'
 
 
+@pytest.mark.parametrize('ids', BOTH_FORMS)
 def test_the_flags_and_the_proxies_of_docker_are_taken(project):
     proxies = {'httpProxy': 'http://127.0.0.1:1', 'noProxy': 'configured'}
     (project.folder / '.docker').mkdir()
@@ -119,11 +121,11 @@ CAUSES = {
 
 
 @pytest.mark.parametrize('text', CAUSES)
-def test_an_error_names_its_cause(project, text, ids):
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
+def test_an_error_names_its_cause(project, text):
     project.write({'e.sh': '#!/bin/sh\r\ntrue\r\n'})
     log = project.run(*project.words(f'FROM base\n{text}'), code=1)
-    expected = "RUN has the machine's network" if ids == TRACED and 'bind' in text else CAUSES[text]
-    assert expected in log.splitlines()[-1], log
+    assert CAUSES[text] in log.splitlines()[-1], log
 
 
 @pytest.mark.needs('root', 'userns')

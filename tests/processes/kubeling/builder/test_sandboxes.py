@@ -13,14 +13,11 @@ import pytest
 
 from knode.images.layers.removal import remove_tree
 from kubeling.build import shared_memory
-from tests.support.builds import ONE_ID, TRACED
+from tests.support.builds import BOTH_SANDBOXES, ONE_ID
 from tests.support.containers.refusals import AS_GVISOR, AS_UBUNTU, WITHOUT_PTRACE
 from tests.support.hush import hushed
 
-traced = pytest.mark.parametrize('ids', [TRACED])
 
-
-@traced
 @pytest.mark.parametrize('machine', [AS_UBUNTU, AS_GVISOR], ids=['no mount', 'no openat2'])
 def test_a_machine_without_namespaces_gets_tracing_and_one_warning(project, machine):
     del project.env['KUBELING_BUILD_IDS']
@@ -31,7 +28,6 @@ def test_a_machine_without_namespaces_gets_tracing_and_one_warning(project, mach
     assert project.log.count('Warning: RUN is traced and not isolated, because') == 1, project.log
 
 
-@traced
 def test_a_machine_without_any_sandbox_copies_files_and_explains_why_nothing_runs(project):
     del project.env['KUBELING_BUILD_IDS']
     project.prefix += (*AS_UBUNTU, *WITHOUT_PTRACE)
@@ -41,20 +37,20 @@ def test_a_machine_without_any_sandbox_copies_files_and_explains_why_nothing_run
     assert remedy.startswith(('As root, this allows namespaces', 'See `kctl help containers`'))
 
 
-@traced
 def test_a_build_that_asks_for_namespaces_is_never_traced_instead(project):
     project.env['KUBELING_BUILD_IDS'] = 'single'
     project.prefix += AS_UBUNTU
     assert 'must be traced on this machine' in project.run(*project.words('FROM base\nRUN true'), code=1)
 
 
+@pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_only_a_command_with_a_network_reaches_a_port_of_the_machine(project, registry):
     with socket.create_server(('127.0.0.1', 0)) as listener:
         connect = f'python3 -c "import socket; socket.socket().connect({listener.getsockname()})"'
         text = f'FROM {registry.image("small-python")}\nRUN {connect}\nRUN --network=none {connect}'
         log = project.run(*project.words(text), code=1)
     assert 'error: Dockerfile:3: the command failed with exit code 1' in log
-    assert 'Connection refused' in log or 'has no loopback interface either' in log
+    assert 'Connection refused' in log
 
 
 @pytest.mark.parametrize('ids', [ONE_ID])
@@ -81,7 +77,6 @@ RUN --mount=type=cache,target=/c,uid=1000 --mount=type=secret,id=TOKEN \\
 """
 
 
-@traced
 def test_the_build_after_a_killed_one_removes_its_secret_and_can_write_to_its_cache_mount(project):
     project.env['TOKEN'] = secret = hushed('killed build')
     with project.start(*project.words(KILLED, '--secret', 'id=TOKEN')) as build:
@@ -98,7 +93,6 @@ def test_the_build_after_a_killed_one_removes_its_secret_and_can_write_to_its_ca
     assert not directory.exists()
 
 
-@traced
 def test_an_ordinary_user_exports_read_only_directories_twice(project):
     project.write({'top/closed/file': 'text'})
     out = project.folder / 'out'

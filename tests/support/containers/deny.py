@@ -1,0 +1,19 @@
+"""Run a command while some system calls fail: `python deny.py ERRNO CALL,CALL COMMAND...`."""
+
+from __future__ import annotations
+
+import errno
+import os
+import sys
+
+sys.path.insert(0, os.path.abspath(f'{__file__}/../../../..'))
+
+from knode.node.linux import host
+from knode.runtime.shim import kernel, seccomp
+
+if __name__ == '__main__':
+    error, calls, *command = sys.argv[1:]
+    rule = seccomp.answer(calls.split(','), seccomp.ERRNO | getattr(errno, error))
+    host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
+    kernel.filter_calls(seccomp.program(rule, foreign=seccomp.ALLOW))
+    os.execvp(command[0], command)
