@@ -14,6 +14,7 @@ from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from knode.localvolumes.store import Store
 from knode.node.errors import os_text
+from knode.node.linux.userns import Ids
 from kubeling.cluster.archives.saved import consent, file
 from kubeling.cluster.archives.saved.adaptation import Copy, Place
 from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes
@@ -80,6 +81,7 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
     manager = site.manager_config()
     has_processes = shape.pods == 'process' and shape.nodes > 0
     node = site.node_config('node-1') if has_processes else None
+    ids = ids_of_new_nodes(node.sandbox, node.machine_programs, node.layer_store) if node else None
     ranges = Ranges.model_validate(
         {
             'pods': manager.cluster_cidr,
@@ -95,7 +97,7 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
             has_processes,
             shape.pod_network == 'private',
             api.machine_programs == 'allow',
-            has_namespaces=not has_processes or ids_of_new_nodes() is not None,
+            has_namespaces=not has_processes or ids not in {None, Ids.TRACED},
         )
         store = (saved.index.store, node.volume_store) if node else (SIMULATED, Path('/simulated'))
         place = Place(ranges, shape.node_names, 0, *store, Authority(site.folder / 'pki', Env.real()))
@@ -103,7 +105,7 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
         if node:
             for directory in (node.volume_store, node.layer_store):
                 env.disk.mkdir(directory)
-            with Files(saved, node.volume_store, node.layer_store, shape.node_names, env).unpacking(sync=False):
+            with Files(saved, node.volume_store, node.layer_store, shape.node_names, env).unpacking(ids, sync=False):
                 Store(node.volume_store).open(saved.index.store or env.new_uid()[-12:])
     await storage.start()
     try:

@@ -7,6 +7,7 @@ import os
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import cast
 
 from kcore.contracts.registry import FOLDER as REGISTRY
 from kcore.env import Env
@@ -21,6 +22,7 @@ from knode.localvolumes.operations import DATA
 from knode.node.errors import NodeError
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
+from knode.runtime.choice import SandboxKind, SandboxSetting, choose
 from kubeling.cluster.archives.saved import consent, trees
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile, refusing
@@ -33,8 +35,13 @@ def names_of_nodes(layout: Layout) -> list[str]:
     return [layout.node_name(n) for n in range(1, layout.settings.nodes + 1)]
 
 
-def ids_of_new_nodes() -> Ids | None:
-    """The user ids that the nodes of a new cluster will give their containers."""
+def ids_of_new_nodes(sandbox: str, machine_programs: str, directory: Path) -> Ids | None:
+    """The user ids that new nodes with these settings will give their containers. Raises BadSetting.
+
+    directory:  a directory on the file system that will hold their images.
+    """
+    if machine_programs != 'refuse' and choose(cast('SandboxSetting', sandbox), directory).kind is SandboxKind.TRACING:
+        return Ids.TRACED
     best = userns.available()
     return Ids.SINGLE if best is Ids.RANGE and os.environ.get('KNODE_USER_IDS') == Ids.SINGLE else best
 
@@ -49,9 +56,8 @@ class Files:
     env: Env
 
     @contextlib.contextmanager
-    def unpacking(self, *, sync: bool) -> Iterator[None]:
+    def unpacking(self, ids: Ids | None, *, sync: bool) -> Iterator[None]:
         """Unpack all in other processes during the block. Raises ClusterError, OSError."""
-        ids = ids_of_new_nodes()
         index = self.file.index
         volumes = [
             Job(f'volume {name}', 'volume', self.volumes / name / DATA, part=volume.part, size=volume.size)
@@ -60,7 +66,7 @@ class Files:
         images = [
             Job(f'layer {chain}', 'layer', self._layer(chain, ids) / FILES, part=part)
             for chain, part in index.layers.items()
-            if ids  # without namespaces no image runs
+            if ids  # without a sandbox no image runs
         ]
         if index.registry:
             images.append(Job('the registry', 'files', self.images / REGISTRY, part=index.registry))

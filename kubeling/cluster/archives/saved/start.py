@@ -22,6 +22,7 @@ from kcore.meta.objects import Obj, get_path, is_pod_finished, is_pod_ready, key
 from kcore.tasks import BadSetting
 from knode.images.layers.removal import remove_tree
 from knode.localvolumes.store import Store
+from knode.node.linux.userns import Ids
 from knode.node.machine import architecture
 from kubeling.cluster import release
 from kubeling.cluster.archives.saved import consent
@@ -133,7 +134,9 @@ class Origin:
         with _emptied(stage, env), _emptied(store.root / STAGE, env):
             env.disk.mkdir(stage / 'images')
             consent.require_room(file, (stage, file.index.objects.room * (layout.settings.stores + 1)))
-            with Files(file, store.root / STAGE, stage / 'images', nodes, env).unpacking(sync=self.durable):
+            with Files(file, store.root / STAGE, stage / 'images', nodes, env).unpacking(
+                _ids(layout), sync=self.durable
+            ):
                 ready = in_a_fork(fill)
             if store_id:
                 store.open(store_id)
@@ -179,10 +182,14 @@ class Origin:
         lost = [option for option in index.options if option not in machine_options(layout)]
         if lost:
             yield f'The saved cluster had {shown(" ".join(lost))}. Give such options again if its pods need them.'
-        if index.images and not ids_of_new_nodes():
+        if index.images and not _ids(layout):
             yield 'The images of the file were left out, because this machine gives containers no namespaces.'
         elif index.images and index.architecture != architecture():
             yield f'The images of the file are for {index.architecture}, and this machine is {architecture()}.'
+
+
+def _ids(layout: Layout) -> Ids | None:
+    return ids_of_new_nodes(layout.settings.sandbox, layout.settings.machine_programs, layout.data)
 
 
 def inspector_of(file: SavedFile, layout: Layout) -> consent.Inspector:
@@ -191,7 +198,7 @@ def inspector_of(file: SavedFile, layout: Layout) -> consent.Inspector:
         has_processes=True,
         is_private=layout.settings.is_private,
         allows_programs=layout.settings.machine_programs == 'allow',
-        has_namespaces=ids_of_new_nodes() is not None,
+        has_namespaces=_ids(layout) not in {None, Ids.TRACED},
     )
 
 

@@ -12,6 +12,7 @@ from kcore.env import Env
 from knode.images.layers.removal import remove_tree
 from knode.images.registry.hosted import Hosted
 from knode.images.registry.records import Records
+from knode.node.linux import userns
 from kubeling.cluster.archives.saved import file
 from kubeling.cluster.archives.saved.files import Files
 from tests.support.kubeling.saved.craft import EXAMPLE, entry
@@ -24,7 +25,10 @@ def test_version_1_gives_its_volume_its_image_and_its_registry(tmp_path):
     images = tmp_path / 'images'
     env = Env.real()
     volumes.mkdir(), images.mkdir()
-    with file.opened(EXAMPLE) as saved, Files(saved, volumes, images, ['node-1', 'node-2'], env).unpacking(sync=False):
+    with (
+        file.opened(EXAMPLE) as saved,
+        Files(saved, volumes, images, ['node-1', 'node-2'], env).unpacking(userns.available(), sync=False),
+    ):
         assert str(saved.index.choice) == 'Kubernetes 1.35 with --feature-gates ImageVolume=false'
     try:
         (data,) = volumes.glob('pvc-*/data')

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from kcore.env import Env
+from knode.node.linux import userns
 from kubeling.cluster.archives.saved import consent, file, parts
 from kubeling.cluster.archives.saved.files import Files
 from kubeling.cluster.archives.saved.index import Index
@@ -109,7 +110,7 @@ def test_a_file_that_does_not_fit_on_the_disk_is_refused_before_anything_is_writ
     with (
         file.opened(Craft().write(tmp_path / 'x.kubeling', {'volume': 1 << 59})) as saved,
         pytest.raises(ClusterError, match=r'needs [\d,]+ MB, and .* MB free'),
-        Files(saved, new, new, [], Env.real()).unpacking(sync=False),
+        Files(saved, new, new, [], Env.real()).unpacking(userns.available(), sync=False),
     ):
         pass
     assert not os.listdir(new)
