@@ -1,0 +1,64 @@
+"""Functions that run in a child process as root of the containers' user namespace."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from functools import partial
+
+import pytest
+
+from knode.images.layers import tree
+from knode.node.linux import asroot
+from knode.node.linux.asroot import ChildFailed, RootCall
+from tests.support.containers.fixtures import ORDINARY
+from tests.support.paths import ROOT
+from tests.support.registry.content import Entry, digest_of, tar
+
+
+async def test_results_and_expected_errors_reach_the_caller():
+    assert await RootCall(None, os.getppid).run() == os.getpid()
+    with pytest.raises(FileNotFoundError) as missing:
+        await RootCall(None, partial(os.stat, b'/missing-\xff')).run()
+    assert missing.value.filename == '/missing-\udcff'
+    with pytest.raises(ValueError, match='invalid literal'):
+        await RootCall(None, partial(int, 'x'), raises=[ValueError]).run()
+
+
+@pytest.mark.parametrize(
+    ('work', 'words'),
+    [(partial(int, 'x'), 'unexpected ValueError'), (partial(signal.raise_signal, signal.SIGKILL), 'with signal 9')],
+)
+def test_any_other_end_of_the_child_is_described(work, words):
+    with pytest.raises(ChildFailed, match=words):
+        RootCall(None, work).run_blocking()
+
+
+@pytest.mark.needs('userns', 'util-linux')
+def test_an_ordinary_user_removes_closed_directories_without_a_namespace(tmp_path, monkeypatch):
+    monkeypatch.setattr(asroot, 'COMMAND', (*ORDINARY, *asroot.COMMAND))
+    (tmp_path / 'a/b/c').mkdir(parents=True)
+    for name in ('a/b/c', 'a/b', 'a'):
+        (tmp_path / name).chmod(0)
+    RootCall(None, partial(tree.remove, str(tmp_path / 'a'))).run_blocking()
+    assert os.listdir(tmp_path) == []
+
+
+@pytest.mark.needs('userns')
+def test_a_running_agent_of_an_earlier_version_still_unpacks_layers_and_creates_volumes(tmp_path):
+    def ask(folder, **request):
+        argv = [sys.executable, '-I', '-S', ROOT / 'knode' / folder / '__main__.py']
+        text = json.dumps({'ids': 'single', 'import_path': [], **request}, default=str)
+        return json.loads(subprocess.check_output(argv, input=text, text=True))
+
+    archive = tar([Entry('a', b'text')])
+    (tmp_path / 'blob').write_bytes(archive)
+    layer = {'blob': tmp_path / 'blob', 'diff_id': digest_of(archive), 'bytes_max': 1 << 20, 'entries_max': 10}
+    unpacked = ask('images/layers', operation='unpack', layers=tmp_path, draft=tmp_path, below=[], **layer)
+    assert ask('images/layers', operation='check', directory=tmp_path) == {'checksum': unpacked['checksum']}
+    assert (tmp_path / 'fs/a').read_text() == 'text'
+    [created] = ask('localvolumes', calls=[['create', tmp_path / 'volume', 1, '']])
+    assert created['path'] == f'{tmp_path}/volume/data'

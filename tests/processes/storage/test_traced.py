@@ -1,0 +1,55 @@
+"""The owners of volumes when a node changes between the tracing sandbox and namespaces."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from kcore.env import Env
+from knode.localvolumes import ownership
+from knode.node.config import NodeConfig
+from knode.node.linux import userns
+from knode.node.linux.userns import Ids
+from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+
+
+@pytest.fixture
+def config(tmp_path):
+    return NodeConfig(name='node-1', data_dir=tmp_path, kubeconfig=tmp_path / 'unused')
+
+
+@pytest.fixture
+def start(config, monkeypatch):
+    """Settles the ids as a new agent does, and returns them."""
+
+    async def start(available, *, traced):
+        monkeypatch.setattr(userns, '_chosen', [])
+        monkeypatch.setattr(userns, '_kept', [])
+        monkeypatch.setattr(userns, 'available', lambda: available)
+        await ownership.settle(config, Env.real(), traced=traced)
+        return userns.in_use()
+
+    return start
+
+
+async def test_data_that_were_traced_keep_one_id_where_a_range_is_available(start):
+    assert await start(Ids.RANGE, traced=True) is Ids.TRACED
+    assert await start(Ids.RANGE, traced=False) is Ids.SINGLE
+
+
+async def test_data_of_a_range_keep_it_across_a_time_of_tracing(start):
+    await start(Ids.RANGE, traced=False)
+    assert await start(None, traced=True) is Ids.TRACED
+    assert userns.kept() is Ids.RANGE
+    assert await start(Ids.RANGE, traced=False) is Ids.RANGE
+
+
+@pytest.mark.needs('root', 'userns')
+async def test_containers_adopt_the_volumes_that_root_has_written_while_tracing(start, config):
+    await start(Ids.ROOT, traced=True)
+    data = config.volume_store / 'a/data'
+    data.mkdir(parents=True)
+    assert await start(Ids.ROOT, traced=False) is Ids.ROOT
+    assert {UNOWNED, UNOWNED_FOR_ROOT} & {*os.listxattr(data)}
+    assert ownership.recorded(config.volume_store) is None
