@@ -111,19 +111,13 @@ class Proxies:
         assert config.ingress_kubeconfig is not None
         command = [
             sys.executable,
-            '-m',
-            'kingress',
-            '--kubeconfig',
-            str(config.ingress_kubeconfig.absolute()),
-            '--identity',
-            self._identity(number),
-            '--log-level',
-            config.log_level,
+            *('-m', 'kingress'),
+            *('--kubeconfig', str(config.ingress_kubeconfig.absolute())),
+            *('--identity', self._identity(number)),
+            *('--log-level', config.log_level),
             '--supervised',
-            '--private-ranges',
-            ','.join(config.private_ranges),
-            '--load-balancer-cidr',
-            config.load_balancer_cidr,
+            *('--private-ranges', ','.join(config.private_ranges)),
+            *('--load-balancer-cidr', config.load_balancer_cidr),
         ]
         ours, theirs = socket.socketpair()
         with ours, theirs:

@@ -94,14 +94,11 @@ async def _start_kubernetes(side: Side, cluster: Cluster) -> None:
     side.start(
         'manager',
         manager,
-        '--kubeconfig',
-        side.kubeconfig,
+        *('--kubeconfig', side.kubeconfig),
         '--secure-port=0',
         '--leader-elect=false',
-        '--root-ca-file',
-        side.authority.file,
-        '--service-account-private-key-file',
-        side.token_key,
+        *('--root-ca-file', side.authority.file),
+        *('--service-account-private-key-file', side.token_key),
     )
 
 

@@ -103,14 +103,10 @@ def _start(side: Side) -> None:
     servers = load(side.kubeconfig, Env.real()).servers
     more = (
         '--use-service-account-credentials',
-        '--service-account-private-key-file',
-        side.token_key,
-        '--root-ca-file',
-        authority.file,
-        '--cluster-signing-cert-file',
-        authority.file,
-        '--cluster-signing-key-file',
-        authority.file.with_suffix('.key'),
+        *('--service-account-private-key-file', side.token_key),
+        *('--root-ca-file', authority.file),
+        *('--cluster-signing-cert-file', authority.file),
+        *('--cluster-signing-key-file', authority.file.with_suffix('.key')),
     )
     for name, leaf in PROGRAMS.items():
         path = side.folder / f'{name}.kubeconfig'

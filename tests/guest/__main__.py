@@ -69,11 +69,9 @@ def main(arguments: list[str]) -> int:
     files = [] if any(Path(word).is_file() for word in arguments) else [str(CHECKS)]
     command = [
         sys.executable,
-        '-m',
-        'pytest',
+        *('-m', 'pytest'),
         '--timeout=900',
-        '-o',
-        'faulthandler_timeout=0',
+        *('-o', 'faulthandler_timeout=0'),
         '-vv',
         '--color=no',
     ]

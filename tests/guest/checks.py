@@ -158,8 +158,7 @@ async def test_the_system_unit_of_a_user_enforces_limits_also_after_a_crash(mach
     where = f'--data-dir={machine.data}'
     first = [
         sys.executable,
-        '-m',
-        'kctl',
+        *('-m', 'kctl'),
         'server',
         where,
         '--address=10.9.9.1',

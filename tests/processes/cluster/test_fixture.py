@@ -32,14 +32,11 @@ def test_a_test_gets_a_cluster_that_does_not_outlive_it(tmp_path: Path, kill: st
     environment = {**os.environ, **OFFLINE, 'KILL': kill, 'PYTHONPATH': str(ROOT), 'TMPDIR': str(tmp_path)}
     argv = [
         sys.executable,
-        '-m',
-        'pytest',
+        *('-m', 'pytest'),
         '-q',
         '-s',
-        '-p',
-        'kubeling.pytest_plugin',
-        '-p',
-        'no:cacheprovider',
+        *('-p', 'kubeling.pytest_plugin'),
+        *('-p', 'no:cacheprovider'),
         str(tmp_path),
     ]
     done = subprocess.run(argv, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False, timeout=110)

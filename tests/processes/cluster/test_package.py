@@ -81,10 +81,8 @@ def git_url(source: Path, tmp_path: Path) -> str:
         'git',
         f'--git-dir={tmp_path / "git"}',
         '--work-tree=.',
-        '-c',
-        'user.name=a',
-        '-c',
-        'user.email=a@example.com',
+        *('-c', 'user.name=a'),
+        *('-c', 'user.email=a@example.com'),
     ]
     for args in (['init'], ['add', '.'], ['commit', '--message=All files']):
         subprocess.run([*git, *args], cwd=source, env={'PATH': os.environ['PATH']}, capture_output=True, check=True)

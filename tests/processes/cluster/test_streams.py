@@ -68,8 +68,7 @@ def pod(cluster: LocalCluster) -> Iterator[str]:
     """Start the pod `p`, and yield its namespace."""
     cluster.kctl(
         'create',
-        '-f',
-        '-',
+        *('-f', '-'),
         stdin=json.dumps({'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': NAMESPACE}}),
     )
     cluster.kctl('apply', '-n', NAMESPACE, '-f', '-', stdin=json.dumps(manifest()))

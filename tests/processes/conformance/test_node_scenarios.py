@@ -167,8 +167,7 @@ async def an_expansion_is_mended(world: World, name: str) -> None:
     await world.create(
         name,
         'sh',
-        '-c',
-        'echo x > /sub/test.log; ls /all/mypath/leaf; sleep 1000',
+        *('-c', 'echo x > /sub/test.log; ls /all/mypath/leaf; sleep 1000'),
         container=expanding(),
         volumes=VOLUME,
     )

@@ -201,17 +201,14 @@ def test_logs_are_filtered(cluster: LocalCluster) -> None:
     try:
         cluster.kubectl(
             'run',
-            '-n',
-            'filtered',
+            *('-n', 'filtered'),
             'generator',
             '--image=agnhost',
             '--restart=Never',
             '--',
             'logs-generator',
-            '--log-lines-total',
-            '100',
-            '--run-duration',
-            '0s',
+            *('--log-lines-total', '100'),
+            *('--run-duration', '0s'),
         )
         cluster.kubectl(
             'wait', '-n', 'filtered', 'pod/generator', '--for=jsonpath={.status.phase}=Succeeded', '--timeout=60s'

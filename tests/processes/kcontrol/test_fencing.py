@@ -36,12 +36,9 @@ async def manager(fake, tmp_path):
         lease = ('--lease-duration-s', '4', '--renew-deadline-s', '3', '--retry-period-s', '0.2')
         process = await asyncio.create_subprocess_exec(
             sys.executable,
-            '-m',
-            'kcontrol',
-            '--kubeconfig',
-            str(path),
-            '--identity',
-            identity,
+            *('-m', 'kcontrol'),
+            *('--kubeconfig', str(path)),
+            *('--identity', identity),
             '--no-scheduler',
             *lease,
         )

@@ -28,14 +28,11 @@ async def kstore(store: Any, *argv: str) -> tuple[int, list[Any], str]:
     where = ','.join(f'{host}:{port}' for host, port in store.endpoints)
     child = await asyncio.create_subprocess_exec(
         sys.executable,
-        '-m',
-        'kstore',
+        *('-m', 'kstore'),
         *argv,
-        '--endpoints',
-        where,
+        *('--endpoints', where),
         '--json',
-        '--timeout',
-        '10',
+        *('--timeout', '10'),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
     )

@@ -170,13 +170,10 @@ def run_pytest(tmp_path):
         (tmp_path / 'test_it.py').write_text(text)
         argv = [
             sys.executable,
-            '-m',
-            'pytest',
+            *('-m', 'pytest'),
             *shlex.split(words),
-            '-p',
-            'kubeling.pytest_plugin',
-            '-p',
-            'tests.support.testing.thread_switches',
+            *('-p', 'kubeling.pytest_plugin'),
+            *('-p', 'tests.support.testing.thread_switches'),
         ]
         done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr

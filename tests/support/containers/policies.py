@@ -160,8 +160,7 @@ class Model:
         await space.create(
             pod,
             'python3',
-            '-c',
-            Path(prober.__file__).read_text(),
+            *('-c', Path(prober.__file__).read_text()),
             f'/v/{name}',
             image='small-python',
             container=container,

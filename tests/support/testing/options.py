@@ -4,13 +4,9 @@ from __future__ import annotations
 
 AS_A_USER = (
     '-q',
-    '-p',
-    'no:asyncio',
-    '-p',
-    'no:kubeling',
-    '-p',
-    'kubeling.pytest_plugin',
-    '-p',
-    'tests.support.testing.thread_switches',
+    *('-p', 'no:asyncio'),
+    *('-p', 'no:kubeling'),
+    *('-p', 'kubeling.pytest_plugin'),
+    *('-p', 'tests.support.testing.thread_switches'),
 )
 """A user's pytest options: without pytest-asyncio, and with our plugin whether Kubeling is installed or not."""

@@ -166,14 +166,10 @@ async def test_a_container_over_its_memory_limit_is_killed_and_says_so(world, cl
 async def test_a_node_over_its_memory_budget_evicts_and_recovers(world, client):
     await world.kill('knode')
     await world.start_agent(
-        '--memory',
-        '300Mi',
-        '--eviction-hard',
-        'memory.available<100Mi',
-        '--stats-period-s',
-        '0.2',
-        '--eviction-pressure-transition-period-s',
-        '5',
+        *('--memory', '300Mi'),
+        *('--eviction-hard', 'memory.available<100Mi'),
+        *('--stats-period-s', '0.2'),
+        *('--eviction-pressure-transition-period-s', '5'),
     )
     grow = 'x = bytearray(160 << 20); import time; time.sleep(1000)'
     await client.create(PODS, pod('greedy', sys.executable, '-c', grow))

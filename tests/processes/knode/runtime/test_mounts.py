@@ -29,8 +29,7 @@ async def test_a_mount_path_exists_inside_the_container_and_not_on_the_host(rig,
     r = await rig.start(
         handle,
         'sh',
-        '-c',
-        command,
+        *('-c', command),
         cwd=str(tmp_path),
         mounts=(Mount(str(source), target, read_only=True),),
         staging=str(tmp_path / 'staging'),
@@ -90,8 +89,7 @@ async def test_a_covered_directory_shows_devices_files_and_sockets_with_few_moun
         r = await rig.start(
             handle,
             'sh',
-            '-c',
-            command,
+            *('-c', command),
             mounts=tuple(Mount(str(tmp_path / 'data'), t) for t in targets),
             staging=str(tmp_path / 'staging'),
         )

@@ -68,8 +68,7 @@ def test_a_manifest_is_read_from_a_url(space, tmp_path):
 def test_describe_node_counts_sidecars(space):
     space(
         'apply',
-        '-f',
-        '-',
+        *('-f', '-'),
         stdin="""
 {apiVersion: v1, kind: Node, metadata: {name: counted}}
 ---

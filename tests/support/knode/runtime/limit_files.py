@@ -21,8 +21,7 @@ async def output(rig, handle, script, variables=(), shared=()):
     record = await rig.start(
         handle,
         '/bin/sh',
-        '-c',
-        script,
+        *('-c', script),
         cwd='/',
         limits=LIMITS,
         env=dict(variables),
