@@ -157,7 +157,8 @@ async def once(server: ApiServer, raw: web.BaseRequest, samples: Samples, wanted
 
     def lap(name: str) -> None:
         nonlocal last
-        samples.setdefault(name, []).append((at := now()) - last)
+        at = now()
+        samples.setdefault(name, []).append(at - last)
         last = at
 
     ctx = context(server, raw)

@@ -133,12 +133,11 @@ def caption(name: str, measured: Measurement) -> str:
     about = measured.about
     shown = _shown(name, measured)
     runs = min(r['runs'] for r in shown)
-    notes = [
-        about['date'],
-        about['processor'],
-        f'{runs} run{"s" * (runs > 1)}' * (runs != RUNS and all(r['runs'] == runs for r in shown)),
-        f'beside other work that took {about["busy_percent"]} % of the cores' * (about['busy_percent'] > BUSY_PERCENT),
-    ]
+    notes = [about['date'], about['processor']]
+    if runs != RUNS and all(r['runs'] == runs for r in shown):
+        notes.append(f'{runs} runs' if runs > 1 else f'{runs} run')
+    if about['busy_percent'] > BUSY_PERCENT:
+        notes.append(f'beside other work that took {about["busy_percent"]} % of the cores')
     return ', '.join(filter(None, notes))
 
 
@@ -148,7 +147,8 @@ def _block(name: str, measured: Measurement) -> str:
     minutes = measured.about.get('minutes')
     took = f' ({minutes} min)' if minutes else ''
     method = f'`python -m bench page --case {name}`{took}: {caption(name, measured)}.'
-    return '\n'.join([*drawn, f'In brackets: {peers}. ' * bool(peers) + f'{method} '])
+    legend = f'In brackets: {peers}. ' if peers else ''
+    return '\n'.join([*drawn, f'{legend}{method} '])
 
 
 def _summary(results: Mapping[str, Measurement]) -> str:

@@ -116,7 +116,8 @@ async def _prepare(client: Client, image: str, definitions: int) -> None:
 
 def _with_client(data: Path, work: Callable[[Client], Awaitable[T]]) -> T:
     async def connected() -> T:
-        async with Client(load(data / 'kubeconfig', env := Env.real()), env, user_agent='bench') as client:
+        env = Env.real()
+        async with Client(load(data / 'kubeconfig', env), env, user_agent='bench') as client:
             return await work(client)
 
     return asyncio.run(connected())

@@ -103,10 +103,8 @@ def _flat(rows: Mapping[str, Row], columns: Sequence[str]) -> list[list[str]]:
     figures = [(case, row[column]) for case, row in rows.items() for column in columns if column in row]
     if len(rows) > 1 and len(columns) == 1:
         return [['case', *rows], [heading(columns[0]), *(cell(r) for _, r in figures)]]
-    return [
-        [f'{case}: ' * (len(rows) > 1) + heading(r['metric']) for case, r in figures],
-        [cell(r) for _, r in figures],
-    ]
+    headings = [f'{case}: {heading(r["metric"])}' if len(rows) > 1 else heading(r['metric']) for case, r in figures]
+    return [headings, [cell(r) for _, r in figures]]
 
 
 def verdicts(record: Record, goals: Sequence[Goal]) -> dict[Goal, bool]:

@@ -36,7 +36,10 @@ def message(tokens: Iterator[str]) -> Any:
         else:
             name = token
             value = next(tokens)
-            found[name].append(message(tokens) if value in '{<' else quoted(value) if value[0] in '"\'' else value)
+            if value in '{<':
+                found[name].append(message(tokens))
+            else:
+                found[name].append(quoted(value) if value[0] in '"\'' else value)
     return found
 
 
@@ -68,7 +71,11 @@ def failure(source: str, test: Any) -> str:
         found = Budget().evaluate(source, names)
     except (CompileError, EvalError) as e:
         return '' if fails else str(e)
-    wanted = 'an error' if fails else value_of(test['value'][0]) if test['value'] else True
+    wanted: Any = True
+    if fails:
+        wanted = 'an error'
+    elif test['value']:
+        wanted = value_of(test['value'][0])
     if (type(found), found) != (type(wanted), wanted) and not repr(found) == repr(wanted) == 'nan':
         return f'{found!r} instead of {wanted!r}'
     try:

@@ -70,7 +70,9 @@ class Client:
             return f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"'
         path, namespaced = found
         namespace = (obj.get('metadata') or {}).get('namespace') or 'default'
-        query = 'fieldManager=corpus&fieldValidation=Strict' + '&dryRun=All' * dry_run
+        query = 'fieldManager=corpus&fieldValidation=Strict'
+        if dry_run:
+            query += '&dryRun=All'
         status, answer = self.call('POST', f'{path.format(namespace) if namespaced else path}?{query}', obj)
         return '' if status < 300 or answer.get('reason') == 'AlreadyExists' else f'{status} {answer["message"]}'
 

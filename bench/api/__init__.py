@@ -93,7 +93,8 @@ def _url(target: Target) -> str:
 
 
 def _without_store(settings: Settings, directory: Path) -> Iterator[tuple[str, Figures]]:
-    if settings.wants('api', case := f'bare-aiohttp/get/{CLIENTS}'):
+    case = f'bare-aiohttp/get/{CLIENTS}'
+    if settings.wants('api', case):
         with serving('memory://', directory, module='bench.api.floor') as (server, _):
             gets = itertools.cycle([request('GET', f'{PODS}/pod-{i}') for i in range(2_000)])
             yield case, uvloop.run(load(server, CLIENTS, gets, settings.seconds))

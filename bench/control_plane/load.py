@@ -136,7 +136,10 @@ class Caller:
         self._proceed = proceed
 
     def send(self, call: Call) -> None:
-        self._call, self._body, self._size, self._began = call, b'', 0, now()
+        self._call = call
+        self._body = b''
+        self._size = 0
+        self._began = now()
         self._connection.send(call, self)
 
     def on_head(self) -> None:
@@ -220,7 +223,8 @@ class Watcher:
         while at + 4 <= end:
             at += 4 + int.from_bytes(data[at : at + 4])
             count += at <= end
-        self._missing, self._prefix = max(at - end, 0), data[at:]
+        self._missing = max(at - end, 0)
+        self._prefix = data[at:]
         return count
 
 

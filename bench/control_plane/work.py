@@ -64,7 +64,8 @@ class Meter:
         own = time.process_time()
         began = now()
         yield
-        self._seconds, self._own = now() - began, time.process_time() - own
+        self._seconds = now() - began
+        self._own = time.process_time() - own
         if writes_min:
             wait_for(f'{writes_min} writes', lambda: plane.revision() >= revision + writes_min)
         plane.settle()

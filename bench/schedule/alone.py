@@ -113,7 +113,8 @@ def check_placements(nodes: list[Obj], pods: list[Obj]) -> None:
     used: Counter[tuple[str, str]] = Counter()
     apps: dict[str, list[Obj]] = defaultdict(list)
     for pod in pods:
-        apps[labels_of(pod).get('app', '')].append(spec := pod['spec'])
+        spec = pod['spec']
+        apps[labels_of(pod).get('app', '')].append(spec)
         for resource, amount in {'pods': '1', **spec['containers'][0]['resources']['requests']}.items():
             used[spec['nodeName'], resource] += int(amount.rstrip('mMi'))
     for (name, resource), total in used.items():

@@ -80,7 +80,8 @@ def label_name(text: str) -> str:
     """A valid name, formed as in Prometheus: `app.kubernetes.io/name` becomes `app_kubernetes_io_name`."""
     if text.isascii() and text.isidentifier():
         return text
-    return '_' * text[:1].isdigit() + re.sub(r'[^A-Za-z0-9_]', '_', text)
+    prefix = '_' if text[:1].isdigit() else ''
+    return prefix + re.sub(r'[^A-Za-z0-9_]', '_', text)
 
 
 def pod_label_name(key: str) -> str:

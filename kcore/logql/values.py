@@ -43,7 +43,8 @@ def regex(pattern: str, *, within_lines: bool = False) -> Any:
     options.max_mem = 1 << 20
     options.never_nl = within_lines
     try:
-        return re2.compile(b'(?m)' * within_lines + pattern.encode(), options)
+        flags = b'(?m)' if within_lines else b''
+        return re2.compile(flags + pattern.encode(), options)
     except re2.error as e:
         raise QueryError(f'error parsing regexp: {e.args[0].decode(errors="replace")}') from None
     finally:

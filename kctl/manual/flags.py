@@ -26,7 +26,8 @@ def default(field: FieldInfo) -> str:
     """A setting's default as a cell of the table, in the form that its flag takes."""
     if field.is_required():
         return 'required'
-    match value := field.get_default(call_default_factory=True):
+    value = field.get_default(call_default_factory=True)
+    match value:
         case bool():
             return 'on' if value else 'off'
         case float():

@@ -39,7 +39,8 @@ def command(parts: tuple[str, ...], kubernetes_version: str | None, folder: Path
             release = f'1.{minor_of(kubernetes_version)}'
             source = ''
         elif asked := assets.asked(Path.cwd(), env):
-            release, source = nearest.release(*asked, lambda text: warn(f'Warning: {text}.')), f' (from {asked[1]})'
+            release = nearest.release(*asked, lambda text: warn(f'Warning: {text}.'))
+            source = f' (from {asked[1]})'
         else:
             release = DEFAULT.release
             source = ''

@@ -79,7 +79,12 @@ def _ports(obj: Obj, options: dict[str, Any]) -> list[Obj]:
     for n, number in enumerate(numbers, 1):
         protocols = [options['protocol']] if options['protocol'] else declared.get(number, ['TCP'])
         for protocol in protocols:
-            name = f'port-{n}-{protocol.lower()}' if len(protocols) > 1 else f'port-{n}' if len(numbers) > 1 else ''
+            if len(protocols) > 1:
+                name = f'port-{n}-{protocol.lower()}'
+            elif len(numbers) > 1:
+                name = f'port-{n}'
+            else:
+                name = ''
             to = int(target) if target.isdecimal() else target or number
             ports.append(values.given({'name': name, 'port': number, 'protocol': protocol, 'targetPort': to}))
     return ports

@@ -254,7 +254,8 @@ def default_container(pod: Obj, *, quiet: bool) -> str:
 
 def valid_container(pod: Obj, name: str) -> str:
     """Return `name` if the pod has such a container, or raise CommandError."""
-    if name not in (names := _container_names(pod)):
+    names = _container_names(pod)
+    if name not in names:
         raise CommandError(
             f'container {name} is not valid for pod {pod["metadata"]["name"]} out of: {", ".join(names)}'
         )

@@ -73,7 +73,12 @@ def parse(text: str, pod: Obj, service: Obj | None = None) -> Forward:
     remote = remote if colon else local
     number = _service_port(service, remote) if service else remote
     port = int(number) if number.isdecimal() else _container_port(pod, number)
-    here = (local or '0') if colon else text if text.isdecimal() else str(port)
+    if colon:
+        here = local or '0'
+    elif text.isdecimal():
+        here = text
+    else:
+        here = str(port)
     if not here.isdecimal() or not 0 <= int(here) <= 65535 or not 1 <= port <= 65535:
         raise CommandError(f'error parsing port {text!r}')
     return Forward(int(here), port)

@@ -85,11 +85,12 @@ def pod(session: Session, name: str, **options: Any) -> None:
     rows = [row for item, use in used for row in _pod_rows(item, use, split=parts)]
     if options['sum_']:
         total = {k: sum(use[k] for _, use in used) for k in ('cpu', 'memory')}
-        blank = [''] * (parts + 1)
+        blank = ['', ''] if parts else ['']
         rows += [['', *blank, '________', '________'], ['', *blank, *_shown(total)]]
     header = ['NAMESPACE', *(['POD', 'NAME'] if parts else ['NAME']), 'CPU(cores)', 'MEMORY(bytes)']
     shown = rows if options['no_headers'] else [header, *rows]
-    say(aligned([[*row[not wide :], ''] for row in shown]))
+    first_column = 0 if wide else 1
+    say(aligned([[*row[first_column:], ''] for row in shown]))
 
 
 def _pod_rows(item: Obj, use: Use, *, split: bool) -> list[list[str]]:

@@ -167,7 +167,8 @@ class Container:
 
     def _fails_at(self) -> float | None:
         key = 'livenessProbe' if self._passed_startup else 'startupProbe'
-        if self._failing_since is None or (probe := self._spec.get(key)) is None:
+        probe = self._spec.get(key)
+        if self._failing_since is None or probe is None:
             return None
         retries_s = float(probe['periodSeconds'] * (probe['failureThreshold'] - 1))
         return max(self._failing_since, self._first_probe_at(key)) + retries_s

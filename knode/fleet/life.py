@@ -107,7 +107,8 @@ class Life:
 
     def _turn(self) -> None:
         """Carry out all actions that are due for the pod, report its status, and schedule the next wake-up."""
-        self._timer, now = None, self._site.env.clock.wall().timestamp()
+        self._timer = None
+        now = self._site.env.clock.wall().timestamp()
         deadline = self._deadline()
         if deadline is not None and deadline <= now:
             self._verdict = EXCEEDED

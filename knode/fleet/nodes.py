@@ -146,6 +146,7 @@ class Nodes:
         """Schedule the lease's next renewal. Jitter spreads the renewals of nodes that were registered together."""
         spec = spec_of(lease)
         renewed = spec.get('renewTime')
-        if renewed and (duration_s := spec.get('leaseDurationSeconds')):
+        duration_s = spec.get('leaseDurationSeconds')
+        if renewed and duration_s:
             period_s = duration_s / 4 * (0.5 + self._env.rng.random())
             self._leases[name_of(lease)] = _Lease(duration_s, parse_time(renewed).timestamp() + period_s)

@@ -63,7 +63,9 @@ async def _blocks(runs: Runs, run: Run, tail: int | None, ended: Callable[[], bo
             if over or rotated:
                 break
             await asyncio.sleep(POLL_S)
-            over, rotated = ended(), _inode(path) not in {0, found.st_ino}  # first, so that the read has the last write
+            # Both are checked first, so that the read covers the last write.
+            over = ended()
+            rotated = _inode(path) not in {0, found.st_ino}
             end = max(at, os.fstat(fd).st_size)
     finally:
         os.close(fd)

@@ -93,7 +93,12 @@ class StatsHandlers:
 
 def _sort(state: PodState) -> tuple[str, str, str]:
     """The metric labels under which a pod is counted: its lifecycle, its origin, and whether it is static."""
-    cycle = 'terminated' if state.ended else 'terminating' if state.ending else 'sync'
+    if state.ended:
+        cycle = 'terminated'
+    elif state.ending:
+        cycle = 'terminating'
+    else:
+        cycle = 'sync'
     return cycle, 'orphan' if state.removed else 'desired', 'true' if is_static(state.pod) else ''
 
 

@@ -53,7 +53,8 @@ class Clock:
         self.failure: asyncio.Future[BaseException] = self._loop.create_future()
         """An error of a component or an operator. It ends every wait."""
         self._changed = asyncio.Event()
-        self._start, self._zero = start, self._loop.time()
+        self._start = start
+        self._zero = self._loop.time()
         self._observers: list[Callable[[], None]] = self._live.observers if self._live else []
         self.diagnose: Callable[[], Awaitable[str]] | None = None
         """Explains a timeout of `run_until`."""

@@ -78,7 +78,8 @@ class Diagnosis:
 
     def _warnings(self) -> Iterator[str]:
         for event in self._stored('/registry/events/'):
-            if event.get('type') != 'Normal' and (about := event.get('involvedObject')):
+            about = event.get('involvedObject')
+            if event.get('type') != 'Normal' and about:
                 yield f'{about.get("kind")}/{about.get("name")}: {event.get("reason")}: {event.get("message")}'
 
     def _stored(self, prefix: str) -> list[Obj]:

@@ -96,7 +96,7 @@ class Expectation:
             wanted.resource,
             namespace=wanted.namespace,
             label_selector=wanted.selector,
-            field_selector=f'metadata.name={wanted.name}' * named,
+            field_selector=f'metadata.name={wanted.name}' if named else '',
         )
         holds = self._check(condition, named=named, every=every)
         running = tasks.start_detached('assertion', informer.run())

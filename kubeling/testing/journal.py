@@ -81,7 +81,12 @@ class Journal(Observer):
         self.seen.note(*parse_key(key), orjson.loads(value))
 
     def _note_event(self, event: Event) -> None:
-        verb = 'delete' if event.deleted else 'create' if event.prev is None else 'update'
+        if event.deleted:
+            verb = 'delete'
+        elif event.prev is None:
+            verb = 'create'
+        else:
+            verb = 'update'
         write = Write(self._clock.now(), verb, *parse_key(event.key), event.rv)
         self.writes.append(write)
         self.note_object(event.key, event.value)

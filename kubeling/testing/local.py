@@ -94,7 +94,9 @@ def local_cluster(
     given = {'nodes': nodes, 'stores': stores, 'pod-network': pod_network, 'kubernetes-version': kubernetes or None}
     usual = {'from': os.fspath(from_file)} if from_file is not None else _USUAL
     options = {**usual, **{name: value for name, value in given.items() if value is not None}}
-    shape = (*(f'--{name}={value}' for name, value in options.items()), '--with-parent', *['--trust'] * trust)
+    shape = [*(f'--{name}={value}' for name, value in options.items()), '--with-parent']
+    if trust:
+        shape.append('--trust')
     try:
         made.kctl('cluster', 'up', *where, *shape, *flags)
         yield made

@@ -52,7 +52,11 @@ class Names:
         here = [seen for seen in of_kind if namespace in {None, seen.namespace}]
         if any(name in {'', seen.name} and selects(dict(seen.labels)) for seen in here):
             return ''
-        what = resource.kind + f' named {name!r}' * bool(name) + f' with the labels {selector}' * bool(selector)
+        what = resource.kind
+        if name:
+            what += f' named {name!r}'
+        if selector:
+            what += f' with the labels {selector}'
         known = {f'{k}={v}' for seen in here for k, v in seen.labels} if selector else {seen.name for seen in here}
         where = f' in the namespace {namespace!r}' if namespace else ''
         return f'no {what} has existed{where}{_hint(selector or name, known)}'
@@ -78,9 +82,11 @@ class Names:
         path, _, value = text.removeprefix('jsonpath=').lstrip('\'"{').partition('}')
         steps = vocabulary.steps_of(path if '}' in text else path.rpartition('=')[0] or path)
         self._field(resource, path, steps)
-        if steps == PHASE and (phase := value.partition('=')[2].strip('\'"')):
+        phase = value.partition('=')[2].strip('\'"')
+        if steps == PHASE and phase:
             self._state(resource, phase, condition=False, phase=True)
-        if steps[:2] == CONDITION_TYPE[:2] and (wanted := re.search(r"""@\.type *== *["']([^"']*)""", path)):
+        wanted = re.search(r"""@\.type *== *["']([^"']*)""", path)
+        if steps[:2] == CONDITION_TYPE[:2] and wanted:
             self._state(resource, wanted[1], condition=True, phase=False)
 
     def _state(self, resource: Resource, word: str, *, condition: bool, phase: bool) -> None:
@@ -100,7 +106,7 @@ class Names:
             states = {*phases, *seen.phases[key]} if phase else set()
             if word in states or word.lower() in map(str.lower, types):
                 return ''
-            what = ' or '.join(['condition'] * condition + ['phase'] * phase)
+            what = ' or '.join(word for word, applies in (('condition', condition), ('phase', phase)) if applies)
             return f'no {resource.kind} has had the {what} {word!r}{_hint(word, types | states)}'
 
         self._of_kind(resource, word, problem)

@@ -48,7 +48,8 @@ def shaped(
         index = saved.index
         own = saved.index.settings
         if not trust:
-            consent.require(saved, [*consent.of_sizes(saved), *consent.of_nodes(own.nodes * (nodes is None), 0)])
+            nodes_from_file = own.nodes if nodes is None else 0
+            consent.require(saved, [*consent.of_sizes(saved), *consent.of_nodes(nodes_from_file, 0)])
         choice = index.choice.after(RequestedChoice(shape.kubernetes or None))
     defaults: dict[str, dict[str, object]] = {
         'api': {'feature_gates': choice.feature_gates, 'runtime_config': choice.runtime_config},

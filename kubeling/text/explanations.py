@@ -28,7 +28,12 @@ def lines(answer: Obj) -> Iterator[str]:
     for chain in answer['chains']:
         yield chain['question']
         for number, step in enumerate(chain['steps']):
-            link = 'probably because ' if step.get('inferred') else 'because ' if number else ''
+            if step.get('inferred'):
+                link = 'probably because '
+            elif number:
+                link = 'because '
+            else:
+                link = ''
             yield f'  {link}{label(step["object"])}: {step["summary"]}'
             yield f'      {local(step["time"])} by {author(step["author"])}'
         yield ''

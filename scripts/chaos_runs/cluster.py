@@ -96,7 +96,7 @@ class Site:
         """Run `kctl cluster`. Returns its output if it fails."""
         argv = (*prefix, 'kctl', 'cluster', *words, '--data-dir', self._data)
         done = self.machine.run(*argv, env=self._environment, check=False, timeout=300)
-        return (done.stdout + done.stderr) * bool(done.returncode)
+        return done.stdout + done.stderr if done.returncode else ''
 
     def up(self, *prefix: str) -> str:
         return self.cluster('up', f'--stores={self._stores}', prefix=prefix)

@@ -72,8 +72,8 @@ class Torment:
                 healthy = [m for m in members if m.place not in under_way]
                 leading = [m for m in healthy if m.address == leader()]
                 victim = rng.choice(leading if leading and rng.random() < 0.5 else healthy)
-                whom = f': member {victim.id}' + ' (leader)' * (victim in leading)
-                self._record.say(kind + whom * (kind != OUTAGE))
+                role = ' (leader)' if victim in leading else ''
+                self._record.say(kind if kind == OUTAGE else f'{kind}: member {victim.id}{role}')
                 under_way[victim.place] = group.create_task(self._strike(kind, victim, rng.uniform(0.3, 4.0)))
                 if kind == OUTAGE:
                     await under_way[victim.place]

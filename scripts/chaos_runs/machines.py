@@ -68,7 +68,8 @@ class Writer:
                     if e.reason != 'AlreadyExists':  # else the previous attempt had arrived
                         raise
                 self.acknowledged.append(name)
-                self.longest_gap_s, last = max(self.longest_gap_s, time.monotonic() - last), time.monotonic()
+                self.longest_gap_s = max(self.longest_gap_s, time.monotonic() - last)
+                last = time.monotonic()
 
     def progress(self) -> None:
         """Wait until further writes have been acknowledged."""
@@ -129,7 +130,7 @@ def _torment(cluster: LabCluster, machines: list[Machine], seconds: float, rng: 
                 writer.progress()
                 gap_s = writer.longest_gap_s
                 writer.longest_gap_s = 0.0
-            whom = f'{victim}{" (leader)" * (victim is leader)}'
+            whom = f'{victim} (leader)' if victim is leader else str(victim)
             print(f'{fault}, {whom}: write gap {gap_s:.2f} s, at its return {writer.longest_gap_s:.2f} s', flush=True)
             struck[fault] += 1
             if guard.stopped() or time.monotonic() - began > seconds:

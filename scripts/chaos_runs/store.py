@@ -111,7 +111,8 @@ class Cluster:
         argv = [sys.executable, '-m', 'scripts.chaos_runs.member', controls, routes]
         argv += ['--id', str(member.id), '--data-dir', str(member.data), '--listen', _text(member.address)]
         argv += ['--peers', ','.join(f'{m.id}={_text(m.address)}' for m in self.members), *self._flags]
-        argv += ['--join'] * (member.id != member.place)
+        if member.id != member.place:
+            argv.append('--join')
         with member.log.open('ab') as out:
             member.process = await self.env.processes.spawn(argv, stdout=out, stderr=out, new_session=True)
         end = tasks.start_detached('end of a member', self._notice_end(member, member.process))

@@ -92,7 +92,10 @@ def _all(options: argparse.Namespace, catalog: Catalog) -> Iterator[Case]:
 def _publish(options: argparse.Namespace, report: Report, release: str, version: str) -> None:
     """Write the section of one release, and keep those of the others."""
     flags = f'--seed {" ".join(map(str, options.seed))} --requests {options.requests}'
-    flags += ' --corpus DIR' * bool(options.corpus) + f' --emulate {options.emulate}' * bool(options.emulate)
+    if options.corpus:
+        flags += ' --corpus DIR'
+    if options.emulate:
+        flags += f' --emulate {options.emulate}'
     lines = [
         release,
         '',

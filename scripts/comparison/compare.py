@@ -81,7 +81,12 @@ def differences(there: Any, here: Any, path: Path = ()) -> Iterator[Difference]:
         for index, pair in enumerate(zip(there, here, strict=True)):
             yield from differences(*pair, (*path, index))
     elif there != here or isinstance(there, bool) != isinstance(here, bool):
-        how = 'is missing here' if here is ABSENT else 'is only here' if there is ABSENT else 'differs'
+        if here is ABSENT:
+            how = 'is missing here'
+        elif there is ABSENT:
+            how = 'is only here'
+        else:
+            how = 'differs'
         place = dotted(path)
         yield Difference('object', f'{_tail(place)} {how}', f'{place}: {_json(there)}', f'{place}: {_json(here)}')
 
@@ -126,7 +131,12 @@ def _summary(answer: Answer) -> str:
 
 def _codes(there: Answer, here: Answer) -> Iterator[Difference]:
     if there.code != here.code:
-        column = 'status code' if there.ok == here.ok else LENIENT if here.ok else STRICT
+        if there.ok == here.ok:
+            column = 'status code'
+        elif here.ok:
+            column = LENIENT
+        else:
+            column = STRICT
         reason = _summary(here if there.ok else there).partition(' ')[2].partition(' | ')[0]
         cause = f'{there.code} there, {here.code} here: {_general(reason)}'
         yield Difference(column, cause, _summary(there), _summary(here))
@@ -185,7 +195,12 @@ def _leaves(fields: Any, path: str) -> Iterator[str]:
         yield path.lstrip('.')
         return
     for key, below in fields.items():
-        step = '.(itself)' if key == '.' else f'.{key[2:]}' if key.startswith('f:') else f'[{key[2:]}]'
+        if key == '.':
+            step = '.(itself)'
+        elif key.startswith('f:'):
+            step = f'.{key[2:]}'
+        else:
+            step = f'[{key[2:]}]'
         yield from _leaves(below, path + step)
 
 

@@ -60,7 +60,10 @@ class Subject:
         found = []
         for path, shape, above in self.shape.walk():
             weight = 0.02 if 'PodSpec' in above and self.kind != 'Pod' else 1.0
-            weight *= 0.01 if _SERVERS.intersection(path) else 0.08 if 'ObjectMeta' in above else 1.0
+            if _SERVERS.intersection(path):
+                weight *= 0.01
+            elif 'ObjectMeta' in above:
+                weight *= 0.08
             found.append((path, shape, weight))
         return [entry for entry in found if entry[0] not in {('apiVersion',), ('kind',)}]
 

@@ -163,7 +163,12 @@ def _placed(parent: Any, shape: Shape, path: Path, value: Any) -> Any:
     step = path[0]
     child = shape.children[path[0]]
     if not isinstance(parent, list if step == 0 else dict):
-        parent = [] if step == 0 else {} if step == ANY_KEY else plausible(shape, step)
+        if step == 0:
+            parent = []
+        elif step == ANY_KEY:
+            parent = {}
+        else:
+            parent = plausible(shape, step)
     dropped = value is ABSENT and len(path) == 1
     if step == 0:
         return ([] if dropped else [_placed(next(iter(parent), None), child, path[1:], value)]) + parent[1:]

@@ -210,7 +210,8 @@ class Derivation:
 
     def _row(self, field: Field) -> Row:
         key, *options = field.tags.get('json', '').split(',')
-        flags = 'o' * ('omitempty' in options) + 'z' * ('omitzero' in options) + 'p' * field.type.startswith('*')
+        applies = {'o': 'omitempty' in options, 'z': 'omitzero' in options, 'p': field.type.startswith('*')}
+        flags = ''.join(flag for flag, holds in applies.items() if holds)
         one = whole = field.type.removeprefix('*')
         if not self._shape(one) and (collection := _COLLECTION.fullmatch(self._underlying(one))):
             flags = flags + ('r' if collection[1] == '[]' else 'm')

@@ -65,7 +65,8 @@ class LabCluster:
         """Wait until the machine reports that it is ready, and return its output. Raises LabError."""
         with contextlib.suppress(LabError):
             until('', lambda: ' is ready.' in self.output(machine) or self.processes[machine].poll() is not None)
-        if ' is ready.' not in (output := self.output(machine)):
+        output = self.output(machine)
+        if ' is ready.' not in output:
             raise LabError(f'{machine} did not start:\n{output}')
         self.tokens |= dict(re.findall(r'kctl (\w+) .* --token-file -\n +(\S+)', output))
         return output

@@ -145,7 +145,8 @@ class Soak:
             self._say(f'{name}: peaks {shown} MB, trend {trend:+.1f} MB, allowed {allowed} MB')
             if trend > allowed:
                 problems.append(f'{name} grows by {trend:.1f} MB')
-        if self._seconds < (needed_s := JUDGED_S_MIN / (1 - JUDGED_FROM)):
+        needed_s = JUDGED_S_MIN / (1 - JUDGED_FROM)
+        if self._seconds < needed_s:
             print(f'SKIP  flat memory: it needs a run of at least {needed_s / 60:.0f} minutes')
             return True
         return verdict('flat memory', problems)

@@ -58,7 +58,8 @@ class Gateway:
 
         It goes on the browser's command line, which others can read.
         """
-        self._code, self._code_ends = secrets.token_urlsafe(24), self._env.clock.monotonic() + CODE_S
+        self._code = secrets.token_urlsafe(24)
+        self._code_ends = self._env.clock.monotonic() + CODE_S
         return self._code
 
     @contextlib.asynccontextmanager

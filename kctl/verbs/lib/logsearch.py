@@ -97,7 +97,8 @@ class LogSearch:
             lines = _lines(answer['data']['result'])[:: 1 if forward else -1]
             warnings = answer.get('warnings', ())
             self._report(set(warnings) - self.warnings - {CUT})
-            yield (fresh := list((Counter(lines) - seen).elements())[:most])
+            fresh = list((Counter(lines) - seen).elements())[:most]
+            yield fresh
             if len(lines) < limit and CUT not in warnings:
                 return
             if not fresh:

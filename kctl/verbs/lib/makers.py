@@ -50,7 +50,7 @@ def form_of(args: Sequence[str]) -> tuple[Form, str, Sequence[str]]:
     else:
         form = found
     command = len(args) - click.get_current_context().meta.get(flags.BEFORE_DASHES, len(args))
-    count = len(rest) - command * form.takes_command
+    count = len(rest) - command if form.takes_command else len(rest)
     if count != 1:
         raise CommandError(f'exactly one NAME is required, got {count}')
     if not rest[0]:

@@ -41,7 +41,8 @@ def progress(obj: Obj, revision: int = 0) -> tuple[str, bool]:
         raise CommandError(f'no status viewer has been implemented for {kind}')
     if (spec_of(obj).get('updateStrategy') or {}).get('type') == 'OnDelete':
         raise CommandError('rollout status is only available for RollingUpdate strategy type')
-    if revision and (running := _notes(obj).get(REVISION, '0')) != str(revision):
+    running = _notes(obj).get(REVISION, '0')
+    if revision and running != str(revision):
         raise CommandError(f'desired revision ({revision}) is different from the running revision ({running})')
     if (obj['metadata'].get('generation') or 0) > (status_of(obj).get('observedGeneration') or 0):
         return f'Waiting for {KINDS[kind]} spec update to be observed...', False
@@ -74,7 +75,8 @@ def _statefulset(name: str, spec: Obj, status: Obj, _obj: Obj) -> tuple[str, boo
     updated = status.get('updatedReplicas', 0)
     rolling = (spec.get('updateStrategy') or {}).get('rollingUpdate')
     if rolling is not None:
-        if updated < (asked := wanted - rolling.get('partition', 0)):
+        asked = wanted - rolling.get('partition', 0)
+        if updated < asked:
             waiting = 'Waiting for partitioned roll out to finish:'
             return f'{waiting} {updated} out of {asked} new pods have been updated...', False
         return f'partitioned roll out complete: {updated} new pods have been updated...', True

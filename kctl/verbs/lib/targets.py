@@ -67,7 +67,8 @@ class Selection:
         """List the selected objects, and yield each page of the list. Raises Refused."""
         asked = {'labelSelector': self.labels, 'fieldSelector': self.fields, 'limit': PAGE, **(params or {})}
         while True:
-            yield (page := session.http.get(self.known.resource.path(self.namespace), asked, **how))
+            page = session.http.get(self.known.resource.path(self.namespace), asked, **how)
+            yield page
             token = (page.get('metadata') or {}).get('continue')
             if not token:
                 return
@@ -133,7 +134,12 @@ def objects(session: Session, options: Options, *, bare: bool = False, read: boo
                     (Target(chosen.known, o['metadata']['name'], o['metadata'].get('namespace')), o) for o in items
                 ]
                 continue
-            obj = fetch(session, chosen) if read else chosen.manifest.obj if chosen.manifest else {}
+            if read:
+                obj = fetch(session, chosen)
+            elif chosen.manifest:
+                obj = chosen.manifest.obj
+            else:
+                obj = {}
             if selected(options, obj):
                 found.append((chosen, obj))
     return found

@@ -82,7 +82,9 @@ async def _follow(
         while True:
             watch.changed.clear()
             changed.clear()
-            over, complete = ended(), not file.live  # checked first, so that the read covers the last write
+            # Both are checked first, so that the read covers the last write.
+            over = ended()
+            complete = not file.live
             for block in file.read():
                 yield block
             newer = file.successor() if complete else None

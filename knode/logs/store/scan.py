@@ -64,7 +64,8 @@ class Scan:
         end = stamp_of(self.end)
         for stamp, stored in sorted([c for c in candidates if start <= c[0] < end], reverse=backward):
             self._check()
-            if not self.start <= (time := time_of(stamp)) < self.end:
+            time = time_of(stamp)
+            if not self.start <= time < self.end:
                 return
             labels = {**common, LEVEL: level(stored)} if levels else common.copy()
             line = self._query.apply(stored, labels)

@@ -102,7 +102,8 @@ class Searcher:
             if span.last < scan.start or span.first >= scan.end:
                 break
             for time, line, labels in scan.lines(span, backward=not forward):
-                total += (size := len(line) + _size(labels))
+                size = len(line) + _size(labels)
+                total += size
                 entry = time, line.decode(errors='replace'), labels
                 heapq.heappush(best, (-time if forward else time, next(order), size, entry))
                 while len(best) > limit or (total > RESULT_BYTES_MAX and len(best) > 2):
@@ -165,7 +166,7 @@ def _streams(scan: Scan) -> Obj:
             size = size + len(stream.encoded_labels)
             if size <= RESULT_BYTES_MAX:
                 found.append(orjson.Fragment(stream.encoded_labels))
-    return {'streams': found, 'totals': totals, 'warnings': [CUT] * (size > RESULT_BYTES_MAX)}
+    return {'streams': found, 'totals': totals, 'warnings': [CUT] if size > RESULT_BYTES_MAX else []}
 
 
 def _following(scan: Scan, known: dict[str, int]) -> Obj:

@@ -56,5 +56,6 @@ def flags(args: list[str], name: str) -> list[str]:
     for i, a in enumerate(args):
         key, separator, value = a.lstrip('-').partition('=')
         if a.startswith('--') and key == name:
-            found.append(value if separator else args[i + 1] if i + 1 < len(args) else '')
+            following = args[i + 1] if i + 1 < len(args) else ''
+            found.append(value if separator else following)
     return found

@@ -40,7 +40,8 @@ def an_ended_container_runs_again(api: Session) -> None:
     ):
         rules = action and [{'action': action, 'exitCodes': {'operator': 'In', 'values': [3]}}]
         container = CONTAINER | {'name': 'd', 'restartPolicy': policy, 'restartPolicyRules': rules}
-        api.note, statuses = f'{policy} {action} {key}', key.removesuffix('s') + 'Statuses'
+        api.note = f'{policy} {action} {key}'
+        statuses = key.removesuffix('s') + 'Statuses'
         for code in (1, 3):
             with api.temporary():
                 created = api.create(pod(restartPolicy='Never', **{key: [container]}))

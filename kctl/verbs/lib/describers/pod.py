@@ -227,5 +227,10 @@ def _volumes(page: Page, spec: Obj, level: int) -> None:
         for title, key in fields:
             value = (v.get(kind) or {}).get(key)
             default = {'sizeLimit': '<unset>', 'optional': 'false', 'readOnly': 'false'}.get(key, '')
-            shown = str(value).lower() if isinstance(value, bool) else value if value is not None else default
+            if isinstance(value, bool):
+                shown = str(value).lower()
+            elif value is not None:
+                shown = value
+            else:
+                shown = default
             page.field(title, shown, level + 1 if level else 2)
