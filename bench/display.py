@@ -63,10 +63,10 @@ def table_of(headings: Sequence[str]) -> Table:
 def _tables(group: Sequence[Result], width: int) -> Iterator[Table]:
     names = [tables.singular(result.case) + (' (partial)' if result.partial else '') for result in group]
     cases = Column(group[0].bench, names)
-    room = width - min(cases.width, CASE_WIDTH_MIN)
+    width_left = width - min(cases.width, CASE_WIDTH_MIN)
     columns: list[Column] = []
     for figure in _figures(group):
-        if columns and _width([*columns, *figure]) > room:
+        if columns and _width([*columns, *figure]) > width_left:
             yield _table(cases, columns, width)
             columns = []
         columns += figure
@@ -81,9 +81,9 @@ def _table(cases: Column, columns: Sequence[Column], width: int) -> Table:
     """Build a table of cases and figures, with its headings on one line if they fit."""
     table = table_of([])
     table.add_column(cases.heading, overflow='fold')
-    is_roomy = cases.width + sum(GAP + max(len(column.heading), column.width) for column in columns) <= width
+    headings_fit = cases.width + sum(GAP + max(len(column.heading), column.width) for column in columns) <= width
     for column in columns:
-        table.add_column(column.heading, justify='right', width=None if is_roomy else column.width)
+        table.add_column(column.heading, justify='right', width=None if headings_fit else column.width)
     for row in zip(cases.cells, *(column.cells for column in columns), strict=True):
         table.add_row(*row)
     return table

@@ -187,7 +187,7 @@ async def both(quiet: Server, manager: Server, seconds: float) -> tuple[list[flo
     return quiet_times, lease_times
 
 
-class Case:
+class FloodCase:
     """All rounds of one kind of flood."""
 
     def __init__(self) -> None:
@@ -218,7 +218,7 @@ class Case:
 def measure(runner: asyncio.Runner, directory: Path, admin: Server, name: str, settings: Settings) -> Figures:
     quiet = known_as(admin, directory, 'quiet')
     manager = known_as(admin, directory, MANAGER)
-    case = Case()
+    case = FloodCase()
     for _ in range(1 if settings.smoke else ROUNDS * settings.runs):
         case.add(0, runner.run(both(quiet, manager, settings.seconds)))
         connections = 5 if settings.smoke else FLOOD_CONNECTIONS

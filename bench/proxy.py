@@ -41,7 +41,7 @@ CLIENTS = 8
 
 
 @dataclass(frozen=True)
-class Side:
+class Destination:
     name: str
     host: str
     pid: int
@@ -110,7 +110,7 @@ def used_us(pid: int) -> float:
     return int(Path(f'/proc/{pid}/schedstat').read_text().split()[0]) / 1e3
 
 
-def download(side: Side, seconds: float) -> Figures:
+def download(side: Destination, seconds: float) -> Figures:
     buffer = bytearray(1 << 20)
     total = 0
     with socket.create_connection((side.host, PORT)) as client:
@@ -126,7 +126,7 @@ def download(side: Side, seconds: float) -> Figures:
     return found
 
 
-def timed(side: Side, seconds: float, once: Callable[[], Any]) -> Figures:
+def timed(side: Destination, seconds: float, once: Callable[[], Any]) -> Figures:
     """Time repeated calls of `once`, one after the other in this process."""
     times: list[float] = []
     before = used_us(side.pid)
@@ -139,7 +139,7 @@ def timed(side: Side, seconds: float, once: Callable[[], Any]) -> Figures:
     return found
 
 
-def connections(side: Side, seconds: float) -> Figures:
+def connections(side: Destination, seconds: float) -> Figures:
     """Measure short connections that exchange one byte each way, from several clients at once."""
 
     async def measure() -> list[float]:
@@ -164,19 +164,19 @@ def connections(side: Side, seconds: float) -> Figures:
     return found
 
 
-def round_trips(side: Side, seconds: float) -> Figures:
+def round_trips(side: Destination, seconds: float) -> Figures:
     with socket.create_connection((side.host, PORT)) as client:
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return timed(side, seconds, lambda: (client.send(b'x'), client.recv(16)))
 
 
-def datagrams(side: Side, seconds: float) -> Figures:
+def datagrams(side: Destination, seconds: float) -> Figures:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
         client.connect((side.host, PORT))
         return timed(side, seconds, lambda: (client.send(b'x'), client.recv(16)))
 
 
-def questions(side: Side, seconds: float) -> Figures:
+def questions(side: Destination, seconds: float) -> Figures:
     query = messages.question('web.ns.svc.cluster.local', 'A')
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
         client.settimeout(5.0)
@@ -184,7 +184,7 @@ def questions(side: Side, seconds: float) -> Figures:
         return timed(side, seconds, lambda: (client.send(query), client.recv(512)))
 
 
-CASES: dict[str, Callable[[Side, float], Figures]] = {
+CASES: dict[str, Callable[[Destination, float], Figures]] = {
     'bytes': download,
     f'connections, {CLIENTS} clients': connections,
     'TCP round trips': round_trips,
@@ -196,8 +196,8 @@ def run(settings: Settings) -> None:
     settings.plan(len(CASES), 2 * settings.seconds)
     progress.plan(1, settings.seconds)
     with process(backend) as behind, process(proxy) as between, process(names) as name_server:
-        direct = Side('direct', BACKEND, behind)
-        proxied = Side('proxy', FRONT, between)
+        direct = Destination('direct', BACKEND, behind)
+        proxied = Destination('proxy', FRONT, between)
         for case, measure in CASES.items():
             mine = Figures()
             peer = Figures()
@@ -209,4 +209,4 @@ def run(settings: Settings) -> None:
             peer.values.pop('cpu_ms_per_gb', None)
             emit('proxy', case, mine, ('direct', peer))
         progress.step('DNS')
-        emit('dns', 'questions', questions(Side('dns', NAMES, name_server), settings.seconds))
+        emit('dns', 'questions', questions(Destination('dns', NAMES, name_server), settings.seconds))

@@ -1,8 +1,8 @@
 """Print the import circles and arrows of a checkout: `python scripts/imports.py [CHECKOUT] [--arrows] [--only kapi]`.
 
 Every import counts, including those inside functions and under `if TYPE_CHECKING`. No code of the checkout is run.
-A circle is a set of files that all reach each other by imports. A room is a direct child of a package: a folder or a
-file. An arrow leads from one room to another that it imports.
+A circle is a set of files that all reach each other by imports. A part is a direct child of a package: a folder or a
+file. An arrow leads from one part to another that it imports.
 """
 
 from __future__ import annotations
@@ -51,18 +51,18 @@ def import_graph(root: Path, package: str) -> Graph:
     }
 
 
-def room_of(module: str, folder: str) -> str:
+def child_of(module: str, folder: str) -> str:
     """The child of `folder` that holds the module. Empty for its `__init__.py` and for modules outside it."""
     return module.removeprefix(f'{folder}.').partition('.')[0] if module.startswith(f'{folder}.') else ''
 
 
-def room_graph(graph: Graph, folder: str) -> Graph:
-    rooms: dict[str, set[str]] = {}
+def part_graph(graph: Graph, folder: str) -> Graph:
+    parts: dict[str, set[str]] = {}
     for module, targets in graph.items():
-        room = room_of(module, folder)
-        if room:
-            rooms.setdefault(room, set()).update({room_of(target, folder) for target in targets} - {room, ''})
-    return rooms
+        part = child_of(module, folder)
+        if part:
+            parts.setdefault(part, set()).update({child_of(target, folder) for target in targets} - {part, ''})
+    return parts
 
 
 def circles(graph: Graph) -> list[list[str]]:
@@ -83,14 +83,14 @@ def _reachable(graph: Graph, start: str) -> set[str]:
 
 
 def report(package: str, graph: Graph, *, arrows: bool) -> Iterator[str]:
-    rooms = room_graph(graph, package)
-    circular = sum(len(rooms[room] & set(circle)) for circle in circles(rooms) for room in circle)
-    total = sum(map(len, rooms.values()))
-    yield f'{package}: {len(graph)} files, {len(rooms)} rooms, {total} arrows, {circular} of them on a circle of rooms'
+    parts = part_graph(graph, package)
+    circular = sum(len(parts[part] & set(circle)) for circle in circles(parts) for part in circle)
+    total = sum(map(len, parts.values()))
+    yield f'{package}: {len(graph)} files, {len(parts)} parts, {total} arrows, {circular} of them on a circle of parts'
     for circle in circles(graph):
         yield f'  circle of {len(circle)} files: ' + ' '.join(name.removeprefix(f'{package}.') for name in circle)
     if arrows:
-        yield from (f'  {room} -> {" ".join(sorted(targets))}' for room, targets in rooms.items() if targets)
+        yield from (f'  {part} -> {" ".join(sorted(targets))}' for part, targets in parts.items() if targets)
 
 
 def main() -> None:

@@ -33,8 +33,8 @@ def placed_pod(number: int, node: str) -> bytes:
 
 
 def _node(name: str) -> bytes:
-    room = {'cpu': '32', 'memory': '256Gi', 'pods': '110'}
-    status = {'capacity': room, 'allocatable': room, 'conditions': [{'type': 'Ready', 'status': 'True'}]}
+    capacity = {'cpu': '32', 'memory': '256Gi', 'pods': '110'}
+    status = {'capacity': capacity, 'allocatable': capacity, 'conditions': [{'type': 'Ready', 'status': 'True'}]}
     return orjson.dumps({'metadata': {'name': name, 'labels': {'kubernetes.io/hostname': name}}, 'status': status})
 
 

@@ -51,10 +51,10 @@ class Watching(asyncio.Protocol):
 @contextlib.asynccontextmanager
 async def watching(server: Server, paths: Iterable[str]) -> AsyncIterator[list[Watching]]:
     connect = partial(asyncio.get_running_loop().create_connection, host='127.0.0.1', port=server.port, ssl=server.tls)
-    room = asyncio.Semaphore(16)
+    slots = asyncio.Semaphore(16)
 
     async def open_one(path: str) -> tuple[asyncio.Transport, Watching]:
-        async with room:
+        async with slots:
             return await connect(partial(Watching, request('GET', path)))
 
     opened = await asyncio.gather(*map(open_one, paths))

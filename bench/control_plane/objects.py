@@ -66,11 +66,11 @@ def deployment(app: int, replicas: int) -> Obj:
 
 
 def node(n: int, at: str) -> Obj:
-    room = {'cpu': '32', 'memory': '128Gi', 'pods': '110'}
+    capacity = {'cpu': '32', 'memory': '128Gi', 'pods': '110'}
     ready = {'type': 'Ready', 'status': 'True', 'lastHeartbeatTime': at, 'lastTransitionTime': at}
     return {
         'metadata': {'name': f'node-{n}', 'labels': {'kubernetes.io/hostname': f'node-{n}'}},
-        'status': {'capacity': room, 'allocatable': room, 'conditions': [ready]},
+        'status': {'capacity': capacity, 'allocatable': capacity, 'conditions': [ready]},
     }
 
 

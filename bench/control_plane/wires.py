@@ -178,9 +178,9 @@ class Http2:
         """The missing bytes, the flags and the stream of a DATA frame that has arrived in part."""
         self._out: list[bytes] | None = None
         """While input is read: the frames to write after it."""
-        wishes = {frames.ENABLE_PUSH: 0, frames.INITIAL_WINDOW_SIZE: self._WINDOW, frames.MAX_FRAME_SIZE: 2**20}
+        settings = {frames.ENABLE_PUSH: 0, frames.INITIAL_WINDOW_SIZE: self._WINDOW, frames.MAX_FRAME_SIZE: 2**20}
         more = frame(frames.WINDOW_UPDATE, 0, 0, self._WINDOW.to_bytes(4))
-        write(frames.PREFACE + frames.settings(wishes) + more)
+        write(frames.PREFACE + frames.settings(settings) + more)
 
     def send(self, call: Call, receiver: Receiver) -> None:
         number = self._next

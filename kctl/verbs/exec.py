@@ -134,12 +134,12 @@ async def _feed(ws: aiohttp.ClientWebSocketResponse) -> None:
     """Send standard input. A daemon thread reads it, so that waiting for a key does not hold up the program's exit."""
     loop = asyncio.get_running_loop()
     chunks: asyncio.Queue[bytes] = asyncio.Queue()
-    room = threading.Semaphore(CHUNKS_WAITING_MAX)
+    slots = threading.Semaphore(CHUNKS_WAITING_MAX)
 
     def read() -> None:
         data = b'-'
         while data:
-            room.acquire()
+            slots.acquire()
             data = os.read(sys.stdin.fileno(), CHUNK)
             with contextlib.suppress(RuntimeError):  # the loop has ended: so does this thread
                 loop.call_soon_threadsafe(chunks.put_nowait, data)
@@ -147,7 +147,7 @@ async def _feed(ws: aiohttp.ClientWebSocketResponse) -> None:
     threading.Thread(target=read, daemon=True).start()
     while data := await chunks.get():
         await ws.send_bytes(bytes([STDIN]) + data)
-        room.release()
+        slots.release()
     if ws.protocol == PROTOCOLS[0]:
         await ws.send_bytes(bytes([CLOSE, STDIN]))
 

@@ -84,14 +84,14 @@ class StatsHandlers:
             running,
             sum(1 for r in records if r.finished_ns),
             ephemeral=sum(len(s.pod['spec'].get('ephemeralContainers') or ()) for s in states),
-            working=Counter(map(_sort, states)),
+            working=Counter(map(_metric_labels, states)),
         )
 
     async def configz(self, request: web.Request) -> web.Response:
         return web.json_response({'kubeletconfig': configz(self._config)})
 
 
-def _sort(state: PodState) -> tuple[str, str, str]:
+def _metric_labels(state: PodState) -> tuple[str, str, str]:
     """The metric labels under which a pod is counted: its lifecycle, its origin, and whether it is static."""
     if state.ended:
         cycle = 'terminated'

@@ -1,7 +1,7 @@
 """A small HTTP server that says who it is and logs each request: the `hello` image.
 
 It listens on `$POD_IP:$PORT` (default 8080) and ends cleanly on SIGTERM. Bare sockets and a thread a connection: the
-standard library's HTTP server takes thirty milliseconds to import, in which the first readiness probe finds nobody.
+standard library's HTTP server takes thirty milliseconds to import, in which the first readiness probe is refused.
 `/healthz` is answered but not logged.
 """
 

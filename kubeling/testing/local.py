@@ -21,7 +21,7 @@ from kubeling.cluster.settings.model import LOOPBACK
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import CommandFailed
 
-WORD_S = 120.0
+COMMAND_TIMEOUT_S = 120.0
 """The time limit of one `kctl` command."""
 _USUAL: Mapping[str, object] = {
     'nodes': 1,
@@ -50,12 +50,12 @@ class LocalCluster:
 
     def kctl(self, *args: str, stdin: str | None = None) -> str:
         """Run `kctl` against this cluster and return its output. Raises CommandFailed."""
-        return self._run(args, stdin, WORD_S)
+        return self._run(args, stdin, COMMAND_TIMEOUT_S)
 
     def caught_up(self, *, within: Duration = '60s') -> None:
         """Wait until the cluster has applied all writes so far, as `kctl caught-up` does. Raises CommandFailed."""
         limit_s = seconds(within)
-        self._run(('caught-up', f'--timeout={limit_s:f}s'), None, limit_s + WORD_S)
+        self._run(('caught-up', f'--timeout={limit_s:f}s'), None, limit_s + COMMAND_TIMEOUT_S)
 
     def _run(self, args: Sequence[str], stdin: str | None, limit_s: float) -> str:
         argv = [sys.executable, '-m', 'kctl', *args]

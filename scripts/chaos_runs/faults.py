@@ -53,7 +53,7 @@ class Torment:
             'power cut': lambda member, pause_s: self._cut_power([member], pause_s),
             OUTAGE: lambda _, __: self._cut_power(cluster.members, 0.0),
         }
-        if len(cluster.members) >= 3:  # else nobody could replace the damaged one
+        if len(cluster.members) >= 3:  # else no member could replace the damaged one
             self._faults |= {f'flipped bit ({kind})': partial(self._flip, kind=kind) for kind in (*FILES, 'other')}
         self._deck = deal(self._faults, only, rng)
 
@@ -64,8 +64,8 @@ class Torment:
         async with asyncio.TaskGroup() as group:
             for kind in self._deck:
                 await asyncio.sleep(rng.uniform(0.3, 2.0))
-                room = 1 if kind == OUTAGE else max(1, (len(members) - 1) // 2)
-                while len(under_way := {p: t for p, t in under_way.items() if not t.done()}) >= room:
+                faults_max = 1 if kind == OUTAGE else max(1, (len(members) - 1) // 2)
+                while len(under_way := {p: t for p, t in under_way.items() if not t.done()}) >= faults_max:
                     await asyncio.wait(under_way.values(), return_when=asyncio.FIRST_COMPLETED)
                 if until.is_set():
                     break

@@ -17,7 +17,7 @@ import pytest
 import kcore.released
 import kctl
 import knode
-from scripts.imports import PACKAGES, ROOT, Graph, circles, folder_of, imported, room_graph
+from scripts.imports import PACKAGES, ROOT, Graph, circles, folder_of, imported, part_graph
 from tests.support.modules import ALL
 
 MAY_IMPORT: Mapping[str, set[str]] = {
@@ -262,11 +262,11 @@ def test_no_files_import_each_other_in_a_circle_outside_raft() -> None:
 def test_no_folders_import_each_other_in_a_circle_at_any_depth(package: str) -> None:
     graph = graph_of(package)
     folders = {name.rpartition('.')[0] for name in graph} - {''}
-    assert not {folder: found for folder in folders if (found := circles(room_graph(graph, folder)))}
+    assert not {folder: found for folder in folders if (found := circles(part_graph(graph, folder)))}
 
 
-def test_the_node_agent_has_at_most_a_dozen_rooms() -> None:
-    assert len(room_graph(graph_of('knode'), 'knode')) <= 12
+def test_the_node_agent_has_at_most_a_dozen_parts() -> None:
+    assert len(part_graph(graph_of('knode'), 'knode')) <= 12
 
 
 def test_the_pods_know_no_runtime_driver_but_by_its_interface() -> None:

@@ -85,7 +85,7 @@ class Forwarder:
         """Read the next batch of unsent lines, and return it with each stream's position after it. Blocking."""
         runs: list[Run] = []
         positions = {}
-        room = BATCH_BYTES
+        bytes_left = BATCH_BYTES
         for stream, sent in store.unsent(self._name, BATCH_STREAMS):
             for span in store.spans(stream, line=sent):
                 try:
@@ -94,8 +94,8 @@ class Forwarder:
                 except DamagedBlock:  # searches report it
                     continue
                 for taken, (_, text) in enumerate(lines, 1):
-                    room -= len(text) + len(stream.encoded_labels) + LINE_OVERHEAD_BYTES
-                    if room <= 0:
+                    bytes_left -= len(text) + len(stream.encoded_labels) + LINE_OVERHEAD_BYTES
+                    if bytes_left <= 0:
                         positions[stream.id] = span.line + taken
                         return [*runs, Run(stream, span.line, lines[:taken])], positions
                 runs.append(Run(stream, span.line, lines))

@@ -66,7 +66,7 @@ async def offer(p: Play, devices: list[Obj] | None = None, **where: Any) -> None
     await p.look()
 
 
-def wish(p: Play, *expressions: str, of: str = 'gpu', **more: Any) -> Obj:
+def device_request(p: Play, *expressions: str, of: str = 'gpu', **more: Any) -> Obj:
     chosen = {'selectors': selectors(p, *expressions)} if expressions else {}
     return {'deviceClassName': f'{p.namespace}-{of}', **chosen, **more}
 
@@ -87,10 +87,10 @@ def using(*claims: str) -> Obj:
 
 
 async def ask(
-    p: Play, name: str, *wishes: Obj | list[Obj], on: int | None = None, image: str = 'app', **more: Any
+    p: Play, name: str, *requests: Obj | list[Obj], on: int | None = None, image: str = 'app', **more: Any
 ) -> None:
     """Create a claim with the requests `r0`, `r1`, …, and a pod of the same name that uses it."""
-    await p.create(f'ResourceClaim/{name}', spec_of_claim({f'r{i}': one for i, one in enumerate(wishes)}, **more))
+    await p.create(f'ResourceClaim/{name}', spec_of_claim({f'r{i}': one for i, one in enumerate(requests)}, **more))
     await place(p, name, image, on=on, **using(name))
 
 
@@ -112,15 +112,15 @@ def opaque(p: Play, text: str, *requests: str) -> Obj:
 @with_devices
 async def devices_lead_a_pod_to_their_node(p: Play) -> None:
     await offer(p, on=2)
-    await ask(p, 'one', wish(p))
-    await ask(p, 'elsewhere', wish(p), on=0)
+    await ask(p, 'one', device_request(p))
+    await ask(p, 'elsewhere', device_request(p), on=0)
 
 
 @with_devices
 async def devices_run_out_and_come_back(p: Play) -> None:
     await offer(p, gpus(2))
     for name in ('first', 'second', 'third'):
-        await ask(p, name, wish(p))
+        await ask(p, name, device_request(p))
     await p.look()
     await p.delete('Pod/first')
     await p.condition('Pod/third', 'Ready')
@@ -129,44 +129,44 @@ async def devices_run_out_and_come_back(p: Play) -> None:
 @with_devices
 async def devices_are_released_by_a_finished_pod(p: Play) -> None:
     await offer(p, gpus(1))
-    await ask(p, 'done', wish(p), image='exit:0')
+    await ask(p, 'done', device_request(p), image='exit:0')
     await p.status('Pod/done', phase='Succeeded')
     await p.until('a deallocated claim', lambda: not allocated(p, 'done'))
     await p.look()
-    await ask(p, 'next', wish(p))
+    await ask(p, 'next', device_request(p))
 
 
 @with_devices
 async def devices_are_counted_on_one_node(p: Play) -> None:
     await publish(p, gpus(2), 'b', on=1)
     await offer(p)
-    await ask(p, 'five', wish(p, count=5))
-    await ask(p, 'three', wish(p, count=3))
-    await ask(p, 'two', wish(p, count=2))
+    await ask(p, 'five', device_request(p, count=5))
+    await ask(p, 'three', device_request(p, count=3))
+    await ask(p, 'two', device_request(p, count=2))
 
 
 @with_devices
 async def devices_are_selected_by_attributes(p: Play) -> None:
     kinds = [device(f'd{i}', model=MODELS[i], cores=i, fast=i == 0, firmware=f'1.{8 + i}.0') for i in range(4)]
     await offer(p, kinds)
-    await ask(p, 'version', wish(p, 'A.firmware.isGreaterThan(semver("1.10.0"))'))
-    await ask(p, 'number', wish(p, 'A.cores > 0', 'A.model == "t4"'))
-    await ask(p, 'text', wish(p, 'A.model.startsWith("a")'))
-    await ask(p, 'truth', wish(p, 'A.fast'))
+    await ask(p, 'version', device_request(p, 'A.firmware.isGreaterThan(semver("1.10.0"))'))
+    await ask(p, 'number', device_request(p, 'A.cores > 0', 'A.model == "t4"'))
+    await ask(p, 'text', device_request(p, 'A.model.startsWith("a")'))
+    await ask(p, 'truth', device_request(p, 'A.fast'))
 
 
 @with_devices
 async def devices_are_selected_by_capacity_and_other_domains(p: Play) -> None:
     await offer(p, [*gpus(), device('pci', '1Gi', {'attributes': {'pci.example.com/root': {'string': 'a'}}})])
-    await ask(p, 'large', wish(p, 'C.memory.compareTo(quantity("40Gi")) >= 0'))
-    await ask(p, 'rooted', wish(p, 'has(device.attributes["pci.example.com"].root)'))
-    await ask(p, 'bound', wish(p, 'cel.bind(m, A.?model.orValue(""), m == "a100" || m == "h100")'))
+    await ask(p, 'large', device_request(p, 'C.memory.compareTo(quantity("40Gi")) >= 0'))
+    await ask(p, 'rooted', device_request(p, 'has(device.attributes["pci.example.com"].root)'))
+    await ask(p, 'bound', device_request(p, 'cel.bind(m, A.?model.orValue(""), m == "a100" || m == "h100")'))
 
 
 @with_devices
 async def devices_that_match_appear_later(p: Play) -> None:
     await offer(p)
-    await ask(p, 'new', wish(p, 'A.model == "h100"'))
+    await ask(p, 'new', device_request(p, 'A.model == "h100"'))
     await p.look()
     await p.patch(
         f'ResourceSlice/{p.namespace}-a', spec={'devices': [device('new', model='h100')], 'pool': {'generation': 2}}
@@ -177,18 +177,18 @@ async def devices_that_match_appear_later(p: Play) -> None:
 @with_devices
 async def devices_lack_an_attribute_of_a_selector(p: Play) -> None:
     await offer(p, [*gpus(1), device('bare')])
-    await ask(p, 'early', wish(p, 'A.model == "t4"'))
-    await ask(p, 'late', wish(p, 'true', 'A.model == "t4"'))
+    await ask(p, 'early', device_request(p, 'A.model == "t4"'))
+    await ask(p, 'late', device_request(p, 'true', 'A.model == "t4"'))
     await device_class(p, 'faulty', 'A.speed > 1')
     await p.look()
-    await ask(p, 'classed', wish(p, of='faulty'))
+    await ask(p, 'classed', device_request(p, of='faulty'))
 
 
 @with_devices
 async def devices_wait_for_their_class(p: Play) -> None:
     await offer(p)
-    await ask(p, 'exact', wish(p, of='big'))
-    await ask(p, 'alternative', [wish(p), wish(p, of='never')])
+    await ask(p, 'exact', device_request(p, of='big'))
+    await ask(p, 'alternative', [device_request(p), device_request(p, of='never')])
     await p.look()
     await device_class(p, 'big', 'A.model == "a100"')
     await p.condition('Pod/exact', 'Ready')
@@ -197,15 +197,15 @@ async def devices_wait_for_their_class(p: Play) -> None:
 @with_devices
 async def devices_are_taken_all_or_not_at_all(p: Play) -> None:
     await offer(p)
-    await ask(p, 'none', wish(p, 'A.model == "h100"', **ALL), on=0)
-    await ask(p, 'model', wish(p, 'A.model == "a100"', **ALL), on=0)
-    await ask(p, 'everything', wish(p, **ALL), on=0)
+    await ask(p, 'none', device_request(p, 'A.model == "h100"', **ALL), on=0)
+    await ask(p, 'model', device_request(p, 'A.model == "a100"', **ALL), on=0)
+    await ask(p, 'everything', device_request(p, **ALL), on=0)
 
 
 @with_devices
 async def devices_of_an_incomplete_pool(p: Play) -> None:
     await offer(p, gpus(1), pool={'name': 'both', 'resourceSliceCount': 2}, on=1)
-    await ask(p, 'one', wish(p), on=1)
+    await ask(p, 'one', device_request(p), on=1)
     await p.look()
     await publish(p, [device('late')], 'b', pool={'name': 'both', 'resourceSliceCount': 2}, on=1)
     await p.condition('Pod/one', 'Ready')
@@ -214,54 +214,60 @@ async def devices_of_an_incomplete_pool(p: Play) -> None:
 @scenario(gate='DynamicResourceAllocation', alone=True)
 async def devices_of_a_faulty_pool_end_the_search(p: Play) -> None:
     await offer(p, pool={'name': 'both', 'resourceSliceCount': 2})
-    await ask(p, 'everything', wish(p, **ALL), on=0)
+    await ask(p, 'everything', device_request(p, **ALL), on=0)
     await p.look()
     await p.delete('Pod/everything')
     await publish(p, gpus(1), 'b', pool={'name': 'both', 'resourceSliceCount': 2})
     await p.look()
-    await ask(p, 'one', wish(p), on=0)
+    await ask(p, 'one', device_request(p), on=0)
 
 
 @with_devices
 async def devices_of_an_older_generation_do_not_count(p: Play) -> None:
     await publish(p, [device('new')], 'b', pool={'name': 'a', 'generation': 2})
     await offer(p)
-    await ask(p, 'first', wish(p))
-    await ask(p, 'second', wish(p))
+    await ask(p, 'first', device_request(p))
+    await ask(p, 'second', device_request(p))
 
 
 @with_devices
 async def devices_agree_in_an_attribute(p: Play) -> None:
     await offer(p, gpus(6))
-    await ask(p, 'one', wish(p))
-    await ask(p, 'pair', wish(p, count=2), constraints=[same(p, 'numa')])
-    await ask(p, 'three', wish(p, count=3), constraints=[same(p, 'numa')])
-    await ask(p, 'unknown', wish(p), constraints=[same(p, 'rack')])
+    await ask(p, 'one', device_request(p))
+    await ask(p, 'pair', device_request(p, count=2), constraints=[same(p, 'numa')])
+    await ask(p, 'three', device_request(p, count=3), constraints=[same(p, 'numa')])
+    await ask(p, 'unknown', device_request(p), constraints=[same(p, 'rack')])
 
 
 @with_devices
 async def devices_agree_only_for_some_requests(p: Play) -> None:
     await offer(p, gpus(6))
-    wishes = wish(p), wish(p), wish(p, 'C.memory.isGreaterThan(quantity("80Gi"))')
-    await ask(p, 'trio', *wishes, constraints=[same(p, 'numa', 'r0', 'r2'), same(p, 'model', 'r1', 'r2')])
+    requests = device_request(p), device_request(p), device_request(p, 'C.memory.isGreaterThan(quantity("80Gi"))')
+    await ask(p, 'trio', *requests, constraints=[same(p, 'numa', 'r0', 'r2'), same(p, 'model', 'r1', 'r2')])
 
 
 @with_devices
 async def devices_cannot_all_be_taken_under_a_constraint(p: Play) -> None:
     await offer(p)
-    await ask(p, 'everything', wish(p, **ALL), on=0, constraints=[same(p, 'numa')])
+    await ask(p, 'everything', device_request(p, **ALL), on=0, constraints=[same(p, 'numa')])
 
 
 @with_devices
 async def devices_are_left_for_a_later_request(p: Play) -> None:
     await offer(p)
-    await ask(p, 'four', wish(p, count=2), wish(p, 'A.numa == 0'), wish(p, 'A.model == "t4"'))
+    await ask(
+        p, 'four', device_request(p, count=2), device_request(p, 'A.numa == 0'), device_request(p, 'A.model == "t4"')
+    )
 
 
 @with_devices
 async def devices_are_left_for_another_claim_of_the_pod(p: Play) -> None:
     await offer(p, gpus(2))
-    for name, wanted in (('any', wish(p)), ('small', wish(p, 'A.model == "t4"')), ('more', wish(p))):
+    for name, wanted in (
+        ('any', device_request(p)),
+        ('small', device_request(p, 'A.model == "t4"')),
+        ('more', device_request(p)),
+    ):
         await p.create(f'ResourceClaim/{name}', spec_of_claim({'r': wanted}))
     await p.look()
     await place(p, 'greedy', **using('any', 'small', 'more'))
@@ -274,24 +280,39 @@ async def devices_are_left_for_another_claim_of_the_pod(p: Play) -> None:
 async def devices_of_the_first_available_alternative(p: Play) -> None:
     await offer(p)
     for name in ('first', 'second', 'third', 'fourth'):
-        await ask(p, name, [wish(p, 'A.model == "h100"'), wish(p, 'A.model == "a100"'), wish(p, count=2)])
+        await ask(
+            p,
+            name,
+            [
+                device_request(p, 'A.model == "h100"'),
+                device_request(p, 'A.model == "a100"'),
+                device_request(p, count=2),
+            ],
+        )
 
 
 @with_devices
 async def devices_of_an_alternative_give_way(p: Play) -> None:
     await offer(p, gpus(6))
-    await ask(p, 'crowded', [wish(p, 'A.numa == 0', count=2), wish(p)], wish(p, 'A.numa == 0'))
-    await ask(p, 'constrained', [wish(p, count=3), wish(p, count=2)], constraints=[same(p, 'numa', 'r0/a')])
+    await ask(
+        p, 'crowded', [device_request(p, 'A.numa == 0', count=2), device_request(p)], device_request(p, 'A.numa == 0')
+    )
+    await ask(
+        p,
+        'constrained',
+        [device_request(p, count=3), device_request(p, count=2)],
+        constraints=[same(p, 'numa', 'r0/a')],
+    )
 
 
 @with_devices
 async def devices_in_use_are_open_to_an_administrator(p: Play) -> None:
     await p.patch(f'Namespace/{p.namespace}', metadata={'labels': {'resource.kubernetes.io/admin-access': 'true'}})
     await offer(p, gpus(2))
-    await ask(p, 'user', wish(p))
-    await ask(p, 'monitor', wish(p, adminAccess=True, **ALL), on=0)
-    await ask(p, 'twice', wish(p, adminAccess=True), wish(p, adminAccess=True))
-    await ask(p, 'other', wish(p))
+    await ask(p, 'user', device_request(p))
+    await ask(p, 'monitor', device_request(p, adminAccess=True, **ALL), on=0)
+    await ask(p, 'twice', device_request(p, adminAccess=True), device_request(p, adminAccess=True))
+    await ask(p, 'other', device_request(p))
 
 
 @with_devices
@@ -299,7 +320,9 @@ async def devices_get_the_configuration_of_class_and_claim(p: Play) -> None:
     await device_class(p, 'tuned', config=[opaque(p, 'class 1'), opaque(p, 'class 2')])
     await offer(p)
     config = [opaque(p, 'all'), opaque(p, 'one', 'r1'), opaque(p, 'two', 'r0', 'r2')]
-    await ask(p, 'tuned', wish(p, of='tuned'), wish(p), wish(p, of='tuned'), config=config)
+    await ask(
+        p, 'tuned', device_request(p, of='tuned'), device_request(p), device_request(p, of='tuned'), config=config
+    )
 
 
 @with_devices
@@ -308,7 +331,7 @@ async def devices_get_the_configuration_of_their_alternative(p: Play) -> None:
         await device_class(p, name, config=[opaque(p, name)])
     await offer(p)
     config = [opaque(p, 'parent', 'r0'), opaque(p, 'unused', 'r0/a'), opaque(p, 'used', 'r0/b')]
-    await ask(p, 'tuned', [wish(p, of='rare', count=5), wish(p, of='usual')], config=config)
+    await ask(p, 'tuned', [device_request(p, of='rare', count=5), device_request(p, of='usual')], config=config)
 
 
 @with_devices
@@ -324,15 +347,15 @@ async def devices_on_the_network_are_reached_from_some_nodes(p: Play) -> None:
             nodeSelector={'nodeSelectorTerms': [term]},
         )
     await p.look()
-    await ask(p, 'both', wish(p, 'A.kind == "nic"'), wish(p, 'A.kind == "disk"'))
-    await ask(p, 'far', wish(p, 'A.kind == "nic"'), on=2)
-    await ask(p, 'near', wish(p, 'A.kind == "nic"'), on=0)
+    await ask(p, 'both', device_request(p, 'A.kind == "nic"'), device_request(p, 'A.kind == "disk"'))
+    await ask(p, 'far', device_request(p, 'A.kind == "nic"'), on=2)
+    await ask(p, 'near', device_request(p, 'A.kind == "nic"'), on=0)
 
 
 @with_devices
 async def devices_for_all_nodes_are_shared_across_nodes(p: Play) -> None:
     await offer(p, gpus(1), on=None, allNodes=True, pool={'name': 'net'})
-    await ask(p, 'shared', wish(p), on=0)
+    await ask(p, 'shared', device_request(p), on=0)
     await place(p, 'second', on=2, **using('shared'))
     await p.look()
     await p.delete('Pod/shared')
@@ -343,7 +366,7 @@ async def devices_for_all_nodes_are_shared_across_nodes(p: Play) -> None:
 async def devices_of_a_shared_claim_draw_its_other_pods(p: Play) -> None:
     await publish(p, gpus(), 'b', on=2)
     await offer(p)
-    await ask(p, 'shared', wish(p), on=2)
+    await ask(p, 'shared', device_request(p), on=2)
     await place(p, 'drawn', **using('shared'))
     await place(p, 'held', on=0, **using('shared'))
 
@@ -352,7 +375,7 @@ async def devices_of_a_shared_claim_draw_its_other_pods(p: Play) -> None:
 async def devices_of_an_unused_claim_are_allocated_anew(p: Play) -> None:
     await publish(p, gpus(1), 'b', on=1)
     await offer(p, gpus(1))
-    await p.create('ResourceClaim/moved', spec_of_claim({'r': wish(p)}), meta={'finalizers': [FINALIZER]})
+    await p.create('ResourceClaim/moved', spec_of_claim({'r': device_request(p)}), meta={'finalizers': [FINALIZER]})
     results = [{'request': 'r', 'driver': driver(p), 'pool': 'a', 'device': 'gpu-0'}]
     there = {'nodeSelectorTerms': [having(HOST, p.nodes[0])]}
     await p.patch(
@@ -365,7 +388,7 @@ async def devices_of_an_unused_claim_are_allocated_anew(p: Play) -> None:
 
 @with_devices
 async def devices_come_from_a_template_for_each_pod(p: Play) -> None:
-    await p.create('ResourceClaimTemplate/gpu', {'spec': spec_of_claim({'r': wish(p)})})
+    await p.create('ResourceClaimTemplate/gpu', {'spec': spec_of_claim({'r': device_request(p)})})
     await offer(p, gpus(2))
     for name in ('first', 'second', 'third'):
         await place(p, name, resourceClaims=[{'name': 'gpu', 'resourceClaimTemplateName': 'gpu'}])
@@ -380,7 +403,7 @@ async def devices_wait_until_the_claim_exists(p: Play) -> None:
     await offer(p)
     await p.pod('early', **using('late'))
     await p.look()
-    await p.create('ResourceClaim/late', spec_of_claim({'r': wish(p)}))
+    await p.create('ResourceClaim/late', spec_of_claim({'r': device_request(p)}))
     await p.condition('Pod/early', 'Ready')
 
 
@@ -388,8 +411,8 @@ async def devices_wait_until_the_claim_exists(p: Play) -> None:
 async def devices_number_from_none_to_thirty_two(p: Play) -> None:
     await offer(p, [device(f'd{i}') for i in range(40)])
     await ask(p, 'none', on=0)
-    await ask(p, 'too-many', wish(p, count=20), wish(p, count=13))
-    await ask(p, 'fewer', wish(p, count=20), [wish(p, count=13), wish(p, count=12)])
+    await ask(p, 'too-many', device_request(p, count=20), device_request(p, count=13))
+    await ask(p, 'fewer', device_request(p, count=20), [device_request(p, count=13), device_request(p, count=12)])
 
 
 @scenario(gate='DRAConsumableCapacity')
@@ -397,16 +420,18 @@ async def devices_are_shared_by_capacity(p: Play) -> None:
     policy = {'default': '2Gi', 'validRange': {'min': '1Gi', 'step': '1Gi', 'max': '6Gi'}}
     capacity = {'memory': {'value': '10Gi', 'requestPolicy': policy}}
     await offer(p, [device('big', more={'allowMultipleAllocations': True, 'capacity': capacity})])
-    await ask(p, 'default', wish(p))
+    await ask(p, 'default', device_request(p))
     for name, amount in (('rounded', '2500Mi'), ('beyond', '7Gi'), ('rest', '5Gi'), ('late', '1')):
-        await ask(p, name, wish(p, capacity={'requests': {'memory': amount}}))
+        await ask(p, name, device_request(p, capacity={'requests': {'memory': amount}}))
 
 
 @scenario(gate='DRAConsumableCapacity')
 async def devices_differ_in_an_attribute(p: Play) -> None:
     await offer(p)
-    await ask(p, 'apart', wish(p), wish(p), constraints=[{'distinctAttribute': f'{driver(p)}/numa'}])
-    await ask(p, 'roomy', wish(p, capacity={'requests': {'memory': '50Gi'}}))
+    await ask(
+        p, 'apart', device_request(p), device_request(p), constraints=[{'distinctAttribute': f'{driver(p)}/numa'}]
+    )
+    await ask(p, 'roomy', device_request(p, capacity={'requests': {'memory': '50Gi'}}))
 
 
 async def _report(p: Play, claim: str, condition: str) -> None:
@@ -423,7 +448,7 @@ async def _report(p: Play, claim: str, condition: str) -> None:
 async def devices_are_attached_before_the_pod_is_bound(p: Play) -> None:
     late = {'bindsToNode': True, 'bindingConditions': ['Attached'], 'bindingFailureConditions': ['Broken']}
     await offer(p, [device('far', more=late)])
-    await p.create('ResourceClaim/far', spec_of_claim({'r': wish(p)}))
+    await p.create('ResourceClaim/far', spec_of_claim({'r': device_request(p)}))
     await p.pod('far', **using('far'))
     await _report(p, 'far', 'Attached')
     await p.condition('Pod/far', 'Ready')

@@ -42,8 +42,8 @@ class Kubelet:
         return format_time(self._client.env.clock.wall())
 
     async def register(self, name: str, zone: str) -> None:
-        room = {'cpu': '4', 'memory': '8Gi', 'pods': '500'}
-        status = {'capacity': room, 'allocatable': room, 'conditions': [self.condition('Ready', 'True')]}
+        capacity = {'cpu': '4', 'memory': '8Gi', 'pods': '500'}
+        status = {'capacity': capacity, 'allocatable': capacity, 'conditions': [self.condition('Ready', 'True')]}
         meta = {'name': name, 'labels': {HOST: name, ZONE: zone, 'kubernetes.io/os': 'linux'}}
         meta['annotations'] = {'volumes.kubernetes.io/controller-managed-attach-detach': 'true'}
         network = {'podCIDR': f'10.200.{next(self._serials) % 256}.0/24'}

@@ -35,7 +35,7 @@ def test_the_default_profile_names_only_calls_that_have_numbers():
 
 
 @pytest.mark.parametrize(
-    ('of_image', 'wishes', 'found'),
+    ('of_image', 'context', 'found'),
     [
         ('', {}, (0, 0, [], '/root')),
         ('app', {}, (1000, 100, [50], '/app')),
@@ -45,11 +45,11 @@ def test_the_default_profile_names_only_calls_that_have_numbers():
         ('app', {'runAsUser': 0}, (0, 0, [], '/root')),
     ],
 )
-def test_users_are_resolved_by_the_accounts_of_the_image(of_image, wishes, found, tmp_path, monkeypatch):
+def test_users_are_resolved_by_the_accounts_of_the_image(of_image, context, found, tmp_path, monkeypatch):
     (tmp_path / 'passwd').write_bytes(b'# \xff\n+::::::\nroot:x:0:0::/root:/bin/sh\r\n\napp:x:1000:100::/app:/bin/sh')
     (tmp_path / 'group').write_bytes(b'root:x:0:\nstaff:x:50:other,app\r\n')
     monkeypatch.setattr(accounts, '_rows', lambda path, n, rows=accounts._rows: rows(tmp_path / Path(path).name, n))
-    assert accounts.resolve(security.image_user({}, {}, wishes, of_image)) == found
+    assert accounts.resolve(security.image_user({}, {}, context, of_image)) == found
 
 
 def test_stop_signals_are_read_as_dockerfiles_write_them():

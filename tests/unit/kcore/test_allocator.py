@@ -250,10 +250,10 @@ def test_the_search_finds_the_first_solution_of_a_plain_enumeration():
             if len({*(chosen := [d['name'] for group in groups for d in group]), *taken}) == len(chosen) + len(taken)
             and len({d['attributes']['numa']['int'] for i in bound for d in groups[i]}) <= 1
         )
-        wishes = [
+        requests = [
             [device_request(model and f'A.model == "{model}"', count=count) for model, count in each] for each in asked
         ]
-        wanted = claim('c', *wishes, constraints=[same('numa', *(f'r{i}' for i in bound))] if bound else [])
+        wanted = claim('c', *requests, constraints=[same('numa', *(f'r{i}' for i in bound))] if bound else [])
         expected = next(solutions, None)
         assert names([device_slice(devices)], wanted, [*map(held, taken)]) == expected
         solved += expected is not None

@@ -17,6 +17,6 @@ def test_a_circle_is_found_through_type_checking_relative_and_late_imports(tmp_p
     }.items():
         (tmp_path / 'kapi' / f'{name}.py').write_text(text)
     assert list(report('kapi', import_graph(tmp_path, 'kapi'), arrows=False)) == [
-        'kapi: 4 files, 3 rooms, 3 arrows, 2 of them on a circle of rooms',
+        'kapi: 4 files, 3 parts, 3 arrows, 2 of them on a circle of parts',
         '  circle of 3 files: a room room.b',
     ]

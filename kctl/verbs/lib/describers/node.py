@@ -79,7 +79,7 @@ def _lease(session: Session, name: str, page: Page) -> None:
 def _pods(session: Session, node: Obj, page: Page) -> None:
     fields = f'spec.nodeName={node["metadata"]["name"]},status.phase!=Succeeded,status.phase!=Failed'
     pods = related.listed(session, PODS, None, fieldSelector=fields)
-    room = in_integers(status_of(node).get('allocatable') or {})
+    allocatable = in_integers(status_of(node).get('allocatable') or {})
     totals: dict[Side, dict[str, int]] = {'requests': {}, 'limits': {}}
     page.line(f'Non-terminated Pods:\t({len(pods)} in total)')
     page.line('Namespace\tName\t\tCPU Requests\tCPU Limits\tMemory Requests\tMemory Limits\tAge', 1)
@@ -89,7 +89,7 @@ def _pods(session: Session, node: Obj, page: Page) -> None:
         for kind, amounts in used.items():
             for name, amount in amounts.items():
                 totals[kind][name] = totals[kind].get(name, 0) + amount
-        cells = [_share(name, used[kind].get(name, 0), room) for name in ('cpu', 'memory') for kind in totals]
+        cells = [_share(name, used[kind].get(name, 0), allocatable) for name in ('cpu', 'memory') for kind in totals]
         meta = pod['metadata']
         age = page.since(meta.get('creationTimestamp'))
         page.line('\t'.join([meta['namespace'], meta['name'], '', *cells, age]), 1)
@@ -98,12 +98,12 @@ def _pods(session: Session, node: Obj, page: Page) -> None:
     page.line('Resource\tRequests\tLimits', 1)
     page.line('--------\t--------\t------', 1)
     for name in COUNTED:
-        requested, limited = (_share(name, totals[kind].get(name, 0), room) for kind in totals)
+        requested, limited = (_share(name, totals[kind].get(name, 0), allocatable) for kind in totals)
         page.line(f'{name}\t{requested}\t{limited}', 1)
 
 
-def _share(name: str, amount: int, room: dict[str, int]) -> str:
-    percent = amount * 100 // room[name] if room.get(name) else 0
+def _share(name: str, amount: int, allocatable: dict[str, int]) -> str:
+    percent = amount * 100 // allocatable[name] if allocatable.get(name) else 0
     return f'{_text(name, amount)} ({percent}%)'
 
 

@@ -20,7 +20,7 @@ def numbers(*names):
 
 
 @pytest.mark.parametrize(
-    ('wishes', 'kept'),
+    ('context', 'kept'),
     [
         ({}, numbers(*DEFAULT)),
         ({'capabilities': {'drop': ['ALL']}}, ()),
@@ -30,20 +30,20 @@ def numbers(*names):
         ({'privileged': True}, None),
     ],
 )  # fmt: skip
-def test_a_privileged_agent_bounds_capabilities_as_engines_do(wishes, kept):
-    assert security.bounding(wishes, ROOT) == kept
+def test_a_privileged_agent_bounds_capabilities_as_engines_do(context, kept):
+    assert security.bounding(context, ROOT) == kept
 
 
 @pytest.mark.parametrize(
-    ('wishes', 'words'),
+    ('context', 'words'),
     [
         ({'privileged': True}, 'no privilege to give'),
         ({'capabilities': {'add': ['NET_ADMIN']}}, 'cannot be added: this node agent is not privileged'),
     ],
 )
-def test_an_agent_without_privilege_refuses_capabilities_that_it_cannot_give(wishes, words):
+def test_an_agent_without_privilege_refuses_capabilities_that_it_cannot_give(context, words):
     with pytest.raises(RunError, match=words):
-        security.bounding(wishes, USER)
+        security.bounding(context, USER)
 
 
 @pytest.mark.parametrize('name', ['SYS_PTRACE', 'NET_BIND_SERVICE'])
@@ -56,7 +56,7 @@ def test_an_agent_without_privilege_has_nothing_to_drop():
 
 
 @pytest.mark.parametrize(
-    ('wishes', 'found'),
+    ('context', 'found'),
     [
         ({}, (None, None, ())),
         ({'runAsUser': 1000}, (1000, 0, ())),
@@ -67,16 +67,16 @@ def test_an_agent_without_privilege_has_nothing_to_drop():
         ({'fsGroup': 3000}, (os.geteuid(), 0, (3000,))),
     ],
 )
-def test_users_and_groups_are_as_asked_where_the_agent_can_change_them(make_pod, wishes, found):
+def test_users_and_groups_are_as_asked_where_the_agent_can_change_them(make_pod, context, found):
     pod = make_pod()
-    assert security.user(pod, pod['spec']['containers'][0], wishes, ROOT) == found
+    assert security.user(pod, pod['spec']['containers'][0], context, ROOT) == found
 
 
-@pytest.mark.parametrize('wishes', [{'runAsUser': os.geteuid() + 1}, {'runAsGroup': os.getegid() + 1}])
-def test_another_user_is_refused_without_privilege(make_pod, wishes):
+@pytest.mark.parametrize('context', [{'runAsUser': os.geteuid() + 1}, {'runAsGroup': os.getegid() + 1}])
+def test_another_user_is_refused_without_privilege(make_pod, context):
     pod = make_pod()
     with pytest.raises(RunError, match=r'^runAs\w+ \d+: this node agent runs as \d+ and is not privileged'):
-        security.user(pod, pod['spec']['containers'][0], wishes, USER)
+        security.user(pod, pod['spec']['containers'][0], context, USER)
     own = {'runAsUser': os.geteuid(), 'runAsGroup': os.getegid()}
     assert security.user(pod, pod['spec']['containers'][0], own, USER) == (None, None, ())
 
@@ -89,7 +89,7 @@ def test_run_as_non_root_refuses_root(make_pod):
 
 
 @pytest.mark.parametrize(
-    ('wishes', 'words'),
+    ('context', 'words'),
     [
         ({'seccompProfile': {'type': 'Localhost', 'localhostProfile': 'x'}}, 'no seccomp profiles'),
         ({'appArmorProfile': {'type': 'Localhost', 'localhostProfile': 'x'}}, 'no AppArmor profiles'),
@@ -97,9 +97,9 @@ def test_run_as_non_root_refuses_root(make_pod):
         ({'readOnlyRootFilesystem': True}, 'cannot give containers a mount namespace'),
     ],
 )
-def test_security_settings_that_cannot_be_enforced_are_refused(wishes, words):
+def test_security_settings_that_cannot_be_enforced_are_refused(context, words):
     with pytest.raises(RunError, match=words):
-        security.check(wishes, USER)
+        security.check(context, USER)
 
 
 def test_a_tenant_gains_nothing_by_a_user_namespace_that_has_the_ids_of_the_node():
@@ -110,31 +110,31 @@ def test_a_tenant_gains_nothing_by_a_user_namespace_that_has_the_ids_of_the_node
 
 
 def test_a_default_profile_is_announced_as_not_enforced():
-    wishes = {'seccompProfile': {'type': 'RuntimeDefault'}, 'appArmorProfile': {'type': 'Unconfined'}}
-    security.check(wishes, USER)
-    (text,) = security.announcements(wishes, ROOT)
+    context = {'seccompProfile': {'type': 'RuntimeDefault'}, 'appArmorProfile': {'type': 'Unconfined'}}
+    security.check(context, USER)
+    (text,) = security.announcements(context, ROOT)
     assert text.startswith('seccompProfile RuntimeDefault is not enforced')
 
 
 @pytest.mark.parametrize(
-    ('wishes', 'words'),
+    ('context', 'words'),
     [
         ({'seLinuxOptions': {'level': 's0'}}, 'seLinuxOptions are ignored'),
         ({'capabilities': {'add': ['NONE'], 'drop': ['NET_RAWW']}}, 'unknown capabilities are ignored: NET_RAWW, NONE'),
     ],
 )
-def test_what_a_kubelet_ignores_is_announced_and_stops_no_container(wishes, words):
-    security.check(wishes, USER)
-    assert (security.bounding(wishes, USER), security.bounding(wishes, ROOT)) == (None, numbers(*DEFAULT))
-    (text,) = security.announcements(wishes, ROOT)
+def test_what_a_kubelet_ignores_is_announced_and_stops_no_container(context, words):
+    security.check(context, USER)
+    assert (security.bounding(context, USER), security.bounding(context, ROOT)) == (None, numbers(*DEFAULT))
+    (text,) = security.announcements(context, ROOT)
     assert text.startswith(words)
 
 
 def test_groups_that_cannot_be_given_are_announced():
-    wishes = {'fsGroup': 3000, 'supplementalGroups': [4000, os.getegid()]}
-    (text,) = security.announcements(wishes, USER)
+    context = {'fsGroup': 3000, 'supplementalGroups': [4000, os.getegid()]}
+    (text,) = security.announcements(context, USER)
     assert text.startswith('groups 3000, 4000 are not given to containers')
-    assert security.announcements(wishes, ROOT) == []
+    assert security.announcements(context, ROOT) == []
 
 
 def test_a_container_status_shows_its_user():
