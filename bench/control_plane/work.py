@@ -24,7 +24,9 @@ from kcore.env import Env
 CLIENTS = 50
 LISTERS = 4
 WRITERS = 10
-"""The number of concurrent writers in the watch cases. kube-apiserver may drop a watcher that is more than ten behind.
+"""The number of concurrent writers in the watch cases.
+
+kube-apiserver may drop a watcher that is more than ten changes behind.
 """
 STOCK, CREATED, DEPLOYED = NAMESPACES = 'stock', 'created', 'deployed'
 NEW_DEFINITION_S = 6.0

@@ -46,6 +46,8 @@ class Site:
 
 
 class Life:
+    """The lifecycle of one pod on a simulated node."""
+
     def __init__(self, site: Site, pod: Obj) -> None:
         """Begin to simulate a pod, from the state that its status reports."""
         self.pod = pod

@@ -39,6 +39,8 @@ class _Lease(NamedTuple):
 
 
 class Nodes:
+    """Registers a simulator's nodes, and keeps their status and Leases current."""
+
     def __init__(self, config: FleetConfig, client: Client, nodes: Informer) -> None:
         self._config = config
         self._client = client

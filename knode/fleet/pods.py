@@ -63,6 +63,8 @@ def _was_admitted(pod: Obj) -> bool:
 
 
 class Pods:
+    """Runs the pods that are bound to a simulator's nodes."""
+
     def __init__(self, env: Env, nodes: Informer, pods: Informer, statuses: Statuses, gates: Gates) -> None:
         self._env = env
         self._statuses = statuses

@@ -15,6 +15,8 @@ LONG_RUNNING = frozenset({'exec', 'attach', 'portForward'})
 
 
 class Traffic:
+    """The metrics of requests to the node's server."""
+
     def __init__(self, clock: Clock, registry: CollectorRegistry) -> None:
         self._clock = clock
         self._total = Counter(

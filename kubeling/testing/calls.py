@@ -40,6 +40,8 @@ def match_of(given: Filter) -> Match:
 
 @dataclass(slots=True)
 class Call:
+    """One API request of the code under test."""
+
     time: datetime
     verb: str
     resource: str

@@ -27,6 +27,8 @@ RECENT_CALLS = 100
 
 
 class Write(NamedTuple):
+    """One stored change of an object."""
+
     time: datetime
     verb: str
     """create, update or delete."""

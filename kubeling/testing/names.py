@@ -37,6 +37,8 @@ NAMES_SHOWN = 12
 
 
 class Names:
+    """Checks the names in a test's calls against those that have occurred in the cluster."""
+
     def __init__(self, journal: Journal, ledger: Ledger, server: Callable[[], ApiServer]) -> None:
         self._journal = journal
         self._seen = journal.seen

@@ -21,6 +21,8 @@ _REMOTE = (Clock, ApiFaults, Machine, AbstractContextManager, AbstractAsyncConte
 
 
 class Runs(Protocol):
+    """Anything that can run a coroutine on its event loop for a synchronous caller."""
+
     @property
     def loop(self) -> asyncio.AbstractEventLoop: ...
 

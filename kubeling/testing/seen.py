@@ -14,6 +14,8 @@ Steps = tuple[str, ...]
 
 
 class Sighting(NamedTuple):
+    """The namespace, name and labels with which an object has existed."""
+
     namespace: str
     name: str
     labels: frozenset[tuple[str, str]]

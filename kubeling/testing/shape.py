@@ -27,6 +27,8 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Shape:
+    """The options with which a test cluster is created."""
+
     nodes: int = ClusterSettings().nodes
     stores: int = 1
     time: Literal['virtual', 'real'] | None = None

@@ -38,6 +38,8 @@ _THIS_MACHINE = ip_range('127.0.0.0/10')
 
 @dataclass(slots=True)
 class World:
+    """The options, clock and simulated network that the components of one test cluster share."""
+
     shape: Shape
     seed: str
     site: Site

@@ -44,6 +44,8 @@ TOKEN_PROTOCOL = 'base64url.bearer.authorization.k8s.io.'  # noqa: S105 — a pr
 
 
 class Gateway:
+    """The local HTTP proxy through which a browser reaches the API server."""
+
     def __init__(self, config: ClientConfig, acting_as: Headers = ()) -> None:
         """acting_as:  impersonation headers, in place of the kubeconfig's."""
         self.token = secrets.token_urlsafe(24)

@@ -109,6 +109,8 @@ def _why_stopped(flags: Flags) -> str:
 
 @dataclass
 class Session:
+    """One command's connection to the API server, with its credentials, namespace and discovery."""
+
     flags: Flags = field(default_factory=Flags)
     command: str = 'kctl'
     """The command without its arguments. It is sent as the cause of writes."""

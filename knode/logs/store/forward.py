@@ -25,6 +25,8 @@ ANSWER_BYTES_MAX = 8 << 20
 
 
 class Forwarder:
+    """Sends stored log lines to one external system."""
+
     def __init__(self, config: NodeConfig, env: Env, collector: LogCollector, name: str) -> None:
         self._config = config
         self._env = env

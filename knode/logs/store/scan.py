@@ -24,6 +24,8 @@ _NEEDS_ONE_LINE = re.compile(r'\\[AzC]|\(\?\w*-')
 
 
 class Scan:
+    """A pass over the stored lines that match one log query."""
+
     def __init__(
         self, store: Store, query: LogQuery, times: range, grants: Mapping[str, Grant] | None, check: Callable[[], None]
     ) -> None:

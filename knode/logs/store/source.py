@@ -40,6 +40,8 @@ class Chunk(NamedTuple):
 
 
 class Source:
+    """The log of one container attempt, as the log store reads it."""
+
     def __init__(self, path: Path, labels: Callable[[], Labels]) -> None:
         """Open a container's log for collection. Raises OSError."""
         self.path = path

@@ -67,6 +67,8 @@ class DamagedBlock(Exception):
 
 
 class Stream(NamedTuple):
+    """A log stream: the stored lines that share one set of labels."""
+
     id: int
     encoded_labels: bytes
     lines: int

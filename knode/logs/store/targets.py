@@ -27,6 +27,8 @@ class Retry(Exception):
 
 
 class Target(Protocol):
+    """The wire format of a system to which logs are forwarded."""
+
     content_type: str
 
     def encode(self, runs: Sequence[Run]) -> bytes: ...

@@ -41,6 +41,8 @@ def tabulate(lines: Sequence[str], padding: int = PADDING) -> str:
 
 
 class Page:
+    """The text of one `kctl describe`, built line by line."""
+
     def __init__(self, *, with_events: bool = True) -> None:
         self._with_events = with_events
         self._lines: list[str] = []
