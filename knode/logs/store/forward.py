@@ -24,7 +24,7 @@ REQUEST_S = 30.0
 ANSWER_BYTES_MAX = 8 << 20
 
 
-class Forwarder:
+class LogForwarder:
     """Sends stored log lines to one external system."""
 
     def __init__(self, config: NodeConfig, env: Env, collector: LogCollector, name: str) -> None:

@@ -24,6 +24,6 @@ class LogService:
         self.routes = SearchHandlers(env, self.collector).routes()
         self.tasks: dict[str, Callable[[], Awaitable[object]]] = {'collect logs': self.collector.run}
         for name in config.log_targets:
-            from knode.logs.store.forward import Forwarder  # noqa: PLC0415 — it imports the database
+            from knode.logs.store.forward import LogForwarder  # noqa: PLC0415 — it imports the database
 
-            self.tasks[f'forward logs to {name}'] = Forwarder(config, env, self.collector, name).run
+            self.tasks[f'forward logs to {name}'] = LogForwarder(config, env, self.collector, name).run

@@ -59,14 +59,14 @@ async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
     if asks_for_spdy(request):
         duplex = await accept(request, negotiate(request.headers, (PROTOCOL,)))
         try:
-            await Forwarder(pod, SpdyConnection(duplex)).run()
+            await PortForwarder(pod, SpdyConnection(duplex)).run()
         finally:
             duplex.close()
         return Upgraded()
     carrier = WebSocketCarrier()
     await carrier.response.prepare(request)
     try:
-        await Forwarder(pod, SpdyConnection(carrier)).run()
+        await PortForwarder(pod, SpdyConnection(carrier)).run()
     finally:
         await carrier.response.close()
     return carrier.response
@@ -145,7 +145,7 @@ class _Pair:
     task: asyncio.Task[None] | None = None
 
 
-class Forwarder:
+class PortForwarder:
     """One `kubectl port-forward`."""
 
     def __init__(self, pod: PodPorts, spdy: SpdyConnection) -> None:

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 
 from kcore.tasks import start_detached, stop
-from knode.logs.store.forward import Forwarder
+from knode.logs.store.forward import LogForwarder
 from knode.node.config import NodeConfig
 from tests.support.knode.logs.store.fixtures import Node, numbers
 from tests.support.wire import server
@@ -32,7 +32,7 @@ async def forwarding(node: Node, name: str, path: str, handle):
     async with server(handle) as port:
         url = {f'log_forward_{name}': f'http://127.0.0.1:{port}{path}'}
         config = NodeConfig(**CONFIG, **url, log_forward_headers_file=headers)
-        task = start_detached('forward', Forwarder(config, node.env, node.collector, name).run())
+        task = start_detached('forward', LogForwarder(config, node.env, node.collector, name).run())
         yield
         while (await node.collector.current()).unsent(name, 1) and not task.done():
             await asyncio.sleep(0.01)
