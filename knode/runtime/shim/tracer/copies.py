@@ -12,7 +12,7 @@ from knode.runtime.shim.tracer import layers
 
 
 @contextlib.contextmanager
-def same_times(directory: bytes) -> Iterator[None]:
+def same_times(directory: bytes | str) -> Iterator[None]:
     """Keep the times of a directory, whose entries do not change for the container."""
     before = os.stat(directory)
     yield

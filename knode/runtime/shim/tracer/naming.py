@@ -30,6 +30,10 @@ class _Name(NamedTuple):
     last: bytes
     has_slash: bool
 
+    @property
+    def directory(self) -> Node:
+        return self.node if self.last in _NO_ENTRY else self.node.parent
+
 
 def _name(t: Thread, at: int) -> _Name:
     path = t.text(at)
@@ -105,7 +109,8 @@ def _remove(t: Thread, at: int, flags: int) -> int:
     node.parent.tree.check_writable(node.parent)
     if not node.kind:
         return -errno.ENOENT
-    rights.check_entry(t, node)
+    if flags or not has_slash:
+        rights.check_entry(t, node)
     if node.kind == stat.S_IFDIR and not flags:
         return -errno.EISDIR
     if node.kind != stat.S_IFDIR and (flags or has_slash):
@@ -139,6 +144,9 @@ def _rename(t: Thread, source_at: int, target_at: int, flags: int) -> int:
     rights.check_entry(t, target)
     if target.kind and not exchange and (source.kind == stat.S_IFDIR) != (target.kind == stat.S_IFDIR):
         return -errno.ENOTDIR if source.kind == stat.S_IFDIR else -errno.EISDIR
+    for moving in (source, target) if exchange else (source,):
+        if moving.kind == stat.S_IFDIR and not moving.is_mount and source.parent.host != target.parent.host:
+            rights.check(t, moving, os.W_OK)  # its entry `..` changes
     if source.is_mount or target.is_mount:
         return -errno.EBUSY
     tree = source.tree
@@ -156,10 +164,10 @@ def _rename(t: Thread, source_at: int, target_at: int, flags: int) -> int:
 def _check_names(old: _Name, new: _Name, flags: int) -> None:
     source = old.node
     target = new.node
+    if old.directory.tree is not new.directory.tree:
+        raise failure(errno.EXDEV)
     if old.last in _NO_ENTRY or new.last in _NO_ENTRY:
         raise failure(errno.EEXIST if flags == _NOREPLACE and old.last not in _NO_ENTRY else errno.EBUSY)
-    if source.parent.tree is not target.parent.tree:
-        raise failure(errno.EXDEV)
     source.parent.tree.check_writable(source.parent)
     if not source.kind or (flags == _EXCHANGE and not target.kind):
         raise failure(errno.ENOENT)

@@ -6,7 +6,7 @@ import os
 import stat
 from collections.abc import Iterator
 
-from knode.runtime.shim.tracer import layers
+from knode.runtime.shim.tracer import copies, layers
 from knode.runtime.shim.tracer.layers import Note
 
 Key = tuple[int, int]
@@ -53,7 +53,8 @@ class Notes:
 
     def save(self, directory: str) -> None:
         keys = ((path[len(directory) :] or '/', key(os.lstat(path))) for path in _paths(directory))
-        layers.write_notes(directory, {path: self.known[file] for path, file in keys if file in self.known})
+        with copies.same_times(directory):
+            layers.write_notes(directory, {path: self.known[file] for path, file in keys if file in self.known})
 
 
 def _paths(top: str) -> Iterator[str]:

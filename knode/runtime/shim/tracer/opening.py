@@ -33,8 +33,8 @@ def _open(t: Thread, at: int, flags: int, mode: int) -> Answer:
     if flags & _O_PATH:
         flags &= _O_PATH | os.O_NOFOLLOW
     path = t.text(at)
-    if flags & os.O_CREAT and path.endswith(b'/'):
-        t.view.find(t, t.directory(at), path.rstrip(b'/') or b'/', False)
+    if flags & os.O_CREAT and path.endswith(b'/') and os.path.basename(path.rstrip(b'/')) not in {b'', b'.', b'..'}:
+        t.view.find(t, t.directory(at), path.rstrip(b'/'), False)
         return -errno.EISDIR
     node = t.view.find(t, t.directory(at), path, not (flags & os.O_NOFOLLOW or flags & _NEW == _NEW))
     if flags & (os.O_ACCMODE | os.O_CREAT | os.O_TRUNC):

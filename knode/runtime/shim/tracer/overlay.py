@@ -48,8 +48,11 @@ class Overlay(Tree):
         self.root = Node(self, None, b'', upper, S_IFDIR)
         self.root.layers = tuple(lower)
         os.makedirs(upper, 0o755, exist_ok=True)
-        if lower[0] in self._noted:
-            notes.set(os.stat(upper), self._noted[lower[0]])
+        top = os.stat(lower[0])
+        os.chmod(upper, layers.disk_mode(top.st_mode))
+        os.utime(upper, ns=(top.st_atime_ns, top.st_mtime_ns))
+        notes.forget(os.stat(upper))
+        notes.set(os.stat(upper), self._noted.get(lower[0]) or notes.of(top))
 
     # --- reading
 

@@ -1,0 +1,22 @@
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from tests.support.tracer.running import busybox_layer, fingerprint, traced
+
+
+@pytest.fixture(scope='module')
+def layer(tmp_path_factory):
+    """A layer with busybox, which no test of the module may change."""
+    made = busybox_layer(tmp_path_factory.mktemp('layer'))
+    before = fingerprint(made)
+    yield made
+    assert fingerprint(made) == before
+
+
+@pytest.fixture
+def inside(tmp_path, layer):
+    """Runs a function as the first process of a container, and returns its result."""
+    return partial(traced, tmp_path, [layer])

@@ -1,0 +1,68 @@
+"""The same random operations on the tracer's layers and on the kernel's overlayfs. TRACER_SEEDS runs more seeds."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from functools import partial
+
+import pytest
+
+from knode.runtime.shim import kernel
+from knode.runtime.shim.tracer.settings import Mount
+from tests.support.tracer.operations import MOUNTS, Operations
+from tests.support.tracer.running import Fork, fingerprint, traced
+
+LAYERS = 4
+OPERATIONS = 250
+
+
+def operate(seed):
+    return Operations(seed).run(OPERATIONS)
+
+
+def prepare(top):
+    for name in MOUNTS:
+        (top / 'base' / name).mkdir(parents=True)
+        (top / name / 'a').mkdir(parents=True)
+        (top / name / 'b').write_text(name)
+    return [top / 'base']
+
+
+def in_kernel(top, layers, upper, seed):
+    work = upper.with_suffix('.work')
+    work.mkdir()
+    upper.mkdir()
+    shutil.copystat(layers[0], upper)
+    os.chown(upper, layers[0].stat().st_uid, layers[0].stat().st_gid)
+    kernel.unshare(kernel.CLONE_NEWNS)
+    kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
+    directories = f'lowerdir={":".join(map(str, layers))},upperdir={upper},workdir={work}'
+    kernel.mount('overlay', str(upper), 'overlay', 0, f'userxattr,volatile,index=off,{directories}')
+    for name in MOUNTS:
+        kernel.mount(str(top / name), str(upper / name), flags=kernel.MS_BIND)
+    kernel.set_read_only(str(upper / 'sealed'), value=True, recursive=False)
+    os.chroot(upper)
+    os.chdir('/')
+    return operate(seed)
+
+
+@pytest.mark.needs('root', 'userns')
+@pytest.mark.parametrize('seed', range(int(os.environ.get('TRACER_SEEDS', '3'))))
+def test_results_are_those_of_the_kernel_and_each_writable_layer_serves_as_the_next_lower_one(tmp_path, seed):
+    ours = prepare(tmp_path / 'ours')
+    theirs = prepare(tmp_path / 'theirs')
+    mounts = [
+        Mount(str(tmp_path / 'ours/volume'), '/volume', notes=True),
+        Mount(str(tmp_path / 'ours/sealed'), '/sealed', read_only=True),
+    ]
+    for layer in range(seed * LAYERS, (seed + 1) * LAYERS):
+        our_upper, their_upper = (tmp_path / side / str(layer) for side in ('ours', 'theirs'))
+        before = fingerprint(*ours, tmp_path / 'ours/sealed')
+        wanted = Fork(partial(in_kernel, tmp_path / 'theirs', theirs, their_upper, layer)).result()
+        got = traced(tmp_path, ours, partial(operate, layer), upper=our_upper, mounts=mounts, owners=True, diff=True)
+        for our_line, their_line in zip(got, wanted, strict=True):
+            assert our_line == their_line, f'{our_line} instead of {their_line}'
+        assert fingerprint(*ours, tmp_path / 'ours/sealed') == before
+        ours.insert(0, our_upper)
+        theirs.insert(0, their_upper)

@@ -1,0 +1,184 @@
+"""Programs, threads and signals under the tracer, and the life of its containers."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import errno
+import os
+import re
+import shutil
+import signal
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+
+from knode.node.linux import host
+from knode.runtime.shim.syscalls import NUMBERS
+from knode.runtime.shim.tracer import stops, system
+from knode.runtime.shim.tracer.handle import Tracer
+from knode.runtime.shim.tracer.settings import Mount, Settings
+from tests.support.tracer.running import Fork, shell, start, traced
+
+pytestmark = pytest.mark.needs('busybox')
+
+
+def error_of(function, *arguments):
+    try:
+        function(*arguments)
+    except OSError as e:
+        return errno.errorcode[e.errno]
+    return ''
+
+
+def test_a_dynamic_program_gets_the_loader_of_the_image(tmp_path, layer):
+    needed = re.findall(r'/\S+', subprocess.check_output(['ldd', '/bin/cat'], text=True))
+    for path in needed:
+        copy = tmp_path / 'libraries' / path.lstrip('/')
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(path, copy)
+    (tmp_path / 'program').mkdir()
+    shutil.copy('/bin/cat', tmp_path / 'program')
+
+    def run():
+        return shell('/cat /proc/self/comm /proc/self/cmdline')
+
+    assert 'not found' in traced(tmp_path, [tmp_path / 'program', layer], run)
+    out = traced(tmp_path, [tmp_path / 'program', tmp_path / 'libraries', layer], run)
+    assert out == 'cat\n/cat\0/proc/self/comm\0/proc/self/cmdline\0'
+
+
+def test_a_script_may_be_the_interpreter_of_a_script_with_many_arguments(inside):
+    script = r"""
+        printf '#!/bin/sh\necho "$0,$1,$2,$3,$#"' >inner; printf '#! /inner a b \n' >outer; chmod +x inner outer
+        ./outer x; ./outer $(seq 5000)
+    """
+    assert inside(lambda: shell(script)) == '/inner,a b,./outer,x,3\n/inner,a b,./outer,1,5002\n'
+
+
+def test_a_file_that_is_no_program_is_refused_as_by_the_kernel(inside):
+    def run():
+        files = {
+            '/text': b'text',
+            '/cut': Path('/bin/busybox').read_bytes()[:80],
+            '/loop': b'#!/loop',
+            '/lost': b'#!/x',
+        }
+        for path, content in files.items():
+            host.replace_file(path, content, mode=0o755, sync=False)
+        return [error_of(os.execv, path, ['x']) for path in (*files, '/etc', '/etc/passwd')]
+
+    assert inside(run) == ['ENOEXEC', 'ENOEXEC', 'ELOOP', 'ENOENT', 'EACCES', 'EACCES']
+
+
+def test_any_thread_may_run_a_program_that_has_no_name(inside):
+    def replace():
+        fd = os.memfd_create('program')
+        os.write(fd, Path('/bin/busybox').read_bytes())
+        threading.Thread(target=os.execve, args=(fd, ['sh', '-c', 'exit 7'], {})).start()
+        threading.Event().wait()
+
+    assert inside(lambda: os.waitstatus_to_exitcode(os.waitpid(Fork(replace).pid, 0)[1])) == 7
+
+
+@pytest.mark.parametrize('second_stop', [False, True], ids=['as on this machine', 'as on aarch64'])
+def test_a_waiting_open_keeps_its_path_through_signals_and_job_control(inside, monkeypatch, second_stop):
+    monkeypatch.setattr(stops, 'AARCH64', stops.AARCH64 or second_stop)
+
+    def run():
+        os.mkfifo('/pipe')
+        signal.signal(signal.SIGUSR1, lambda *_: None)
+        signal.siginterrupt(signal.SIGUSR1, False)
+        reader = Fork(Path('/pipe').read_bytes)
+        for _ in range(20):
+            while host.read_file(f'/proc/{reader.pid}/stat').rpartition(b') ')[2][:1] not in b'SZ':
+                os.sched_yield()
+            os.kill(reader.pid, signal.SIGUSR1)
+            os.kill(reader.pid, signal.SIGSTOP)
+            assert os.WIFSTOPPED(os.waitpid(reader.pid, os.WUNTRACED)[1])
+            os.kill(reader.pid, signal.SIGCONT)
+        Path('/pipe').write_bytes(b'text')
+        return reader.result()
+
+    assert inside(run) == b'text'
+
+
+def test_threads_create_a_file_that_others_keep_removing(inside):
+    def churn(errors):
+        for _ in range(100):
+            errors.add(error_of(host.make_file, '/tmp/lock', 0o644))
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink('/tmp/lock')
+
+    def run():
+        errors = set()
+        threads = [threading.Thread(target=churn, args=[errors]) for _ in range(4)]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        return errors, os.listdir('/tmp')
+
+    assert inside(run) == ({''}, [])
+
+
+def test_signals_reach_only_the_container_whose_first_process_is_number_1(inside):
+    outside = os.getpid()
+    group = os.getpgrp()
+
+    def run():
+        os.kill(os.getpid(), signal.SIGTERM)  # it has no handler
+        pid = re.search(r'Pid:\t(\d+)', Path(f'/proc/self/fdinfo/{os.pidfd_open(1)}').read_text())[1]
+        assert int(pid) == os.getpid()
+        return [error_of(os.kill, target, 0) for target in (1, 0, -1, outside, -group)]
+
+    assert inside(run) == ['', '', 'ESRCH', 'ESRCH', 'ESRCH']
+
+
+def test_a_process_that_clears_its_dumpable_flag_keeps_its_files(inside):
+    def run():
+        assert host.prctl(host.PR_SET_DUMPABLE, 0)
+        return Fork(lambda: sorted(os.listdir('/etc'))).result()
+
+    assert inside(run) == ['group', 'passwd']
+
+
+def test_calls_that_would_pass_the_tracer_are_missing(inside):
+    def run():
+        numbers = (NUMBERS['openat2'], NUMBERS['io_uring_setup'], 452)  # the last is fchmodat2
+        return {(system.syscall(number, -1, None, None, None), ctypes.get_errno()) for number in numbers}
+
+    assert inside(run) == {(-1, errno.ENOSYS)}
+
+
+def test_an_exec_shares_the_files_and_ends_with_the_first_process(tmp_path, layer):
+    ready, tell = os.pipe()
+
+    def wait():
+        Path('/tmp/note').write_text('shared')
+        os.write(tell, b'.')
+        signal.pause()
+
+    with contextlib.closing(Tracer(tmp_path)) as tracer:
+        first = start(tracer, 'main', Settings([layer], tmp_path / 'upper'), wait)
+        os.read(ready, 1)
+        out = start(tracer, 'main', None, lambda: shell('chroot /; chroot /; cat /tmp/note')).result()
+        assert out.endswith('Operation not permitted\nshared')
+        assert tracer.read_reports() == [('main', 'chroot')]
+        second = start(tracer, 'main', None, wait)
+        os.read(ready, 1)
+        os.kill(first.pid, signal.SIGKILL)
+        for process in first, second:
+            with pytest.raises(AssertionError, match='ended with -9'):
+                process.result()
+        with pytest.raises(AssertionError, match='container not running'):
+            start(tracer, 'main', None, wait).result()
+    os.close(ready)
+    os.close(tell)
+
+
+def test_a_mount_that_cannot_be_made_fails_the_start(inside, tmp_path):
+    with pytest.raises(AssertionError, match='mount path "/etc/passwd": not a directory'):
+        inside(os.getpid, mounts=[Mount(str(tmp_path), '/etc/passwd')])
