@@ -223,7 +223,10 @@ def filter_calls(program: bytes, *, listen: bool = False) -> int:
     """Add a seccomp filter. Returns the descriptor of its notifications; -1 without `listen`. Raises OSError."""
     flags = _SECCOMP_SPEC_ALLOW | (_SECCOMP_NEW_LISTENER if listen else 0)
     described = ctypes.byref(_Filter(len(program) // 8, program))
-    listener = _done(_syscall(NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags, described), 'seccomp')
+    result = _syscall(NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags, described)
+    if result < 0 and ctypes.get_errno() == errno.EINVAL:  # gVisor lacks the flag for speculation
+        result = _syscall(NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags & ~_SECCOMP_SPEC_ALLOW, described)
+    listener = _done(result, 'seccomp')
     return listener if listen else -1
 
 

@@ -24,8 +24,8 @@ def operate(seed):
 def prepare(top):
     for name in MOUNTS:
         (top / 'base' / name).mkdir(parents=True)
-        (top / name / 'a').mkdir(parents=True)
-        (top / name / 'b').write_text(name)
+        (top / 'mounts' / name / 'a').mkdir(parents=True)
+        (top / 'mounts' / name / 'b').write_text(name)
     return [top / 'base']
 
 
@@ -40,7 +40,7 @@ def in_kernel(top, layers, upper, seed):
     directories = f'lowerdir={":".join(map(str, layers))},upperdir={upper},workdir={work}'
     kernel.mount('overlay', str(upper), 'overlay', 0, f'userxattr,volatile,index=off,{directories}')
     for name in MOUNTS:
-        kernel.mount(str(top / name), str(upper / name), flags=kernel.MS_BIND)
+        kernel.mount(str(top / 'mounts' / name), str(upper / name), flags=kernel.MS_BIND)
     kernel.set_read_only(str(upper / 'sealed'), value=True, recursive=False)
     os.chroot(upper)
     os.chdir('/')
@@ -53,16 +53,16 @@ def test_results_are_those_of_the_kernel_and_each_writable_layer_serves_as_the_n
     ours = prepare(tmp_path / 'ours')
     theirs = prepare(tmp_path / 'theirs')
     mounts = [
-        Mount(str(tmp_path / 'ours/volume'), '/volume', notes=True),
-        Mount(str(tmp_path / 'ours/sealed'), '/sealed', read_only=True),
+        Mount(str(tmp_path / 'ours/mounts/volume'), '/volume', notes=True),
+        Mount(str(tmp_path / 'ours/mounts/sealed'), '/sealed', read_only=True),
     ]
     for layer in range(seed * LAYERS, (seed + 1) * LAYERS):
         our_upper, their_upper = (tmp_path / side / str(layer) for side in ('ours', 'theirs'))
-        before = fingerprint(*ours, tmp_path / 'ours/sealed')
+        before = fingerprint(*ours, tmp_path / 'ours/mounts/sealed')
         wanted = Fork(partial(in_kernel, tmp_path / 'theirs', theirs, their_upper, layer)).result()
         got = traced(tmp_path, ours, partial(operate, layer), upper=our_upper, mounts=mounts, owners=True, diff=True)
         for our_line, their_line in zip(got, wanted, strict=True):
             assert our_line == their_line, f'{our_line} instead of {their_line}'
-        assert fingerprint(*ours, tmp_path / 'ours/sealed') == before
+        assert fingerprint(*ours, tmp_path / 'ours/mounts/sealed') == before
         ours.insert(0, our_upper)
         theirs.insert(0, their_upper)

@@ -164,7 +164,7 @@ def test_an_exec_shares_the_files_and_ends_with_the_first_process(tmp_path, laye
     with contextlib.closing(Tracer(tmp_path)) as tracer:
         first = start(tracer, 'main', Settings([layer], tmp_path / 'upper'), wait)
         os.read(ready, 1)
-        out = start(tracer, 'main', None, lambda: shell('chroot /; chroot /; cat /tmp/note')).result()
+        out = start(tracer, 'main', None, lambda: shell('chroot /tmp; chroot /tmp; chroot / cat /tmp/note')).result()
         assert out.endswith('Operation not permitted\nshared')
         assert tracer.read_reports() == [('main', 'chroot')]
         second = start(tracer, 'main', None, wait)

@@ -29,7 +29,7 @@ from knode.runtime.shim.tracer.threads import Answer, Handler, Thread
 from knode.runtime.shim.tracer.unix import Unix
 
 UNSUPPORTED = (
-    'mount umount2 chroot pivot_root setns ptrace sethostname setdomainname swapon swapoff acct reboot quotactl '
+    'mount umount2 pivot_root setns ptrace sethostname setdomainname swapon swapoff acct reboot quotactl '
     'init_module finit_module delete_module kexec_load kexec_file_load settimeofday clock_settime bpf '
     'fanotify_init fanotify_mark open_by_handle_at'
 )
@@ -52,6 +52,11 @@ def _unsupported(t: Thread) -> Answer:
     return -errno.EPERM
 
 
+def _chroot(t: Thread) -> Answer:
+    """Only the present root is allowed. Entry points change their user by `chroot --userspec=USER /`."""
+    return 0 if t.existing(0) is t.view.root else _unsupported(t)
+
+
 def _uname(t: Thread) -> Answer:
     if not t.container.hostname:
         return None
@@ -72,6 +77,7 @@ _FIXED: dict[str, Handler] = {
     **ids.CALLS,
     **signals.CALLS,
     **dict.fromkeys(('clone', 'unshare', *UNSUPPORTED.split()), _unsupported),
+    'chroot': _chroot,
     'uname': _uname,
 }
 

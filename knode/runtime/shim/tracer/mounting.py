@@ -46,7 +46,8 @@ class Mounting:
             try:
                 self._attach(self._source(mount), os.fsencode(mount.target))
             except OSError as e:
-                raise OSError(e.errno, f'mount path "{mount.target}": {str(e.strerror).lower()}') from e
+                why = str(e.strerror)
+                raise OSError(e.errno, f'mount path "{mount.target}": {why[0].lower()}{why[1:]}') from e
         if isinstance(root.tree, Overlay):
             root.tree.writable = [self._directory(os.fsencode(path)).path + b'/' for path in settings.writable]
 
@@ -82,9 +83,11 @@ class Mounting:
     def _image_volume(self, mount: Mount) -> Node:
         overlay = self._overlay(mount.layers, self._new_directory())
         overlay.read_only = True
-        node = View(overlay.root).walk(self._t, overlay.root, os.fsencode(mount.source), True)
-        if not node.kind:
-            raise failure(errno.ENOENT)
+        try:
+            node = View(overlay.root).walk(self._t, overlay.root, os.fsencode(mount.source), True)
+            node.status()
+        except OSError as e:
+            raise OSError(e.errno, f'subPath "{mount.source[1:]}" of an image: {str(e.strerror).lower()}') from e
         if node.kind != S_IFDIR:
             return Node(Tree(read_only=True), None, b'', node.host, node.kind)
         overlay.own(node)
@@ -119,7 +122,7 @@ class Mounting:
             directory = self._directory(above)
             node = self._view.walk(self._t, directory, name, False)
             link = node.tree.read_link(self._t, node) if node.kind == S_IFLNK else b''
-            if not link or link.startswith(b'..data/'):  # the key of a ConfigMap leads elsewhere after each update
+            if not link or (b'..data/' in link and os.path.isfile(node.host)):  # see `mounts.is_key`
                 return node
             path = os.path.join(directory.path, link)
         raise failure(errno.ELOOP)

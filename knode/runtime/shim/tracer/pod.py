@@ -26,6 +26,8 @@ class Pod:
         """Sets the pod's names apart where all processes of the machine share one space of names."""
         self.threads: dict[int, Thread] = {}
         self.notes = Notes()
+        self.enters_late: bool | None = None
+        """Whether a thread stops at a call's entry after the filter has stopped it, as in older releases of gVisor."""
 
 
 class Container:

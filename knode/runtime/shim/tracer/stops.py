@@ -88,6 +88,7 @@ def go_on(t: Thread, signal: int = 0) -> None:
 
 def _begin(t: Thread, steps: Steps, first: tuple[Any, ...] | None) -> None:
     t.steps = steps
+    t.entering = bool(t.container.pod.enters_late)
     t.saved = bytes(t.raw)
     if first:
         t.replace_call(NUMBERS[first[0]])
@@ -100,9 +101,15 @@ def _begin(t: Thread, steps: Steps, first: tuple[Any, ...] | None) -> None:
 def at_call(t: Thread) -> None:
     """Go on with the steps of a thread that is entering or leaving one of their calls."""
     assert t.steps
+    pod = t.container.pod
+    if pod.enters_late is None:  # the pod's first call is the chdir of `handle`, which succeeds
+        t.load()
+        pod.enters_late = t.entering = t.registers[RESULT] == -errno.ENOSYS
     if t.entering:
         t.entering = False
-        t.unblock_signals()
+        if t.blocks_signals:
+            t.blocks_signals = False
+            t.unblock_signals()
         t.resume()
         return
     t.load()
@@ -122,6 +129,7 @@ def at_call(t: Thread) -> None:
             t.set_arguments(step[1:])
         t.store()
         t.block_signals()
+        t.blocks_signals = True
         t.entering = True
         t.resume()
 

@@ -81,7 +81,8 @@ class Thread(Tracee):
         """Where its call was made, if it returns through the launcher."""
         self.steps: Steps | None = None
         self.entering = False
-        """Whether it is on its way into a call of its `steps`, with signals blocked."""
+        """Whether it is on its way into a call of its `steps`."""
+        self.blocks_signals = False
         self.saved = b''
         self.launch: Launch | None = None
 
