@@ -7,3 +7,5 @@ KEY = 'localRegistryHosting.v1'
 """The ConfigMap's entry, which holds YAML with the image registry's `host`."""
 FOLDER = 'registry'
 """The image registry's directory within the nodes' image directory."""
+PULL_PREFIX = '/v2/'
+"""The paths at which the agent of the registry's machine serves the images to the nodes of other machines."""

@@ -71,7 +71,16 @@ class ImageHandlers:
             web.post('/images/pull', self._pull),
             web.post('/images/missing', _checked(self._missing)),
             web.post('/images/load', _checked(self._load)),
+            *self._registry_routes(),
         ]
+
+    def _registry_routes(self) -> list[web.RouteDef]:
+        hosted = self._registry.place.hosted
+        if hosted is None:
+            return []
+        from knode.images.registry import sharing  # noqa: PLC0415 — few clusters have a registry
+
+        return sharing.routes(hosted.files)
 
     async def _list(self, request: web.Request) -> web.Response:
         in_use = self._in_use() or ()

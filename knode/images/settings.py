@@ -19,12 +19,17 @@ def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None
     hosts = Hosts.of(config.registry_mirrors, config.insecure_registries)
     docker_config = Path(os.environ.get('DOCKER_CONFIG') or os.path.expanduser('~/.docker'))
     hosted = None
-    if config.registry_port:
+    remote = None
+    if config.registry_agent:
+        from knode.images.registry.sharing import RemoteRegistry  # noqa: PLC0415 — few clusters have a registry
+
+        remote = RemoteRegistry(config.registry_agent, config.registry_port, config.kubeconfig)
+    elif config.registry_port:
         from knode.images.registry.hosted import Hosted  # noqa: PLC0415 — few clusters have a registry
 
         hosted = Hosted(env.disk, shared, config.registry_port)
     registry = RegistryImages(
-        env, ImageSettings(shared, config.name, architecture(), hosts, docker_config, network, hosted)
+        env, ImageSettings(shared, config.name, architecture(), hosts, docker_config, network, hosted, remote)
     )
     at_once = 1 if config.serialize_image_pulls else config.max_parallel_image_pulls
     return ImageStore(

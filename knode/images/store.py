@@ -191,7 +191,7 @@ class ImageStore:
     def is_hosted(self, reference: str) -> bool:
         """Whether a name is at the cluster's own image registry, which is used whatever the image sources are."""
         try:
-            return self.registry is not None and self.registry.hosted(parse(reference)) is not None
+            return self.registry is not None and self.registry.is_own(parse(reference))
         except InvalidImageName:
             return False
 

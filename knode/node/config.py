@@ -158,6 +158,9 @@ class NodeConfig(Config):
     insecure_registries: tuple[str, ...] = Field(
         (), description='HOST[:PORT] or CIDR of registries with any certificate or no TLS. Local HTTP needs no entry.'
     )
+    registry_agent: str = Field(
+        '', description="HOST:PORT of the agent on the machine of the cluster's own registry, if that is another."
+    )
     registry_port: int = Field(
         0, ge=0, le=65535, description="Port of the cluster's own registry, whose images are read from --image-dir."
     )

@@ -14,9 +14,11 @@ import structlog
 from aiohttp import web
 
 from kclient.api import Client
-from kclient.errors import ClientError
+from kclient.errors import ClientError, NotFound
+from kcore.contracts.registry import PULL_PREFIX
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
-from kcore.meta.gvk import Resource
+from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import status_of
 from knode.node.callers import User, subject
 from knode.node.config import NodeConfig
@@ -84,6 +86,9 @@ class Access:
             verb = VERBS.get(request.method, 'get')
             if 'Upgrade' in request.headers:  # a WebSocket for exec begins with GET
                 verb = 'create'
+            is_pull = verb == 'get' and request.path.startswith(PULL_PREFIX)
+            if is_pull and await self._is_node(user):
+                return None
             if await self._allowed(user, verb, wanted):
                 return None
         except ClientError as e:
@@ -109,6 +114,16 @@ class Access:
         user = User(found['username'], tuple(found.get('groups') or ()), found.get('uid') or '', extra)
         self._tokens.keep(token, user, TOKEN_TTL_S)
         return user
+
+    async def _is_node(self, user: User) -> bool:
+        """Whether the caller is a node of the cluster. A removed machine still has its certificate, but no Node."""
+        if NODES_GROUP not in user.groups or not user.name.startswith(NODE_USER):
+            return False
+        try:
+            await self._client.get(NODES, user.name.removeprefix(NODE_USER))
+        except NotFound:
+            return False
+        return True
 
     async def _allowed(self, user: User, verb: str, wanted: tuple[str, ...]) -> bool:
         if ADMINISTRATORS in user.groups or user.name == API_SERVER_CLIENT:

@@ -60,6 +60,8 @@ class RegistrySession:
     env: Env
     hosts: Hosts
     http: aiohttp.ClientSession
+    cluster_tls: ssl.SSLContext | None = None
+    """The node's own certificate and authority, if the requests go to another node. They then take no HTTP proxy."""
 
 
 class Repository:
@@ -262,6 +264,8 @@ class Repository:
         """The TLS settings for a host; True for the usual ones. A token service may share the registry's authority."""
         if url.scheme != 'https':
             return True
+        if self._web.cluster_tls:
+            return self._web.cluster_tls
         host = host_of(url)
         if host not in self._contexts:
             files = certificates.files_of(host) or certificates.files_of(self.endpoint.host)
@@ -299,7 +303,7 @@ class Repository:
     async def _send(
         self, method: str, url: URL, headers: Mapping[str, str], body: object = None
     ) -> aiohttp.ClientResponse:
-        proxy = proxy_of(url)
+        proxy = None if self._web.cluster_tls else proxy_of(url)
         try:
             return await self._web.http.request(
                 method,

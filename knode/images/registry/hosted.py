@@ -15,11 +15,13 @@ A `/` of a name is written as `+`. No node uses the registry's port, which any p
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from kcore.contracts.registry import FOLDER
 from kcore.env import Disk
+from kcore.ip import join_address
 from knode.images.reference import Reference
 from knode.images.registry import manifests
 from knode.images.registry.installer import Incoming, Installer, Progress
@@ -94,19 +96,23 @@ def add_former_port(disk: Disk, images: Path, port: int) -> None:
     disk.replace(images / FOLDER / FORMER_PORTS, ' '.join(ports).encode())
 
 
+def names_of(ports: Iterable[int | str]) -> frozenset[str]:
+    """The hosts in image names that stand for a registry at these ports of localhost."""
+    return frozenset(join_address(host, port) for port in ports for host in ('localhost', '127.0.0.1', '::1'))
+
+
 class Hosted:
     """A node's access to the cluster's own image registry."""
 
     def __init__(self, disk: Disk, images: Path, port: int) -> None:
         """images: the nodes' image directory. port: that of the registry on localhost."""
-        self._files = Files(disk, images / FOLDER)
-        ports = port, *_former_ports(disk, images)
-        self.hosts = frozenset(f'{host}:{one}' for host in ('localhost', '127.0.0.1', '[::1]') for one in ports)
+        self.files = Files(disk, images / FOLDER)
+        self.hosts = names_of([port, *_former_ports(disk, images)])
         """The registry's names in image references."""
 
     def pushed(self, reference: Reference) -> str:
         """The digest of the registry's image of this name; empty if it has none. Raises OSError."""
-        return self._files.digest(reference.repository, reference.target)
+        return self.files.digest(reference.repository, reference.target)
 
     def has_other(self, reference: Reference, stored: StoredImage | None) -> bool:
         """Whether the registry has an image of this name that is not the node's `stored`. Raises OSError."""
@@ -127,14 +133,14 @@ class Hosted:
             raise ImageError(f'failed to pull and unpack image "{reference}": {why}') from e
 
     async def _incoming(self, installer: Installer, reference: Reference, architecture: str) -> Incoming:
-        resolved = await resolve(_Repository(self._files, reference.repository), reference, architecture)
+        resolved = await resolve(_Repository(self.files, reference.repository), reference, architecture)
         manifest = resolved.manifest
         chain = manifests.chain_ids(resolved.config.diff_ids)
 
         async def fetch(index: int) -> Path:
             path = installer.store.blob(chain[index], manifest.layers[index].digest)
             path.unlink(missing_ok=True)
-            os.link(self._files.blob(manifest.layers[index].digest), path)
+            os.link(self.files.blob(manifest.layers[index].digest), path)
             return path
 
         image = StoredImage(manifest.config.digest, resolved.config, chain, manifest.size)

@@ -31,6 +31,7 @@ from knode.runtime.choice import NO_NAMESPACE, NO_OVERLAY
 
 if TYPE_CHECKING:
     from knode.images.registry.hosted import Hosted
+    from knode.images.registry.sharing import RemoteRegistry
 
 READ_BYTES = 1 << 20
 
@@ -48,7 +49,9 @@ class ImageSettings:
     network: NodeNetwork | None = None
     """The node's own network in a private cluster."""
     hosted: Hosted | None = None
-    """The cluster's own registry."""
+    """The cluster's own registry, if it is on this machine."""
+    remote: RemoteRegistry | None = None
+    """The cluster's own registry, if it is on another machine."""
 
 
 class RegistryImages:
@@ -120,6 +123,11 @@ class RegistryImages:
         hosted = self.place.hosted
         return hosted if hosted is not None and reference.host in hosted.hosts else None
 
+    def is_own(self, reference: Reference) -> bool:
+        """Whether the name is one of the cluster's own registry, on whichever machine that is."""
+        own = self.place.hosted or self.place.remote
+        return own is not None and reference.host in own.hosts
+
     def lacks_pushed(self, reference: Reference) -> bool:
         """Whether the cluster's own registry has an image of this name that is not unpacked here. Raises OSError."""
         hosted = self.hosted(reference)
@@ -143,6 +151,10 @@ class RegistryImages:
         if hosted:
             stored = await hosted.install(installer, reference, place.architecture, progress)
             return _image(installer.store, reference, stored)
+        if place.remote and self.is_own(reference):
+            async with session(self._env, auto_decompress=False, read_bufsize=READ_BYTES) as direct:
+                puller = Puller(place.remote.web(self._env, direct), installer, place.architecture)
+                return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
         keyring += await docker_logins(self._env, place.docker_config, hosts)
         puller = Puller(RegistrySession(self._env, place.hosts, self._session()), installer, place.architecture)

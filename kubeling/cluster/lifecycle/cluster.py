@@ -99,16 +99,19 @@ def _in_background(settings: ClusterSettings, given: Overrides) -> Overrides:
     return override(apis=apis, shared_api_port=apis > 1, managers=managers)
 
 
+def check_registry_port(layout: Layout) -> None:
+    """Raise ClusterError if the registry would take the port of another component."""
+    address = layout.address('registry', 1)
+    if layout.settings.registry and layout.changed(override(registry=False)).owner(*address) not in {'', 'registry'}:
+        raise ClusterError(f'--registry-port: {address[1]} is reserved for the components of this cluster.')
+
+
 def _check_registry(wanted: Layout, before: Layout | None) -> None:
     """Refuse a port that the registry cannot have, before `restart` stops anything."""
-    if not wanted.settings.registry or (
-        before and before.settings.registry and before.registry_host == wanted.registry_host
-    ):
+    is_unchanged = before and before.settings.registry and before.registry_host == wanted.registry_host
+    if is_unchanged or not wanted.settings.registry:
         return
-    if wanted.changed(override(registry=False)).owner(*wanted.address('registry', 1)) not in {'', 'registry'}:
-        raise ClusterError(
-            f'--registry-port: {wanted.settings.registry_port} is reserved for the components of this cluster.'
-        )
+    check_registry_port(wanted)
     if before or wanted.settings.registry_port:  # else the whole cluster may still move to free ports
         check_ports(wanted, (c for c in everyone(wanted) if c.role == 'registry'))
 

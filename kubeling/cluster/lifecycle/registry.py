@@ -22,17 +22,19 @@ async def announce(layout: Layout, client: Client, env: Env, say: Callable[[str]
     """
     if layout.settings.registry or env.disk.exists(layout.data / 'images' / FOLDER):
         try:
-            await _update(client, {KEY: f'host: "{layout.registry_host}"\n'} if layout.settings.registry else None)
+            await publish(client, layout.registry_host if layout.settings.registry else '')
         except ClientError as e:
             say(f'! The ConfigMap {NAMESPACE}/{NAME} was not updated: {e}')
 
 
-async def _update(client: Client, data: dict[str, str] | None) -> None:
+async def publish(client: Client, host: str) -> None:
+    """Make the ConfigMap name this host. Without a host, delete it unless it is the user's. Raises ClientError."""
+    data = {KEY: f'host: "{host}"\n'}
     try:
         found = await client.get(CONFIGMAPS, NAME, NAMESPACE)
     except NotFound:
         found = {'metadata': {}}
-    if data is None:
+    if not host:
         if MANAGED_BY in labels_of(found).items():
             await client.delete(CONFIGMAPS, NAME, NAMESPACE)
     elif found.get('data') != data:

@@ -31,7 +31,7 @@ from kcore.tasks import start_essential, start_restarting
 from knode.agent.discovery import JoinError
 from kstore.errors import StoreError
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.machines import programs, retirement, split
+from kubeling.cluster.machines import programs, registry, retirement, split
 from kubeling.cluster.machines.balancer import Balancer
 from kubeling.cluster.machines.duties import AgentDuties, ServerDuties
 from kubeling.cluster.machines.plan import api_client, load_machine
@@ -127,6 +127,8 @@ class Coordinator:
             self._rivals = set()
             self._record(set())
         latest.save(self._layout, self._env)
+        if registry.node_flags(self._layout, latest) != registry.node_flags(self._layout, self._roster):
+            programs.restart(self._layout, 'node-1', self._env)
         self._roster = latest
         self._balance()
         self._changed.set()

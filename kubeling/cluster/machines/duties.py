@@ -10,9 +10,10 @@ from cryptography import x509
 
 from kclient.api import Client
 from kclient.blocking.grants import ROSTER_READERS
-from kclient.errors import AlreadyExists
+from kclient.errors import AlreadyExists, ClientError
 from kcore.meta.gvk import SECRETS
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.lifecycle.registry import publish
 from kubeling.cluster.machines import keys, members, programs
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.plan import ServerPlan, credentials, entry
@@ -59,6 +60,7 @@ class ServerDuties:
         self._fresh = ServerPlan(layout, self._env).fresh()
         self._urls: list[str] = []
         self._granted = False
+        self._announced: str | None = None
 
     async def perform(self, roster: Roster, *, published: bool) -> bool:
         """Do a server's duties, and return whether nothing is left to do. published: the API has this roster."""
@@ -79,7 +81,20 @@ class ServerDuties:
             await self._signal()
         if lay.settings.stores and len(roster.servers) >= 3:
             await self._promote()
+        await self._announce_registry(roster)
         return True
+
+    async def _announce_registry(self, roster: Roster) -> None:
+        """Keep the registry's ConfigMap up to date. A webhook may refuse that, which must not stop other duties."""
+        name = roster.registry_server()
+        host = f'localhost:{roster.servers[name].registry_port}' if name else ''
+        if host != self._announced:
+            try:
+                await publish(self._client, host)
+            except ClientError as e:
+                log.warning('registry not announced', err=str(e))
+            else:
+                self._announced = host
 
     def renew(self, roster: Roster) -> None:
         """Renew the certificates that are due, and the kubeconfigs after a change of servers."""

@@ -63,6 +63,8 @@ class Greeting:
         async with api_client(lay, self._env) as client:
             while not await self._ready(client):
                 self._warn(await self._delay())
+            if lay.settings.registry:
+                say(f'✓ registry at {lay.registry_host}; all machines pull from it by that name')
             if lay.is_server:
                 say(f'✓ API server at {lay.api_urls()[0]}, controllers and node\n\n{await self._tolerance()}')
                 if self._invites:

@@ -11,7 +11,7 @@ from kcore.meta.gvk import NODES, SECRETS
 from knode.agent.discovery import Discovery
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import check_storage
-from kubeling.cluster.machines import keys, members, retirement, split
+from kubeling.cluster.machines import keys, members, registry, retirement, split
 from kubeling.cluster.machines.duties import GENERATION_FILE
 from kubeling.cluster.machines.plan import credentials
 from kubeling.cluster.machines.roster import Roster, verified
@@ -49,6 +49,7 @@ async def join(base: Layout, given: Overrides, found: Discovery, env: Env, *, se
                 given |= override(storage=shared.storage)
         layout = new_machine(base, given, env, server=server, peer=roster.api(next(iter(roster.servers.values()))))
         check_version(layout, roster)
+        registry.require_only(layout, roster)
         await _check_name(client, layout, roster)
     check_storage(layout, env, new=False)
     roster.save(layout, env)

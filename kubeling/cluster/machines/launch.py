@@ -18,7 +18,7 @@ from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import check_storage
-from kubeling.cluster.machines import founding, greeting, joining, members, programs, retirement, split
+from kubeling.cluster.machines import founding, greeting, joining, members, programs, registry, retirement, split
 from kubeling.cluster.machines.coordinator import listen
 from kubeling.cluster.machines.decision import (
     Asked,
@@ -165,13 +165,15 @@ async def _join(join: Join, start: Start, env: Env) -> MachineLayout:
 
 async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) -> MachineLayout:
     roster = Roster.load(layout, env)
-    storage = layout.settings.storage
+    before = layout.settings
     layout = _updated(layout, start.given, heard)
-    if layout.settings.storage != storage:  # otherwise a server also starts while etcd is down
+    if layout.settings.storage != before.storage:  # otherwise a server also starts while etcd is down
         check_storage(layout, env, new=False)
     check_addresses(layout)
     backups.check_if_given(layout, start.given, env)
     joining.check_version(layout, roster)
+    if not before.registry:  # a remembered option never keeps a server down
+        registry.require_only(layout, roster)
     if layout.settings.stores and intact.is_lost(layout, 1, env):
         layout = await members.enrol(layout, env)  # under its old id, an empty member could vote twice
     layout = programs.at_start(layout, roster, env, given='machine_programs' in start.given)

@@ -14,7 +14,7 @@ from kcore.contracts.revocation import SERVER_GROUP
 from kcore.env import Env
 from knode.agent.join import Credentials
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.machines import keys
+from kubeling.cluster.machines import keys, registry
 from kubeling.cluster.machines.roster import UID_LABEL, Roster, Server
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
@@ -26,7 +26,11 @@ from kubeling.cluster.settings.sandbox import has_sandbox
 def entry(layout: MachineLayout) -> Server:
     """A server's line of the roster."""
     return Server(
-        uid=layout.uid, ip=layout.ip, member=layout.member(1) if layout.settings.stores else 0, version=__version__
+        uid=layout.uid,
+        ip=layout.ip,
+        member=layout.member(1) if layout.settings.stores else 0,
+        version=__version__,
+        registry_port=layout.address('registry', 1)[1] if layout.settings.registry else 0,
     )
 
 
@@ -82,7 +86,7 @@ class _MachinePlan(Plan):
         # A pod that listened on 0.0.0.0 of the machine would answer for the pods of other machines.
         if not lay.settings.is_private and 'KNODE_POD_NETWORK' not in os.environ and has_sandbox(lay.settings):
             flags['pod-network'] = 'own'
-        return flags
+        return flags | registry.node_flags(lay, Roster.load(lay, self._env))
 
 
 class AgentPlan(_MachinePlan):

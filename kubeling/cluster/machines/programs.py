@@ -46,6 +46,11 @@ def follow(layout: MachineLayout, roster: Roster, env: Env) -> None:
     with contextlib.suppress(BlockingIOError), exclusive(layout, env, wait=False):  # else at the next call
         load_machine(layout.data, env).changed(override(machine_programs=roster.machine_programs)).save(env)
         for name in ('api-1', 'node-1'):
-            process = running(layout, name, env)
-            if process:
-                process.terminate()
+            restart(layout, name, env)
+
+
+def restart(layout: MachineLayout, component: str, env: Env) -> None:
+    """End a component, so that the supervisor starts it with new flags."""
+    process = running(layout, component, env)
+    if process:
+        process.terminate()

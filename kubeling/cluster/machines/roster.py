@@ -48,6 +48,8 @@ class Server(BaseModel, extra='allow'):
     member: int = 0
     """The Raft id of the server's store member; 0 with an external store."""
     version: str
+    registry_port: int = 0
+    """The port of localhost at which the server has the cluster's registry; 0 if it has none."""
 
 
 class Roster(BaseModel, extra='allow'):
@@ -85,6 +87,10 @@ class Roster(BaseModel, extra='allow'):
     @property
     def order(self) -> tuple[int, int]:
         return self.epoch, self.serial
+
+    def registry_server(self, *, without: str = '') -> str:
+        """The name of the server that has the cluster's registry; empty if none has."""
+        return min((name for name, one in self.servers.items() if one.registry_port and name != without), default='')
 
     def api(self, server: Server) -> tuple[str, int]:
         return server.ip, self.port_base + PORTS['api'][0]

@@ -13,7 +13,7 @@ import psutil
 from kapi.storage.urls import DRIVERS
 from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import check_ports, has_own_store, holder_of
+from kubeling.cluster.lifecycle.cluster import check_ports, check_registry_port, has_own_store, holder_of
 from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.settings import backups, network
 from kubeling.cluster.settings.components import everyone
@@ -39,7 +39,12 @@ def new_machine(
         )
     stores = int(server and not (given.values.storage or base.settings.storage))
     components = override(
-        stores=stores, apis=int(server), managers=int(server), nodes=1, shared_api_port=False, registry=False
+        stores=stores,
+        apis=int(server),
+        managers=int(server),
+        nodes=1,
+        shared_api_port=False,
+        registry=server and base.settings.registry,
     )
     layout = MachineLayout(
         base.data,
@@ -111,6 +116,7 @@ def check_addresses(layout: MachineLayout) -> None:
         if layout.settings.is_private and ipaddress.IPv4Address(layout.ip) in ipaddress.IPv4Network(cidr):
             raise ClusterError(f"{layout.ip} lies in {cidr}, the range of the cluster's {name}; use another --address.")
     network.check(layout)
+    check_registry_port(layout)
     network.require_namespaces(layout)
     check_ports(layout, everyone(layout))
     network.require_published_ports(layout, holder_of)

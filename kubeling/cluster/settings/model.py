@@ -245,13 +245,13 @@ class ClusterSettings:
     registry: bool = setting(
         False,
         'Serve a registry on localhost for your own images. A new cluster does not.',
-        commands=_LOCAL | Command.KIND,
+        commands=_LOCAL | Command.KIND | Command.SERVER,
         travels=True,
     )
     registry_port: int = setting(
         0,
         'Port of that registry (PORT_BASE+15); implies --registry.',
-        commands=_LOCAL | Command.KIND,
+        commands=_LOCAL | Command.KIND | Command.SERVER,
         metavar='PORT',
         between=range(1024, values.PORT_MAX + 1),
     )
