@@ -26,7 +26,7 @@ from kctl.verbs.lib.clusters import (
     one_line_errors,
     require_outside,
 )
-from kctl.verbs.lib.machines import operations_in
+from kctl.verbs.lib.machines import machine_in, operations_in
 from kctl.verbs.lib.settings import completed, configurable, file_options, key_of, settings_options
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command
@@ -96,13 +96,17 @@ def save(file: str, data_dir: Path) -> None:
     """Write the objects, volumes and images to FILE, from which `up --from` starts copies of the cluster.
 
     The cluster may be running. Its pods with volumes are paused while these are read.
+    With several machines, run it on a server. A copy has one node for each machine.
     """
     with imports.quickly():
         from kubeling.cluster.archives.saved.save import save as write  # noqa: PLC0415
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
         from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
-    layout = loaded(data_dir, env := Env.real())
+    env = Env.real()
+    layout = loaded(data_dir, env)
+    if layout.has_peers:
+        layout = machine_in(data_dir, env, server=True)
     configfile.export(layout.data, env)  # it may name the directory of volumes
     print(*write(layout, Path(file), env, Progress(env).say), sep='\n')
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Protocol
 
 import orjson
 from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
@@ -13,7 +14,7 @@ from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, claim_key, dir
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, Resource
 from kcore.meta.objects import Obj, condition_is, name_of, status_of
 from knode.localvolumes.handlers import BEAT_S, FRAME, NAME, RESULT, VOLUME
-from kubeling.cluster.archives.backup.file import Part, Writer
+from kubeling.cluster.archives.backup.file import Part
 from kubeling.cluster.errors import ClusterError
 
 SILENCE_S = 12 * BEAT_S
@@ -45,6 +46,16 @@ class Volume(BaseModel):
             return Volume.model_validate(part.about)
         except ValidationError as e:
             raise ClusterError(f'the backup is damaged: a volume has a wrong {e.errors()[0]["loc"][0]}.') from None
+
+
+class Sink(Protocol):
+    """Takes the archives of volumes, one after the other. The `Writer` of a backup is one."""
+
+    def begin(self, about: Obj, /) -> None: ...
+
+    def write(self, data: bytes, /) -> None: ...
+
+    def end(self, outcome: Obj, /) -> None: ...
 
 
 class Fleet:
@@ -85,7 +96,7 @@ class Fleet:
                 raise
             return []
 
-    def save(self, volumes: Sequence[Volume], writer: Writer) -> dict[str, Obj]:
+    def save(self, volumes: Sequence[Volume], writer: Sink) -> dict[str, Obj]:
         """Write volumes as parts, and return their outcomes by name. Those of one store are from one moment."""
         stores: dict[str, list[Volume]] = {}
         for volume in volumes:
@@ -106,7 +117,7 @@ class Fleet:
             outcomes |= {name: {'error': error} for name in waiting}
         return outcomes
 
-    def _export(self, node: str, volumes: dict[str, Volume], writer: Writer) -> Iterator[tuple[str, Obj]]:
+    def _export(self, node: str, volumes: dict[str, Volume], writer: Sink) -> Iterator[tuple[str, Obj]]:
         """Write each volume that the node sends, and yield its name and outcome. Raises Refused, Unreachable."""
         try:
             frames = self._post(node, 'export', {}, orjson.dumps(list(volumes)))
@@ -202,7 +213,7 @@ def _until_result(frames: Frames, take: Callable[[bytes], object]) -> Obj:
         take(data)
 
 
-def _write_part(volume: Volume, frames: Frames, writer: Writer) -> Obj:
+def _write_part(volume: Volume, frames: Frames, writer: Sink) -> Obj:
     writer.begin({'kind': 'volume', **volume.model_dump()})
     try:
         outcome = _until_result(frames, writer.write)

@@ -14,11 +14,13 @@ import orjson
 
 from kapi.storage.cache import REGISTRY, resource_prefix
 from kapi.storage.codec import escaped
+from kcore.contracts import revocation
 from kcore.contracts.clusterset import ROSTER_ANNOTATION
 from kcore.contracts.tokensecrets import TYPE as TOKEN_SECRET
 from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, labels_of, namespace_of, spec_of
 from kstore.mvcc.operations import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from kubeling.cluster.archives.saved.parts import Damaged
+from kubeling.cluster.machines import keys
 
 LENGTHS = struct.Struct('>HI')
 OVERHEAD_BYTES = 1024
@@ -42,6 +44,7 @@ _OWN = frozenset(
     for key in (
         'configmaps/kube-public/cluster-info',
         'configmaps/kube-system/extension-apiserver-authentication',
+        f'configmaps/kube-system/{revocation.CONFIGMAP}',
         'endpoints/default/kubernetes',
         'endpoints/kube-system/kube-dns',
         'discovery.k8s.io/endpointslices/default/kubernetes',
@@ -71,7 +74,8 @@ def scrub(key: str, obj: Obj) -> bool:
 def _is_own(plural: str, obj: Obj) -> bool:
     match plural:
         case 'secrets':
-            return obj.get('type') == 'bootstrap.kubernetes.io/token'
+            has_servers_keys = key_of(obj).startswith(f'{keys.NAMESPACE}/{keys.secret_name("")}')
+            return has_servers_keys or obj.get('type') == 'bootstrap.kubernetes.io/token'
         case 'pods':
             return 'kubernetes.io/config.mirror' in annotations_of(obj)
         case 'endpoints':

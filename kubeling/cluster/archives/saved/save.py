@@ -17,6 +17,9 @@ from kapi.release import record
 from kapi.storage.base import Storage
 from kapi.storage.cache import REGISTRY
 from kapi.storage.encryption import encrypted
+from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.http import Http
+from kclient.kubeconfig import load
 from kcore import __version__
 from kcore.contracts.federation import NAMESPACE as HUB
 from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
@@ -36,8 +39,8 @@ from knode.node.linux.userns import Ids
 from knode.node.machine import architecture
 from kubeling.cluster import external_store
 from kubeling.cluster.archives.backup.file import new_file
-from kubeling.cluster.archives.backup.volumes import has_data
-from kubeling.cluster.archives.saved import file, hosted, objects, parts, pause, trees
+from kubeling.cluster.archives.backup.volumes import Fleet, has_data
+from kubeling.cluster.archives.saved import elsewhere, file, hosted, objects, parts, pause, trees
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile
 from kubeling.cluster.archives.saved.files import names_of_nodes
@@ -49,6 +52,8 @@ from kubeling.cluster.archives.store import builtin
 from kubeling.cluster.directory import clusters, intact, lock
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import places
+from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
+from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.plan import SECRET_KEYS
 from kubeling.cluster.settings.components import everyone
 from kubeling.cluster.settings.layout import CONFIG_FILE, Layout
@@ -68,8 +73,6 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
 
     Raises ClusterError, StorageError, OSError.
     """
-    if layout.has_peers:
-        raise ClusterError('a cluster of `kctl server` cannot be saved; `kctl backup` writes a backup of it.')
     if layout.data.stat().st_uid != os.geteuid():
         raise ClusterError(f'{layout.data} belongs to another user, who has to save it.')
     _require_replaceable(path)
@@ -127,12 +130,15 @@ class _Saving:
         ids = self._ids()
         file.begin(self.fd)
         revision, choice, stored = asyncio.run(self._read_store())
+        is_running = bool(clusters.of(layout, env))
+        remote = elsewhere.move_to_store(stored, self._store.id()) if is_running and self._store.id() else set()
+        settings = self._settings(stored)
         part = parts.write(self.fd, partial(objects.write, self._kept(stored)))
-        volumes = self._write_volumes(ids)
+        volumes = self._write_volumes(remote, ids)
         images = asyncio.run(self._write_images(ids))
-        slices = (orjson.loads(value) for key, value in stored if key.startswith(SLICES))
-        counted = tuple(entry for entry in layout.settings.devices if '/' not in entry)
-        settings = replace(layout.settings, stores=layout.settings.stores or ClusterSettings().stores, devices=counted)
+        if layout.has_peers:
+            self._share_images(images['images'], settings, is_running=is_running)
+        slices = (orjson.loads(value) for key, value in stored.items() if key.startswith(SLICES))
         index = {
             'kubeling': __version__,
             'time': env.clock.wall(),
@@ -156,6 +162,36 @@ class _Saving:
         if env.disk.exists(layout.data / CONFIG_FILE):
             self.notes.append(f'The settings of components in {CONFIG_FILE} are not in the file; see --config.')
 
+    def _settings(self, stored: elsewhere.Stored) -> ClusterSettings:
+        """The settings of the copies. Each machine of a cluster of several becomes a node of the same name."""
+        own = self.layout.settings
+        counted = tuple(entry for entry in own.devices if '/' not in entry)
+        settings = replace(own, stores=own.stores or ClusterSettings().stores, devices=counted)
+        if not self.layout.has_peers:
+            return settings
+        names = tuple(dict.fromkeys([self.layout.node_name(1), *elsewhere.real_nodes(stored)]))
+        return replace(settings, nodes=len(names), node_names=names)
+
+    def _share_images(self, images: list[Obj], settings: ClusterSettings, *, is_running: bool) -> None:
+        """Give this machine's images to all nodes of the copies, and name those that only other machines have."""
+        for image in images:
+            image['nodes'] = list(settings.node_names)
+        server = Roster.load(self.layout, self.env).registry_server()
+        if server and not settings.registry:
+            self.notes.append(f'The registry is not in the file; save the cluster on {server}, which has it.')
+        if is_running:
+            with self._fleet() as fleet:
+                left = set(fleet.loaded_images()) - {tag for image in images for tag in image['tags']}
+            self.notes += (f'The image {name} is not in the file; load it on this machine.' for name in sorted(left))
+
+    @contextlib.contextmanager
+    def _fleet(self) -> Iterator[Fleet]:
+        try:
+            with contextlib.closing(Http(load(self.layout.kubeconfig, self.env), ())) as http:
+                yield Fleet(http)
+        except (Refused, Unreachable) as e:
+            raise ClusterError(f'the API does not list the volumes of the other machines: {e}.') from e
+
     def _ids(self) -> Ids | None:
         """The user ids with which the nodes have written their files."""
         recorded = ownership.recorded(self._store.root)
@@ -169,7 +205,7 @@ class _Saving:
     def _authority(self) -> str:
         return self.env.disk.read(self.layout.pki / 'ca.crt').decode()
 
-    async def _read_store(self) -> tuple[int, Choice, list[tuple[str, bytes]]]:
+    async def _read_store(self) -> tuple[int, Choice, elsewhere.Stored]:
         """All objects at one revision. A stopped cluster's members run in this process, on ports that are free."""
         layout = self.layout
         env = self.env
@@ -191,23 +227,28 @@ class _Saving:
                 page = await storage.list(REGISTRY, rv=revision, limit=PAGE_KEYS, after=items[-1].key)
                 items += page.items
         choice = next((record.decode(item.value) for item in items if item.key == record.KEY), INHERITED)
-        return revision, choice, [(item.key, item.value) for item in items]
+        return revision, choice, {item.key: item.value for item in items}
 
     def _copy_of_store(self, folder: Path) -> Layout:
         """Copy what the members need. Their start converts files, which an earlier release then cannot read."""
         layout = self.layout
         members = [layout.store_data(n) for n in range(1, layout.settings.stores + 1)]
+        roster = Roster.of(layout, self.env)
+        if roster and len(roster.servers) > 1:
+            raise ClusterError('a cluster with several servers is saved while it runs; start this server.')
         markers = layout.data.glob('run/member-*')
         self.env.disk.mkdir(folder / 'run')
-        for path in (layout.data / 'cluster.json', layout.pki, *members, *markers):
+        for path in (layout.data / 'cluster.json', layout.data / ROSTER_FILE, layout.pki, *members, *markers):
             if path.exists():
                 copy(os.path.realpath(path), str(folder / path.relative_to(layout.data)))
+        if roster:  # it fixes the ports
+            return replace(layout, data=folder)
         alone = replace(layout, data=folder).changed(override(nodes=0, apis=0, managers=0, registry=False))
         return places.choose(alone, self.env, movable=True)
 
-    def _kept(self, stored: list[tuple[str, bytes]]) -> Iterator[tuple[str, bytes]]:
+    def _kept(self, stored: elsewhere.Stored) -> Iterator[tuple[str, bytes]]:
         search = Search(self.layout, self.env)
-        for key, value in stored:
+        for key, value in stored.items():
             if objects.scrub(key, obj := orjson.loads(value)):
                 plural = objects.plural_of(key)
                 self._check(f'{obj.get("kind")} {key_of(obj)}', search.within(obj))
@@ -229,8 +270,8 @@ class _Saving:
         if plural == f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}' and has_data(obj):
             if obj['spec']['store'] != self._store.id():
                 raise ClusterError(
-                    f'volume {name_of(obj)} of {obj["spec"]["nodeName"]} is not in {self._store.root}. Only the '
-                    'volumes of one directory can be saved; if KNODE_VOLUME_DIR names it, set that here too.'
+                    f'volume {name_of(obj)} of {obj["spec"]["nodeName"]} is not in {self._store.root}. Other '
+                    'volumes are saved while the cluster runs; if KNODE_VOLUME_DIR names their directory, set it here.'
                 )
             self._volumes[name_of(obj)] = obj['spec']['size']
         elif plural == 'persistentvolumes' and not store_of(obj):
@@ -239,14 +280,23 @@ class _Saving:
         elif plural == 'namespaces' and name_of(obj) == HUB:
             raise ClusterError('this cluster is the hub of a federation, and each copy would control its members.')
 
-    def _write_volumes(self, ids: Ids | None) -> dict[str, Any]:
-        jobs = [Job(f'volume {name}', 'volume', Path(self._store.data(name))) for name in self._volumes]
+    def _write_volumes(self, remote: set[str], ids: Ids | None) -> dict[str, Any]:
+        """Write the volumes. remote: those that other machines have. Those of one machine are from one moment."""
+        here = [name for name in self._volumes if name not in remote]
         nodes = [self.layout.data / one.name for one in everyone(self.layout) if one.role == 'node']
-        volumes = [str(job.tree) for job in jobs]
-        packed = pause.while_paused(nodes, volumes, partial(trees.pack, self.fd, jobs, ids), self.env)
-        return {
-            name: {'part': part, 'size': self._volumes[name]} for name, part in zip(self._volumes, packed, strict=True)
-        }
+        paths = [self._store.data(name) for name in here]
+        written = pause.while_paused(nodes, paths, partial(self._pack, self._store, here, ids), self.env)
+        fetched = [name for name in self._volumes if name in remote]
+        if fetched:
+            with self._scratch() as folder, self._fleet() as fleet:
+                self.notes += elsewhere.fetch(fleet, fetched, Store(folder), ids)
+                written |= self._pack(Store(folder), fetched, ids)
+        return written
+
+    def _pack(self, store: Store, names: list[str], ids: Ids | None) -> dict[str, Any]:
+        jobs = [Job(f'volume {name}', 'volume', Path(store.data(name))) for name in names]
+        packed = zip(names, trees.pack(self.fd, jobs, ids), strict=True)
+        return {name: {'part': part, 'size': self._volumes[name]} for name, part in packed}
 
     async def _write_images(self, ids: Ids | None) -> dict[str, Any]:
         """Write the layers and the registry. No node records an image or removes a layer meanwhile."""
