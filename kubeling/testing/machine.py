@@ -9,6 +9,7 @@ from typing import Any, cast
 from kcore import routine, tasks
 from kcore.env.simulated.loop import HOST
 from kcore.sim.live import LiveLoop
+from kubeling.cluster.supervisor.hosting import ComponentTask
 from kubeling.testing import logs
 from kubeling.testing.clock import Duration, live_loop, seconds
 from kubeling.testing.errors import ClusterFailed
@@ -39,10 +40,9 @@ class Machine:
         self.env = world.env(address)
         self._net = cast('Network', self.env.net)
         self._host = f'{name} {id(self)}'
-        self._task: asyncio.Task[None] | None = None
-        self._ending: list[asyncio.Task[None]] = []
+        self._component = ComponentTask(name)
         self._hung = False
-        self.ready = asyncio.Event()
+        self.ready = self._component.ready
 
     async def _serve(self) -> None:
         """Run until cancelled, and set `ready` on the way."""
@@ -50,10 +50,11 @@ class Machine:
 
     def crash(self) -> None:
         """Cut the power. The machine stays off until `restart` or `heal`."""
-        if self._task is not None:
+        if self._component.current is not None:
             self._net.down = True
             self._world.switch.kill(self.address)
-            self._cancel()
+            self._resume()
+            self._component.cancel()
             self._power_off()
             self._world.clock.note_change()
 
@@ -64,7 +65,7 @@ class Machine:
 
     def hang(self) -> None:
         """Stop as by SIGSTOP: connections stay open, and nothing answers."""
-        if self._task is not None:
+        if self._component.current is not None:
             self._pause(True)
             self._hung = True
             self._world.clock.note_change()
@@ -90,10 +91,10 @@ class Machine:
 
     def boot(self) -> None:
         self._world.clock.note_change()
-        if self._task is None:
-            self._task = Context().run(self._start)
+        if self._component.current is None:
+            Context().run(self._start)
 
-    def _start(self) -> asyncio.Task[None]:
+    def _start(self) -> None:
         world = self._world
         HOST.set(self._host)
         loop = asyncio.get_running_loop()
@@ -102,35 +103,23 @@ class Machine:
         logs.SOURCE.set((self.name, world.clock))
         if world.shape.time == 'virtual' and world.shape.skip_idle:
             routine.ACTIVITY.set(world.clock.activity)
-        return tasks.start_detached(self.name, self._run([task for task in self._ending if not task.done()]))
+        self._component.start(self._run)
 
-    async def _run(self, earlier: list[asyncio.Task[None]]) -> None:
-        if earlier:
-            await asyncio.wait(earlier)
+    async def _run(self) -> None:
         self._net.down = False
         try:
             await self._serve()
         except Exception as e:
-            if asyncio.current_task() is self._task:  # a crashed machine may fail while it ends
+            if asyncio.current_task() is self._component.current:  # a crashed machine may fail while it ends
                 failure = ClusterFailed(f'{self.name} failed: {str(tasks.causes(e)[0]) or repr(e)}')
                 failure.__cause__ = e
                 self._world.clock.fail(failure)
 
     async def close(self) -> None:
         self._reconnect()
-        self._cancel()
-        if self._ending:
-            await asyncio.wait(self._ending)
+        await self._component.close()
         self._world.switch.kill(self.address)
         await end_tasks(self._host)
-
-    def _cancel(self) -> None:
-        self._resume()
-        self.ready.clear()
-        if self._task is not None:
-            self._task.cancel()
-            self._ending.append(self._task)
-            self._task = None
 
     def _reconnect(self) -> None:
         self._resume()

@@ -16,6 +16,7 @@ from kcore.meta.objects import condition_is, is_pod_finished, is_pod_ready
 from kcore.sim.live import LiveLoop
 from knode.node.keeper import NOT_READY_TAINT
 from knode.runtime.scripts import Program
+from kubeling.cluster.supervisor.hosting import stop_in_stages
 from kubeling.testing.control import Api, Manager
 from kubeling.testing.errors import ClusterFailed
 from kubeling.testing.machine import Machine
@@ -156,8 +157,7 @@ class Parts:
         """Stop the components, clients before their servers."""
         self.api.server.faults.rules.clear()
         with self._world.clock.forced():
-            for stage in ((self.manager, *self.nodes.values()), (self.api,), self.stores.values()):
-                await asyncio.gather(*(machine.close() for machine in stage))
+            await stop_in_stages([(self.manager, *self.nodes.values()), (self.api,), self.stores.values()])
 
 
 def _store(world: World, number: int, saved: Any) -> Store:

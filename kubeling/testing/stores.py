@@ -57,7 +57,7 @@ class MemoryStore(Store):
 
     async def _admit(self, method: str) -> None:
         switch = self._world.switch
-        if self._task is None or self._hung or switch.is_cut('', self.address):
+        if self._component.current is None or self._hung or switch.is_cut('', self.address):
             await asyncio.sleep(DEADLINE_S)
             raise StorageUnavailable('the store did not answer in time')
         lag_s = switch.lag_s.get(self.address)

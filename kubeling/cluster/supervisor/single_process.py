@@ -27,7 +27,8 @@ from kcore import linux, log, process, tasks
 from kcore.env import Env
 from kubeling.cluster.directory.logs import NEW, LogFile
 from kubeling.cluster.settings.components import SHARED_PROCESS, STOP_ORDER, Component
-from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.layout import Layout, Role
+from kubeling.cluster.supervisor.hosting import ComponentTask, stop_in_stages
 from kubeling.cluster.supervisor.warm import Warm
 
 if TYPE_CHECKING:
@@ -84,7 +85,7 @@ class Host:
         self._warm = warm
         self._line = line
         self._logs = logs
-        self._running: dict[str, tuple[Component, asyncio.Task[int]]] = {}
+        self._tasks: dict[Role, dict[str, ComponentTask]] = {role: {} for role in STOP_ORDER}
         self._never_ready = {component.name for component in components}
         self._envs: dict[str, Env] = defaultdict(Env.real)
         """Each component has its own threads, so that an agent's slow files do not delay the store's."""
@@ -102,8 +103,7 @@ class Host:
         finally:
             self._stopping = True
             loop.remove_reader(self._line)
-            for role in STOP_ORDER:
-                await _stopped([task for component, task in self._running.values() if component.role == role])
+            await stop_in_stages([self._tasks[role].values() for role in STOP_ORDER])
 
     def _obey(self, all_ready: process.Ready) -> None:
         try:
@@ -115,15 +115,15 @@ class Host:
             asyncio.get_running_loop().remove_reader(self._line)
             return
         component: Component = pickle.loads(message)  # noqa: S301 — from our supervisor
+        hosted = self._tasks[component.role].setdefault(component.name, ComponentTask(component.name))
         if descriptors:
             process.keep_descriptors()
             readiness = io.FileIO(descriptors[0], 'w')
             ready = partial(self._ready, component.name, readiness, all_ready)
-            task = tasks.start_detached(component.name, self._live(component, ready))
+            task = hosted.start(partial(self._live, component, ready))
             task.add_done_callback(partial(self._ended, component.name, readiness))
-            self._running[component.name] = component, task
-        elif component.name in self._running:
-            self._running[component.name][1].cancel()
+        else:
+            hosted.hurry()
 
     async def _live(self, component: Component, ready: process.Ready) -> int:
         self._logs.enter(component.name)
@@ -143,17 +143,13 @@ class Host:
 
     def _ended(self, name: str, readiness: io.FileIO, task: asyncio.Task[int]) -> None:
         readiness.close()
-        del self._running[name]
-        if not task.cancelled() and (error := task.exception()):
-            print(f'{name}: {error}', file=sys.stderr)
-        code = 0 if task.cancelled() else 1 if task.exception() else task.result()
+        if task.cancelled():
+            code = 0
+        elif task.exception():
+            print(f'{name}: {task.exception()}', file=sys.stderr)
+            code = 1
+        else:
+            code = task.result()
         if not self._stopping:  # else the supervisor would start it again; it learns of this process's end instead
             with contextlib.suppress(ConnectionError):
                 self._line.send(pickle.dumps((name, code)))
-
-
-async def _stopped(group: Sequence[asyncio.Task[int]]) -> None:
-    """Stop the components. A further signal is passed on to them, as if they were processes."""
-    while live := [task for task in group if task.cancel()]:
-        with contextlib.suppress(asyncio.CancelledError):
-            await asyncio.wait(live)

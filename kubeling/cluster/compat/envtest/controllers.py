@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from knode.fleet.config import FleetConfig
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from kubeling.cluster.plan import MANAGER, SCHEDULER, SIMULATOR
+from kubeling.cluster.supervisor.hosting import ComponentTask, stop_in_stages
 
 COLLECTORS = ('gc', 'namespace', 'pvcprotection', 'pvprotection', 'vacprotection')
 """The controllers of `gc`. The last three remove finalizers that admission adds, and that would keep a namespace."""
@@ -64,16 +66,17 @@ class Controllers:
 
     async def run_with_server(self, config: ApiConfig, env: Env, ready: Ready) -> None:
         """Run until cancelled. The controllers stop first, because they need the server to give up their leases."""
-        serving = asyncio.Event()
-        server = tasks.start_detached('API server', app.run(config, env, serving.set))
-        clients = tasks.start_detached('controllers', self._run(serving, env, ready))
+        server = ComponentTask('API server')
+        clients = ComponentTask('controllers')
+        runs = [
+            server.start(partial(app.run, config, env, server.ready.set)),
+            clients.start(partial(self._run, server.ready, env, ready)),
+        ]
         try:
-            await asyncio.wait((server, clients), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(runs, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            try:
-                await tasks.stop(clients)
-            finally:
-                await tasks.stop(server)
+            await stop_in_stages([[clients], [server]])
+            await tasks.stop(*runs)  # raises what they have failed with
 
     async def _run(self, serving: asyncio.Event, env: Env, ready: Ready) -> None:
         await serving.wait()
