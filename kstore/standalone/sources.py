@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from kcore import goflags
 from kcore.env import Disk
 from kstore.config import StoreConfig
 from kstore.standalone.flags import EtcdFlags
@@ -93,20 +94,19 @@ def _name(text: str) -> str:
 def _flags(argv: Sequence[str]) -> dict[str, tuple[str, str]]:
     """Each flag's name, with the label for messages and the value."""
     found = {}
-    words = list(argv)
-    while words:
-        label, equals, value = words.pop(0).partition('=')
-        if not label.startswith('-'):
-            raise BadFlags(f'{label!r} is no flag. A flag that is true or false takes its value after "="')
-        name = _name(label.lstrip('-'))
-        if not equals:
-            is_switch = SUPPORTED[name].annotation is bool if name in SUPPORTED else FIXED.get(name) in _BOOLEANS
-            has_value = not is_switch and bool(words) and not words[0].startswith('--')
-            if not has_value and not is_switch and name in SUPPORTED:
-                raise BadFlags(f'{label} needs a value')
-            value = words.pop(0) if has_value else 'true'
-        found[name] = label, value
+    try:
+        for flag in goflags.parse(argv, lambda name, word: not (_is_switch(_name(name)) or word.startswith('--'))):
+            name = _name(flag.name)
+            if flag.value is None and name in SUPPORTED and not _is_switch(name):
+                raise BadFlags(f'{flag.label} needs a value')
+            found[name] = flag.label, 'true' if flag.value is None else flag.value
+    except goflags.NoFlag as e:
+        raise BadFlags(f'{e}. A flag that is true or false takes its value after "="') from None
     return found
+
+
+def _is_switch(name: str) -> bool:
+    return SUPPORTED[name].annotation is bool if name in SUPPORTED else FIXED.get(name) in _BOOLEANS
 
 
 def _variables(environ: Mapping[str, str]) -> dict[str, tuple[str, str]]:

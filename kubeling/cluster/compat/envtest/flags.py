@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 import sys
-from collections import deque
 from collections.abc import Callable, Sequence
 
 from pydantic import ValidationError
 
+from kcore import goflags
 from kcore.config import explain
 from kcore.tasks import BadSetting
 from kubeling.cluster.compat.nearest import Warn
@@ -19,15 +19,12 @@ class Flags:
 
     def __init__(self, arguments: Sequence[str]) -> None:
         self.left: dict[str, list[str]] = {}
-        words = deque(filter(None, arguments))  # a template of envtest may give an empty argument
-        while words:
-            word = words.popleft()
-            if not word.startswith('-'):
-                raise BadSetting(f'{word!r} is no flag')
-            name, equals, value = word.lstrip('-').partition('=')
-            if not equals:
-                value = words.popleft() if words and not re.match(r'-+[a-zA-Z]', words[0]) else 'true'
-            self.left.setdefault(name.replace('_', '-'), []).append(value)
+        words = filter(None, arguments)  # a template of envtest may give an empty argument
+        try:
+            for _, name, value in goflags.parse(words, lambda _name, word: not re.match(r'-+[a-zA-Z]', word)):
+                self.left.setdefault(name.replace('_', '-'), []).append('true' if value is None else value)
+        except goflags.NoFlag as e:
+            raise BadSetting(str(e)) from None
 
     def one(self, name: str, default: str | None = None) -> str:
         """The last value of a flag. Raises BadSetting if it has none and no default."""
