@@ -157,7 +157,7 @@ def _start(
 ) -> None:
     with imports.quickly():
         from kubeling.cluster.directory import hints  # noqa: PLC0415
-        from kubeling.cluster.lifecycle import merging  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.lifecycle.start import start_cluster  # noqa: PLC0415
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
 
@@ -178,7 +178,7 @@ def _start(
     if hint:
         progress.say(f'! {hint}')
     if merge:
-        progress.say(merging.merge(layout, env))
+        progress.say(user_kubeconfig.merge(layout, env))
     if found_pid is None:
         progress.say(f'The cluster is up after {progress.elapsed_s:.1f} s. Try:')
     else:
@@ -220,7 +220,7 @@ def schema() -> None:
 def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
     """Print the cluster's kubeconfig, or merge it into your own."""
     with imports.quickly():
-        from kubeling.cluster.lifecycle import merging  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import user_kubeconfig  # noqa: PLC0415
         from kubeling.files import git_warning  # noqa: PLC0415
 
     env = Env.real()
@@ -230,7 +230,7 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
             raise click.UsageError('--user takes a name of at most 64 bytes, and excludes --merge')
         print(operations_in(data_dir).personal_kubeconfig(user).decode(), end='')
     elif merge:
-        print(merging.merge(layout, env))
+        print(user_kubeconfig.merge(layout, env))
     else:
         print(env.disk.read(layout.kubeconfig).decode(), end='')
     for warning in () if merge else git_warning(Path('/proc/self/fd/1'), "an administrator's key"):

@@ -76,7 +76,7 @@ def delete(data_dir: Path, *, yes: bool) -> None:
     """Stop the cluster and delete its data directory."""
     with imports.quickly():
         from kubeling.cluster.directory import removal  # noqa: PLC0415
-        from kubeling.cluster.lifecycle import merging  # noqa: PLC0415
+        from kubeling.cluster.lifecycle import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
@@ -92,7 +92,7 @@ def delete(data_dir: Path, *, yes: bool) -> None:
             what = f'the machine {layout.machine} of {layout.context}'
         click.confirm(f'Delete {what} and its data in {layout.data}, volumes included?', abort=True, err=True)
     stop(layout, env, _say)
-    merging.remove(layout, env)
+    user_kubeconfig.remove(layout, env)
     if layout.settings.storage:
         _say(f'The objects stay in {layout.settings.storage.partition("?")[0]}; delete them there to use it again.')
     kept = removal.remove(

@@ -1,6 +1,5 @@
-"""Put a cluster's context into the user's own kubeconfig, and take it out again.
+"""Adds entries to the user's kubeconfig files, and removes them. The caller decides which entries are its own.
 
-The entries refer to the cluster's certificate files, so they stay valid when those are renewed or rotated.
 Source: client-go tools/clientcmd/config.go (ModifyConfig, which file is written, `<file>.lock`).
 """
 
@@ -9,8 +8,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
-import re
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from kclient.kubefile import SECTIONS
@@ -18,97 +16,58 @@ from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.credentials import ALIAS
-from kubeling.cluster.plan import ADMIN
-from kubeling.cluster.settings.layout import Layout
 
-CA_FILE = 'ca.crt'
-_SHORT = re.compile(rf'{ALIAS}(-\d+)?')
+Entries = Mapping[str, list[Obj]]
+"""The clusters, contexts and users that belong together, by section."""
 
 
-def _own_files() -> list[Path]:
-    """The files of $KUBECONFIG, then ~/.kube/config."""
-    named = [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]
-    return [path.resolve() for path in (*named, Path.home() / '.kube' / 'config')]
+def named_files() -> list[Path]:
+    """The files of $KUBECONFIG."""
+    return [Path(name).resolve() for name in os.environ.get('KUBECONFIG', '').split(os.pathsep) if name]
 
 
-def merge(layout: Layout, env: Env) -> str:
-    """Add the cluster and make it the current context. Returns a sentence. Raises ClusterError."""
-    path = _own_files()[0]
-    if path == layout.kubeconfig:
-        return f'{path} is the kubeconfig of this cluster already.'
-    with changing(path, env) as document:
-        known = _authority(document, layout)
-        # The entry of a cluster whose data directory is gone may be replaced.
-        if known not in (None, layout.pki / CA_FILE) and env.disk.exists(path.parent / str(known)):
-            raise ClusterError(f'{path} has another cluster {layout.context}; choose a name with `up --name`.')
-        for section, own in entries(layout, env).items():
-            document[section] = without(document.get(section), own) + own
-        document['current-context'] = layout.context
-    return f'{path}: the current context is {layout.context}.'
+def usual_file() -> Path:
+    return (Path.home() / '.kube' / 'config').resolve()
 
 
-def remove(layout: Layout, env: Env) -> None:
-    """Take the cluster out of the user's kubeconfigs that have it. Raises ClusterError."""
-    for path in _own_files():
+def entry(document: Obj, section: str, name: str) -> Obj:
+    """The entry of a section that has this name; empty if there is none."""
+    return next((one for one in document.get(section) or () if one.get('name') == name), {})
+
+
+def add(path: Path, entries: Entries, context: str, check: Callable[[Obj], None], env: Env) -> None:
+    """Put entries in the place of those of the same names, and select a context. A context keeps its namespace.
+
+    check: gets the file's content while it is locked, and raises if another cluster has the names.
+    Raises ClusterError, OSError.
+    """
+    with _changing(path, env) as document:
+        check(document)
+        for new in entries['contexts']:
+            namespace = get_path(entry(document, 'contexts', new['name']), 'context.namespace')
+            if namespace:
+                new['context']['namespace'] = namespace
+        for section in SECTIONS:
+            names = [new['name'] for new in entries[section]]
+            others = [one for one in document.get(section) or () if one.get('name') not in names]
+            document[section] = others + entries[section]
+        document['current-context'] = context
+
+
+def remove(paths: Iterable[Path], find: Callable[[Obj], Entries], env: Env) -> None:
+    """Remove from each file the entries that `find` returns for its content. Raises ClusterError, OSError."""
+    for path in paths:
         try:
-            merged = _authority(read(path, env), layout) == layout.pki / CA_FILE
-        except ClusterError:  # an unusable file is no reason to keep the cluster
+            is_merged = bool(find(read(path, env)))
+        except ClusterError:  # an unusable file has no entry that a client would find
             continue
-        if merged:
-            with changing(path, env) as document:
-                _take_out(document, layout)
-
-
-def _take_out(document: Obj, layout: Layout) -> None:
-    """Remove the entries that lead to the cluster's files. Its own kubeconfig is not needed, since it may be lost."""
-
-    def named(section: str, field: str, values: Collection[object]) -> list[Obj]:
-        ours = (entry for entry in document.get(section) or () if str(entry.get('name')).startswith(layout.context))
-        return [entry for entry in ours if get_path(entry, field) in values]
-
-    clusters = named('clusters', 'cluster.certificate-authority', [str(layout.pki / CA_FILE)])
-    contexts = named('contexts', 'context.cluster', [entry['name'] for entry in clusters])
-    key = f'{layout.pki / ADMIN.name}.key'
-    users = [entry for entry in document.get('users') or () if get_path(entry, 'user.client-key') == key]
-    for section, own in (('clusters', clusters), ('contexts', contexts), ('users', users)):
-        document[section] = [entry for entry in document.get(section) or () if entry not in own]
-    if document.get('current-context') in [entry['name'] for entry in contexts]:
-        document['current-context'] = ''
-
-
-def of_cluster(layout: Layout, env: Env) -> Obj:
-    """The cluster's own kubeconfig. Raises ClusterError if it lacks a part."""
-    document = read(layout.kubeconfig, env)
-    for section in SECTIONS:
-        found = document.get(section)
-        if not found or not all('name' in entry and isinstance(entry.get(section[:-1]), dict) for entry in found):
-            raise ClusterError(f'{layout.kubeconfig} is missing or damaged; a start of the cluster writes it again.')
-    return document
-
-
-def entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
-    """The cluster's entries by section, without the short names that all clusters share."""
-    document = of_cluster(layout, env)
-    for entry in document['clusters']:
-        entry['cluster'].pop('certificate-authority-data', None)
-        entry['cluster']['certificate-authority'] = str(layout.pki / CA_FILE)
-    for entry in document['users']:
-        files = layout.pki / ADMIN.name
-        entry['user'] = {'client-certificate': f'{files}.crt', 'client-key': f'{files}.key'}
-    return {section: [e for e in document[section] if not _SHORT.fullmatch(e['name'])] for section in SECTIONS}
-
-
-def without(present: list[Obj] | None, others: list[Obj]) -> list[Obj]:
-    """The entries of a section whose names none of the others has."""
-    names = {e['name'] for e in others}
-    return [e for e in present or () if e.get('name') not in names]
-
-
-def _authority(document: Obj, layout: Layout) -> Path | None:
-    """The CA file of the entry that has this cluster's name; `.` if it names no file. None: there is no such entry."""
-    entry = next((e for e in document.get('clusters') or () if e.get('name') == layout.context), None)
-    return None if entry is None else Path((entry.get('cluster') or {}).get('certificate-authority') or '.')
+        if is_merged:
+            with _changing(path, env) as document:
+                own = find(document)
+                for section in own:
+                    document[section] = [one for one in document.get(section) or () if one not in own[section]]
+                if document.get('current-context') in [one['name'] for one in own.get('contexts', ())]:
+                    document['current-context'] = ''
 
 
 def read(path: Path, env: Env) -> Obj:
@@ -132,7 +91,7 @@ def _is_section(value: object) -> bool:
 
 
 @contextlib.contextmanager
-def changing(path: Path, env: Env) -> Iterator[Obj]:
+def _changing(path: Path, env: Env) -> Iterator[Obj]:
     """The file's content, which is written back after the block. Raises ClusterError."""
     if path == Path(os.devnull):
         yield read(path, env)

@@ -20,7 +20,7 @@ from knode.node.machine import short_hash
 from knode.runtime.shim import kernel
 from kubeling.cluster.directory import clusters, hints
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import merging
+from kubeling.cluster.lifecycle import user_kubeconfig
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
 
 SEARCH = f'default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}'
@@ -105,7 +105,7 @@ def environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[st
 
 def _kubeconfig(layout: Layout, env: Env) -> Path:
     """Write a kubeconfig with the address of the Service `kubernetes`: the machine's localhost is out of reach."""
-    entries = merging.entries(layout, env)
+    entries = user_kubeconfig.entries(layout, env)
     path = layout.data / 'run' / 'shell.kubeconfig'
     for entry in entries['clusters']:
         entry['cluster'] |= {'server': f'https://{layout.kubernetes_service_ip}', 'extensions': []}

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import sys
+from functools import partial
 from pathlib import Path
 
 from kclient.kubefile import SECTIONS
@@ -12,6 +12,7 @@ from kcore.meta.objects import Obj
 from kubeling.cluster.compat.kind import clusters
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import merging
+from kubeling.cluster.lifecycle.user_kubeconfig import of_cluster
 from kubeling.cluster.settings.layout import Layout
 from kubeling.files import git_warning
 
@@ -25,7 +26,7 @@ def context(data: Path) -> str:
 
 def document(layout: Layout, env: Env) -> Obj:
     """The cluster's kubeconfig, with the credentials inline. Raises ClusterError."""
-    own = merging.of_cluster(layout, env)
+    own = of_cluster(layout, env)
     name = context(layout.data)
     mark = {'name': MARK, 'extension': {'data': str(layout.data)}}
     return {
@@ -39,8 +40,7 @@ def document(layout: Layout, env: Env) -> Obj:
 
 
 def _files(given: str) -> list[Path]:
-    named = [given] if given else filter(None, os.environ.get('KUBECONFIG', '').split(os.pathsep))
-    return [path.resolve() for path in [*map(Path, named)] or [Path.home() / '.kube' / 'config']]
+    return [Path(given).resolve()] if given else merging.named_files() or [merging.usual_file()]
 
 
 def target(given: str) -> Path:
@@ -51,9 +51,12 @@ def target(given: str) -> Path:
 
 def check(path: Path, data: Path, env: Env) -> None:
     """Raise ClusterError if the file is unusable, or if another cluster has the name in it."""
-    found = merging.read(path, env)
+    _require_free(path, data, env, merging.read(path, env))
+
+
+def _require_free(path: Path, data: Path, env: Env, found: Obj) -> None:
     name = context(data)
-    if any(_entry(found, section, name) for section in SECTIONS):
+    if any(merging.entry(found, section, name) for section in SECTIONS):
         owner = _owner(found, name)
         if owner is None or (owner != data and clusters.exists(owner, env)):
             raise ClusterError(
@@ -64,16 +67,7 @@ def check(path: Path, data: Path, env: Env) -> None:
 
 def merge(path: Path, layout: Layout, env: Env) -> None:
     """Add the cluster to a file, and make it the current context. Raises ClusterError, OSError."""
-    own = document(layout, env)
-    name = context(layout.data)
-    with merging.changing(path, env) as found:
-        check(path, layout.data, env)
-        namespace = (_entry(found, 'contexts', name).get('context') or {}).get('namespace')
-        if namespace:
-            own['contexts'][0]['context']['namespace'] = namespace
-        for section in SECTIONS:
-            found[section] = merging.without(found.get(section), own[section]) + own[section]
-        found['current-context'] = name
+    merging.add(path, document(layout, env), context(layout.data), partial(_require_free, path, layout.data, env), env)
     for warning in git_warning(path, "an administrator's key"):
         print(warning, file=sys.stderr)
 
@@ -81,26 +75,18 @@ def merge(path: Path, layout: Layout, env: Env) -> None:
 def remove(given: str, data: Path, env: Env) -> None:
     """Take the cluster out of the kubeconfigs that have it. Raises ClusterError, OSError."""
     name = context(data)
-    for path in _files(given):
-        try:
-            is_merged = _owner(merging.read(path, env), name) == data
-        except ClusterError:  # an unusable file has no entry that a client would find
-            continue
-        if is_merged:
-            with merging.changing(path, env) as found:
-                for section in SECTIONS:
-                    found[section] = merging.without(found.get(section), [{'name': name}])
-                if found.get('current-context') == name:
-                    found['current-context'] = ''
 
+    def merged(found: Obj) -> merging.Entries:
+        if _owner(found, name) != data:
+            return {}
+        return {section: [one for one in found.get(section) or () if one.get('name') == name] for section in SECTIONS}
 
-def _entry(found: Obj, section: str, name: str) -> Obj:
-    return next((entry for entry in found.get(section) or () if entry.get('name') == name), {})
+    merging.remove(_files(given), merged, env)
 
 
 def _owner(found: Obj, name: str) -> Path | None:
     """The data directory that the cluster's entry names; None if there is no entry of ours."""
-    match _entry(found, 'clusters', name):
+    match merging.entry(found, 'clusters', name):
         case {'cluster': {'extensions': list(extensions)}}:
             for extension in extensions:
                 match extension:

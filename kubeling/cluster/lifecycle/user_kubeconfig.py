@@ -1,0 +1,93 @@
+"""Put a cluster's context into the user's own kubeconfig, and take it out again.
+
+The entries refer to the cluster's certificate files, so they stay valid when those are renewed or rotated.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from functools import partial
+from pathlib import Path
+
+from kclient.kubefile import SECTIONS
+from kcore.env import Env
+from kcore.meta.objects import Obj, get_path
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.lifecycle import merging
+from kubeling.cluster.pki.credentials import ALIAS
+from kubeling.cluster.plan import ADMIN
+from kubeling.cluster.settings.layout import Layout
+
+CA_FILE = 'ca.crt'
+_SHORT = re.compile(rf'{ALIAS}(-\d+)?')
+
+
+def _own_files() -> list[Path]:
+    """The files of $KUBECONFIG, then ~/.kube/config."""
+    return [*merging.named_files(), merging.usual_file()]
+
+
+def merge(layout: Layout, env: Env) -> str:
+    """Add the cluster and make it the current context. Returns a sentence. Raises ClusterError."""
+    path = _own_files()[0]
+    if path == layout.kubeconfig:
+        return f'{path} is the kubeconfig of this cluster already.'
+
+    def check(document: Obj) -> None:
+        known = _authority(document, layout)
+        # The entry of a cluster whose data directory is gone may be replaced.
+        if known not in (None, layout.pki / CA_FILE) and env.disk.exists(path.parent / str(known)):
+            raise ClusterError(f'{path} has another cluster {layout.context}; choose a name with `up --name`.')
+
+    merging.add(path, entries(layout, env), layout.context, check, env)
+    return f'{path}: the current context is {layout.context}.'
+
+
+def remove(layout: Layout, env: Env) -> None:
+    """Take the cluster out of the user's kubeconfigs that have it. Raises ClusterError."""
+    merging.remove(_own_files(), partial(_merged, layout), env)
+
+
+def _merged(layout: Layout, document: Obj) -> merging.Entries:
+    """The entries that lead to the cluster's files. Its own kubeconfig is not needed, since it may be lost."""
+    if _authority(document, layout) != layout.pki / CA_FILE:
+        return {}
+
+    def named(section: str, field: str, values: Collection[object]) -> list[Obj]:
+        ours = (entry for entry in document.get(section) or () if str(entry.get('name')).startswith(layout.context))
+        return [entry for entry in ours if get_path(entry, field) in values]
+
+    clusters = named('clusters', 'cluster.certificate-authority', [str(layout.pki / CA_FILE)])
+    contexts = named('contexts', 'context.cluster', [entry['name'] for entry in clusters])
+    key = f'{layout.pki / ADMIN.name}.key'
+    users = [entry for entry in document.get('users') or () if get_path(entry, 'user.client-key') == key]
+    return {'clusters': clusters, 'contexts': contexts, 'users': users}
+
+
+def of_cluster(layout: Layout, env: Env) -> Obj:
+    """The cluster's own kubeconfig. Raises ClusterError if it lacks a part."""
+    document = merging.read(layout.kubeconfig, env)
+    for section in SECTIONS:
+        found = document.get(section)
+        if not found or not all('name' in entry and isinstance(entry.get(section[:-1]), dict) for entry in found):
+            raise ClusterError(f'{layout.kubeconfig} is missing or damaged; a start of the cluster writes it again.')
+    return document
+
+
+def entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
+    """The cluster's entries by section, without the short names that all clusters share."""
+    document = of_cluster(layout, env)
+    for entry in document['clusters']:
+        entry['cluster'].pop('certificate-authority-data', None)
+        entry['cluster']['certificate-authority'] = str(layout.pki / CA_FILE)
+    for entry in document['users']:
+        files = layout.pki / ADMIN.name
+        entry['user'] = {'client-certificate': f'{files}.crt', 'client-key': f'{files}.key'}
+    return {section: [e for e in document[section] if not _SHORT.fullmatch(e['name'])] for section in SECTIONS}
+
+
+def _authority(document: Obj, layout: Layout) -> Path | None:
+    """The CA file of the entry that has this cluster's name; `.` if it names no file. None: there is no such entry."""
+    entry = merging.entry(document, 'clusters', layout.context)
+    return Path(get_path(entry, 'cluster.certificate-authority') or '.') if entry else None
