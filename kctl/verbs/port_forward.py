@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kcore.ip import join_address
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, status_of
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
@@ -124,8 +125,7 @@ async def _listen(tunnel: Tunnel, forward: Forward, address: str) -> asyncio.Ser
     except OSError as e:
         raise CommandError(f'unable to listen on port {forward.local}: {e.strerror or e}') from None
     port = server.sockets[0].getsockname()[1]
-    shown = f'[{address}]' if ':' in address else address
-    say(f'Forwarding from {shown}:{port} -> {forward.remote}')
+    say(f'Forwarding from {join_address(address, port)} -> {forward.remote}')
     return server
 
 

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import cached_property
-from ipaddress import IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode, urlsplit
@@ -16,6 +15,7 @@ from kcore.contracts import simulation
 from kcore.contracts.private import api_address
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
+from kcore.ip import IPV4, join_address
 from kcore.network.tls import Identity
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
@@ -97,7 +97,7 @@ def _devices_flag(settings: ClusterSettings) -> dict[str, str]:
 def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
     host, port = layout.address('api', n)
     private = layout.settings.is_private and host == LOCALHOST
-    return {'advertise': f'{api_address(IPv4Network(layout.settings.pod_range))}:{port}'} if private else {}
+    return {'advertise': join_address(api_address(IPV4.range(layout.cluster_cidr)), port)} if private else {}
 
 
 def _private_flag(layout: Layout) -> dict[str, str]:
@@ -132,7 +132,7 @@ def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
 def _node_leaf(lay: Layout, n: int) -> Leaf:
     """The certificate of a node. A private one is certified for the first address of every possible podCIDR."""
     name = lay.node_name(n)
-    subnets = IPv4Network(lay.cluster_cidr).subnets(new_prefix=24) if lay.settings.is_private else ()
+    subnets = IPV4.range(lay.cluster_cidr).subnets(new_prefix=24) if lay.settings.is_private else ()
     inside = [str(subnet[1]) for subnet in subnets]
     return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
 
@@ -404,7 +404,7 @@ class Plan:
         names = ('localhost', LOCALHOST, 'kubernetes', 'kubernetes.default', 'kubernetes.default.svc')
         lay = self._layout
         cluster = ('kubernetes.default.svc.cluster.local', lay.kubernetes_service_ip)
-        inside = [api_address(IPv4Network(lay.settings.pod_range))] if lay.settings.is_private else []
+        inside = [api_address(IPV4.range(lay.settings.pod_range))] if lay.settings.is_private else []
         return Leaf(name_of('api', n), 'kube-apiserver', serves=(*names, *cluster, *inside))
 
     def _store(self, n: int) -> Leaf:

@@ -71,7 +71,7 @@ PURE = (
 )  # fmt: skip
 IO_MODULES = {'asyncio', 'socket', 'subprocess', 'threading', 'aiohttp', 'selectors', 'ssl'}
 RAW_ADDRESSES = {'AF_INET', 'AF_INET6', 'inet_aton', 'inet_ntoa', 'inet_pton', 'inet_ntop'}
-MAY_USE_RAW_ADDRESSES = ('kcore.ip.', 'knode.standins.', 'kubeling.cluster.', 'kctl.')
+MAY_USE_RAW_ADDRESSES = ('kcore.ip.', 'knode.standins.')
 """A stand-in is a program inside a container, and imports no part of the cluster."""
 LOG_METHODS = {'debug', 'info', 'warning', 'error', 'exception'}
 FUNCTION_LINES_MAX = 70

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import ipaddress
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +12,7 @@ from urllib.parse import urlsplit
 from kclient.blocking.errors import CommandError
 from kcore import gitignore, process
 from kcore.env import Env
+from kcore.ip import IPV4, ip_address, join_address
 from knode.agent import main as agent
 from knode.agent.discovery import Discovery
 from knode.agent.join import Credentials
@@ -24,7 +24,7 @@ from kubeling.cluster.settings import network, stored, values
 from kubeling.cluster.settings.layout import ADDRESSES, DNS_PORT, KUBELET_PORT, Layout
 from kubeling.cluster.settings.overrides import Overrides, machine_defaults, override
 
-JOINED_BLOCK = ipaddress.IPv4Network(f'127.{ADDRESSES["joined nodes"]}.0.0/11')
+JOINED_BLOCK = IPV4.range(f'127.{ADDRESSES["joined nodes"]}.0.0/11')
 """Loopback addresses of nodes that join a cluster on this machine."""
 
 
@@ -49,10 +49,10 @@ class LoneNode:
         name = given.values.machine or host_name()
         listen = self.listen or own_address(self.server, name)
         if ':' not in listen:
-            listen = f'{listen}:{KUBELET_PORT}'
-        host = listen.rpartition(':')[0]
+            listen = join_address(listen, KUBELET_PORT)
+        host = listen.rpartition(':')[0].strip('[]')  # the agent's own settings refuse a wrong port
         gitignore.make_directory(env.disk, self.data)
-        credentials = Credentials(env, self.data.absolute(), name, host.strip('[]'))
+        credentials = Credentials(env, self.data.absolute(), name, host)
         if found is not None:
             asyncio.run(credentials.request(found))
         print(f'node {name} at {listen}; Ctrl-C stops it, its pods go on', file=sys.stderr, flush=True)
@@ -76,7 +76,7 @@ class LoneNode:
 
 def dns_flags(cluster_dns: str, host: str) -> dict[str, str]:
     """The flags with which a node runs a name server, beside the others of its cluster."""
-    return {'cluster-dns': cluster_dns, 'dns-listen': f'{host}:{DNS_PORT}'} if cluster_dns else {}
+    return {'cluster-dns': cluster_dns, 'dns-listen': join_address(host, DNS_PORT)} if cluster_dns else {}
 
 
 def image_sources(data: Path, given: Overrides, env: Env) -> tuple[str, ...]:
@@ -106,7 +106,7 @@ def own_address(server: str, name: str) -> str:
         address = source_address((parts.hostname or '', parts.port or 443))
     except OSError as e:
         raise CommandError(f'{server} cannot be reached: {e}; name the own address with --listen') from None
-    if not ipaddress.ip_address(address).is_loopback:
+    if not ip_address(address).is_loopback:
         return address
     spread = int.from_bytes(hashlib.sha256(f'{server} {name}'.encode()).digest()[:4])
     return str(JOINED_BLOCK[1 + spread % (JOINED_BLOCK.num_addresses - 2)])

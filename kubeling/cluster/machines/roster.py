@@ -22,6 +22,7 @@ from kclient.kubeconfig import ClientConfig
 from kclient.retry import retry_on_conflict
 from kcore.contracts.jointoken import SIGNATURE, detached_signature
 from kcore.env import Env
+from kcore.ip import join_address
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.statefile import seal, unseal
 from kubeling.cluster.errors import ClusterError
@@ -99,7 +100,7 @@ class Roster(BaseModel, extra='allow'):
         return server.ip, self.port_base + PORTS['store'][0]
 
     def url(self, server: Server) -> str:
-        return 'https://{}:{}'.format(*self.api(server))
+        return f'https://{join_address(*self.api(server))}'
 
     def urls(self, *, without: str = '') -> list[str]:
         return [self.url(server) for name, server in self.servers.items() if name != without]

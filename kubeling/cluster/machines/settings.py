@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import re
 import socket
 from dataclasses import replace
@@ -12,6 +11,7 @@ import psutil
 
 from kapi.storage.urls import DRIVERS
 from kcore.env import Env
+from kcore.ip import IPV4, ip_address
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.cluster import check_ports, check_registry_port, has_own_store, holder_of
 from kubeling.cluster.machines.members import new_id
@@ -113,7 +113,7 @@ def check_addresses(layout: MachineLayout) -> None:
         has = ', '.join(own) or 'none'
         raise ClusterError(f'{layout.ip} is not an IPv4 address at which other machines reach this one; it has {has}.')
     for name, cidr in (('pods', layout.cluster_cidr), ('Services', layout.service_cidr)):
-        if layout.settings.is_private and ipaddress.IPv4Address(layout.ip) in ipaddress.IPv4Network(cidr):
+        if layout.settings.is_private and IPV4.address(layout.ip) in IPV4.range(cidr):
             raise ClusterError(f"{layout.ip} lies in {cidr}, the range of the cluster's {name}; use another --address.")
     network.check(layout)
     check_registry_port(layout)
@@ -124,16 +124,14 @@ def check_addresses(layout: MachineLayout) -> None:
 
 def _interfaces() -> dict[str, list[str]]:
     return {
-        name: [
-            a.address for a in found if a.family == socket.AF_INET and not ipaddress.ip_address(a.address).is_loopback
-        ]
+        name: [a.address for a in found if a.family == IPV4.domain and not ip_address(a.address).is_loopback]
         for name, found in psutil.net_if_addrs().items()
     }
 
 
 def source_address(peer: tuple[str, int]) -> str:
     """The address from which this machine reaches `peer`. Raises OSError."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+    with socket.socket(IPV4.domain, socket.SOCK_DGRAM) as probe:
         probe.connect(peer)  # sends nothing: the kernel chooses the route
         return str(probe.getsockname()[0])
 

@@ -29,7 +29,6 @@ from __future__ import annotations
 import os
 import re
 from dataclasses import dataclass, field, replace
-from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import ClassVar, Literal, Self
 
@@ -38,6 +37,7 @@ import orjson
 from kcore.contracts.machines import NO_PODS_TAINT
 from kcore.contracts.simulation import simulator_of
 from kcore.env import Env
+from kcore.ip import IPV4, join_address
 from kcore.statefile import seal, unseal
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import stored
@@ -151,7 +151,7 @@ class Layout:
 
     @property
     def kubernetes_service_ip(self) -> str:
-        return str(IPv4Network(self.service_cidr)[1])
+        return str(IPV4.range(self.service_cidr)[1])
 
     @property
     def node_cidr(self) -> str:
@@ -160,14 +160,14 @@ class Layout:
     @property
     def cluster_dns(self) -> str:
         """The address of the Service kube-system/kube-dns: the tenth of the range, as is usual."""
-        return str(IPv4Network(self.service_cidr)[10])
+        return str(IPV4.range(self.service_cidr)[10])
 
     def node_name(self, n: int) -> str:
         return self.settings.node_names[n - 1] if n <= len(self.settings.node_names) else f'node-{n}'
 
     def node_address(self, n: int) -> str:
         """The address of a node's agent on the machine's network."""
-        return str(IPv4Network(self.node_cidr)[n])
+        return str(IPV4.range(self.node_cidr)[n])
 
     def owner(self, address: str, port: int) -> str:
         """The component of this cluster that may listen there; empty if none."""
@@ -175,7 +175,7 @@ class Layout:
             return 'registry'
         if address == LOCALHOST:
             return next((owner for owner, ports in PORTS.items() if port - self.port_base in ports), '')
-        return next((o for o in ADDRESSES if IPv4Address(address) in IPv4Network(self.cidr(o))), '')
+        return next((o for o in ADDRESSES if IPV4.address(address) in IPV4.range(self.cidr(o))), '')
 
     @property
     def spare_address(self) -> str:
@@ -358,4 +358,4 @@ class MachineLayout(Layout):
 
 
 def join(address: tuple[str, int]) -> str:
-    return f'{address[0]}:{address[1]}'
+    return join_address(*address)

@@ -7,11 +7,11 @@ import os
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Network
 from typing import TypeVar
 
 from kcore.contracts import nodemounts
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
+from kcore.ip import IPV4, IPRange, covers, join_address
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import PRIVATE
@@ -20,7 +20,7 @@ from kubeling.cluster.settings.overrides import Overrides, override
 L = TypeVar('L', bound=Layout)
 NAMES = ('pod_network', 'pod_range', 'service_range')
 """The settings that `chosen` decides. All machines of a cluster have the same."""
-PRIVATE_RANGES = tuple(map(IPv4Network, ('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10')))
+PRIVATE_RANGES = tuple(map(IPV4.range, ('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10')))
 """The ranges of RFC 1918 and RFC 6598."""
 USUAL_RANGES = ((CLUSTER_CIDR, SERVICE_CIDR), ('10.42.0.0/16', '10.43.0.0/16'), ('172.28.0.0/16', '172.29.0.0/16'))
 """The ranges of pods and Services. A new cluster takes the first ones that the machine's own networks leave free."""
@@ -49,34 +49,34 @@ def chosen(layout: L, given: Overrides) -> L:
     return layout.changed(override(pod_network=PRIVATE, pod_range=str(pods), service_range=str(services)))
 
 
-def _range(option: str, text: str, taken: dict[IPv4Network, str]) -> IPv4Network:
+def _range(option: str, text: str, taken: dict[IPRange, str]) -> IPRange:
     try:
-        network = IPv4Network(text)
+        network = IPV4.range(text)
     except ValueError as e:
         raise ClusterError(f'{option} needs an IPv4 network such as 10.42.0.0/16: {e}.') from None
-    if not any(map(network.subnet_of, PRIVATE_RANGES)):
+    if not any(covers(private, network) for private in PRIVATE_RANGES):
         raise ClusterError(f'{option}: {network} is not within {", ".join(map(str, PRIVATE_RANGES))}.')
     for other in filter(network.overlaps, taken):
         raise ClusterError(f'{option}: {network} overlaps {other} of the interface {taken[other]}; choose another.')
     return network
 
 
-def _first_free(candidates: Iterable[str], taken: Sequence[IPv4Network | None], option: str) -> IPv4Network:
-    for network in map(IPv4Network, candidates):
+def _first_free(candidates: Iterable[str], taken: Sequence[IPRange | None], option: str) -> IPRange:
+    for network in map(IPV4.range, candidates):
         if not any(other and network.overlaps(other) for other in taken):
             return network
     raise ClusterError(f"this machine's networks overlap the usual private ranges; name a free one with {option}.")
 
 
-def machine_networks() -> dict[IPv4Network, str]:
+def machine_networks() -> dict[IPRange, str]:
     """The networks of this machine with their interfaces. Pods could not reach one that a cluster's range covers."""
     import psutil  # noqa: PLC0415 — a command that only shows its options does not need it
 
     return {
-        IPv4Network(f'{one.address}/{one.netmask or 32}', strict=False): name
+        IPV4.range(f'{one.address}/{one.netmask or 32}', strict=False): name
         for name, addresses in psutil.net_if_addrs().items()
         for one in addresses
-        if one.family == socket.AF_INET
+        if one.family == IPV4.domain
     }
 
 
@@ -98,9 +98,8 @@ def require_same(layout: Layout, given: Overrides) -> None:
 
 def check(layout: Layout) -> None:
     """Raise ClusterError if the layout's nodes cannot have what it asks for."""
-    if layout.settings.is_private and layout.settings.nodes > (
-        most := IPv4Network(layout.settings.pod_range).num_addresses // 256
-    ):
+    most = IPV4.range(layout.cluster_cidr).num_addresses // 256
+    if layout.settings.is_private and layout.settings.nodes > most:
         raise ClusterError(f'each node needs a /24, so {layout.settings.pod_range} is too small for more than {most}.')
     if layout.settings.mounts and not layout.settings.is_private:
         raise ClusterError("--mount needs --pod-network private; without it a hostPath is the machine's own path.")
@@ -149,6 +148,6 @@ def require_published_ports(layout: Layout, holder_of: Callable[[int], str], but
                     errno.EACCES: f'needs root; choose a port from 1024 on, or run {ALLOW_LOW_PORTS}',
                     errno.EADDRNOTAVAIL: 'is no address of this machine',
                 }.get(e.errno or 0, f'cannot be used ({e.strerror})')
-                raise ClusterError(f'--publish: {ip}:{port} {why}.') from e
+                raise ClusterError(f'--publish: {join_address(ip, port)} {why}.') from e
         if layout.owner(ip, port) or layout.owner('127.0.0.1', port):
-            raise ClusterError(f'--publish: {ip}:{port} is reserved for the components of this cluster.')
+            raise ClusterError(f'--publish: {join_address(ip, port)} is reserved for the components of this cluster.')

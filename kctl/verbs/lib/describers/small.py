@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 
+from kcore.ip import join_address
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, spec_of, status_of
 from kctl.verbs.lib.describers import related
@@ -60,7 +61,7 @@ def _addresses(session: Session, obj: Obj) -> dict[str, list[str]]:
     for piece in related.listed(session, ENDPOINT_SLICES, meta['namespace'], labelSelector=selector):
         for port in piece.get('ports') or ():
             ready = [e for e in piece.get('endpoints') or () if (e.get('conditions') or {}).get('ready', True)]
-            texts = [f'{ip}:{port.get("port")}' for e in ready for ip in e.get('addresses') or ()]
+            texts = [join_address(ip, port.get('port')) for e in ready for ip in e.get('addresses') or ()]
             found.setdefault(port.get('name') or '', []).extend(texts)
     return found
 

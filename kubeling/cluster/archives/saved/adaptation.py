@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 import orjson
@@ -13,6 +12,7 @@ import orjson
 from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, STORE, store_of, store_of_node
 from kcore.contracts.simulation import is_simulated, node_number
 from kcore.env import Env
+from kcore.ip import IPV4, IPRange
 from kcore.meta.objects import (
     Obj,
     annotations_of,
@@ -228,9 +228,9 @@ class _Addresses:
         return {address: str(new[offset]) for address, offset in offsets.items()}
 
 
-def _offset(address: str, network: IPv4Network) -> int | None:
+def _offset(address: str, network: IPRange) -> int | None:
     with contextlib.suppress(ValueError):  # `None`, or IPv6
-        parsed = IPv4Address(address)
+        parsed = IPV4.address(address)
         if parsed in network:
             return int(parsed) - int(network[0])
     return None

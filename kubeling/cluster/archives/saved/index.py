@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
-from ipaddress import IPv4Network
 from typing import Annotated, Any, Self
 
 from pydantic import AwareDatetime, BaseModel, Field, PlainSerializer, PlainValidator, create_model, model_validator
 
 from kcore.features.choice import Choice
+from kcore.ip import IPV4, IPRange
 from kubeling.cluster.archives.saved.parts import Part
 from kubeling.cluster.settings import stored
 from kubeling.cluster.settings.layout import Layout
@@ -27,6 +27,7 @@ IMAGE_NAMES_MAX = 5000
 Line = Annotated[str, Field(pattern=r'^[^\p{Cc}]*$', max_length=4096)]
 Digest = Annotated[str, Field(pattern=r'^sha256:[0-9a-f]{64}$')]
 Count = Annotated[int, Field(ge=0, lt=1 << 60)]
+Range = Annotated[IPRange, PlainValidator(lambda text: IPV4.range(str(text))), PlainSerializer(str)]
 Texts = tuple[str, ...]
 _FIELDS: dict[str, Any] = {
     name: (Annotated[object, PlainValidator(partial(stored.saved_value, setting))], setting.if_absent)
@@ -52,10 +53,10 @@ Settings = Annotated[
 class Ranges(BaseModel):
     """The addresses of a cluster."""
 
-    pods: IPv4Network
-    services: IPv4Network
-    nodes: IPv4Network
-    balancers: IPv4Network
+    pods: Range
+    services: Range
+    nodes: Range
+    balancers: Range
 
     @classmethod
     def of(cls, layout: Layout) -> Self:

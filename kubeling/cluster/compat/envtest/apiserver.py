@@ -10,6 +10,7 @@ from kapi import app
 from kapi.config import ApiConfig
 from kcore import imports, process
 from kcore.env import Env
+from kcore.ip import join_address
 from kcore.meta.times import duration_ns
 from kcore.tasks import BadSetting
 from kubeling.cluster.compat import nearest
@@ -55,7 +56,7 @@ def settings(flags: Flags, cert_dir: Path, warn: nearest.Warn) -> ApiConfig:
     wish = nearest.wish(release or None, gates, flags.many('runtime-config'), warn)
     host = flags.one('bind-address', '127.0.0.1')
     found: dict[str, Any] = {
-        'listen': f'{f"[{host}]" if ":" in host else host}:{flags.one("secure-port")}',
+        'listen': join_address(host, flags.one('secure-port')),
         'storage': f'kstore://{",".join(flags.addresses("etcd-servers"))}',
         'tls_cert': cert_dir / 'apiserver.crt',
         'tls_key': cert_dir / 'apiserver.key',
