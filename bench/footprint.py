@@ -18,7 +18,7 @@ import psutil
 from bench.common import Settings, now
 from bench.figures import Figures, emit, reporting
 from kcore.env import Env
-from kubeling.cluster.directory import clusters
+from kubeling.cluster.directory import supervisors
 from kubeling.cluster.settings.layout import Layout
 from scripts.lab.localcluster import OFFLINE
 from scripts.lab.usage import cpu_s
@@ -49,7 +49,7 @@ def processes(data: Path) -> Iterator[tuple[str, psutil.Process]]:
 
     The holder of pod networks is no descendant, and is found by its namespace.
     """
-    supervisor = clusters.of(Layout(data), Env.real())[clusters.SUPERVISOR]
+    supervisor = supervisors.of(Layout(data), Env.real())[supervisors.SUPERVISOR]
     yield 'supervisor', supervisor
     opened = set()
     for child in supervisor.children():

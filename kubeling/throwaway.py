@@ -32,10 +32,11 @@ from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
 from knode.node.errors import os_text
 from kubeling.cluster import release
-from kubeling.cluster.directory import clusters, lock
+from kubeling.cluster.access import environment
+from kubeling.cluster.directory import lock, supervisors
 from kubeling.cluster.directory.processes import survivors
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import cluster, environment, launch
+from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.reports import status
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.layout import TEST_PORT_BASE, Layout
@@ -135,7 +136,7 @@ class Throwaway:
                     origin = start.Origin(saved, self.trust, self._folder, durable=False)
                     given = origin.settings(given, progress)
                 wish = given.release
-                layout = cluster.layout_for(self._folder, given, self._env)
+                layout = preparation.layout_for(self._folder, given, self._env)
                 release.leave(layout, wish, self._env, new=True)
                 kubeconfig = stack.enter_context(
                     _simulated(layout, wish, self.source, self.trust)
@@ -162,7 +163,7 @@ class Throwaway:
         """Delete the cluster. Its data are not needed again, so neither components nor pods get a grace period."""
         try:
             if not self.simulated:
-                _stop(clusters.of(Layout(self._folder), self._env).values(), signal.SIGKILL)
+                _stop(supervisors.of(Layout(self._folder), self._env).values(), signal.SIGKILL)
                 for node in self._folder.glob('node-*/'):
                     kill_pods(node, self._env)
             if self.logs and (self._folder / 'logs').exists():

@@ -19,7 +19,7 @@ from bench.common import MEMBERS, now
 from bench.control_plane.wires import JSON_1, PROTOBUF_2, Wire, WrongAnswer
 from kcore.env import Env
 from kcore.features.gates import Gates, gates_of
-from kubeling.cluster.directory import clusters
+from kubeling.cluster.directory import supervisors
 from kubeling.cluster.settings.layout import Layout
 from scripts.comparison import sides
 from scripts.comparison.client import Client, Request
@@ -103,7 +103,7 @@ def kubeling(gates: Gates, checkout: Path = localcluster.ROOT) -> Iterator[Plane
             checkout=checkout,
             KCONTROL_NODE_MONITOR_GRACE_PERIOD_S=str(NODE_GRACE_S),
         )
-        supervisor = clusters.of(Layout(data), Env.real())[clusters.SUPERVISOR]
+        supervisor = supervisors.of(Layout(data), Env.real())[supervisors.SUPERVISOR]
         pids = {p.pid: p.name().partition('-')[0] for p in (supervisor, *supervisor.children(recursive=True))}
         with contextlib.closing(Client(data / 'kubeconfig', gates)) as admin:
             yield Plane(data / 'kubeconfig', admin, pids, JSON_1, began)

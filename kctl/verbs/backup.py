@@ -33,7 +33,7 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
     """
     with imports.quickly():
         from kubeling.cluster.archives.backup.save import default_name, save  # noqa: PLC0415
-        from kubeling.cluster.directory import journal  # noqa: PLC0415
+        from kubeling.cluster.directory import backup_journal  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)
@@ -49,7 +49,7 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
     if volumes:
         try:
             require_usable(layout, env)
-            with journal.changed(layout, env) as entries:
+            with backup_journal.changed(layout, env) as entries:
                 entries.succeed(path, env)
         except (ClusterError, OSError) as e:
             print(f'The backup is good, but its time was not recorded: {e}', file=sys.stderr)

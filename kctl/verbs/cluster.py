@@ -116,7 +116,10 @@ def _restartable(start: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(start)
     def checked(*, data_dir: Path, **options: object) -> None:
-        from kubeling.cluster.directory import clusters, hints  # noqa: PLC0415
+        from kubeling.cluster.directory import (
+            hints,
+            supervisors,
+        )
 
         layout = loaded(data_dir, env := Env.real())
         if layout.has_peers:
@@ -124,7 +127,7 @@ def _restartable(start: Callable[..., None]) -> Callable[..., None]:
                 f'this machine runs in the foreground: run `{hints.cluster(layout, "down")}` and then '
                 f'`kctl {layout.command}`, or `systemctl restart kubeling` if it is installed.'
             )
-        if clusters.of(layout, env).keys() - {clusters.SUPERVISOR}:
+        if supervisors.of(layout, env).keys() - {supervisors.SUPERVISOR}:
             raise ClusterError('this cluster runs in the terminals of `kctl cluster server`; restart it there.')
         start(data_dir=data_dir, **options)
 
@@ -156,8 +159,8 @@ def _start(
     template: Template | None = None,
 ) -> None:
     with imports.quickly():
+        from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.directory import hints  # noqa: PLC0415
-        from kubeling.cluster.lifecycle import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.lifecycle.start import start_cluster  # noqa: PLC0415
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
 
@@ -220,7 +223,7 @@ def schema() -> None:
 def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
     """Print the cluster's kubeconfig, or merge it into your own."""
     with imports.quickly():
-        from kubeling.cluster.lifecycle import user_kubeconfig  # noqa: PLC0415
+        from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
         from kubeling.files import git_warning  # noqa: PLC0415
 
     env = Env.real()

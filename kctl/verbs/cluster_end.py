@@ -24,15 +24,15 @@ def _say(text: str) -> None:
 def list_() -> None:
     """Show the clusters that run on this machine, wherever their data are."""
     from kcore.meta.times import human_duration  # noqa: PLC0415 — `kctl version` must not pay for it
-    from kubeling.cluster.directory import clusters  # noqa: PLC0415
+    from kubeling.cluster.directory import supervisors  # noqa: PLC0415
     from kubeling.text.columns import aligned  # noqa: PLC0415
 
     env = Env.real()
     rows = []
-    for one in clusters.everywhere(env):
+    for one in supervisors.everywhere(env):
         layout = one.layout(env)
         age = env.clock.wall().timestamp() - one.process.create_time()
-        name = layout.context if one.name == clusters.SUPERVISOR else f'{layout.context} ({one.name})'
+        name = layout.context if one.name == supervisors.SUPERVISOR else f'{layout.context} ({one.name})'
         where = f'{one.data} (deleted)' if one.deleted else str(one.data)
         rows.append((name, layout.user_urls()[0], str(one.process.pid), human_duration(age), where))
     if rows:
@@ -47,14 +47,16 @@ def list_() -> None:
 @one_line_errors
 def down(data_dir: Path, *, all_: bool) -> None:
     """Stop every process of the cluster, pods included; the data stay."""
-    from kubeling.cluster.directory import clusters  # noqa: PLC0415 — `kctl version` must not pay for it
+    from kubeling.cluster.directory import supervisors  # noqa: PLC0415 — `kctl version` must not pay for it
     from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
     if all_:
         if click.get_current_context().get_parameter_source('data_dir') is click.core.ParameterSource.COMMANDLINE:
             raise click.UsageError('--all and --data-dir exclude each other')
-        mine = {one.data: one.layout(env) for one in clusters.everywhere(env) if one.process.uids().real == os.getuid()}
+        mine = {
+            one.data: one.layout(env) for one in supervisors.everywhere(env) if one.process.uids().real == os.getuid()
+        }
         for layout in mine.values():
             stop(layout, env, lambda text, data=layout.data: _say(f'{data}: {text}'))  # type: ignore[misc]
         if not mine:
@@ -62,7 +64,7 @@ def down(data_dir: Path, *, all_: bool) -> None:
         return
     data = data_dir.resolve()
     known = Layout.load_or_default(data, env)
-    if not (env.disk.exists(data / 'cluster.json') or clusters.of(known, env)):  # it may run without its directory
+    if not (env.disk.exists(data / 'cluster.json') or supervisors.of(known, env)):  # it may run without its directory
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')
     if not stop(known, env, _say):
         _say(f'No cluster runs in {data_dir}.')
@@ -75,8 +77,8 @@ def down(data_dir: Path, *, all_: bool) -> None:
 def delete(data_dir: Path, *, yes: bool) -> None:
     """Stop the cluster and delete its data directory."""
     with imports.quickly():
+        from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.directory import removal  # noqa: PLC0415
-        from kubeling.cluster.lifecycle import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
     env = Env.real()

@@ -54,7 +54,7 @@ def run(
         fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():
         from kubeling import throwaway  # noqa: PLC0415
-        from kubeling.cluster.lifecycle import foreground  # noqa: PLC0415
+        from kubeling.cluster.access import foreground  # noqa: PLC0415
 
     foreground.exit_on_signals()
     try:

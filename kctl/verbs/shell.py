@@ -27,7 +27,7 @@ def command(data_dir: Path, node: str | None, program: tuple[str, ...]) -> None:
     on. Example: kctl shell -- curl http://web
     """
     with imports.quickly():
-        from kubeling.cluster.lifecycle import shell  # noqa: PLC0415
+        from kubeling.cluster.access import shell  # noqa: PLC0415
 
     layout = loaded(data_dir, env := Env.real())
     shell.enter(layout, node, env)

@@ -85,7 +85,7 @@ def _gets_signed(session: Session, token: JoinToken) -> bool:
 
 def join_command(session: Session, token: str) -> str:
     """The `kctl agent` command for a token. It includes the cluster's name server and its private network."""
-    from kubeling.cluster.directory.clusters import data_of  # noqa: PLC0415 — loads psutil
+    from kubeling.cluster.directory.supervisors import data_of  # noqa: PLC0415 — loads psutil
 
     found = f'kctl agent --server {",".join(session.config.servers)} --token {token}'
     data = data_of(session.flags.files(), session.flags.context, env := Env.real())

@@ -13,7 +13,7 @@ from kclient.api import Client
 from kclient.errors import NotFound
 from kcore.meta.gvk import SERVICEACCOUNTS
 from knode.runtime import scripts
-from kubeling.cluster.lifecycle import environment
+from kubeling.cluster.access import environment
 from kubeling.testing import operators
 from kubeling.testing.assertions import Assertions
 from kubeling.testing.clients.selection import pointing_at

@@ -19,7 +19,7 @@ from typing import Any
 from kcore import tasks
 from kcore.env.simulated.loop import HOST
 from kcore.sim.live import LiveLoop
-from kubeling.cluster.lifecycle.environment import variables
+from kubeling.cluster.access.environment import variables
 from kubeling.testing.clock import Clock
 from kubeling.testing.errors import CommandFailed, UsageError
 from kubeling.testing.machine import cancel, end_tasks

@@ -167,7 +167,7 @@ class Site:
     def _of_processes(self, cleanup: ExitStack) -> dict[str, dict[str, Any]]:
         """Claims a block of loopback addresses, and takes the settings of `kctl cluster up`."""
         from kubeling.cluster.directory import claims  # noqa: PLC0415 — Linux only
-        from kubeling.cluster.lifecycle import places  # noqa: PLC0415 — Linux only
+        from kubeling.cluster.lifecycle import ports  # noqa: PLC0415 — Linux only
         from kubeling.cluster.plan import Plan  # noqa: PLC0415
         from kubeling.cluster.settings import network  # noqa: PLC0415 — Linux only
 
@@ -183,7 +183,7 @@ class Site:
         except ClusterError as e:
             raise UsageError(str(e)) from None
         with claims.turn():
-            layout = places.choose(layout, env, movable=True)
+            layout = ports.choose(layout, env, movable=True)
             cleanup.enter_context(claims.held(layout, env))
         self._port = layout.address('api', 1)[1] if nodes else 0
         plan = Plan(layout, env)

@@ -33,7 +33,7 @@ from kstore.standalone import sources
 from kubeling.cluster.compat.envtest import apiserver, etcd
 from kubeling.cluster.compat.envtest import flags as envtest
 from kubeling.cluster.directory import claims, processes
-from kubeling.cluster.lifecycle import cluster, launch
+from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.settings import components, configfile, network
 from kubeling.testing import Cluster
 from tests.support.fuzzing import SCALE, TEXTS, damaged, make_files, wrong_value
@@ -83,7 +83,7 @@ def trials(tmp_path, monkeypatch) -> Trials:
         raise Started
 
     def start_cluster(layout, env, *_, **__):
-        cluster.prepare(layout, env)
+        preparation.prepare(layout, env)
         raise Started
 
     def resolve(host, *more, real=socket.getaddrinfo, **options):
@@ -102,7 +102,7 @@ def trials(tmp_path, monkeypatch) -> Trials:
     monkeypatch.setattr(sys, 'stderr', io.StringIO())
     monkeypatch.setattr(process, 'main', start)
     monkeypatch.setattr(launch, 'launched', start_cluster)
-    monkeypatch.setattr(cluster, 'check_ports', lambda *_: None)
+    monkeypatch.setattr(preparation, 'check_ports', lambda *_: None)
     monkeypatch.setattr(claims, 'SOCKETS', Path(os.devnull))  # A running cluster may have the default addresses.
     monkeypatch.setattr(network, 'machine_networks', dict)
     monkeypatch.setattr(userns, 'available', lambda: userns.Ids.SINGLE)

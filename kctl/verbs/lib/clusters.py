@@ -72,14 +72,14 @@ def _usual_data() -> Path:
 def _data_of_kubeconfig(usual: Path, flags: Flags) -> Path | None:
     """The directory of the kubeconfig's cluster, if flags select it or the usual directory has no cluster."""
     with imports.quickly():
-        from kubeling.cluster.directory import clusters  # noqa: PLC0415
+        from kubeling.cluster.directory import supervisors  # noqa: PLC0415
 
     env = Env.real()
     here = usual.resolve()
-    is_in_use = (usual / 'cluster.json').exists() or any(one.data == here for one in clusters.everywhere(env))
+    is_in_use = (usual / 'cluster.json').exists() or any(one.data == here for one in supervisors.everywhere(env))
     if is_in_use and not (flags.kubeconfig or flags.context):
         return None
-    found = clusters.data_of(flags.files(), flags.context, env)
+    found = supervisors.data_of(flags.files(), flags.context, env)
     return None if found == here else found
 
 
@@ -171,9 +171,9 @@ def loaded(data_dir: Path, env: Env) -> Layout:
 
 def elsewhere(env: Env) -> str:
     """The text ` (…)` for an error message, with the directories of the clusters that run."""
-    from kubeling.cluster.directory import clusters  # noqa: PLC0415
+    from kubeling.cluster.directory import supervisors  # noqa: PLC0415
 
-    found = sorted({str(one.data) for one in clusters.everywhere(env)})
+    found = sorted({str(one.data) for one in supervisors.everywhere(env)})
     if not found:
         return '; `kctl cluster up` starts one'
     return f'; name its directory with --data-dir: {", ".join(found)}'

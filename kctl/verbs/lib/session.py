@@ -93,15 +93,18 @@ def usual_files() -> tuple[Path, Path]:
 def _why_stopped(flags: Flags) -> str:
     """A sentence that says how to start the kubeconfig's cluster, if it is a stopped one on this machine."""
     from kcore.env import Env  # noqa: PLC0415 — only a refused connection needs these
-    from kubeling.cluster.directory import clusters, hints  # noqa: PLC0415
+    from kubeling.cluster.directory import (
+        hints,
+        supervisors,
+    )
     from kubeling.cluster.settings.layout import Layout  # noqa: PLC0415
 
     env = Env.real()
-    data = clusters.data_of(flags.files(), flags.context, env)
+    data = supervisors.data_of(flags.files(), flags.context, env)
     if data is None:
         return ''
     layout = Layout.load_or_default(data, env)
-    if clusters.of(layout, env):
+    if supervisors.of(layout, env):
         return ''
     start = f'kctl {layout.command}' if layout.has_peers else hints.cluster(layout, 'up')
     return f'The cluster in {data} is stopped; `{start}` starts it.'

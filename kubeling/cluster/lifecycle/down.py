@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from kcore.env import Env
-from kubeling.cluster.directory import clusters
+from kubeling.cluster.directory import supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.stopping import STOP_GRACE_S, stop, stop_leftovers
 from kubeling.cluster.settings.layout import Layout
@@ -17,7 +17,7 @@ STOP_TIMEOUT_S = sum(STOP_GRACE_S.values()) + 10.0
 
 def down(layout: Layout, env: Env, say: Callable[[str], None]) -> bool:
     """Stop everything of a data directory, pods included. False when nothing ran. Raises ClusterError."""
-    active = clusters.of(layout, env)
+    active = supervisors.of(layout, env)
     stop(list(active.values()), STOP_TIMEOUT_S, say, lambda: _longest_grace_s(layout.data, env))
     for name in active:
         say(f'{name} stopped')
@@ -30,7 +30,7 @@ def down(layout: Layout, env: Env, say: Callable[[str], None]) -> bool:
 
 def finish_stop(data: Path, env: Env, say: Callable[[str], None]) -> None:
     """Wait for a cluster that is about to end, so that a start does not take it for a running one."""
-    ending = clusters.ending(Layout(data), env)
+    ending = supervisors.ending(Layout(data), env)
     if ending:
         say(f'an earlier run in {data} is stopping; waiting for it')
         stop(ending, STOP_TIMEOUT_S, say, lambda: _longest_grace_s(data, env))

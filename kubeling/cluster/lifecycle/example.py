@@ -16,7 +16,7 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import holder_of
+from kubeling.cluster.lifecycle.preparation import holder_of
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import Watcher, holds
 from kubeling.cluster.settings.layout import Layout

@@ -20,14 +20,14 @@ from kcore import imports
 from kcore.env import Env
 from knode.node.linux.host import close_all_but
 from kubeling.cluster import release
-from kubeling.cluster.directory import claims, clusters
-from kubeling.cluster.directory.clusters import SUPERVISOR
+from kubeling.cluster.directory import claims, supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import call_oneself, redirect
+from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import places
-from kubeling.cluster.lifecycle.cluster import layout_for, prepare
+from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.lifecycle.down import finish_stop
+from kubeling.cluster.lifecycle.preparation import layout_for, prepare
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
@@ -54,7 +54,7 @@ def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
         if wish:  # else the wish of another terminal stands
             release.leave(layout, wish, env, new=Layout.load(layout.data, env) is None)
         locked.enter_context(claims.turn())
-        layout = places.choose(layout, env, movable=False)
+        layout = ports.choose(layout, env, movable=False)
         components = prepare(layout, env, machine)
         terminal_supervisor.greet(layout, machine)
         report = partial(terminal_supervisor.report, env)
@@ -73,7 +73,7 @@ def _supervise(
     machine: int | None = None,
 ) -> None:
     """Run the supervisor. claimed: called when other processes can see that the cluster runs."""
-    with claims.held(layout, env) as claim, clusters.post(layout, name, env):
+    with claims.held(layout, env) as claim, supervisors.post(layout, name, env):
         claimed()
         upkeep = LocalUpkeep(layout, env, report, machine)
         kind = _kind_of_supervisor(layout)
@@ -118,17 +118,17 @@ def launched(
 
     lock:     of `exclusive`, held until the cluster serves or has ended.
     owner:    the cluster ends when this descriptor, a pidfd or a pipe, becomes readable.
-    movable:  as of `places.choose`.
+    movable:  as of `ports.choose`.
 
     Yields the layout with the ports that were free, and a descriptor with a report a line.
     """
     if not layout.settings.single_process:  # the components need most of it too; a single child would copy those pages
         with imports.quickly():
-            importlib.import_module('kubeling.cluster.lifecycle.up')
+            importlib.import_module('kubeling.cluster.lifecycle.readiness')
     reports, feed = os.pipe2(os.O_CLOEXEC)
     held, leash = os.pipe2(os.O_CLOEXEC)
     with claims.turn():
-        layout = places.choose(layout, env, movable=movable)
+        layout = ports.choose(layout, env, movable=movable)
         components = prepare(layout, env)
         pid = os.fork()
         if pid == 0:
@@ -150,7 +150,7 @@ def launched(
 def wait_until_up(layout: Layout, reports: int, env: Env, progress: Progress) -> None:
     """Wait for the cluster inside the block of `launched`. Raises ClusterError."""
     with imports.quickly():
-        from kubeling.cluster.lifecycle.up import up  # noqa: PLC0415 — see `launched`
+        from kubeling.cluster.lifecycle.readiness import up  # noqa: PLC0415 — see `launched`
 
     asyncio.run(up(layout, reports, env, progress))
 

@@ -13,9 +13,9 @@ from typing import Protocol
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kcore.features.gates import DEFAULT
-from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import moving, repair, rotation
+from kubeling.cluster.lifecycle import kubernetes_upgrade, repair, rotation
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports import status
 from kubeling.cluster.reports.progress import Progress
@@ -66,10 +66,10 @@ class LocalOperations:
                 f'a cluster on one machine changes its release by a restart: `{hints.cluster(lay, "restart")}`. '
                 'For another release of Kubernetes, add --kubernetes-version.'
             )
-        if not clusters.of(lay, self.env):
+        if not supervisors.of(lay, self.env):
             raise ClusterError(f'the cluster does not run; `{hints.cluster(lay, "up")}` starts it.')
         asyncio.run(
-            moving.run(
+            kubernetes_upgrade.run(
                 lay, lay.api_urls(), wish or RequestedChoice(DEFAULT.release), self.env, check=check, force=force
             )
         )

@@ -18,7 +18,7 @@ import psutil
 from kcore.env import Env
 from kstore.client import StoreClient
 from kstore.errors import Refused, StoreError
-from kubeling.cluster.directory import clusters, intact
+from kubeling.cluster.directory import intact, supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import running
 from kubeling.cluster.errors import ClusterError
@@ -36,7 +36,7 @@ POLL_S = 0.1
 async def replace_member(layout: Layout, who: str, env: Env, progress: Progress) -> str:
     """Replace a store member, and return a sentence for the user. Raises ClusterError."""
     number = _number(layout, who)
-    if not clusters.of(layout, env):
+    if not supervisors.of(layout, env):
         raise ClusterError('the cluster does not run; start it first: the other members bring the new one up to date.')
     others = [layout.address('store', n) for n in range(1, layout.settings.stores + 1) if n != number]
     tls = Plan(layout, env).store_identity().client

@@ -11,9 +11,9 @@ from typing import NamedTuple, Protocol
 from kcore import linux
 from kcore.env import Env
 from kubeling.cluster import release
-from kubeling.cluster.directory import clusters, hints, lock
+from kubeling.cluster.directory import hints, lock, supervisors
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import cluster, down, launch
+from kubeling.cluster.lifecycle import down, launch, preparation
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings import backups
 from kubeling.cluster.settings.layout import Layout
@@ -53,19 +53,19 @@ def start_cluster(
     with_parent: the cluster ends with the parent of this process.
     """
     if 'user_ids' in given:
-        cluster.ask_for_user_ids(given.values.user_ids)
+        preparation.ask_for_user_ids(given.values.user_ids)
     down.finish_stop(data, env, progress.say)
     if template:
         given = template.settings(given, progress)
-    layout = cluster.layout_for(data, given, env)
+    layout = preparation.layout_for(data, given, env)
     release.checked(layout, given.release, env, new=Layout.load(data, env) is None)
     if restart:  # only now, so that a wrong option leaves the cluster running
         down.down(layout, env, progress.say)
     owner = linux.open_process(os.getppid()) if with_parent else None
     with lock.exclusive(layout, env, progress.say) as held:
-        layout = cluster.layout_for(data, given, env)  # the holder of the lock may have changed it
+        layout = preparation.layout_for(data, given, env)  # the holder of the lock may have changed it
         before = Layout.load(data, env)
-        running = clusters.of(layout, env).get(clusters.SUPERVISOR)
+        running = supervisors.of(layout, env).get(supervisors.SUPERVISOR)
         if running is not None:
             if with_parent or 'user_ids' in given or layout != before:
                 how = f'`{hints.cluster(layout, "restart")}` with these options changes them'
@@ -74,7 +74,7 @@ def start_cluster(
             return Started(layout, running.pid)
         new = before is None
         backups.check_if_given(layout, given, env)
-        cluster.check_storage(layout, env, new=new)
+        preparation.check_storage(layout, env, new=new)
         release.leave(layout, given.release, env, new=new)
         movable = new and 'port_base' not in given
         launched = template.launched if template else launch.launched

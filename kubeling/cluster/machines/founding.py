@@ -24,7 +24,7 @@ from kstore.config import StoreConfig
 from kstore.ops import backup
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import check_ports, check_storage, has_own_store
+from kubeling.cluster.lifecycle.preparation import check_ports, check_storage, has_own_store
 from kubeling.cluster.machines import overview, retirement, split
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.keys import SharedKeys

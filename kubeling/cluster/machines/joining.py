@@ -10,7 +10,7 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
 from knode.agent.discovery import Discovery
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import check_storage
+from kubeling.cluster.lifecycle.preparation import check_storage
 from kubeling.cluster.machines import keys, members, registry, retirement, split
 from kubeling.cluster.machines.duties import GENERATION_FILE
 from kubeling.cluster.machines.plan import credentials

@@ -12,12 +12,12 @@ from pathlib import Path
 from kcore.env import Env
 from knode.agent.discovery import Invitation, JoinError, authority_of, cluster_info, discover, fingerprints
 from kubeling.cluster import release
-from kubeling.cluster.directory import claims, clusters, hints, intact
-from kubeling.cluster.directory.clusters import SUPERVISOR
+from kubeling.cluster.directory import claims, hints, intact, supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.stopping import stop_leftovers
+from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import check_storage
+from kubeling.cluster.lifecycle.preparation import check_storage
 from kubeling.cluster.machines import founding, greeting, joining, members, programs, registry, retirement, split
 from kubeling.cluster.machines.coordinator import listen
 from kubeling.cluster.machines.decision import (
@@ -90,7 +90,7 @@ def run(start: Start, env: Env) -> None:
             configfile.check(layout.data, plan.components(), env)
         with (
             claims.held(layout, env),
-            clusters.post(layout, SUPERVISOR, env),
+            supervisors.post(layout, SUPERVISOR, env),
             listen(layout, int(inherited) if inherited else None) as listener,
         ):
             locked.close()
@@ -108,7 +108,7 @@ def run(start: Start, env: Env) -> None:
 def require_stopped(data: Path, env: Env) -> None:
     """Raise ClusterError if the machine runs, and end the components that have outlived a killed supervisor."""
     layout = Layout.load_or_default(data, env)
-    for process in clusters.of(layout, env).values():
+    for process in supervisors.of(layout, env).values():
         raise ClusterError(f'{data} is in use by process {process.pid}; `{hints.cluster(layout, "down")}` stops it.')
     stop_leftovers(layout, (c.name for c in everyone(layout)), env)
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
-from kubeling.cluster.directory import clusters
+from kubeling.cluster.directory import supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.repair import CATCH_UP_TIMEOUT_S, restart
@@ -58,7 +58,7 @@ async def _show(layout: MachineLayout, env: Env) -> None:
     status.show_damage(layout, env)
     status.show_release(layout, env)
     print(f'\nThese are the components of {layout.machine}; their logs are in {layout.data / "logs"}')
-    if layout.is_server and clusters.of(layout, env):
+    if layout.is_server and supervisors.of(layout, env):
         for table in await status.capabilities(layout, env):
             print(f'\n{table}')
         print()
@@ -103,7 +103,7 @@ async def _replace_member(layout: MachineLayout, who: str, env: Env) -> str:
     """Replace this machine's damaged store member. Raises ClusterError."""
     if who not in ('store-1', layout.machine) or not layout.settings.stores:
         raise ClusterError('run `kctl cluster replace store-1` on the server whose store member is damaged.')
-    if not clusters.of(layout, env):
+    if not supervisors.of(layout, env):
         raise ClusterError('this server does not run; start it first with `kctl server`.')
     with exclusive(layout, env):
         new = await members.enrol(layout, env)

@@ -24,7 +24,7 @@ from kcore.contracts.private import machine_address
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, condition_is, get_path
 from kcore.meta.times import format_time, human_duration, parse_time
-from kubeling.cluster.directory.journal import Journal
+from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.machines import overview, split
 from kubeling.cluster.machines.members import closed
 from kubeling.cluster.machines.probe import Contact, probe

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from kcore.env import Env
 from knode.runtime import delegation
-from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import variables
 from kubeling.cluster.settings.layout import MachineLayout
@@ -129,7 +129,7 @@ def install(layout: MachineLayout, env: Env, *, user: bool) -> str:
     keeps = f'It keeps these variables of this shell: {", ".join(["PATH", *kept])}.'
     if not env.disk.exists(BOOTED):
         return f'Wrote {file}. systemd is not running; once it is, run `{systemctl} enable --now kubeling`.\n{keeps}'
-    runs = bool(clusters.of(layout, env))
+    runs = bool(supervisors.of(layout, env))
     _systemctl('daemon-reload', user=user)
     _systemctl('enable', *([] if runs else ['--now']), NAME, user=user)
     why = _rehearse(layout, user=user) if runs else asyncio.run(_await_start(layout, env, user=user))
@@ -157,7 +157,7 @@ async def _await_start(layout: MachineLayout, env: Env, *, user: bool) -> str:
             return _not_executable()
         if state.get('SubState') != 'running':
             return f'it has ended with status {status}; {journal}'
-        if not clusters.of(layout, env):
+        if not supervisors.of(layout, env):
             if now - began > START_S:
                 return f'the machine does not run after {START_S:g} s; {journal}'
             absent = now

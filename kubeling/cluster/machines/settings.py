@@ -13,7 +13,7 @@ from kapi.storage.urls import DRIVERS
 from kcore.env import Env
 from kcore.ip import IPV4, ip_address
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import check_ports, check_registry_port, has_own_store, holder_of
+from kubeling.cluster.lifecycle.preparation import check_ports, check_registry_port, has_own_store, holder_of
 from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.settings import backups, network
 from kubeling.cluster.settings.components import everyone

@@ -14,11 +14,11 @@ from kcore.features.choice import RequestedChoice
 from kcore.features.gates import DEFAULT
 from kcore.meta.gvk import NODES
 from kubeling.cluster import release
-from kubeling.cluster.directory import clusters
+from kubeling.cluster.directory import supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import survivors
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import moving
+from kubeling.cluster.lifecycle import kubernetes_upgrade
 from kubeling.cluster.machines import overview, service
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.plan import api_client
@@ -66,7 +66,7 @@ async def move(layout: MachineLayout, wish: RequestedChoice, env: Env, *, check:
     behind = [r for r in found.releases() if r.version not in ('', __version__) and (r.server or not force)]
     if behind and not check:
         raise ClusterError(f'{behind[0].machine} runs Kubeling {behind[0].version}; run `kctl upgrade` there first.')
-    await moving.run(layout, _answering(found), wish, env, check=check, force=force)
+    await kubernetes_upgrade.run(layout, _answering(found), wish, env, check=check, force=force)
 
 
 async def preview(layout: MachineLayout, env: Env) -> None:
@@ -74,7 +74,7 @@ async def preview(layout: MachineLayout, env: Env) -> None:
     served = release.known(layout, env)
     if served is not None and served.release != DEFAULT.release:
         urls = _answering(await overview.servers(layout, env))
-        async with contextlib.aclosing(moving.Mover(layout, urls, env)) as mover:
+        async with contextlib.aclosing(kubernetes_upgrade.Mover(layout, urls, env)) as mover:
             try:
                 await mover.check(RequestedChoice(DEFAULT.release))
             except ClusterError as e:  # the question was about Kubeling's release
@@ -107,7 +107,7 @@ def hindrance(found: overview.Overview, machine: Release) -> str:
 def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
     """Move this machine to the running release. Raises ClusterError."""
     with exclusive(layout, env, say):
-        supervisor = clusters.of(layout, env).get(clusters.SUPERVISOR)
+        supervisor = supervisors.of(layout, env).get(supervisors.SUPERVISOR)
         if supervisor is None:
             raise ClusterError('this machine does not run; start it with the new release.')
         if not force:
@@ -118,7 +118,7 @@ def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
         except PermissionError:
             say('! The systemd unit starts the previous release until root repeats the `install` command.')
         request = {'command': service.command(layout), 'environment': {'PYTHONPATH': os.environ.get('PYTHONPATH', '')}}
-        env.disk.replace(progress_file(layout), clusters.SUPERVISOR.encode())
+        env.disk.replace(progress_file(layout), supervisors.SUPERVISOR.encode())
         env.disk.replace(request_file(layout), orjson.dumps(request))
         supervisor.send_signal(WAKE)
         step = ''

@@ -11,7 +11,7 @@ from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.plan import load_machine, plan_of
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import MachineLayout
-from kubeling.cluster.supervisor.schedule import Scheduler
+from kubeling.cluster.supervisor.backup_schedule import Scheduler
 from kubeling.cluster.supervisor.upkeep import Upkeep
 
 

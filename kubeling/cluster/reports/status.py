@@ -22,8 +22,8 @@ from kstore.client import StoreClient
 from kstore.datadir import damage
 from kstore.errors import StoreError
 from kubeling.cluster import release
-from kubeling.cluster.directory import clusters, hints
-from kubeling.cluster.directory.journal import Journal
+from kubeling.cluster.directory import hints, supervisors
+from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.directory.processes import running
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
@@ -104,7 +104,7 @@ async def show(layout: Layout, env: Env) -> None:
     await show_etcd(layout, env)
     for table in await capabilities(layout, env):
         print(f'\n{table}')
-    for name, process in clusters.of(layout, env).items():
+    for name, process in supervisors.of(layout, env).items():
         print(f'\n{name} is process {process.pid}; logs are in {layout.data / "logs"}')
     _, end = Plan(layout, env).certified()
     print(f'certificates are good until {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before')

@@ -22,7 +22,7 @@ from pathlib import Path
 from kcore.backoff import Backoff
 from kcore.env import Env
 from knode.node.linux.host import watch_removals
-from kubeling.cluster.directory import intact, pause
+from kubeling.cluster.directory import api_pause, intact
 from kubeling.cluster.directory.logs import last_error
 from kubeling.cluster.directory.processes import STOPPING, identity, name_oneself
 from kubeling.cluster.directory.runs import Recorder
@@ -88,7 +88,7 @@ class Supervisor:
             watch_removals(str(self.layout.data))
             self._start_all()
             while not self._stopping:
-                self._wait(pause.POLL_S if self._paused else self._pause())
+                self._wait(api_pause.POLL_S if self._paused else self._pause())
                 self._follow_pause()
                 self._restart_due()
                 self._end_for(self.upkeep.look())
@@ -257,9 +257,9 @@ class Supervisor:
 
     def _follow_pause(self) -> None:
         was = self._paused
-        self._paused = pause.is_requested(self.layout)
+        self._paused = api_pause.is_requested(self.layout)
         if self._paused:
-            for role in pause.ROLES:
+            for role in api_pause.ROLES:
                 self._dismiss(role)
         elif was and not self._stopping and not self.upkeep.look():
             planned = self.upkeep.components()

@@ -14,7 +14,7 @@ import psutil
 from kcore import imports, log
 from kcore.env import Env
 from kcore.tasks import until_signalled
-from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.directory.processes import running, survivors
 from kubeling.cluster.directory.stopping import STOP_GRACE_S
@@ -123,6 +123,6 @@ def _end_orphans(layout: Layout, components: list[Component], env: Env) -> None:
         return
     machine = components[0].number
     with exclusive(layout, env):
-        successors = clusters.of(layout, env).keys() & {clusters.SUPERVISOR, f'server-{machine}'}
+        successors = supervisors.of(layout, env).keys() & {supervisors.SUPERVISOR, f'server-{machine}'}
         if not successors:  # a new agent adopts the pods
             stop_pods(layout.data, [name_of('node', machine)], env)

@@ -16,7 +16,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.supervisor.schedule import Scheduler
+from kubeling.cluster.supervisor.backup_schedule import Scheduler
 
 Report = Callable[[str, str, str], None]
 """Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""

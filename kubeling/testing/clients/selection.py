@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from kubeling.cluster.lifecycle.environment import NAMES, variables
+from kubeling.cluster.access.environment import NAMES, variables
 from kubeling.testing.clients import kr8s, kubernetes, kubernetes_asyncio, lightkube
 from kubeling.testing.clients.library import Point
 

@@ -12,7 +12,7 @@ UNUSED = {
         'aiohttp pydantic cryptography kapi'
     ),
     'kubeling.cluster.lifecycle.launch, kubeling.cluster.settings.configfile': 'aiohttp pydantic cryptography',
-    'kctl.verbs.cluster, kubeling.cluster.lifecycle.launch, kubeling.cluster.lifecycle.up': (
+    'kctl.verbs.cluster, kubeling.cluster.lifecycle.launch, kubeling.cluster.lifecycle.readiness': (
         'cryptography kapi kcontrol kstore knode.pods'
     ),
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
@@ -22,7 +22,7 @@ UNUSED = {
 REPORT = """
 import sys
 print(*sys.modules)
-if 'aiohttp' in sys.modules and not {'kubeling.cluster.lifecycle.up', 'kubeling.testing'} & sys.modules.keys():
+if 'aiohttp' in sys.modules and not {'kubeling.cluster.lifecycle.readiness', 'kubeling.testing'} & sys.modules.keys():
     assert not sys.modules['aiohttp.connector']._SSL_CONTEXT_VERIFIED.get_ca_certs()
 """
 

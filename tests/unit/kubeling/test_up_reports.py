@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from kubeling.cluster.lifecycle.up import ClusterError, Reports
+from kubeling.cluster.lifecycle.readiness import ClusterError, Reports
 
 
 @pytest.mark.parametrize('program', [b'', b'manager-1: '])

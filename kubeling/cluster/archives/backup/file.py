@@ -23,7 +23,7 @@ import orjson
 from kcore import __version__
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kubeling.cluster.directory.journal import locked
+from kubeling.cluster.directory.backup_journal import locked
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import sealing
 from kubeling.cluster.settings.backups import BOM

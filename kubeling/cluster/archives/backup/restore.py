@@ -21,7 +21,7 @@ from kubeling.cluster.archives.backup.file import Part, contents, reading
 from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.archives.backup.volumes import Volume, disowned
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import check_storage
+from kubeling.cluster.lifecycle.preparation import check_storage
 from kubeling.cluster.machines import founding
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.members import new_id

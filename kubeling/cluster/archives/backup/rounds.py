@@ -17,8 +17,8 @@ from kcore.env import Env
 from kstore.errors import StoreError
 from kubeling.cluster.archives.backup.file import drafted, identity
 from kubeling.cluster.archives.backup.save import default_name, save
-from kubeling.cluster.directory import journal
-from kubeling.cluster.directory.journal import Journal, Made
+from kubeling.cluster.directory import backup_journal
+from kubeling.cluster.directory.backup_journal import Journal, Made
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.backups import passphrase_of
 from kubeling.cluster.settings.layout import Layout
@@ -34,8 +34,8 @@ def run(layout: Layout, env: Env, attempted: str) -> None:
 
     attempted: the time of the last attempt as the supervisor saw it. If that has changed, another one was quicker.
     """
-    with journal.run_lock(layout, fcntl.LOCK_EX):
-        with journal.changed(layout, env) as entries:
+    with backup_journal.run_lock(layout, fcntl.LOCK_EX):
+        with backup_journal.changed(layout, env) as entries:
             if entries.attempted != attempted:
                 return
             entries.attempted = env.clock.wall().isoformat()
@@ -45,7 +45,7 @@ def run(layout: Layout, env: Env, attempted: str) -> None:
             _back_up(layout, env, errors)
         for error in errors:
             log.error('backup failed', err=error)
-        with journal.changed(layout, env) as entries:
+        with backup_journal.changed(layout, env) as entries:
             more = f'; {len(errors) - 1} more errors are in {layout.log("backup")}' if errors[1:] else ''
             entries.running, entries.error = False, errors[0].rstrip('.') + more if errors else ''
 
@@ -82,7 +82,7 @@ def _back_up(layout: Layout, env: Env, errors: list[str]) -> None:
 
 def _rotate(layout: Layout, file: Path, env: Env, *, complete: bool) -> None:
     """Record a verified backup, and delete those of its directory that it makes superfluous."""
-    with journal.changed(layout, env) as entries:
+    with backup_journal.changed(layout, env) as entries:
         entries.made.append(Made(path=str(file), id=identity(file), complete=complete))
         if complete and file.parent == Path(layout.settings.backup_dir):
             entries.succeed(file, env)
@@ -92,7 +92,7 @@ def _rotate(layout: Layout, file: Path, env: Env, *, complete: bool) -> None:
         env.disk.remove(Path(made['path']))
         log.info('old backup deleted', file=made['path'])
     forgotten = {(made['path'], made['id']) for made in (*old, *(m for m in beside if m not in present))}
-    with journal.changed(layout, env) as entries:
+    with backup_journal.changed(layout, env) as entries:
         entries.made = [made for made in entries.made if (made['path'], made['id']) not in forgotten]
 
 

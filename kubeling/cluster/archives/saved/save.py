@@ -49,9 +49,9 @@ from kubeling.cluster.archives.saved.leaks import Found, Search
 from kubeling.cluster.archives.saved.start import contents, machine_options, served_by
 from kubeling.cluster.archives.saved.trees import Changed
 from kubeling.cluster.archives.store import builtin
-from kubeling.cluster.directory import clusters, intact, lock
+from kubeling.cluster.directory import intact, lock, supervisors
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import places
+from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.plan import SECRET_KEYS
@@ -130,7 +130,7 @@ class _Saving:
         ids = self._ids()
         file.begin(self.fd)
         revision, choice, stored = asyncio.run(self._read_store())
-        is_running = bool(clusters.of(layout, env))
+        is_running = bool(supervisors.of(layout, env))
         remote = elsewhere.move_to_store(stored, self._store.id()) if is_running and self._store.id() else set()
         settings = self._settings(stored)
         part = parts.write(self.fd, partial(objects.write, self._kept(stored)))
@@ -209,7 +209,7 @@ class _Saving:
         """All objects at one revision. A stopped cluster's members run in this process, on ports that are free."""
         layout = self.layout
         env = self.env
-        running = bool(clusters.of(layout, env))
+        running = bool(supervisors.of(layout, env))
         async with contextlib.AsyncExitStack() as stack:
             if layout.settings.stores and not running:
                 intact.require_majority(layout, env)
@@ -244,7 +244,7 @@ class _Saving:
         if roster:  # it fixes the ports
             return replace(layout, data=folder)
         alone = replace(layout, data=folder).changed(override(nodes=0, apis=0, managers=0, registry=False))
-        return places.choose(alone, self.env, movable=True)
+        return ports.choose(alone, self.env, movable=True)
 
     def _kept(self, stored: elsewhere.Stored) -> Iterator[tuple[str, bytes]]:
         search = Search(self.layout, self.env)

@@ -31,8 +31,8 @@ from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes, names
 from kubeling.cluster.directory import claims
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import launch, places
-from kubeling.cluster.lifecycle.cluster import check_ports
+from kubeling.cluster.lifecycle import launch, ports
+from kubeling.cluster.lifecycle.preparation import check_ports
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
 from kubeling.cluster.settings import network, stored
@@ -95,7 +95,7 @@ class Origin:
         with contextlib.ExitStack() as stack:
             with _undone(layout, env, keep_directory=self._had_directory):
                 with claims.turn():  # the objects get the addresses, so no other cluster may take them meanwhile
-                    layout = places.choose(layout, env, movable=movable)
+                    layout = ports.choose(layout, env, movable=movable)
                     stack.enter_context(claims.held(layout, env))
                 check_ports(layout, everyone(layout))
                 network.require_namespaces(layout)

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from kapi.storage.kstore import KstoreStorage
 from kcore.env import Env
 from kstore.ops import backup
-from kubeling.cluster.lifecycle.cluster import check_ports
+from kubeling.cluster.lifecycle.preparation import check_ports
 from kubeling.cluster.machines.founding import running_store
 from kubeling.cluster.machines.plan import plan_of
 from kubeling.cluster.settings.components import everyone

@@ -28,7 +28,7 @@ from kcore.meta.gvk import NAMESPACES
 from knode.images.layers.removal import remove_tree
 from kubeling.cluster import external_store
 from kubeling.cluster.archives.store import builtin, copying
-from kubeling.cluster.directory import clusters, pause
+from kubeling.cluster.directory import api_pause, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.external_store import shown
 from kubeling.cluster.machines.launch import require_stopped
@@ -69,7 +69,7 @@ class Move:
         old = self.old
         new = self.new
         env = self.env
-        running = bool(clusters.of(old, env))
+        running = bool(supervisors.of(old, env))
         if not running:
             require_stopped(old.data, env)
         async with contextlib.AsyncExitStack() as stack:
@@ -81,7 +81,7 @@ class Move:
                 else enter(builtin.opened(old, env, running=running))
             )
             await self._check(source, etcd)
-            await enter(pause.held(old, env))
+            await enter(api_pause.held(old, env))
             if running:
                 self.say('✓ the API server is stopped; pods keep running')
             await self._mark(source)
@@ -181,7 +181,7 @@ class Move:
                     with contextlib.suppress(ClientError):
                         await client.get(NAMESPACES, 'default')
                         break
-                    await asyncio.sleep(pause.POLL_S)
+                    await asyncio.sleep(api_pause.POLL_S)
         except TimeoutError:
             raise ClusterError(f'the API server has not started again; see {self.new.log("api-1")}.') from None
         self.say('✓ the API server is ready')

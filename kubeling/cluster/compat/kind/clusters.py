@@ -10,7 +10,7 @@ import stat
 from pathlib import Path
 
 from kcore.env import Env
-from kubeling.cluster.directory import clusters, hints, removal
+from kubeling.cluster.directory import hints, removal, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.down import down
 from kubeling.cluster.settings.layout import Layout
@@ -52,7 +52,7 @@ def find(name: str, env: Env) -> Layout:
 
 def why_stopped(layout: Layout, env: Env) -> str:
     """A sentence that says how to start a cluster again, as after a reboot; empty if it runs."""
-    if clusters.of(layout, env):
+    if supervisors.of(layout, env):
         return ''
     return f'cluster "{layout.data.name}" is stopped; `{hints.cluster(layout, "up")}` starts it'
 

@@ -26,8 +26,8 @@ from kubeling.cluster.compat.kind.plan import ROLE, NodePlan, Plan
 from kubeling.cluster.compat.nearest import Warn
 from kubeling.cluster.directory import lock, removal
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import cluster, launch
-from kubeling.cluster.lifecycle.up import up
+from kubeling.cluster.lifecycle import launch, preparation
+from kubeling.cluster.lifecycle.readiness import up
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import Watcher
 from kubeling.cluster.settings.layout import Layout
@@ -93,7 +93,7 @@ def create(
         with _in_kinds_words(retain=retain):
             for source in mounts.missing_sources(given.values.mounts):
                 os.makedirs(source, exist_ok=True)
-            layout = cluster.layout_for(data, given, env)
+            layout = preparation.layout_for(data, given, env)
             release.leave(layout, wish, env, new=True)
             movable = 'port_base' not in given
             with launch.launched(layout, env, held, progress.say, owner=None, movable=movable) as (layout, reports):

@@ -9,10 +9,10 @@ from pathlib import Path
 from kclient.kubefile import SECTIONS
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kubeling.cluster.access import merging
+from kubeling.cluster.access.user_kubeconfig import of_cluster
 from kubeling.cluster.compat.kind import clusters
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import merging
-from kubeling.cluster.lifecycle.user_kubeconfig import of_cluster
 from kubeling.cluster.settings.layout import Layout
 from kubeling.files import git_warning
 

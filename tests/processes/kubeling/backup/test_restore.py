@@ -23,7 +23,7 @@ from kubeling.cluster.archives.backup.relocation import HOSTNAME, Relocation
 from kubeling.cluster.archives.backup.restore import RestoreOptions, restore
 from kubeling.cluster.archives.backup.save import save
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import places
+from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.machines import founding, settings
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.plan import Plan
@@ -163,7 +163,7 @@ async def test_an_abandoned_backup_begins_again_and_restores_all_members(tmp_pat
             raise BadRequest('no backup is under way on this connection: begin again')
 
     monkeypatch.setattr(StoreClient, 'snapshot', abandoned_once)
-    old = places.choose(Layout(tmp_path / 'old', ClusterSettings(nodes=0, port_base=base)), env, movable=False)
+    old = ports.choose(Layout(tmp_path / 'old', ClusterSettings(nodes=0, port_base=base)), env, movable=False)
     Plan(old, env).prepare()
     old.save(env)
     async with founding.running_store(old, Plan(old, env), env) as store:

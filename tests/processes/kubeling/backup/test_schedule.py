@@ -1,7 +1,7 @@
 """Scheduled backups: when they run, what they delete, and how they fail."""
 
 from kubeling.cluster.archives.backup import file
-from kubeling.cluster.directory.journal import Journal
+from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.settings import backups as options
 from kubeling.cluster.settings.overrides import override
 from tests.support.kubeling.backup.schedule import back_up, layout, listed, missing

@@ -10,7 +10,7 @@ import pytest
 from kcore.env import Env
 from kubeling.cluster.directory import claims
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import prepare
+from kubeling.cluster.lifecycle.preparation import prepare
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from kcore.env import Env
-from kubeling.cluster.lifecycle import places
+from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.machines import founding, service, settings
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
@@ -28,7 +28,7 @@ def test_systemd_accepts_the_unit(layout, tmp_path):
 async def test_taking_over_a_local_cluster_copies_only_the_static_pod_manifests_that_ran(tmp_path, monkeypatch, base):
     monkeypatch.setattr(settings, 'check_addresses', lambda layout: None)
     env = Env.real()
-    old = places.choose(Layout(tmp_path, ClusterSettings(stores=1, port_base=base)), env, movable=False)
+    old = ports.choose(Layout(tmp_path, ClusterSettings(stores=1, port_base=base)), env, movable=False)
     Plan(old, env).prepare()
     (old.manifests(2) / 'drafts').mkdir()
     for name in ('web.yaml', '.off.yaml'):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kubeling.cluster.archives.backup import rounds, save
-from kubeling.cluster.directory.journal import Journal
+from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.settings import backups as options
 from kubeling.cluster.settings.overrides import override
 

@@ -12,7 +12,7 @@ import pytest
 from kcore.env import Env
 from kctl.main import main
 from knode.node.linux import userns
-from kubeling.cluster.lifecycle import cluster, launch
+from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.machines import launch as machine_launch
 from kubeling.cluster.machines import settings
 from kubeling.cluster.settings import network
@@ -29,14 +29,14 @@ def kctl(tmp_path, base, monkeypatch, capfd):
     """Runs a command in `tmp_path`. A start ends when the components are planned; `flags` has theirs."""
 
     def launched(layout, env, *_, **__):
-        raise Started(cluster.prepare(layout, env))
+        raise Started(preparation.prepare(layout, env))
 
     def supervise(layout, *_, **__):
         raise Started(machine_launch.plan_of(layout, ENV).components())
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(launch, 'launched', launched)
-    monkeypatch.setattr(cluster, 'check_ports', lambda *_: None)
+    monkeypatch.setattr(preparation, 'check_ports', lambda *_: None)
     monkeypatch.setattr(settings, 'check_ports', lambda *_: None)
     monkeypatch.setattr(settings, '_interfaces', lambda: {'eth0': ['127.0.0.1']})
     monkeypatch.setattr(machine_launch, '_supervise', supervise)

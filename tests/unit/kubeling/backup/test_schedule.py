@@ -16,12 +16,12 @@ from kcore.meta.gvk import NODES
 from knode.localvolumes.handlers import FRAME, RESULT
 from kubeling.cluster.archives.backup import file, save, single
 from kubeling.cluster.archives.backup.volumes import Fleet
-from kubeling.cluster.directory import journal
-from kubeling.cluster.directory.journal import Journal
+from kubeling.cluster.directory import backup_journal
+from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import backups as options
 from kubeling.cluster.settings.overrides import override
-from kubeling.cluster.supervisor.schedule import CATCH_UP_S, RETRY_S, Scheduler
+from kubeling.cluster.supervisor.backup_schedule import CATCH_UP_S, RETRY_S, Scheduler
 from tests.support.kubeling.backup.schedule import back_up, layout, listed, missing
 
 __all__ = ['layout', 'missing']
@@ -44,7 +44,7 @@ def test_retention_deletes_only_what_the_schedule_made(layout, env):
     save.save(layout, by_hand := replaced.with_name(save.default_name(layout, env)), 'secret', env)
     made = [back_up(layout, env) for _ in range(3)]
     assert listed(layout.settings.backup_dir) == {replaced, by_hand, *made[1:]}
-    (layout.data / journal.FILE).write_text('{"made": [')
+    (layout.data / backup_journal.FILE).write_text('{"made": [')
     assert 'is damaged' in Journal.load(layout, env).error
     assert listed(layout.settings.backup_dir) | {back_up(layout, env)} == listed(layout.settings.backup_dir)
 
@@ -135,8 +135,8 @@ def test_a_backup_without_the_key_of_secrets_displaces_no_good_one(layout, env):
 
 
 def test_a_backup_whose_process_has_died_is_reported(layout, env):
-    with journal.run_lock(layout, fcntl.LOCK_EX):
-        with journal.changed(layout, env) as entries:
+    with backup_journal.run_lock(layout, fcntl.LOCK_EX):
+        with backup_journal.changed(layout, env) as entries:
             entries.running = True
         assert not Journal.load(layout, env).error
     assert 'was interrupted' in Journal.load(layout, env).error

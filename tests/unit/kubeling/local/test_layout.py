@@ -17,8 +17,8 @@ from kcore.statefile import read_state
 from knode.network.proxy.gate import may_reach
 from kubeling.cluster.directory import claims
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import check_ports, layout_for
-from kubeling.cluster.lifecycle.places import choose
+from kubeling.cluster.lifecycle.ports import choose
+from kubeling.cluster.lifecycle.preparation import check_ports, layout_for
 from kubeling.cluster.machines.lone_node import image_sources
 from kubeling.cluster.plan import Plan, node_flags
 from kubeling.cluster.settings.components import Component

@@ -11,8 +11,8 @@ import yaml
 
 from kclient.kubeconfig import load
 from kcore.env import Env
+from kubeling.cluster.access.user_kubeconfig import merge, remove
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.user_kubeconfig import merge, remove
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings

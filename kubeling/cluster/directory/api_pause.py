@@ -12,7 +12,7 @@ import signal
 from collections.abc import AsyncIterator
 
 from kcore.env import Env
-from kubeling.cluster.directory import clusters
+from kubeling.cluster.directory import supervisors
 from kubeling.cluster.directory.processes import running
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.components import everyone
@@ -40,7 +40,7 @@ async def held(layout: Layout, env: Env) -> AsyncIterator[None]:
     env.disk.mkdir((layout.data / FILE).parent)
     with (layout.data / FILE).open('wb') as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        for supervisor in clusters.of(layout, env).values():
+        for supervisor in supervisors.of(layout, env).values():
             supervisor.send_signal(signal.SIGCHLD)  # only wakes it
         deadline = env.clock.monotonic() + STOP_S
         while any(running(layout, c.name, env) for c in everyone(layout) if c.role in ROLES):

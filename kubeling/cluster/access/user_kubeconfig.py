@@ -13,8 +13,8 @@ from pathlib import Path
 from kclient.kubefile import SECTIONS
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
+from kubeling.cluster.access import merging
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import merging
 from kubeling.cluster.pki.credentials import ALIAS
 from kubeling.cluster.plan import ADMIN
 from kubeling.cluster.settings.layout import Layout

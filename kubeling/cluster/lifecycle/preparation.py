@@ -13,10 +13,10 @@ import psutil
 
 from kcore.env import Env
 from knode.node.linux import userns
-from kubeling.cluster.directory import claims, clusters, hints, intact
-from kubeling.cluster.directory.clusters import SUPERVISOR
+from kubeling.cluster.directory import claims, hints, intact, supervisors
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.directory.stopping import stop_leftovers
+from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings import configfile, network
@@ -182,7 +182,7 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
 
     The caller holds the lock until it has claimed what is found free here.
     """
-    active = clusters.of(layout, env)
+    active = supervisors.of(layout, env)
     for name, process in active.items():
         conflict = f'{name} of {layout.data} already runs (process {process.pid})'
         if machine is None or name == SUPERVISOR:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from kcore.env import Env
 from kubeling.cluster.directory import claims
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle.cluster import check_ports
+from kubeling.cluster.lifecycle.preparation import check_ports
 from kubeling.cluster.settings.components import everyone
 from kubeling.cluster.settings.layout import ADDRESS_BLOCKS, AGENT_PORTS, Layout
 from kubeling.cluster.settings.model import PORT_BASE_MAX

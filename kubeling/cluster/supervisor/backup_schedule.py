@@ -11,7 +11,7 @@ from datetime import datetime
 
 from kcore import cron
 from kcore.env import Env
-from kubeling.cluster.directory.journal import Journal
+from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.settings.layout import Layout
 
 CATCH_UP_S = 60.0

@@ -18,9 +18,9 @@ from knode.node.errors import NetworkError
 from knode.node.linux import host, userns
 from knode.node.machine import short_hash
 from knode.runtime.shim import kernel
-from kubeling.cluster.directory import clusters, hints
+from kubeling.cluster.access import user_kubeconfig
+from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.lifecycle import user_kubeconfig
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
 
 SEARCH = f'default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}'
@@ -38,7 +38,7 @@ def enter(layout: Layout, node: str | None, env: Env) -> None:
         )
     if not names or node not in (None, *names):
         raise ClusterError(f'the nodes of this machine are: {", ".join(names) or "none"}.')
-    if not clusters.of(layout, env):
+    if not supervisors.of(layout, env):
         start = f'kctl {layout.command}' if layout.has_peers else hints.cluster(layout, 'up')
         raise ClusterError(f'the cluster in {layout.data} does not run; `{start}` starts it.')
     uid = os.geteuid()

@@ -1,0 +1,1 @@
+"""How a user's programs reach a cluster: kubeconfigs, the environment of a command, and `kctl shell`."""
