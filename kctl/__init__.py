@@ -6,6 +6,7 @@ from kcore.released import Finder
 
 _TESTING = ('clock', 'faults', 'machine', 'nodes', 'stores')
 MOVED = {
+    'kctl.local.components': 'kubeling.cluster.settings.components',  # a running supervisor pickles its classes
     'kctl.pytest_plugin': 'kubeling.pytest_plugin',
     **{f'kctl.testing.{name}': f'kubeling.testing.{name}' for name in _TESTING},
 }

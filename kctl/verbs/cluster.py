@@ -116,10 +116,7 @@ def _restartable(start: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(start)
     def checked(*, data_dir: Path, **options: object) -> None:
-        from kubeling.cluster.directory import (
-            hints,
-            supervisors,
-        )
+        from kubeling.cluster.directory import hints, supervisors  # noqa: PLC0415
 
         layout = loaded(data_dir, env := Env.real())
         if layout.has_peers:

@@ -93,10 +93,7 @@ def usual_files() -> tuple[Path, Path]:
 def _why_stopped(flags: Flags) -> str:
     """A sentence that says how to start the kubeconfig's cluster, if it is a stopped one on this machine."""
     from kcore.env import Env  # noqa: PLC0415 — only a refused connection needs these
-    from kubeling.cluster.directory import (
-        hints,
-        supervisors,
-    )
+    from kubeling.cluster.directory import hints, supervisors  # noqa: PLC0415
     from kubeling.cluster.settings.layout import Layout  # noqa: PLC0415
 
     env = Env.real()

@@ -69,6 +69,11 @@ def become(component: Component, warm: Warm, layout: Layout, ready: int, kept: I
     kept:  descriptors of the supervisor that live as long as the last of its children.
     """
     leave_supervisor(layout.log(component.name), ready, *kept)
+    return serve(component, warm, ready)
+
+
+def serve(component: Component, warm: Warm, ready: int) -> int:
+    """Run a component, and write to the descriptor `ready` once it serves. Returns the exit code."""
 
     def say() -> None:
         os.write(ready, b'ready')

@@ -21,9 +21,11 @@ import pytest
 from kclient.blocking.errors import Refused
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
+from kcore import __version__
 from tests.support.certificates import Authority, pem
 from tests.support.manual.pages import DOCS, blocks
 from tests.support.ports import free_ports
+from tests.support.releases import check_out
 from tests.support.waiting import until_sync
 
 PLAIN, WITH_GC, IN_DIRECTORY = blocks((DOCS / 'from-envtest.md').read_text(), 'sh')
@@ -169,3 +171,13 @@ def test_switches_add_collection_and_pods_and_objects_outlive_the_server(tmp_pat
         with suite.server() as admin:
             until_sync(lambda: admin.get(f'{DEPLOYMENTS}/web')['status'].get('availableReplicas'), every_s=0.1)
             assert len(names(admin, '/apis/storage.k8s.io/v1/storageclasses')) > 0
+
+
+@pytest.mark.needs('history')
+def test_the_programs_that_release_0_2_1_has_written_run_this_release(tmp_path):
+    check_out('0.2.1', tmp_path / 'released')
+    suite = Suite(tmp_path)
+    suite.type(f'export PYTHONPATH={tmp_path / "released"}\n{WITH_GC}')
+    assert '-m kctl.envtest' in Path(suite.variables['TEST_ASSET_ETCD']).read_text()
+    with suite.etcd(), suite.server() as api:
+        assert __version__ in api.get('/version')['gitVersion']

@@ -9,6 +9,7 @@ from unittest import mock
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
+from kclient.errors import NotFound
 from knode.node.config import NodeConfig
 from knode.server.access import Access, subresources
 
@@ -18,6 +19,10 @@ class Api:
 
     def __init__(self) -> None:
         self.asked: list[str] = []
+
+    async def get(self, resource, name):
+        if name != 'present':
+            raise NotFound({'code': 404})
 
     async def create(self, resource, obj):
         self.asked.append(resource.kind)
@@ -107,3 +112,17 @@ async def test_without_webhooks_other_tokens_and_certificates_are_refused(ask):
 )  # fmt: skip
 def test_a_path_is_authorized_as_a_subresource_of_the_node(path, expected):
     assert subresources(path) == expected
+
+
+@pytest.mark.parametrize(
+    ('name', 'group', 'path', 'status'),
+    [
+        ('system:node:present', 'system:nodes', '/v2/app/manifests/latest', 200),
+        ('system:node:removed', 'system:nodes', '/v2/app/manifests/latest', 403),
+        ('system:node:present', 'others', '/v2/app/manifests/latest', 403),
+        ('system:node:present', 'system:nodes', '/pods', 403),
+    ],
+)
+async def test_a_node_of_the_cluster_may_pull_from_the_registry_and_do_nothing_else(ask, name, group, path, status):
+    answer = await ask(path, subject=[('commonName', name), ('organizationName', group)])
+    assert answer.status == status, answer.text
