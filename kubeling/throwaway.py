@@ -135,11 +135,11 @@ class Throwaway:
                     saved = stack.enter_context(file.opened(self.source))
                     origin = start.Origin(saved, self.trust, self._folder, durable=False)
                     given = origin.settings(given, progress)
-                wish = given.release
+                requested = given.release
                 layout = preparation.layout_for(self._folder, given, self._env)
-                release.leave(layout, wish, self._env, new=True)
+                release.leave(layout, requested, self._env, new=True)
                 kubeconfig = stack.enter_context(
-                    _simulated(layout, wish, self.source, self.trust)
+                    _simulated(layout, requested, self.source, self.trust)
                     if self.simulated
                     else _processes(layout, self._env, progress, origin.launched if origin else launch.launched)
                 )
@@ -193,7 +193,7 @@ def _processes(
 
 
 @contextmanager
-def _simulated(layout: Layout, wish: RequestedChoice, source: Path | None, trust: bool) -> Iterator[Path]:
+def _simulated(layout: Layout, requested: RequestedChoice, source: Path | None, trust: bool) -> Iterator[Path]:
     with imports.quickly():
         from kubeling.testing import Cluster, UsageError  # noqa: PLC0415 — imports every component
 
@@ -202,7 +202,10 @@ def _simulated(layout: Layout, wish: RequestedChoice, source: Path | None, trust
     logging.basicConfig(
         filename=layout.log('cluster'), level=logging.INFO, format='%(asctime)s %(name)s %(message)s', force=True
     )
-    api: dict[str, Any] = {'feature_gates': wish.feature_gates or (), 'runtime_config': wish.runtime_config or ()}
+    api: dict[str, Any] = {
+        'feature_gates': requested.feature_gates or (),
+        'runtime_config': requested.runtime_config or (),
+    }
     settings = {'api': api}
     if layout.settings.is_private:
         api['service_cidr'] = layout.settings.service_range
@@ -215,7 +218,7 @@ def _simulated(layout: Layout, wish: RequestedChoice, source: Path | None, trust
                 devices=layout.settings.devices,
                 nodes=layout.settings.nodes,
                 stores=layout.settings.stores,
-                kubernetes=wish.release or '',
+                kubernetes=requested.release or '',
                 pod_network=layout.settings.pod_network if source else None,
                 from_file=source,
                 trust=trust,

@@ -174,12 +174,12 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     planned = plan.plan(read, name, image, _warn)
     gates = [f'{gate}={str(state).lower()}' for gate, state in read.feature_gates.items()]
     apis = [f'{api}={state}' for api, state in read.runtime_config.items()]
-    wish = in_a_fork(partial(nearest.wish, planned.release or defaults.release.release, gates, apis, _warn))
+    requested = in_a_fork(partial(nearest.choice, planned.release or defaults.release.release, gates, apis, _warn))
     given = defaults.where(lambda setting: Command.KIND in setting.commands) | given
     given |= creation.settings_of(planned, _warn_always, given.values.sandbox)
     _remark(f'Creating cluster "{name}" ...')
     progress = Progress(env, quiet=_is_quiet())
-    layout = creation.create(data, planned, given, wish, env, progress=progress, retain=retain)
+    layout = creation.create(data, planned, given, requested, env, progress=progress, retain=retain)
     _select(target, layout, env)
     where = f' --kubeconfig {shlex.quote(file)}' if file else ''
     _remark(f'You can now use your cluster with:\n\nkubectl cluster-info --context {kubeconfig.context(data)}{where}')

@@ -1,8 +1,8 @@
 """`--kubernetes-version`, `--feature-gates` and `--runtime-config` of the commands that start a cluster.
 
 The store has the cluster's choice, and the API server copies it to a file of the data directory. The options reach the
-server as a wish beside that file, which is fulfilled once. A flag would come back with each restart of the server, and
-undo a later change.
+server as a request beside that file, which is fulfilled once. A flag would come back with each restart of the server,
+and undo a later change.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ def known(layout: Layout, env: Env) -> Choice | None:
     return load(env.disk, layout.release_file, Choice)
 
 
-def checked(layout: Layout, wish: RequestedChoice, env: Env, *, new: bool) -> Choice | None:
-    """The choice after the wish; None if only the store can tell. Raises ClusterError."""
+def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) -> Choice | None:
+    """The choice after the request; None if only the store can tell. Raises ClusterError."""
     try:
         if new:
-            choice = Choice.of(wish)
-        elif (before := known(layout, env)) or wish.release:
-            choice = (before or INHERITED).after(wish)
+            choice = Choice.of(requested)
+        elif (before := known(layout, env)) or requested.release:
+            choice = (before or INHERITED).after(requested)
         else:
-            for setting in wish.feature_gates or ():
+            for setting in requested.feature_gates or ():
                 parse_setting(setting)
             return None
     except BadSetting as e:
         raise ClusterError(f'{e}.') from None
-    if wish and choice.runtime_config:
+    if requested and choice.runtime_config:
         from kubeling.cluster.directory.processes import in_a_fork  # noqa: PLC0415
 
         in_a_fork(partial(_check_apis, choice))  # a supervisor's forks would inherit all kinds
@@ -53,23 +53,23 @@ def _check_apis(choice: Choice) -> None:
         raise ClusterError(f'{e}.') from None
 
 
-def leave(layout: Layout, wish: RequestedChoice, env: Env, *, new: bool) -> None:
-    """Leave the wish for the API servers that start next, or withdraw that of a failed start. Raises ClusterError."""
-    choice = checked(layout, wish, env, new=new)
+def leave(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) -> None:
+    """Leave the request for the next API servers, or withdraw that of a failed start. Raises ClusterError."""
+    choice = checked(layout, requested, env, new=new)
     file = layout.release_file
     env.disk.mkdir(file.parent)
     if new and choice is not None:
         write_state(env.disk, file, asdict(choice), sync=False)
-    if wish:
-        write_state(env.disk, request_file(file), asdict(wish), sync=False)
+    if requested:
+        write_state(env.disk, request_file(file), asdict(requested), sync=False)
     else:
         env.disk.remove(request_file(file))
 
 
-def require_served(layout: Layout, wish: RequestedChoice, env: Env) -> None:
-    """Raise ClusterError if the wish would change a running cluster."""
+def require_served(layout: Layout, requested: RequestedChoice, env: Env) -> None:
+    """Raise ClusterError if the request would change a running cluster."""
     served = known(layout, env) or INHERITED
-    if wish and checked(layout, wish, env, new=False) != served:
+    if requested and checked(layout, requested, env, new=False) != served:
         raise ClusterError(
             f'the cluster in {layout.data} already runs {served}; `kctl upgrade` with these options changes that.'
         )

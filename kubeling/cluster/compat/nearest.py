@@ -23,8 +23,8 @@ def release(minor: int, source: str, warn: Warn) -> str:
     return f'1.{served}'
 
 
-def wish(version: str | None, gates: Iterable[str], apis: Iterable[str], warn: Warn) -> RequestedChoice:
-    """A wish with those of the gates and APIs that the release can have. Raises BadSetting for a wrong release."""
+def choice(version: str | None, gates: Iterable[str], apis: Iterable[str], warn: Warn) -> RequestedChoice:
+    """A request with those of the gates and APIs that the release can have. Raises BadSetting for a wrong release."""
     Choice.of(RequestedChoice(version))
 
     def accepted(setting: str, check: Callable[[], object]) -> bool:

@@ -39,9 +39,9 @@ class Mover:
         for client in self._clients:
             await client.close()
 
-    async def check(self, wish: RequestedChoice) -> bool:
-        """Print what the wish would deprecate or refuse. Returns whether it refuses nothing. Raises ClusterError."""
-        reports = [await _call(client, 'POST', CHECK_PATH, wish) for client in self._clients]
+    async def check(self, requested: RequestedChoice) -> bool:
+        """Print what the request would deprecate or refuse. Returns whether it refuses nothing. Raises ClusterError."""
+        reports = [await _call(client, 'POST', CHECK_PATH, requested) for client in self._clients]
         before, after = (parse(Choice, reports[0][end]) for end in ('from', 'to'))
         rows = dict.fromkeys(_row(finding) for report in reports for finding in report['findings'])
         print(f'The cluster serves {before}.')
@@ -54,11 +54,11 @@ class Mover:
             print(f'{more} more are not shown.')
         return all(row[0] != 'refused' for row in rows)
 
-    async def move(self, wish: RequestedChoice, *, force: bool) -> None:
-        """Fulfil the wish, and wait for the API servers and the nodes. Raises ClusterError."""
-        if not force and not await self.check(wish):
+    async def move(self, requested: RequestedChoice, *, force: bool) -> None:
+        """Fulfil the request, and wait for the API servers and the nodes. Raises ClusterError."""
+        if not force and not await self.check(requested):
             raise ClusterError('nothing has changed. Mend what is refused, or add --force: stored objects stay.')
-        choice = parse(Choice, await _call(self._clients[0], 'PUT', PATH, wish))
+        choice = parse(Choice, await _call(self._clients[0], 'PUT', PATH, requested))
         try:
             async with asyncio.timeout(MOVE_S):
                 for client in self._clients:
@@ -88,18 +88,18 @@ class Mover:
 
 
 async def run(
-    layout: Layout, urls: Sequence[str], wish: RequestedChoice, env: Env, *, check: bool, force: bool
+    layout: Layout, urls: Sequence[str], requested: RequestedChoice, env: Env, *, check: bool, force: bool
 ) -> None:
     """Check or move the cluster with these API servers. Raises ClusterError, also if the check finds a refusal."""
     async with contextlib.aclosing(Mover(layout, urls, env)) as mover:
         if not check:
-            await mover.move(wish, force=force)
-        elif not await mover.check(wish):
+            await mover.move(requested, force=force)
+        elif not await mover.check(requested):
             raise ClusterError('the cluster uses what the new release refuses.')
 
 
-async def _call(client: Client, method: str, path: str, wish: RequestedChoice | None = None) -> Obj:
-    body = None if wish is None else asdict(wish)
+async def _call(client: Client, method: str, path: str, requested: RequestedChoice | None = None) -> Obj:
+    body = None if requested is None else asdict(requested)
     async with await client.request(method, path, body=body, deadline_s=CHECK_S) as response:
         if response.status in {404, 405}:
             raise ClusterError(f'the API server at {client.server} runs an earlier Kubeling; upgrade that first.')

@@ -43,16 +43,16 @@ KEPT = b'.'
 
 def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
     """Supervise one machine of three in this terminal until a stop signal arrives. Raises ClusterError."""
-    wish = given.release
+    requested = given.release
     say = partial(terminal_supervisor.say, env)
     layout = layout_for(data, given, env, in_terminals=True)
-    release.checked(layout, wish, env, new=Layout.load(layout.data, env) is None)
+    release.checked(layout, requested, env, new=Layout.load(layout.data, env) is None)
     finish_stop(layout.data, env, say)
     with contextlib.ExitStack() as locked:
         locked.enter_context(exclusive(layout, env, say))
         layout = layout_for(data, given, env, in_terminals=True)  # another terminal may have created it
-        if wish:  # else the wish of another terminal stands
-            release.leave(layout, wish, env, new=Layout.load(layout.data, env) is None)
+        if requested:  # else the request of another terminal stands
+            release.leave(layout, requested, env, new=Layout.load(layout.data, env) is None)
         locked.enter_context(claims.turn())
         layout = ports.choose(layout, env, movable=False)
         components = prepare(layout, env, machine)

@@ -35,8 +35,8 @@ class Operations(Protocol):
 
     def rotate(self, *, authorities: bool, forget_old: bool) -> None: ...
 
-    def upgrade(self, wish: RequestedChoice, *, check: bool, force: bool) -> None:
-        """Move the cluster to the Kubernetes of a wish; without one, move this machine to this Kubeling."""
+    def upgrade(self, requested: RequestedChoice, *, check: bool, force: bool) -> None:
+        """Move the cluster to the Kubernetes of a request; without one, move this machine to this Kubeling."""
 
     def personal_kubeconfig(self, user: str) -> bytes: ...
 
@@ -59,9 +59,9 @@ class LocalOperations:
         for line in rotation.rotate(self.layout, self.env, authorities=authorities, forget_old=forget_old):
             print(line)
 
-    def upgrade(self, wish: RequestedChoice, *, check: bool, force: bool) -> None:
+    def upgrade(self, requested: RequestedChoice, *, check: bool, force: bool) -> None:
         lay = self.layout
-        if not (wish or check):
+        if not (requested or check):
             raise ClusterError(
                 f'a cluster on one machine changes its release by a restart: `{hints.cluster(lay, "restart")}`. '
                 'For another release of Kubernetes, add --kubernetes-version.'
@@ -70,7 +70,7 @@ class LocalOperations:
             raise ClusterError(f'the cluster does not run; `{hints.cluster(lay, "up")}` starts it.')
         asyncio.run(
             kubernetes_upgrade.run(
-                lay, lay.api_urls(), wish or RequestedChoice(DEFAULT.release), self.env, check=check, force=force
+                lay, lay.api_urls(), requested or RequestedChoice(DEFAULT.release), self.env, check=check, force=force
             )
         )
 

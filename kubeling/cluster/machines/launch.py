@@ -70,7 +70,7 @@ class Start(Asked):
 def run(start: Start, env: Env) -> None:
     """Start the machine and supervise it. Raises ClusterError."""
     start.given.validate()
-    wish = start.given.release
+    requested = start.given.release
     with contextlib.ExitStack() as locked:
         inherited = os.environ.pop(LISTENER_VARIABLE, '')
         if inherited:
@@ -80,10 +80,10 @@ def run(start: Start, env: Env) -> None:
             require_stopped(start.data, env)
             is_new = Layout.load(start.data, env) is None and not start.urls
             if not start.urls:
-                release.checked(Layout(start.data), wish, env, new=is_new)
+                release.checked(Layout(start.data), requested, env, new=is_new)
             layout = _prepare(start, env)
             if layout.is_server:
-                release.leave(layout, wish, env, new=is_new)
+                release.leave(layout, requested, env, new=is_new)
         plan = plan_of(layout, env)
         plan.prepare()
         if not inherited:

@@ -38,10 +38,10 @@ class MachineOperations:
         require_server(self.layout)
         asyncio.run(rotation.rotate(self.layout, self.env, authorities=authorities, forget_old=forget_old))
 
-    def upgrade(self, wish: RequestedChoice, *, check: bool, force: bool) -> None:
-        if wish:
+    def upgrade(self, requested: RequestedChoice, *, check: bool, force: bool) -> None:
+        if requested:
             require_server(self.layout)
-            asyncio.run(upgrade.move(self.layout, wish, self.env, check=check, force=force))
+            asyncio.run(upgrade.move(self.layout, requested, self.env, check=check, force=force))
         elif check:
             asyncio.run(upgrade.check(self.layout, self.env))
             asyncio.run(upgrade.preview(self.layout, self.env))

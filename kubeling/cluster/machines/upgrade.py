@@ -58,7 +58,7 @@ async def check(layout: MachineLayout, env: Env) -> None:
         say('With fewer than three servers, the API pauses for some seconds during an upgrade.')
 
 
-async def move(layout: MachineLayout, wish: RequestedChoice, env: Env, *, check: bool, force: bool) -> None:
+async def move(layout: MachineLayout, requested: RequestedChoice, env: Env, *, check: bool, force: bool) -> None:
     """Check the cluster against another Kubernetes, or move it there. Raises ClusterError."""
     found = await overview.gather(layout, env)
     if not found.apis:
@@ -66,7 +66,7 @@ async def move(layout: MachineLayout, wish: RequestedChoice, env: Env, *, check:
     behind = [r for r in found.releases() if r.version not in ('', __version__) and (r.server or not force)]
     if behind and not check:
         raise ClusterError(f'{behind[0].machine} runs Kubeling {behind[0].version}; run `kctl upgrade` there first.')
-    await kubernetes_upgrade.run(layout, _answering(found), wish, env, check=check, force=force)
+    await kubernetes_upgrade.run(layout, _answering(found), requested, env, check=check, force=force)
 
 
 async def preview(layout: MachineLayout, env: Env) -> None:

@@ -53,7 +53,7 @@ def settings(flags: Flags, cert_dir: Path, warn: nearest.Warn) -> ApiConfig:
     """The settings that the flags ask for. Raises BadSetting, ValidationError."""
     release = _release(flags, warn)
     gates = [gate.removeprefix('kube:') for gate in flags.many('feature-gates')]
-    wish = nearest.wish(release or None, gates, flags.many('runtime-config'), warn)
+    requested = nearest.choice(release or None, gates, flags.many('runtime-config'), warn)
     host = flags.one('bind-address', '127.0.0.1')
     found: dict[str, Any] = {
         'listen': join_address(host, flags.one('secure-port')),
@@ -61,8 +61,8 @@ def settings(flags: Flags, cert_dir: Path, warn: nearest.Warn) -> ApiConfig:
         'tls_cert': cert_dir / 'apiserver.crt',
         'tls_key': cert_dir / 'apiserver.key',
         'kubernetes_version': release,
-        'feature_gates': wish.feature_gates or (),
-        'runtime_config': wish.runtime_config or (),
+        'feature_gates': requested.feature_gates or (),
+        'runtime_config': requested.runtime_config or (),
         'oidc_required_claim': flags.each('oidc-required-claim'),
         'service_account_key_file': flags.each('service-account-key-file'),
         'service_cidr': _service_range(flags, warn),

@@ -79,7 +79,7 @@ def _allowed_port(text: str, warn: Warn) -> str:
 
 
 def create(
-    data: Path, plan: Plan, given: Overrides, wish: RequestedChoice, env: Env, *, progress: Progress, retain: bool
+    data: Path, plan: Plan, given: Overrides, requested: RequestedChoice, env: Env, *, progress: Progress, retain: bool
 ) -> Layout:
     """Create a cluster and wait until it takes pods. One that fails is deleted, unless it is to be retained.
 
@@ -94,7 +94,7 @@ def create(
             for source in mounts.missing_sources(given.values.mounts):
                 os.makedirs(source, exist_ok=True)
             layout = preparation.layout_for(data, given, env)
-            release.leave(layout, wish, env, new=True)
+            release.leave(layout, requested, env, new=True)
             movable = 'port_base' not in given
             with launch.launched(layout, env, held, progress.say, owner=None, movable=movable) as (layout, reports):
                 asyncio.run(_finish(layout, plan, reports, env, progress))

@@ -306,10 +306,10 @@ def test_a_new_cluster_takes_its_release_from_the_users_file_and_never_moves_dow
     assert release.known(Layout(data), ENV) == Choice('1.35', ('EnvFiles=false',))
     assert 'cannot move down to 1.34' in kctl(f'{start} --kubernetes-version 1.34').err
     assert kctl(f'{start} --kubernetes-version 1.36').flags
-    wish = request_file(Layout(data).release_file)
-    assert wish.exists()
+    requested = request_file(Layout(data).release_file)
+    assert requested.exists()
     assert kctl(start).flags
-    assert not wish.exists(), 'the wish of a start that failed must not move the cluster later'
+    assert not requested.exists(), 'the request of a start that failed must not move the cluster later'
 
 
 @pytest.mark.parametrize(
