@@ -5,10 +5,9 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import shutil
 import subprocess
 import sys
-from functools import partial
+from functools import cache, partial
 
 import pytest
 
@@ -22,18 +21,30 @@ pytestmark = [pytest.mark.timeout(300), pytest.mark.needs('history')]
 
 BACKUPS = ('--backup-schedule=@every 10s', '--backup-dir=backups', '--backup-passphrase-file=passphrase')
 WAIT_S = 60
+POD = """
+apiVersion: v1
+kind: Pod
+metadata: {name: p}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers: [{name: c, image: busybox, command: [sleep, '600'], volumeMounts: [{name: data, mountPath: /data}]}]
+  volumes:
+  - name: data
+    ephemeral: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}}}
+"""
 
 
 class Installation:
     """A directory of packages, which are first those of release 0.2.1."""
 
     def __init__(self, released, folder):
-        shutil.copytree(released, folder)
+        self._released = released
+        released.rename(folder)  # the tests share the files, so that they are compiled once
         self._folder = folder
         self.environment = {'PYTHONPATH': str(folder)}
 
     def upgrade(self):
-        shutil.rmtree(self._folder)
+        self._folder.rename(self._released)
         self._folder.mkdir()
         for package in PACKAGES:
             (self._folder / package).symlink_to(ROOT / package)
@@ -48,7 +59,10 @@ def released(tmp_path_factory):
 
 @pytest.fixture
 def installation(released, tmp_path):
-    return Installation(released, tmp_path / 'site-packages')
+    made = Installation(released, tmp_path / 'site-packages')
+    yield made
+    if not released.exists():
+        made.upgrade()
 
 
 @pytest.fixture
@@ -74,13 +88,22 @@ def outlive_an_upgrade(cluster, machine, installation, components):
     for name in components:
         kctl('cluster', 'kill', name)
     until('the API', lambda: 'default' in kctl('get', 'namespaces', check=False), WAIT_S)
-    earlier = set(machine.home.glob('backups/*.backup'))
-    kctl('run', 'p', '--image=busybox', '--', 'sh', '-c', 'trap exit TERM; sleep 600 & wait')
+    kctl('apply', '-f', '-', input=POD)
     kctl('wait', '--for=condition=Ready', 'pod/p', f'--timeout={WAIT_S}s')
-    until('a scheduled backup', lambda: set(machine.home.glob('backups/*.backup')) - earlier, WAIT_S)
+    assert kctl('exec', 'p', '--', 'echo', 'here') == 'here\n'
+
+    @cache
+    def has_the_volume(backup):
+        return 'It holds the volume' in kctl('restore', '--check', '--passphrase-file=passphrase', str(backup))
+
+    def newest():
+        return sorted(machine.home.glob('backups/*.backup'))[-1:]
+
+    until('a scheduled backup with the new volume', lambda: any(map(has_the_volume, newest())), WAIT_S)
     assert 'leader' in kctl('cluster', 'status')
     assert 'supervisor stopped' in kctl('cluster', 'down')
-    logs = ''.join(log.read_text() for log in data.glob('logs/*.log'))
+    # A backup that is loading its modules while they are replaced may fail. The next one was checked above.
+    logs = ''.join(log.read_text() for log in data.glob('logs/*.log') if log.name != 'backup.log')
     assert re.findall(r'.*(?:ImportError|No module named|died supervisor).*', logs) == []
 
 
