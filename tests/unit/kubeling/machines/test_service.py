@@ -50,7 +50,7 @@ def install(tmp_path, monkeypatch):
 
         looks = iter(range(10**6))
         monkeypatch.setattr(subprocess, 'run', systemd)
-        monkeypatch.setattr(service.clusters, 'of', lambda *_: next(looks) >= runs_from)
+        monkeypatch.setattr(service.supervisors, 'of', lambda *_: next(looks) >= runs_from)
         return service.install(MachineLayout(tmp_path, machine='a', uid='1', ip='10.0.0.1'), Env.real(), user=True)
 
     return run
