@@ -153,7 +153,7 @@ class RegistryImages:
             return _image(installer.store, reference, stored)
         if place.remote and self.is_own(reference):
             async with session(self._env, auto_decompress=False, read_bufsize=READ_BYTES) as direct:
-                puller = Puller(place.remote.web(self._env, direct), installer, place.architecture)
+                puller = Puller(place.remote.session(self._env, direct), installer, place.architecture)
                 return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
         keyring += await docker_logins(self._env, place.docker_config, hosts)

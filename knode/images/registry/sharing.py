@@ -18,7 +18,7 @@ from kclient.kubeconfig import load
 from kcore.contracts.registry import PULL_PREFIX
 from kcore.env import Env
 from knode.images.reference import NAME_CHARS_MAX, REPOSITORY, TAG
-from knode.images.registry.client import Web
+from knode.images.registry.client import RegistrySession
 from knode.images.registry.hosted import Files, names_of
 from knode.images.registry.hosts import Endpoint, Hosts
 from knode.images.registry.manifests import DIGEST
@@ -62,13 +62,13 @@ class RemoteRegistry:
     def hosts(self) -> frozenset[str]:
         return names_of([self.port])
 
-    def web(self, env: Env, http: aiohttp.ClientSession) -> Web:
+    def session(self, env: Env, http: aiohttp.ClientSession) -> RegistrySession:
         """What a pull needs to reach that agent, with the node's present certificate. Raises ImageError."""
         try:
             tls = load(self.kubeconfig, env).ssl_context()
         except ConfigError as e:
             raise ImageError(f"the node has no credentials for the cluster's registry: {e}") from e
-        return Web(env, _OneAgent(agent=self.agent), http, cluster_tls=tls)
+        return RegistrySession(env, _OneAgent(agent=self.agent), http, cluster_tls=tls)
 
 
 @dataclass(frozen=True, slots=True)
