@@ -174,6 +174,7 @@ TABLES = {
         ['images --case traffic --seconds 1'],
         View('requests_per_s', {'pod to *': '', 'host to pod, *': ''}, flat=True),
     ),
+    'sandboxes': _table(['images --case sandboxes --seconds 1'], View('wall_ms requests_per_s disk_kib_per_pod')),
     'move': _table(['move'], View('to_etcd_s back_s', flat=True)),
     'saved': _table(['saved'], View('save_s file_mb up_s query_s cpu_s', flat=True)),
 }

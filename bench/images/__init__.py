@@ -2,6 +2,7 @@
 
 The images are built from Debian's busybox-static, nginx, wrk and python3, and served by a registry on loopback.
 `--case pull|build|start|pods|traffic` selects parts. `modes` and `node` compare the two values of `--pod-network`.
+`sandboxes` compares the tracing sandbox with the namespace sandbox and with PRoot.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import tempfile
 from pathlib import Path
 
 from bench.common import Settings
-from bench.images import build, modes, peers, pods, pull, start, traffic
+from bench.images import build, modes, peers, pods, pull, sandboxes, start, traffic
 from bench.images.lab import Lab
 from knode.node.linux import userns
 from scripts.lab import progress
@@ -23,7 +24,7 @@ from tests.support.registry.server import RegistryServer
 
 FLAGS = ('--stores=1', '--nodes=1', '--image-sources=registry')
 PROGRAMS = ('/bin/busybox', traffic.NGINX, traffic.WRK)
-PARTS_S = {'pull': 10, 'start': 10, 'traffic': 60, 'pods': 25, 'build': 15, 'modes': 90, 'node': 40}
+PARTS_S = {'pull': 10, 'start': 10, 'traffic': 60, 'pods': 25, 'build': 15, 'modes': 90, 'node': 40, 'sandboxes': 30}
 """About how long one run of each part takes, in the order of the parts."""
 
 
@@ -60,3 +61,6 @@ def run(settings: Settings) -> None:
         if lab.wants('node'):
             progress.step('node')
             modes.further_node(lab)
+        if lab.wants('sandboxes'):
+            progress.step('sandboxes')
+            sandboxes.measure(lab)

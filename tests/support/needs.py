@@ -130,6 +130,7 @@ NEEDS: dict[str, Need] = {
     'nginx': debian('nginx-light', 'nginx'),
     'postgres': debian('postgresql-15', '/usr/lib/postgresql/15/bin/postgres'),
     'prometheus': debian('prometheus', 'prometheus'),
+    'proot': debian('proot', 'proot'),
     'redis': debian('redis-server', 'redis-server'),
     'skopeo': debian('skopeo', 'skopeo'),
     'systemd': debian('systemd', 'systemd-analyze'),

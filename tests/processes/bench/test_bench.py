@@ -72,6 +72,13 @@ def test_the_image_benchmark_pulls_builds_and_starts_a_container():
     assert {'pull and unpack', 'rebuild', 'start, plain process', 'start, image container'} <= measured
 
 
+@pytest.mark.timeout(300)
+@pytest.mark.needs('busybox', 'nginx', 'proot', 'redis', 'wrk', 'userns')
+def test_the_tracing_sandbox_is_measured_beside_both_peers():
+    compared = {figure['case'] for figure in bench('images', '--case=sandboxes') if figure['ratio']}
+    assert {'beside PRoot: Redis', 'beside PRoot: fork and exec', 'beside namespaces: start of a pod'} <= compared
+
+
 @pytest.mark.needs('busybox', 'gosu', 'postgres', 'userns')
 def test_the_benchmark_of_a_saved_cluster_queries_the_database_of_a_copy():
     assert 'query_s' in {figure['metric'] for figure in bench('saved') if figure['value']}
