@@ -111,7 +111,7 @@ class OneIdRunner(NamespaceRunner):
         (outer / 'empty').mkdir(parents=True)
         empty_root = root | {'layers': [f'{outer}/empty'], 'upper': f'{outer}/upper', 'work': f'{outer}/work'}
         (draft / 'tracer').mkdir()
-        work = partial(_run_traced, inner, show(f'{draft}/tracer', read_only=False))
+        work = partial(_run_traced, inner, show(f'{draft}/tracer', read_only=False), guarded=True)
         _in_container(spec | {'root': empty_root, 'mounts': shown, 'cwd': '/'}, work, offline=offline)
 
 
@@ -159,11 +159,11 @@ def _tracing_refusal() -> str:
     return refusal()
 
 
-def _run_traced(spec: Spec, directory: str, network: object = None) -> None:
+def _run_traced(spec: Spec, directory: str, network: object = None, *, guarded: bool = False) -> None:
     """Run a command under a tracer of its own. A failure names the system calls that the tracer could not emulate."""
     from knode.runtime.shim.traced import TracingSandbox  # noqa: PLC0415 — a cached build needs no tracer
 
-    sandbox = TracingSandbox(directory, network, owners=True, diff=True)
+    sandbox = TracingSandbox(directory, network, owners=True, diff=True, guarded=guarded)
     try:
         _run_command(spec, sandbox)
     except BuildError as e:

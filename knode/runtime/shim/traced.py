@@ -17,9 +17,11 @@ from knode.runtime.shim.users import Users
 class TracingSandbox:
     """A `ShimSandbox` with one tracer process, which is a child of the caller."""
 
-    def __init__(self, directory: str, network: object = None, *, owners: bool = False, diff: bool = False) -> None:
+    def __init__(
+        self, directory: str, network: object = None, *, owners: bool = False, diff: bool = False, guarded: bool = False
+    ) -> None:
         """Start the tracer. See `Tracer` and `Settings` for the arguments. Raises OSError."""
-        self.tracer = Tracer(directory, network)
+        self.tracer = Tracer(directory, network, guarded=guarded)
         self._owners = owners
         self._diff = diff
 

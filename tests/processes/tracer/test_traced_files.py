@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from knode.runtime.shim.tracer import layers
+from knode.runtime.shim.tracer import layers, listing
 from knode.runtime.shim.tracer.settings import Mount
 from tests.support.tracer.running import Fork, shell, traced
 
@@ -36,7 +36,9 @@ def test_no_descriptor_or_hard_link_changes_the_image(inside):
     assert inside(lambda: shell(script)) == 'one\nchmod: /dev/fd/4: Read-only file system\n700\ntwo\n'
 
 
-def test_a_long_listing_misses_nothing_while_its_entries_are_removed(tmp_path):
+def test_a_long_listing_misses_nothing_while_its_entries_are_removed(tmp_path, monkeypatch):
+    place = listing._place
+    monkeypatch.setattr(listing, '_place', lambda name: place(name[:-1]))  # ten names have each hash
     for name, directories in {'one': ['plain', 'merged'], 'two': ['merged']}.items():
         for directory in directories:
             (tmp_path / name / directory).mkdir(parents=True)

@@ -182,3 +182,12 @@ def test_an_exec_shares_the_files_and_ends_with_the_first_process(tmp_path, laye
 def test_a_mount_that_cannot_be_made_fails_the_start(inside, tmp_path):
     with pytest.raises(AssertionError, match='mount path "/etc/passwd": not a directory'):
         inside(os.getpid, mounts=[Mount(str(tmp_path), '/etc/passwd')])
+
+
+@pytest.mark.needs('root')
+@pytest.mark.parametrize('guarded', [False, True])
+def test_a_tracer_that_has_all_capabilities_still_lends_its_files(tmp_path, layer, guarded):
+    script = 'cp /bin/busybox /tmp/head; /tmp/head -c 9 /proc/mounts'
+    with contextlib.closing(Tracer(tmp_path, guarded=guarded)) as tracer:
+        out = start(tracer, 'main', Settings([layer], tmp_path / 'upper'), lambda: shell(script)).result()
+    assert out == 'overlay /'

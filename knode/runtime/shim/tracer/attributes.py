@@ -140,10 +140,10 @@ def _remove_attribute(find: _Find, t: Thread) -> int:
 
 
 def _give(t: Thread, at: int, value: bytes) -> int:
-    room = t.arguments[at + 1]
-    if 0 < room < len(value):
+    capacity = t.arguments[at + 1]
+    if 0 < capacity < len(value):
         return -errno.ERANGE
-    if room:
+    if capacity:
         t.write(t.arguments[at], value)
     return len(value)
 

@@ -41,7 +41,9 @@ MISSING = (
 """Calls that fail with ENOSYS. Programs expect that of older kernels, and use other calls."""
 NEWEST = 450
 """The last call of Linux 6.1. Later ones may take a path, and so are missing too."""
-_FILE_FLAG_SETTERS = (0x40086602, 0x401C5820)
+_FS_IOC_SETFLAGS = 0x40086602
+_FS_IOC_FSSETXATTR = 0x401C5820
+_FILE_FLAG_SETTERS = (_FS_IOC_SETFLAGS, _FS_IOC_FSSETXATTR)
 """The requests of chattr, which would change a file of the image through a descriptor for reading."""
 _CLONE_UNTRACED = 0x800000
 _UTS_FIELD_BYTES = 65
@@ -83,6 +85,8 @@ _FIXED: dict[str, Handler] = {
 
 
 class Calls:
+    """The handlers of one pod's calls, and the filter for its processes."""
+
     def __init__(self, network: object) -> None:
         self.ipc = Ipc()
         of_network = inet.Inet(network).calls

@@ -24,11 +24,15 @@ _PAGE = mmap.PAGESIZE
 
 
 class Script(NamedTuple):
+    """A file that begins with `#!`."""
+
     words: list[bytes]
     """The interpreter, and perhaps one argument."""
 
 
 class Binary(NamedTuple):
+    """An ELF file, with the addresses that it has once it is mapped."""
+
     rows: bytes
     """The calls that map the opened file, and close it."""
     entry: int
@@ -55,7 +59,7 @@ def row(call: str, *arguments: int) -> bytes:
 
 
 def read(fd: int, base: int) -> Script | Binary:
-    """base: where to map the file if it is position-independent. Raises OSError."""
+    """Read a program. One that is position-independent is to be mapped at `base`. Raises OSError."""
     start = os.pread(fd, _FIRST_LINE_BYTES, 0)
     if start.startswith(b'#!'):
         return _script(start[2:].partition(b'\n')[0].partition(b'\0')[0].strip(b' \t'))
@@ -93,10 +97,10 @@ def _script(line: bytes) -> Script:
 def _map(segment: _Segment, shift: int) -> Iterator[bytes]:
     protection = segment.flags >> 2 & mmap.PROT_READ | segment.flags & mmap.PROT_WRITE | (segment.flags & 1) << 2
     flags = mmap.MAP_PRIVATE | MAP_FIXED
-    lead = segment.address % _PAGE
-    start = segment.address + shift - lead
-    offset = segment.offset - lead
-    size = segment.file_bytes + lead
+    in_page = segment.address % _PAGE
+    start = segment.address + shift - in_page
+    offset = segment.offset - in_page
+    size = segment.file_bytes + in_page
     zeros = segment.memory_bytes - segment.file_bytes
     rest = size % _PAGE if zeros else 0  # the page in which the zeros begin is read instead of mapped
     mapped = size - rest

@@ -17,9 +17,9 @@ from knode.runtime.shim.syscalls import NAMES
 from knode.runtime.shim.tracer import programs, signals, stops
 from knode.runtime.shim.tracer.calls import Calls
 from knode.runtime.shim.tracer.mounting import Mounting
-from knode.runtime.shim.tracer.pod import Container, Pod, status_field
 from knode.runtime.shim.tracer.settings import Settings
-from knode.runtime.shim.tracer.threads import Memory, Process, Thread
+from knode.runtime.shim.tracer.system import status_field
+from knode.runtime.shim.tracer.threads import Container, Memory, Pod, Process, Thread
 from knode.runtime.shim.tracer.user import User
 
 _AT_FILTER = tracing.FILTERED << 16 | signal.SIGTRAP << 8 | 0x7F
@@ -28,6 +28,8 @@ _CLONE_THREAD = 0x10000
 
 
 class Engine:
+    """Traces all containers of one pod."""
+
     def __init__(self, pod: Pod, calls: Calls) -> None:
         self.is_waiting = False
         """Whether `follow` is between two stops, so that a signal handler may call the other methods."""
@@ -52,9 +54,11 @@ class Engine:
             raise OSError(e.errno, f'ptrace: {str(e.strerror).lower()}') from e
         if settings:
             os.mkdir(container.directory, 0o700)
+            self._threads[pid] = t
             try:
                 Mounting(t).run()
             except OSError:
+                del self._threads[pid]
                 shutil.rmtree(container.directory)
                 raise
             self._containers[name] = container

@@ -18,32 +18,36 @@ from typing import Any
 from knode.node.linux import host
 from knode.runtime.shim import client, kernel
 from knode.runtime.shim.tracer import launcher, service, system
+from knode.runtime.shim.tracer.lending import Held
 from knode.runtime.shim.tracer.probe import refusal
 from knode.runtime.shim.tracer.settings import Settings
 
 __all__ = ['Tracer', 'refusal']
 
 _PR_SET_PTRACER = 0x59616D61
-_RING_AGAIN_MS = 2
+_WAKE_AGAIN_MS = 2
 
 
 class Tracer:
-    def __init__(self, directory: str | os.PathLike[str], network: object = None) -> None:
+    """A running tracer, as its parent and the forks of that parent use it."""
+
+    def __init__(self, directory: str | os.PathLike[str], network: object = None, *, guarded: bool = False) -> None:
         """Fork the tracer, which ends with the calling thread. Raises OSError.
 
         directory:  for the tracer's own files; programs must be allowed to run from it.
         network:    the settings of `inet`.
+        guarded:    keep traced processes out of the tracer's memory. It needs CAP_SYS_PTRACE and a short `directory`.
         """
         self._directory = os.path.realpath(directory)
         service.prepare(self._directory)
-        self._door, inside = socket.socketpair()
+        self._requests, inside = socket.socketpair()
         self.reports, reporting = os.pipe()
         """Becomes readable for `read_reports`."""
         os.set_blocking(self.reports, False)
         self.pid = os.fork()
         if self.pid == 0:
             try:
-                service.Service(self._directory, network, inside, reporting).run()
+                service.Service(self._directory, network, inside, reporting, guarded=guarded).run()
                 os._exit(0)
             except BaseException as e:
                 sys.excepthook(type(e), e, e.__traceback__)
@@ -80,7 +84,7 @@ class Tracer:
         try:
             self._ask({})
         finally:
-            self._door.close()
+            self._requests.close()
             os.close(self.reports)
             with contextlib.suppress(ChildProcessError):
                 os.waitpid(self.pid, 0)
@@ -89,7 +93,7 @@ class Tracer:
         """Give this process the memory that an exec gives every later one."""
         code = (launcher.CODE, mmap.PAGESIZE, mmap.PROT_READ | mmap.PROT_EXEC, mmap.MAP_PRIVATE)
         data = (launcher.DATA, launcher.DATA_BYTES, mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_PRIVATE | mmap.MAP_ANON)
-        file = system.Held(os.open(f'{self._directory}/launcher', os.O_RDONLY))
+        file = Held(os.open(f'{self._directory}/launcher', os.O_RDONLY))
         try:
             places = [system.call('mmap', *code, file.fd, 0), system.call('mmap', *data, -1, 0)]
         except PermissionError as e:
@@ -102,12 +106,12 @@ class Tracer:
         try:
             with ours:
                 with theirs:
-                    client.send(self._door, b'.', theirs.fileno())
+                    client.send(self._requests, b'.', theirs.fileno())
                 poll = select.poll()
                 poll.register(ours, select.POLLIN)
-                os.kill(self.pid, service.BELL)
-                while not poll.poll(_RING_AGAIN_MS):
-                    os.kill(self.pid, service.BELL)
+                os.kill(self.pid, service.WAKE_UP)
+                while not poll.poll(_WAKE_AGAIN_MS):
+                    os.kill(self.pid, service.WAKE_UP)
                 ours.sendall(json.dumps(request, default=os.fspath).encode(), socket.MSG_NOSIGNAL)
                 ours.shutdown(socket.SHUT_WR)
                 answer: dict[str, Any] = json.loads(host.read_all(ours.detach()))

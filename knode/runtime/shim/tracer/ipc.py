@@ -15,6 +15,8 @@ _REMOVERS = {'shmget': 'shmctl', 'semget': 'semctl', 'msgget': 'msgctl'}
 
 
 class Ipc:
+    """The handlers of one pod's calls that name an IPC object."""
+
     def __init__(self) -> None:
         self._objects: set[tuple[str, int | bytes]] = set()
         self.calls: dict[str, Handler] = {

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import bisect
 import errno
+import itertools
+import operator
 import os
 import struct
 import zlib
@@ -50,16 +52,18 @@ def _list(t: Thread, fd: int, directory: Node) -> Steps:
         return 0
     if offset and not _FIRST <= offset < _END:
         return (yield None)
-    rows = _rows(t, directory)
+    rows = t.listings.pop((fd, offset), None) or _rows(t, directory)
     data = bytearray()
-    for row in rows[bisect.bisect_left(rows, (offset + 1,)) :]:
-        record = _record(row, old=t.call == 'getdents')
-        if len(data) + len(record) > t.arguments[2] & 0xFFFFFFFF:
+    rest = (rows[at] for at in range(bisect.bisect_left(rows, (offset + 1,)), len(rows)))
+    for place, alike in itertools.groupby(rest, operator.itemgetter(0)):  # no offset lies between equal hashes
+        records = b''.join([_record(row, old=t.call == 'getdents') for row in alike])
+        if len(data) + len(records) > t.arguments[2] & 0xFFFFFFFF:
             if not data:
                 return -errno.EINVAL
+            t.listings = {key: kept for key, kept in t.listings.items() if key[0] != fd} | {(fd, offset): rows}
             break
-        data += record
-        offset = row[0]
+        data += records
+        offset = place
     else:
         offset = _END
     t.write(t.arguments[1], data)

@@ -25,8 +25,9 @@ def _real(path: str) -> bytes:
 
 
 class Mounting:
+    """Builds the view of a container for its first thread."""
+
     def __init__(self, t: Thread) -> None:
-        """t: the container's first thread."""
         self._t = t
         self._container = t.container
         self._count = 0
@@ -40,7 +41,7 @@ class Mounting:
             root = Node(Tree(read_only=False), None, b'', b'/', S_IFDIR)
         self._view = self._container.view = self._t.view = View(root)
         self._register(root)
-        self._attach(Node(Proc(read_only=True), None, b'', b'/proc', S_IFDIR), b'/proc')
+        self._attach(Node(Proc(self._container.pod.threads), None, b'', b'/proc', S_IFDIR), b'/proc')
         ours = self._system() if settings.layers else [Mount('/dev', '/dev')]
         for mount in (*ours, *sorted(settings.mounts, key=lambda mount: os.path.normpath(mount.target).count('/'))):
             try:
@@ -77,7 +78,7 @@ class Mounting:
         if mount.notes:
             self._container.pod.notes.load(os.path.dirname(mount.source))
         host = _real(mount.source)
-        tree = Proc(read_only=True, whole=True) if host == b'/proc' else Tree(read_only=mount.read_only)
+        tree = Proc(self._container.pod.threads, whole=True) if host == b'/proc' else Tree(read_only=mount.read_only)
         return Node(tree, None, b'', host, os.stat(host).st_mode & KIND)
 
     def _image_volume(self, mount: Mount) -> Node:

@@ -5,15 +5,21 @@ from __future__ import annotations
 import errno
 import os
 from stat import S_IFDIR, S_IFLNK, S_IFREG
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from knode.runtime.shim.tracer.system import KIND, failure
 
-if TYPE_CHECKING:
-    from knode.runtime.shim.tracer.threads import Thread
-
 Entry = tuple[bytes, int, int]
 """A name in a directory, its type and its inode."""
+
+
+class Caller(Protocol):
+    """The thread for which a path is resolved."""
+
+    tid: int
+
+    @property
+    def cwd(self) -> Node | None: ...
 
 
 class Node:
@@ -78,23 +84,23 @@ class Tree:
     def __init__(self, *, read_only: bool) -> None:
         self.read_only = read_only
 
-    def child(self, t: Thread, directory: Node, name: bytes) -> Node:
+    def child(self, t: Caller, directory: Node, name: bytes) -> Node:
         """Look up a name that is not among the directory's `children`. Raises OSError."""
         host = directory.host.rstrip(b'/') + b'/' + name
         return Node(self, directory, name, host, kind_at(host))
 
-    def read_link(self, t: Thread, node: Node) -> bytes:
+    def read_link(self, t: Caller, node: Node) -> bytes:
         return node.link or os.readlink(node.host)
 
-    def follow(self, t: Thread, node: Node) -> bytes | Node:
+    def follow(self, t: Caller, node: Node) -> bytes | Node:
         """Where a link leads."""
         return self.read_link(t, node)
 
-    def content(self, t: Thread, node: Node) -> bytes | None:
+    def content(self, t: Caller, node: Node) -> bytes | None:
         """What a reader gets in place of the file on the machine, if anything."""
         return None
 
-    def entries(self, t: Thread, directory: Node) -> list[Entry]:
+    def entries(self, t: Caller, directory: Node) -> list[Entry]:
         found = {entry.name: (entry.name, kind_of(entry), entry.inode()) for entry in os.scandir(directory.host)}
         mounts = {name: (name, node.kind, 1) for name, node in (directory.children or {}).items()}
         return list((found | mounts).values())
@@ -130,10 +136,10 @@ class Tree:
 class Nameless(Tree):
     """Open files that have no name in the container: pipes, sockets, and files that have been removed."""
 
-    def child(self, t: Thread, directory: Node, name: bytes) -> Node:
+    def child(self, t: Caller, directory: Node, name: bytes) -> Node:
         raise failure(errno.ENOENT)
 
-    def entries(self, t: Thread, directory: Node) -> list[Entry]:
+    def entries(self, t: Caller, directory: Node) -> list[Entry]:
         raise failure(errno.ENOENT)
 
     def is_plain(self, directory: Node) -> bool:

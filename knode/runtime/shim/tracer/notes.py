@@ -18,6 +18,8 @@ def key(found: os.stat_result) -> Key:
 
 
 class Notes:
+    """The notes of all files that a pod has met, by inode."""
+
     def __init__(self) -> None:
         self.known: dict[Key, Note] = {}
         self.origins: dict[Key, Key] = {}

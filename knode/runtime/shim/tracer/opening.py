@@ -109,14 +109,12 @@ def _open_unnamed(t: Thread, at: int, directory: Node, mode: int) -> Steps:
 
 
 def _open_text(t: Thread, at: int, content: bytes) -> Steps:
-    fd = os.memfd_create('proc')
-    try:
-        host.write_all(fd, content)
-        t.change_text(at, b'/proc/%d/fd/%d' % (os.getpid(), fd))
-        t.change(at + 1, t.arguments[at + 1] & ~os.O_NOFOLLOW)
-        return (yield None)
-    finally:
-        os.close(fd)
+    with open(os.memfd_create('proc'), 'wb', buffering=0) as file:
+        host.write_all(file.fileno(), content)
+        held = t.container.pod.lender.lend(os.dup(file.fileno()))
+    t.change_text(at, held.path)
+    t.change(at + 1, t.arguments[at + 1] & ~os.O_NOFOLLOW)
+    return (yield None)
 
 
 def _change_directory(t: Thread) -> Steps:

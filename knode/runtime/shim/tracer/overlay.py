@@ -11,22 +11,20 @@ import errno
 import os
 from collections.abc import Sequence
 from stat import S_IFDIR
-from typing import TYPE_CHECKING
 
 from knode.node.linux import host
 from knode.runtime.shim.tracer import copies, layers
-from knode.runtime.shim.tracer.nodes import Entry, Node, Tree, kind_of
+from knode.runtime.shim.tracer.nodes import Caller, Entry, Node, Tree, kind_of
 from knode.runtime.shim.tracer.notes import Key, Notes, key
 from knode.runtime.shim.tracer.system import NAME_MAX, failure
-
-if TYPE_CHECKING:
-    from knode.runtime.shim.tracer.threads import Thread
 
 _WHITEOUT = layers.WHITEOUT.encode()
 _OPAQUE = layers.OPAQUE.encode()
 
 
 class Overlay(Tree):
+    """A mount of layers, whose directories are kept in memory."""
+
     remembers = True
 
     def __init__(self, lower: Sequence[bytes], upper: bytes, notes: Notes) -> None:
@@ -95,16 +93,16 @@ class Overlay(Tree):
             self._notes.set(os.lstat(node.host), self._noted[node.host])
         return node
 
-    def child(self, t: Thread, directory: Node, name: bytes) -> Node:
+    def child(self, t: Caller, directory: Node, name: bytes) -> Node:
         if len(name) > NAME_MAX:
             raise failure(errno.ENAMETOOLONG)
         return self.children(directory).get(name) or Node(self, directory, name, b'', 0)
 
-    def read_link(self, t: Thread, node: Node) -> bytes:
+    def read_link(self, t: Caller, node: Node) -> bytes:
         node.link = node.link or os.readlink(node.host)
         return node.link
 
-    def entries(self, t: Thread, directory: Node) -> list[Entry]:
+    def entries(self, t: Caller, directory: Node) -> list[Entry]:
         return [(name, node.kind, node.inode or 1) for name, node in self.children(directory).items()]
 
     def is_plain(self, directory: Node) -> bool:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from stat import S_IFDIR, S_IFLNK
 
 from knode.node.linux import host
-from knode.runtime.shim.tracer.nodes import Entry, Nameless, Node, Tree
+from knode.runtime.shim.tracer.nodes import Caller, Entry, Nameless, Node, Tree
 from knode.runtime.shim.tracer.system import failure
 from knode.runtime.shim.tracer.threads import Thread
 
@@ -22,12 +22,15 @@ _SPECIAL = re.compile(rb'[ \t\n\\]')
 
 
 class Proc(Tree):
-    def __init__(self, *, read_only: bool, whole: bool = False) -> None:
-        """whole: whether it shows all processes, as a volume of the machine's /proc does."""
-        super().__init__(read_only=read_only)
+    """A mount of /proc. If it is `whole` it shows all processes, as a volume of the machine's /proc does."""
+
+    def __init__(self, threads: dict[int, Thread], *, whole: bool = False) -> None:
+        super().__init__(read_only=True)
+        self._threads = threads
         self._whole = whole
 
-    def child(self, t: Thread, directory: Node, name: bytes) -> Node:
+    def child(self, t: Caller, directory: Node, name: bytes) -> Node:
+        t = self._threads[t.tid]
         if directory.host != b'/proc':
             return super().child(t, directory, name)
         node = Node(self, directory, name, b'/proc/' + name, S_IFLNK)
@@ -47,7 +50,8 @@ class Proc(Tree):
     def is_plain(self, directory: Node) -> bool:
         return self._whole or directory.host != b'/proc'
 
-    def entries(self, t: Thread, directory: Node) -> list[Entry]:
+    def entries(self, t: Caller, directory: Node) -> list[Entry]:
+        t = self._threads[t.tid]
         general = [entry for entry in super().entries(t, directory) if not entry[0].isdigit()]
         return general + [(b'%d' % pid, S_IFDIR, pid) for pid in t.container.processes()]
 
@@ -55,7 +59,8 @@ class Proc(Tree):
         if not _OF_PROCESS.match(node.host):
             raise failure(errno.EROFS)
 
-    def follow(self, t: Thread, node: Node) -> bytes | Node:
+    def follow(self, t: Caller, node: Node) -> bytes | Node:
+        t = self._threads[t.tid]
         owner, name = _owner(t, node)
         if not name:
             return node.link or os.readlink(node.host)
@@ -65,17 +70,19 @@ class Proc(Tree):
             program = owner.process.program
             if not program:
                 raise failure(errno.ENOENT)
-            return owner.view.behind(owner, program.held.path) if program.held else program.node
+            return owner.view.behind(owner, program.held.link) if program.held else program.node
         owner = owner or t
         return owner.view.behind(owner, node.host, owner.process.cwd if name == b'cwd' else None)
 
-    def read_link(self, t: Thread, node: Node) -> bytes:
+    def read_link(self, t: Caller, node: Node) -> bytes:
+        t = self._threads[t.tid]
         target = self.follow(t, node)
         if not isinstance(target, Node):
             return target
         return t.view.shown(target.name) if isinstance(target.tree, Nameless) else target.path
 
-    def content(self, t: Thread, node: Node) -> bytes | None:
+    def content(self, t: Caller, node: Node) -> bytes | None:
+        t = self._threads[t.tid]
         if node.host == b'/proc/sys/kernel/hostname' and t.container.hostname:
             return t.container.hostname + b'\n'
         owner, name = _owner(t, node)

@@ -11,13 +11,13 @@ import mmap
 import os
 import stat
 import struct
-from typing import NamedTuple
 
 from knode.runtime.shim.registers import STACK
 from knode.runtime.shim.tracer import elf, launcher, rights
 from knode.runtime.shim.tracer.elf import Binary, Script
+from knode.runtime.shim.tracer.launches import Launch, Program
 from knode.runtime.shim.tracer.nodes import Node
-from knode.runtime.shim.tracer.system import AT_FDCWD, PATH_MAX, Held, failure
+from knode.runtime.shim.tracer.system import AT_FDCWD, PATH_MAX, failure
 from knode.runtime.shim.tracer.threads import Answer, Handler, Memory, Thread
 from knode.runtime.shim.tracer.user import User
 
@@ -35,21 +35,6 @@ _AT_EGID = 14
 _AT_EXECFN = 31
 
 
-class Program(NamedTuple):
-    node: Node
-    held: Held | None
-    """The open file, if it could be removed while it runs."""
-
-
-class Launch(NamedTuple):
-    """An exec that the kernel has yet to make."""
-
-    name: bytes
-    files: list[tuple[Program, Binary]]
-    """The program, and its loader if it has one."""
-    user: User
-
-
 @functools.lru_cache(256)
 def _read_shared(host: bytes, base: int) -> Script | Binary:
     with open(host, 'rb', buffering=0) as file:
@@ -65,7 +50,7 @@ def _read(t: Thread, node: Node, base: int) -> tuple[Program, Script | Binary]:
     rights.check(t, node, os.X_OK)
     if node.shared:
         return Program(node, None), _read_shared(node.host, base)
-    held = Held(os.open(node.host, os.O_RDONLY))
+    held = t.container.pod.lender.lend(os.open(node.host, os.O_RDONLY))
     return Program(node, held), elf.read(held.fd, base)
 
 

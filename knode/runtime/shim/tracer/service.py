@@ -1,7 +1,7 @@
 """The tracer's process: it takes the requests of `handle`, and runs the engine.
 
 The engine blocks in waitpid, which is the fastest way to learn of a stop. So a client sends a socket for its request,
-and then sends the signal `BELL` until the tracer has accepted that.
+and then sends the signal `WAKE_UP` until the tracer has accepted that.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from typing import Any
 
 from knode.node.linux import host
 from knode.runtime.shim import client
-from knode.runtime.shim.tracer import launcher, system
+from knode.runtime.shim.tracer import launcher, system, user
 from knode.runtime.shim.tracer.calls import Calls
 from knode.runtime.shim.tracer.engine import Engine
-from knode.runtime.shim.tracer.pod import Pod
 from knode.runtime.shim.tracer.settings import Mount, Settings
+from knode.runtime.shim.tracer.threads import Pod
 
-BELL = signal.SIGURG
-_KEPT_CAPABILITIES = sum(1 << number for number in (1, 3, 4, 10, 13))
-"""What a real root keeps: DAC_OVERRIDE, FOWNER, FSETID, NET_BIND_SERVICE and NET_RAW."""
-_SYS_PTRACE = 1 << 19
-"""The capability that only the tracer keeps, if it has it. Its processes then cannot read or change its memory."""
+WAKE_UP = signal.SIGURG
+_KEPT_CAPABILITIES = (
+    user.CAP_DAC_OVERRIDE | user.CAP_FOWNER | user.CAP_FSETID | user.CAP_NET_BIND_SERVICE | user.CAP_NET_RAW
+)
+"""What a real root keeps."""
 
 
 def limit_privileges(also_kept: int = 0) -> None:
     """Drop the capabilities that could harm the machine. also_kept: a mask of further ones to keep."""
-    header = struct.pack('Ii', 0x20080522, 0)
+    header = struct.pack('Ii', user.CAPABILITIES_V3, 0)
     sets = ctypes.create_string_buffer(24)
     system.call('capget', header, sets)
     kept = struct.unpack('6I', sets)[1] & (_KEPT_CAPABILITIES | also_kept)
@@ -52,33 +52,37 @@ def prepare(directory: str) -> None:
 
 
 class Service:
-    def __init__(self, directory: str, network: object, door: socket.socket, reports: int) -> None:
+    """The main program of the tracer's process."""
+
+    def __init__(
+        self, directory: str, network: object, requests: socket.socket, reports: int, *, guarded: bool
+    ) -> None:
         """Turn a fresh fork into the tracer."""
         gc.freeze()  # the parent's objects must not close descriptors whose numbers are used again
         gc.enable()
         signal.set_wakeup_fd(-1)
-        host.close_all_but(door.fileno(), reports)
+        host.close_all_but(requests.fileno(), reports)
         os.setsid()
         os.chdir('/')
         os.umask(0)
-        limit_privileges(_SYS_PTRACE)
+        limit_privileges(user.CAP_SYS_PTRACE if guarded else 0)
         host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
         os.set_blocking(reports, False)
-        door.setblocking(False)
-        self._door = door
+        requests.setblocking(False)
+        self._requests = requests
         self._calls = Calls(network)
-        self._engine = Engine(Pod(os.fsencode(directory), reports), self._calls)
+        self._engine = Engine(Pod(os.fsencode(directory), reports, guarded=guarded), self._calls)
         self._closing = False
         self._closer: socket.socket | None = None
 
     def run(self) -> None:
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then sends none for a stop
-        signal.signal(BELL, self._on_bell)
+        signal.signal(WAKE_UP, self._on_wake_up)
         signal.pthread_sigmask(signal.SIG_SETMASK, [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
         poll = select.poll()
-        poll.register(self._door, select.POLLIN)
+        poll.register(self._requests, select.POLLIN)
         while not self._closing:
             poll.poll()
             self._accept()
@@ -87,7 +91,7 @@ class Service:
         if self._closer:
             self._closer.sendall(json.dumps({'error': self._engine.failure}).encode())
 
-    def _on_bell(self, _number: int, _frame: object) -> None:
+    def _on_wake_up(self, _number: int, _frame: object) -> None:
         if self._engine.is_waiting:
             self._engine.is_waiting = False
             self._accept()
@@ -95,7 +99,7 @@ class Service:
 
     def _accept(self) -> None:
         with contextlib.suppress(BlockingIOError, ConnectionError, json.JSONDecodeError):  # no client, or a killed one
-            _, fds = client.receive(self._door, 1)
+            _, fds = client.receive(self._requests, 1)
             if not fds:
                 self._close(None)
                 return

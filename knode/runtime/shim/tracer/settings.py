@@ -19,6 +19,8 @@ class Mount(NamedTuple):
 
 
 class Settings(NamedTuple):
+    """The files and options of one container."""
+
     layers: Sequence[str]
     """The image's layers, the topmost first. Without any, the container's root is the machine's."""
     upper: str

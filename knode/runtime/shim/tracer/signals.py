@@ -12,7 +12,7 @@ import resource
 import signal
 from functools import partial
 
-from knode.runtime.shim.tracer.pod import status_field
+from knode.runtime.shim.tracer.system import status_field
 from knode.runtime.shim.tracer.threads import Answer, Handler, Thread
 
 _FAULTS = frozenset((signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP, signal.SIGSYS))

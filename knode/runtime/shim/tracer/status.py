@@ -134,13 +134,13 @@ def _access(t: Thread, at: int, flags: int) -> Answer:
 
 
 def _readlink(at: int, t: Thread) -> Answer:
-    room = t.integer(at + 2)
-    if room <= 0:
+    capacity = t.integer(at + 2)
+    if capacity <= 0:
         return -errno.EINVAL
     node = t.existing(at, AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH)
     if node.kind != S_IFLNK:
         return -errno.EINVAL if t.text(at) else -errno.ENOENT
-    target = node.tree.read_link(t, node)[:room]
+    target = node.tree.read_link(t, node)[:capacity]
     t.write(t.arguments[at + 1], target)
     return len(target)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import os
 
+from knode.node.linux import host
 from knode.runtime.shim.syscalls import NUMBERS
 
 PATH_MAX = 4096
@@ -32,12 +33,10 @@ def call(name: str, *arguments: object) -> int:
     return result
 
 
-class Held:
-    """A descriptor of the tracer that stays open while anything refers to it. Traced threads reach it at `path`."""
-
-    def __init__(self, fd: int) -> None:
-        self.fd = fd
-        self.path = b'/proc/%d/fd/%d' % (os.getpid(), fd)
-
-    def __del__(self) -> None:
-        os.close(self.fd)
+def status_field(pid: int, name: bytes, base: int = 10) -> int:
+    """A number from the status of a process; -1 if there is no such process or field."""
+    try:
+        rest = host.read_file(f'/proc/{pid}/status').partition(b'\n' + name + b':')[2]
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
+        return -1
+    return int(rest.split(maxsplit=1)[0], base) if rest else -1

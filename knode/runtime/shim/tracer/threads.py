@@ -1,23 +1,34 @@
-"""A traced thread as the handler of a call sees it: its arguments, its memory, and its process."""
+"""A traced thread as the handler of a call sees it, with the process, container and pod that it belongs to."""
 
 from __future__ import annotations
 
+import contextlib
 import errno
+import json
 import os
+import zlib
 from collections.abc import Callable, Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from knode.node.linux import host
 from knode.runtime.shim.registers import ARGUMENTS
 from knode.runtime.shim.tracer import launcher
+from knode.runtime.shim.tracer.launches import Launch, Program
+from knode.runtime.shim.tracer.lending import Lender
 from knode.runtime.shim.tracer.nodes import Node
-from knode.runtime.shim.tracer.pod import Container
-from knode.runtime.shim.tracer.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, PATH_MAX, failure
+from knode.runtime.shim.tracer.notes import Notes
+from knode.runtime.shim.tracer.settings import Settings
+from knode.runtime.shim.tracer.system import (
+    AT_EMPTY_PATH,
+    AT_FDCWD,
+    AT_SYMLINK_NOFOLLOW,
+    PATH_MAX,
+    failure,
+    status_field,
+)
 from knode.runtime.shim.tracer.user import User
 from knode.runtime.shim.tracer.view import View
 from knode.runtime.shim.tracing import Tracee
-
-if TYPE_CHECKING:
-    from knode.runtime.shim.tracer.programs import Launch, Program
 
 Steps = Generator[tuple[Any, ...] | None, int, int]
 """Yields None for the stopped call, or the name and arguments of another. Gets each result, and returns the final."""
@@ -26,6 +37,59 @@ Answer = int | Steps | None
 Handler = Callable[['Thread'], Answer]
 AGAIN = -513
 """The result of `Steps` after which the thread makes its call anew."""
+
+
+class Pod:
+    """What the containers of one tracer share."""
+
+    def __init__(self, directory: bytes, reports: int, *, guarded: bool) -> None:
+        self.lender = Lender(directory, guarded=guarded)
+        self.directory = directory
+        self.reports = reports
+        self.launcher = directory + b'/launcher'
+        self.tag = zlib.crc32(directory)
+        """Sets the pod's names apart where all processes of the machine share one space of names."""
+        self.threads: dict[int, Thread] = {}
+        self.notes = Notes()
+        self.enters_late: bool | None = None
+        """Whether a thread stops at a call's entry after the filter has stopped it, as in older releases of gVisor."""
+
+
+class Container:
+    """A first process and all that run beside it, with one view of the files."""
+
+    def __init__(self, pod: Pod, name: str, settings: Settings, first: int) -> None:
+        self.pod = pod
+        self.name = name
+        self.settings = settings
+        self.first = first
+        """The pid of its first process."""
+        self.hostname = settings.hostname.encode()
+        self.owners = settings.owners
+        self.directory = b'%s/%d-%d' % (pod.directory, first, host.wall_ns())
+        """Holds its /dev and the other files that the tracer makes up."""
+        self.ended = False
+        self.view: View
+        self._reported: set[str] = set()
+
+    def report(self, call: str) -> None:
+        """Tell the tracer's parent, once, that the container has made a call that is not supported."""
+        if call not in self._reported:
+            self._reported.add(call)
+            with contextlib.suppress(BlockingIOError):  # the parent does not read reports
+                os.write(self.pod.reports, json.dumps([self.name, call]).encode() + b'\n')
+
+    def _shows(self, t: Thread | None) -> bool:
+        return t is not None and (t.container is self or self.settings.share_pids)
+
+    def processes(self) -> set[int]:
+        """The running processes that the container sees."""
+        return {t.process.pid for t in self.pod.threads.values() if self._shows(t)}
+
+    def sees(self, pid: int) -> bool:
+        """Whether the container sees a process or thread. One that has ended is seen until its parent waits for it."""
+        threads = self.pod.threads
+        return self._shows(threads.get(pid) or threads.get(status_field(pid, b'PPid')))
 
 
 class Memory:
@@ -54,6 +118,8 @@ class Memory:
 
 
 class Process:
+    """What the threads of a process share."""
+
     def __init__(self, pid: int, umask: int, cwd: Node | None = None, program: Program | None = None) -> None:
         self.pid = pid
         self.umask = umask
@@ -63,6 +129,8 @@ class Process:
 
 
 class Thread(Tracee):
+    """A traced thread, and the state of the call at which it has stopped."""
+
     def __init__(self, tid: int, container: Container, process: Process, memory: Memory, user: User) -> None:
         super().__init__(tid)
         self.container = container
@@ -84,7 +152,13 @@ class Thread(Tracee):
         """Whether it is on its way into a call of its `steps`."""
         self.blocks_signals = False
         self.saved = b''
+        self.listings: dict[tuple[int, int], list[tuple[int, bytes, int, int]]] = {}
+        """The entries of the directories that it has partly read, by descriptor and offset."""
         self.launch: Launch | None = None
+
+    @property
+    def cwd(self) -> Node | None:
+        return self.process.cwd
 
     def integer(self, position: int) -> int:
         """An argument of the C type int."""

@@ -7,8 +7,6 @@ Source: unix(7).
 from __future__ import annotations
 
 import errno
-import fcntl
-import itertools
 import os
 import re
 import socket
@@ -18,8 +16,9 @@ from collections.abc import Mapping
 
 from knode.runtime.shim.single_user import SO_PEERCRED
 from knode.runtime.shim.tracer import rights
+from knode.runtime.shim.tracer.lending import Held
 from knode.runtime.shim.tracer.nodes import Node
-from knode.runtime.shim.tracer.system import AT_FDCWD, Held, failure
+from knode.runtime.shim.tracer.system import AT_FDCWD, failure
 from knode.runtime.shim.tracer.threads import Answer, Handler, Steps, Thread
 
 _FAMILY = struct.pack('H', socket.AF_UNIX)
@@ -32,12 +31,12 @@ _INT = struct.Struct('i')
 
 
 class Unix:
+    """The handlers of one pod's socket calls. Those for other families than AF_UNIX go on to `others`."""
+
     def __init__(self, others: Mapping[str, Handler]) -> None:
-        """others: the handlers for sockets of other families."""
         self._others = others
         self._shown: dict[bytes, bytes] = {}
         """The name that the container gave, for each name that the kernel got."""
-        self._numbers = itertools.cycle(range(256, 768))
         self.calls: dict[str, Handler] = {
             'bind': self._bind,
             'connect': lambda t: self._send(t, 1),
@@ -75,8 +74,7 @@ class Unix:
         real = node.tree.own(node)
         draft = b''
         if len(real) >= _NAME_BYTES:
-            opened = Held(os.open(node.parent.host, os.O_PATH))
-            directory = Held(fcntl.fcntl(opened.fd, fcntl.F_DUPFD, next(self._numbers)))  # keeps the names distinct
+            directory = t.container.pod.lender.lend_distinct(node.parent.host)
             real = directory.path + b'/' + node.name
             if len(real) >= _NAME_BYTES:
                 real = draft = b'%s/.socket-%d' % (directory.path, t.tid)
@@ -98,7 +96,7 @@ class Unix:
             raise failure(errno.ENOENT)
         if len(node.host) < _NAME_BYTES:
             return node.host, None
-        held = Held(os.open(node.host, os.O_PATH))
+        held = t.container.pod.lender.lend(os.open(node.host, os.O_PATH))
         return held.path, held
 
     def _send(self, t: Thread, at: int) -> Answer:
@@ -123,22 +121,22 @@ class Unix:
 
     def _correct_name(self, t: Thread) -> Steps:
         fd, address, length = t.arguments[:3]
-        [room] = _INT.unpack(t.read(length, 4))
+        [capacity] = _INT.unpack(t.read(length, 4))
         answer = self._other(t)
         if isinstance(answer, int):
             return answer
         result = (yield from answer) if answer else (yield None)
-        if result or room < len(_FAMILY) or t.read(address, len(_FAMILY)) != _FAMILY:
+        if result or capacity < len(_FAMILY) or t.read(address, len(_FAMILY)) != _FAMILY:
             return result
         [size] = _INT.unpack(t.read(length, 4))
         whole = address
-        if size > room:
+        if size > capacity:
             whole = t.put(bytes(size))
             yield t.call, fd, whole, length
         name = self._shown.get(_read_name(t, whole, size))
         if name:
             shown = _FAMILY + name + (b'' if name.startswith(b'\0') else b'\0')
-            t.write(address, shown.ljust(size, b'\0')[:room])
+            t.write(address, shown.ljust(size, b'\0')[:capacity])
             t.write(length, _INT.pack(len(shown)))
         return 0
 

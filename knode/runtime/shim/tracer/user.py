@@ -14,14 +14,21 @@ from knode.runtime.shim.credentials import Credentials
 CAP_CHOWN = 1 << 0
 CAP_DAC_OVERRIDE = 1 << 1
 CAP_FOWNER = 1 << 3
+CAP_FSETID = 1 << 4
 CAP_SETGID = 1 << 6
 CAP_SETPCAP = 1 << 8
+CAP_NET_BIND_SERVICE = 1 << 10
+CAP_NET_RAW = 1 << 13
+CAP_SYS_PTRACE = 1 << 19
+CAPABILITIES_V3 = 0x20080522
 ALL = sum(1 << number for number in host.CAPABILITIES)
 NO_FIXUP = 1 << 2
 KEEP_CAPABILITIES = 1 << 4
 
 
 class User(NamedTuple):
+    """The credentials of a thread. The capability sets are masks."""
+
     ids: Credentials = Credentials.of(0, 0)
     uid: int = 0
     """With `gid`, the ids that count for files."""

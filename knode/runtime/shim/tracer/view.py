@@ -8,14 +8,10 @@ from __future__ import annotations
 import errno
 import os
 from stat import S_IFDIR, S_IFLNK, S_IFREG
-from typing import TYPE_CHECKING
 
-from knode.runtime.shim.tracer.nodes import Nameless, Node
+from knode.runtime.shim.tracer.nodes import Caller, Nameless, Node
 from knode.runtime.shim.tracer.overlay import Overlay
 from knode.runtime.shim.tracer.system import AT_FDCWD, KIND, failure
-
-if TYPE_CHECKING:
-    from knode.runtime.shim.tracer.threads import Thread
 
 LINKS_MAX = 40
 _RECENT_MAX = 4096
@@ -24,6 +20,8 @@ _NAMELESS_SHARED = Nameless(read_only=True)
 
 
 class View:
+    """The tree of mounts that one container sees."""
+
     def __init__(self, root: Node) -> None:
         self.root = root
         self.mounts: list[Node] = []
@@ -32,7 +30,7 @@ class View:
         """The mount for each directory of the machine that is one's source or layer."""
         self._recent: dict[bytes, Node] = {}
 
-    def walk(self, t: Thread, node: Node, path: bytes, follow: bool) -> Node:
+    def walk(self, t: Caller, node: Node, path: bytes, follow: bool) -> Node:
         """Resolve a path from a directory. Only its last name may be missing. Raises OSError.
 
         follow:  whether a link at the end is followed.
@@ -64,16 +62,16 @@ class View:
                     node = self.root
         return node
 
-    def find(self, t: Thread, directory: int, path: bytes, follow: bool) -> Node:
+    def find(self, t: Caller, directory: int, path: bytes, follow: bool) -> Node:
         """Resolve a path as a call with this descriptor of a directory does."""
         if not path:
             raise failure(errno.ENOENT)
         return self.walk(t, self.root if path.startswith(b'/') else self.opened(t, directory), path, follow)
 
-    def opened(self, t: Thread, fd: int) -> Node:
+    def opened(self, t: Caller, fd: int) -> Node:
         """The file behind a descriptor of a thread, or its working directory. Raises OSError."""
         if fd == AT_FDCWD:
-            known = t.process.cwd
+            known = t.cwd
             if known and known.kind and known.tree.remembers:
                 return known
             return self.behind(t, b'/proc/%d/cwd' % t.tid, known)
@@ -88,7 +86,7 @@ class View:
             self._recent.clear()
         self._recent[node.host] = node
 
-    def behind(self, t: Thread, link: bytes, likely: Node | None = None) -> Node:
+    def behind(self, t: Caller, link: bytes, likely: Node | None = None) -> Node:
         """The file that a link of the machine's /proc leads to."""
         host = os.readlink(link)
         node = likely or self._recent.get(host)
@@ -103,7 +101,7 @@ class View:
             kind = S_IFREG
         return Node(_NAMELESS_SHARED if shared else _NAMELESS, None, host, link, kind)
 
-    def _named(self, t: Thread, host: bytes) -> Node | None:
+    def _named(self, t: Caller, host: bytes) -> Node | None:
         for overlay in self.overlays:
             if host in overlay.copied:
                 return overlay.copied[host]
