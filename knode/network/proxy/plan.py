@@ -139,7 +139,8 @@ class _Planner:
         spec = self._spec
         facts = self._facts
         pairs = 0
-        if not facts.private and not spec['clusterIP'].startswith(IPV4_LOOPBACK_PREFIX):
+        is_private = facts.private or facts.api_address  # the former is empty until the node has its podCIDR
+        if not is_private and not spec['clusterIP'].startswith(IPV4_LOOPBACK_PREFIX):
             text = 'it is outside 127.0.0.0/8; pods with their own network and port-forward can'
             self._warnings.append(f'this machine cannot reach {spec["clusterIP"]}: {text}')
         for count, (frontend, target, endpoints, allocated) in enumerate(self._frontends()):

@@ -61,6 +61,15 @@ def check_single_addresses(pod):
     same(failure(socket.create_server, ('127.90.0.1', 80)), 'EADDRNOTAVAIL')
 
 
+def check_shared_port(pod):
+    with (
+        socket.create_server(('127.0.0.1', 83), reuse_port=True) as local,
+        socket.create_server(('', 83), reuse_port=True) as public,
+    ):
+        meet(public, pod)
+        meet(local, '127.0.0.1')
+
+
 def check_ipv6(pod):
     if failure(socket.socket, AF_INET6):  # the kernel has no IPv6
         return
@@ -99,6 +108,13 @@ def check_interfaces(_):
 
 if __name__ == '__main__':
     socket.setdefaulttimeout(30)
-    for check in (check_wildcard, check_single_addresses, check_ipv6, check_datagrams, check_interfaces):
+    for check in (
+        check_wildcard,
+        check_single_addresses,
+        check_shared_port,
+        check_ipv6,
+        check_datagrams,
+        check_interfaces,
+    ):
         check(sys.argv[1])
     print('checked')

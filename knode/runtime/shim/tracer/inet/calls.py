@@ -145,6 +145,10 @@ class _Connections:
         if family_of(asked[0]) is IPV6:
             only_ipv6 = bool((yield from option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)))
         real = self.view.place(sock.kind, asked, only_ipv6=only_ipv6)
+        if sock.kind == socket.SOCK_STREAM and self.view.overlaps(sock.kind, asked, real[0]):
+            may_share = yield from option(thread, socket.SOL_SOCKET, socket.SO_REUSEPORT)
+            if not may_share:
+                return -errno.EADDRINUSE
         if only_ipv6:  # every real address is an IPv4 address
             yield from set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         result = yield from call_with(thread, 'bind', sock.family, real)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import select
+import signal
 import socket
 import struct
 import threading
@@ -29,10 +30,13 @@ _RESET = struct.pack('ii', 1, 0)
 
 def _start(function: Callable[..., None], *arguments: object) -> threading.Thread:
     thread = threading.Thread(target=function, args=arguments, daemon=True)
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # signals must wake the main thread
     try:
         thread.start()
     except RuntimeError as e:
         raise error(errno.ENOBUFS) from e
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     return thread
 
 

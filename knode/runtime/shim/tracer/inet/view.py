@@ -85,20 +85,19 @@ class PodView:
         if not port:
             return real, 0
         self._mark_addresses()  # a pod that had the address before may have held the marks until now
-        if kind == socket.SOCK_STREAM:
-            self._refuse_overlap(host, real, port)
         return self._at(kind, real, port)
 
-    def _refuse_overlap(self, host: str, real: str, port: int) -> None:
-        """Raise EADDRINUSE between listeners on a wildcard address and on localhost, which the kernel keeps apart."""
-        kind = socket.SOCK_STREAM
+    def overlaps(self, kind: int, asked: Endpoint, real: str) -> bool:
+        """Whether a port would be bound on both a wildcard address and localhost, which the kernel cannot notice."""
+        host, port = asked
         if real == self.real:
             others = [self.localhosts[name] for name in WILDCARDS.get(host, ())]
         else:
             others = [self.real] if self._is_forwarded(kind, self._names[real], port) else []
-        for other in others:
-            if loopback.bind_error(kind, *self._at(kind, other, port)) == errno.EADDRINUSE:
-                raise error(errno.EADDRINUSE)
+        return any(self._is_taken(kind, other, port) for other in others)
+
+    def _is_taken(self, kind: int, address: str, port: int) -> bool:
+        return bool(port) and loopback.bind_error(kind, *self._at(kind, address, port)) == errno.EADDRINUSE
 
     def note_bound(self, kind: int, asked: Endpoint, real: Endpoint) -> None:
         """Record a socket that the kernel has bound."""
@@ -108,7 +107,7 @@ class PodView:
             self._marks.add(loopback.moved_mark(kind, real[0], port))
         for name, address in self.localhosts.items():
             mark = self._forwarding(kind, name, port or real[1])
-            if real[0] == self.real and name in WILDCARDS.get(host, ()):
+            if real[0] == self.real and name in WILDCARDS.get(host, ()) and not self._is_taken(kind, address, port):
                 self._forwarded.add(mark)
                 if self._is_node and port:  # the pods on a node's network share its localhost
                     self._marks.add(mark)
