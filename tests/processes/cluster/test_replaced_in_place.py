@@ -94,7 +94,9 @@ def outlive_an_upgrade(cluster, machine, installation, components):
 
     @cache
     def has_the_volume(backup):
-        return 'It holds the volume' in kctl('restore', '--check', '--passphrase-file=passphrase', str(backup))
+        content = kctl('restore', '--check', '--passphrase-file=passphrase', str(backup))
+        assert 'changed while it was read' not in content
+        return 'It holds the volume' in content
 
     def newest():
         return sorted(machine.home.glob('backups/*.backup'))[-1:]
