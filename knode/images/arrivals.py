@@ -29,7 +29,10 @@ class Arrivals:
     """Wakes the pods whose images have been loaded or pushed."""
 
     def __init__(self, offer: Callable[[str], str]) -> None:
-        """offer: returns a text that changes whenever an image of that name arrives."""
+        """Watch for new images.
+
+        offer: returns a text that changes whenever an image of that name arrives.
+        """
         self.offer = offer
         self._waiters: dict[Waiter, None] = {}
         self._task: asyncio.Task[None] | None = None

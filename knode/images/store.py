@@ -108,7 +108,9 @@ class ImageStore:
         at_once: int = 1,
         shared: Path | None = None,
     ) -> None:
-        """root:     this node's own directory.
+        """Open the images of a node.
+
+        root:     this node's own directory.
         at_once:  limit of concurrent pulls from registries; 0 for no limit.
         shared:   the directory that holds the images, if it is not `root`.
         """

@@ -49,7 +49,10 @@ class VolumeKeeper:
     def __init__(
         self, config: NodeConfig, client: Client, announce: Callable[[Obj, Obj], None], root: NodeRoot | None = None
     ) -> None:
-        """announce: takes labels and annotations for the Node."""
+        """Prepare the controller for the node's volume store.
+
+        announce: takes labels and annotations for the Node.
+        """
         self._announce = announce
         self._root = root
         self._config = config

@@ -45,7 +45,11 @@ class Pause:
     """One pause of the pods that have certain volumes. Call `end` whether or not `begin` has succeeded."""
 
     def __init__(self, nodes: Iterable[Path], volumes: Collection[str], env: Env) -> None:
-        """nodes: the directories of the agents. volumes: the directories that pods mount."""
+        """Prepare a pause, without stopping any pod yet.
+
+        nodes: the directories of the agents.
+        volumes: the directories that pods mount.
+        """
         self._nodes = sorted({node.resolve() for node in nodes})  # locks are taken in one order
         self._volumes = volumes
         self._env = env

@@ -15,7 +15,10 @@ class Pauser:
     """Pauses the pods of all agents of a store for one copy of some volumes, which may take several attempts."""
 
     def __init__(self, store: Store, names: Iterable[str], env: Env, *, limit_s: float) -> None:
-        """limit_s: the longest pause; 0 never pauses. Raises OSError."""
+        """Find the running pods that have mounted these volumes.
+
+        limit_s: the longest pause; 0 never pauses. Raises OSError.
+        """
         self._store = store
         self._env = env
         self._limit_s = limit_s

@@ -22,7 +22,10 @@ class CacheMounts:
     """The cache mounts of one build. Methods raise BuildError and OSError."""
 
     def __init__(self, cache: Cache, form: LayerForm, namespace: str) -> None:
-        """namespace: builds with different ones share no cache mounts."""
+        """Use the cache mounts of one form of layers.
+
+        namespace: builds with different ones share no cache mounts.
+        """
         self._cache = cache
         self._form = form
         self._namespace = namespace

@@ -46,7 +46,10 @@ class Copier:
     """Copies the files of one step. Methods raise BuildError, LayerError and OSError."""
 
     def __init__(self, step: Copy, open_root: Callable[[], Root]) -> None:
-        """open_root: returns the destination. It may chroot, so it is called after all imports."""
+        """Load the decompressors that the step may need, and open its destination.
+
+        open_root: returns the destination. It may chroot, so it is called after all imports.
+        """
         self._step = step
         self._first_names: dict[tuple[int, int], str] = {}
         """Where each file with several names was copied to."""

@@ -57,7 +57,10 @@ class Inputs:
     def __init__(
         self, cache: Cache, sandbox: BuildSandbox, registries: Registries, progress: Progress, stack: ExitStack
     ) -> None:
-        """stack: closes the directories that are opened here."""
+        """Prepare to read the inputs of one build.
+
+        stack: closes the directories that are opened here.
+        """
         self._cache = cache
         self._sandbox = sandbox
         self._registries = registries

@@ -119,7 +119,10 @@ class TracingRunner:
     """Shows a command the image by tracing it. That needs no privilege, and isolates nothing."""
 
     def __init__(self, disk: Disk, reason: str) -> None:
-        """reason: why the build has no namespaces."""
+        """Prepare to trace the commands of a build.
+
+        reason: why the build has no namespaces.
+        """
         self._disk = disk
         self._reason = reason
 

@@ -82,7 +82,10 @@ class Source:
     """A build context or the files of a stage, from which steps pick files."""
 
     def __init__(self, root: Root, ignored: Sequence[str] = (), *, is_stage: bool = False) -> None:
-        """is_stage: the files keep their owners. The files of a context belong to root."""
+        """Offer the files of a root, except those that match the `ignored` patterns.
+
+        is_stage: the files keep their owners. The files of a context belong to root.
+        """
         self._root = root
         self._ignored = Patterns(ignored)
         self._is_stage = is_stage

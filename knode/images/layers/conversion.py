@@ -23,7 +23,10 @@ class UnpackedLayer:
     """The entries of an unpacked layer. They are listed at once, and their content can be read after a chroot."""
 
     def __init__(self, directory: str, ids: Ids) -> None:
-        """ids: the kind of user ids with which the layer was unpacked. Raises OSError."""
+        """List the layer in a directory.
+
+        ids: the kind of user ids with which the layer was unpacked. Raises OSError.
+        """
         self._files = PlainRoot([directory]) if ids is Ids.TRACED else DirectoryRoot(directory)
         self._fd = os.open(directory, os.O_PATH)
         self._first_names: dict[int, bytes] = {}

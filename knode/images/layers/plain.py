@@ -43,7 +43,11 @@ class PlainRoot(DirectoryRoot):
     """The merged view of plain layers. Changes go to an upper layer, which is complete after `finish`."""
 
     def __init__(self, lower: Sequence[str], upper: str = '') -> None:
-        """lower: the layers, topmost first. upper: an empty directory; without one the view is only for reading."""
+        """Open a stack of layers.
+
+        lower: the layers, topmost first.
+        upper: an empty directory; without one the view is only for reading.
+        """
         super().__init__(upper)
         self._notes = cache(layers.read_notes)
         self._root = _File(stat.S_IFDIR, [upper, *lower] if upper else [*lower])

@@ -57,7 +57,10 @@ class LayerStore:
     """The unpacked layers that the nodes of a machine share. Methods raise ImageError and OSError."""
 
     def __init__(self, env: Env, root: Path, owner: str, ids: Ids) -> None:
-        """owner: name of the node, unique among those that share the store."""
+        """Use the layer store in the directory `root`.
+
+        owner: name of the node, unique among those that share the store.
+        """
         self._env = env
         self.root = root
         self._ids = ids

@@ -42,7 +42,10 @@ class LayerStream:
     """
 
     def __init__(self, packed: IO[bytes], bytes_max: int) -> None:
-        """bytes_max: limit of the decompressed size."""
+        """Open a packed layer, and detect its compression.
+
+        bytes_max: limit of the decompressed size.
+        """
         self._packed = packed
         self._bytes_max = bytes_max
         self._hash = hashlib.sha256()

@@ -77,7 +77,11 @@ class Repository:
         *,
         pushing: bool = False,
     ) -> None:
-        """keyring: the credentials for hosts that the endpoint redirects to. pushing: each token has to allow that."""
+        """Prepare requests to the repository `name`.
+
+        keyring: the credentials for hosts that the endpoint redirects to.
+        pushing: each token has to allow that.
+        """
         self._web = web
         self.endpoint = endpoint
         self._login = login

@@ -105,7 +105,11 @@ class Hosted:
     """A node's access to the cluster's own image registry."""
 
     def __init__(self, disk: Disk, images: Path, port: int) -> None:
-        """images: the nodes' image directory. port: that of the registry on localhost."""
+        """Use the files of the cluster's image registry.
+
+        images: the nodes' image directory.
+        port: that of the registry on localhost.
+        """
         self.files = Files(disk, images / FOLDER)
         self.hosts = names_of([port, *_former_ports(disk, images)])
         """The registry's names in image references."""

@@ -30,7 +30,10 @@ class Upload:
     """A blob that is being pushed."""
 
     def __init__(self, env: Env, name: str, path: Path) -> None:
-        """name: the repository."""
+        """Begin an empty upload in the file `path`.
+
+        name: the repository.
+        """
         self._env = env
         self.name = name
         self.path = path
