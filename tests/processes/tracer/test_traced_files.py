@@ -51,6 +51,20 @@ def test_a_long_listing_misses_nothing_while_its_entries_are_removed(tmp_path, m
     assert traced(tmp_path, [tmp_path / 'one', tmp_path / 'two'], empty) == [400, 800]
 
 
+def test_a_volume_is_on_another_device_than_the_image(inside, tmp_path):
+    (tmp_path / 'volume').mkdir()
+
+    def look():
+        os.mkdir('/new')
+        devices = {os.stat(place).st_dev for place in ('/', '/new', os.open('/etc', os.O_RDONLY))}
+        listed = Path('/proc/self/mountinfo').read_text().split()[2]
+        return os.path.ismount('/data'), [f'{os.major(device)}:{os.minor(device)}' for device in devices], listed
+
+    is_mount, devices, listed = inside(look, mounts=[Mount(str(tmp_path / 'volume'), '/data')])
+    assert is_mount
+    assert devices == [listed]
+
+
 def test_mounts_appear_where_the_image_has_nothing(inside, tmp_path, layer):
     (tmp_path / 'volume').mkdir()
     (tmp_path / 'file').write_text('text\n')

@@ -18,6 +18,11 @@ from knode.runtime.shim.tracer.nodes import Caller, Entry, Node, Tree, kind_of
 from knode.runtime.shim.tracer.notes import Key, Notes, key
 from knode.runtime.shim.tracer.system import NAME_MAX, failure
 
+DEVICE = os.makedev(0, 0xFFFFF)
+"""The device that an overlay's directories show: the last one that the kernel would give to a file system without disk.
+
+Programs such as MinIO recognise a volume by a device other than that of /. As in overlayfs, files show their layer's.
+"""
 _WHITEOUT = layers.WHITEOUT.encode()
 _OPAQUE = layers.OPAQUE.encode()
 

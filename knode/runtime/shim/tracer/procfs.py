@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from stat import S_IFDIR, S_IFLNK
 
 from knode.node.linux import host
+from knode.runtime.shim.tracer import overlay
 from knode.runtime.shim.tracer.nodes import Caller, Entry, Nameless, Node, Tree
 from knode.runtime.shim.tracer.system import failure
 from knode.runtime.shim.tracer.threads import Thread
@@ -129,7 +130,8 @@ def _mount_rows(t: Thread) -> Iterator[tuple[bytes, ...]]:
         above = (row for row in reversed(machine) if (mount.host + b'/').startswith(row[4].rstrip(b'/') + b'/'))
         holder = next(above, machine[0])
         system = (b'overlay', b'overlay', b'rw') if mount.layers else holder[-3:]
-        yield holder[2], b'/', path, options, *system
+        device = b'0:%d' % os.minor(overlay.DEVICE) if mount.layers else holder[2]
+        yield device, b'/', path, options, *system
         for row in machine:
             if mount.host == path and row[4].startswith(path.rstrip(b'/') + b'/') and row is not holder:
                 yield *row[2:5], options, *row[-3:]

@@ -13,7 +13,7 @@ from functools import partial
 from stat import S_IFDIR, S_IFLNK
 
 from knode.runtime.shim.syscalls import AARCH64, NUMBERS
-from knode.runtime.shim.tracer import rights, system
+from knode.runtime.shim.tracer import overlay, rights, system
 from knode.runtime.shim.tracer.nodes import Node
 from knode.runtime.shim.tracer.notes import Key
 from knode.runtime.shim.tracer.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, KIND, failure, syscall
@@ -72,7 +72,7 @@ _PLAIN = _Stat()
 _EXTENDED = _Statx()
 
 
-def _deliver(t: Thread, result: _Stat, key: Key, address: int) -> int:
+def _deliver(t: Thread, result: _Stat, key: Key, address: int, device: int = 0) -> int:
     notes = t.container.pod.notes
     words = result.words
     note = notes.known.get(key)
@@ -81,8 +81,9 @@ def _deliver(t: Thread, result: _Stat, key: Key, address: int) -> int:
     owner = note if t.container.owners else t.user
     words[result.owner] = owner.uid if owner else 0
     words[result.owner + 1] = owner.gid if owner else 0
-    if key in notes.origins:
-        result.set_key(notes.origins[key])
+    if device or key in notes.origins:
+        first_device, inode = notes.origins.get(key, key)
+        result.set_key((device or first_device, inode))
     t.write(address, result.data)
     return 0
 
@@ -93,6 +94,8 @@ def _of_node(t: Thread, result: _Stat, node: Node, address: int) -> int:
     key = result.fill(node.host, AT_SYMLINK_NOFOLLOW if node.kind == S_IFLNK else 0)
     if node.layers or node.children:
         result.words[result.links] = 1  # tells find that the number of subdirectories is unknown
+    if node.kind == S_IFDIR and isinstance(node.tree, overlay.Overlay):
+        return _deliver(t, result, key, address, overlay.DEVICE)
     return _deliver(t, result, key, address)
 
 
