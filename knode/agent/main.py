@@ -68,7 +68,7 @@ from knode.pods.workers import Workers
 from knode.runtime import delegation
 from knode.runtime.capabilities import encoded, table
 from knode.runtime.cgroups import Cgroups
-from knode.runtime.choice import Choice, choose
+from knode.runtime.choice import Choice, choose_for_node
 from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import DEFAULT, features, make_drivers
 from knode.server.access import Access
@@ -104,10 +104,9 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
 
 
 def _choose_sandbox(config: NodeConfig) -> Choice:
-    setting = config.sandbox
-    if setting == 'auto' and config.machine_programs == 'refuse':  # pods are not to reach the machine
-        setting = 'namespaces'
-    return choose(setting, config.layer_store if 'registry' in config.image_sources else None)
+    """The sandbox of an agent with these settings. Blocks. Raises BadSetting."""
+    store = config.layer_store if 'registry' in config.image_sources else None
+    return choose_for_node(config.sandbox, store, config.machine_programs)
 
 
 def joined(credentials: Credentials) -> Run[NodeConfig]:

@@ -70,6 +70,8 @@ class Sandboxes:
         if host.log_directory is not None:
             host.log_directory.open(state.pod, state.paths.logs)
         state.driver = await host.driver_for(state.pod)
+        if state.driver.capabilities.is_traced:
+            held.remove_mount_points(state)
         memory = in_memory(state) | {str(path): 0 for path in held.mount_points(host, state)}
         await self._volumes.set_up(state.pod)
         if uses_claims(state.pod):

@@ -44,6 +44,12 @@ def _listed(security: Obj, side: str) -> set[str]:
     return {name.upper().removeprefix('CAP_') for name in (security.get('capabilities') or {}).get(side) or ()}
 
 
+def needs_kernel(security: Obj) -> bool:
+    """Whether the container asks for the right to change mounts, networks or the kernel itself."""
+    administers = _listed(security, 'add') & {'ALL', 'BPF', 'NET_ADMIN', 'SYS_ADMIN', 'SYS_MODULE'}
+    return bool(security.get('privileged') or administers)
+
+
 def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
     """Numbers of the capabilities that the container keeps; None: all that the agent has. Raises RunError."""
     add, drop = (_listed(security, side) & _KNOWN for side in ('add', 'drop'))

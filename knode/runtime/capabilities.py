@@ -48,9 +48,8 @@ def table(
     """
     if can.simulated:
         return (Row('pods', 'simulated'),)
-    if can.is_traced:
-        return tuple(_traced_rows(can, images, disk, why_traced))
-    return tuple(_rows(can, images, disk, private=private))
+    rows = _traced_rows(can, images, disk, why_traced) if can.is_traced else _rows(can, images, disk, private=private)
+    return (*rows, *(() if private else _ports(can, disk)))
 
 
 def encoded(rows: tuple[Row, ...]) -> str:
@@ -92,8 +91,11 @@ def _rows(can: Capabilities, images: str, disk: Disk, *, private: bool) -> Itera
     network = 'each pod and each node has its own, with a private address' if private else 'each pod has its own'
     yield own('network', network, "the machine's", can.refusals.get('network', ''), unlock or unmask)
     yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
+
+
+def _ports(can: Capabilities, disk: Disk) -> Iterator[Row]:
     first = int(remedies.setting(disk, FIRST_PORT) or 0)
-    if os.geteuid() != 0 and first > 0 and not private:
+    if os.geteuid() != 0 and first > 0:
         have = f"pods' ports below {first} are reached by pods, not by this machine"
         option = f'(on the host) docker run --sysctl {FIRST_PORT}=0 …'
         remedy = option if remedies.in_docker(disk) else remedies.sysctl({FIRST_PORT: '0'})

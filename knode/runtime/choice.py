@@ -56,6 +56,11 @@ def choose(setting: SandboxSetting, directory: Path | None) -> Choice:
     return Choice(SandboxKind.NAMESPACES, refusal)
 
 
+def choose_for_node(setting: SandboxSetting, directory: Path | None, machine_programs: str) -> Choice:
+    """The sandbox of a node. One that keeps pods from its machine traces only on demand. See `choose`."""
+    return choose('namespaces' if setting == 'auto' and machine_programs == 'refuse' else setting, directory)
+
+
 def namespace_refusal(directory: Path | None) -> str:
     ids = userns.available()
     if ids is None:

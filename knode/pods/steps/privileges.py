@@ -19,6 +19,10 @@ SINGLE_USER = Note(
     'Normal',
 )
 ROOTLESS = Note('SecurityNotEnforced', 'privileged gives no rights on the machine: this node agent is not root')
+IMITATED = Note(
+    'SecurityNotEnforced',
+    'A traced container gets no real privileges: it cannot mount, make namespaces or devices, or change packet rules',
+)
 LASTING_VOLUMES = frozenset(('persistentVolumeClaim', 'ephemeral', 'hostPath'))
 
 
@@ -88,6 +92,8 @@ def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: 
     notes = [Note('SecurityNotEnforced', t) for t in security.announcements({**context, 'seccompProfile': None}, can)]
     if privileged and can.ids in {Ids.SINGLE, Ids.RANGE}:
         notes.append(ROOTLESS)
+    if can.is_traced and security.needs_kernel(context):
+        notes.append(IMITATED)
     if can.ids is Ids.SINGLE:
         notes.append(SINGLE_USER)
     return spec, notes

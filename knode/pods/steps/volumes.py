@@ -94,7 +94,8 @@ class Mounts:
             raise ContainerConfigError(f"volumeMount {name} not found among the pod's volumes")
         if m.get('mountPropagation') == 'Bidirectional' and not can.simulated:
             if not can.isolates_fs:
-                raise ContainerConfigError(f'mountPropagation Bidirectional of "{name}": this node mounts nothing')
+                why = 'a traced container cannot mount' if can.is_traced else 'this node mounts nothing'
+                raise ContainerConfigError(f'mountPropagation Bidirectional of "{name}": {why}')
             if 'hostPath' in known[name] and self._host.node_root is None:
                 raise ContainerConfigError(
                     f'mountPropagation Bidirectional of "{name}" would change the mounts of the machine; '

@@ -40,6 +40,15 @@ def mount_points(host: Host, state: PodState) -> list[Path]:
     return paths
 
 
+def remove_mount_points(state: PodState) -> None:
+    """Remove the empty directories on which a sandbox with namespaces held volumes. They would be filled on disk."""
+    volumes = state.pod['spec'].get('volumes') or ()
+    in_memory = [state.paths.volumes / v['name'] for v in volumes if (v.get('emptyDir') or {}).get('medium')]
+    for path in (*volume_paths(state), *in_memory):
+        if path.is_dir() and not path.is_symlink() and not os.listdir(path):
+            path.rmdir()
+
+
 def reach(state: PodState, path: Path) -> Path | None:
     """The path by which the agent reaches `path` in the sandbox's memory; None if it is not held there or has ended."""
     if state.handle is None or not state.driver.capabilities.isolates_fs:

@@ -169,7 +169,8 @@ def _enter(spec: Spec, sandbox: ShimSandbox, *, beside: int, tty: bool, report: 
     except mounts.MountError as e:
         raise StartError(f'error mounting volumes: {e}') from e
     except OSError as e:
-        raise StartError(f'error mounting volumes: {e.filename or ""}: {_text(e)}') from e
+        where = f'{e.filename}: ' if e.filename else ''
+        raise StartError(f'error mounting volumes: {where}{_text(e)}') from e
 
 
 def _take_identity(spec: Spec, sandbox: ShimSandbox, *, first: bool) -> tuple[dict[str, Any], dict[str, int]]:

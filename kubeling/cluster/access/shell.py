@@ -22,6 +22,7 @@ from kubeling.cluster.access import user_kubeconfig
 from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
+from kubeling.cluster.settings.sandbox import is_traced
 
 SEARCH = f'default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}'
 RESOLV_CONF = Path('/etc/resolv.conf')
@@ -46,6 +47,8 @@ def enter(layout: Layout, node: str | None, env: Env) -> None:
     owner = layout.data.stat().st_uid
     if owner != uid:
         raise ClusterError(f'{layout.data} belongs to user {owner}; run this command as that user.')
+    if is_traced(layout):
+        raise ClusterError('`kctl shell` needs namespaces, and this cluster traces its pods; use `kctl port-forward`.')
     try:
         user, network = asyncio.run(_namespaces(layout, node or names[0], env))
         if user is not None:

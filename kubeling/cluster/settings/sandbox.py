@@ -6,8 +6,9 @@ from typing import cast
 
 from kcore.tasks import BadSetting
 from knode.node.linux import userns
-from knode.runtime.choice import SandboxKind, SandboxSetting, choose
+from knode.runtime.choice import SandboxKind, SandboxSetting, choose, choose_for_node
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 
 
@@ -19,3 +20,11 @@ def has_sandbox(settings: ClusterSettings) -> bool:
         return choose(cast('SandboxSetting', settings.sandbox), None).kind is SandboxKind.TRACING
     except BadSetting as e:
         raise ClusterError(f'{e}.') from e
+
+
+def is_traced(layout: Layout) -> bool:
+    """Whether the nodes in this data directory trace their containers. Raises BadSetting."""
+    settings = layout.settings
+    store = layout.data if 'registry' in settings.image_sources else None
+    choice = choose_for_node(cast('SandboxSetting', settings.sandbox), store, settings.machine_programs)
+    return choice.kind is SandboxKind.TRACING

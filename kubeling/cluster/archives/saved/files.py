@@ -22,7 +22,7 @@ from knode.localvolumes.operations import DATA
 from knode.node.errors import NodeError
 from knode.node.linux import userns
 from knode.node.linux.userns import Ids
-from knode.runtime.choice import SandboxKind, SandboxSetting, choose
+from knode.runtime.choice import SandboxKind, SandboxSetting, choose_for_node
 from kubeling.cluster.archives.saved import consent, trees
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile, refusing
@@ -40,7 +40,7 @@ def ids_of_new_nodes(sandbox: str, machine_programs: str, directory: Path) -> Id
 
     directory:  a directory on the file system that will hold their images.
     """
-    if machine_programs != 'refuse' and choose(cast('SandboxSetting', sandbox), directory).kind is SandboxKind.TRACING:
+    if choose_for_node(cast('SandboxSetting', sandbox), directory, machine_programs).kind is SandboxKind.TRACING:
         return Ids.TRACED
     best = userns.available()
     return Ids.SINGLE if best is Ids.RANGE and os.environ.get('KNODE_USER_IDS') == Ids.SINGLE else best
