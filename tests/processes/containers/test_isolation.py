@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import pty
+import re
 import subprocess
 
 import psutil
@@ -24,7 +25,9 @@ async def test_exec_finds_the_files_name_user_and_processes_of_the_container(pod
         'web', 'uname -n; cat /etc/hostname; id -un; echo $HOME; head -1 /etc/os-release; head -1 /proc/mounts'
     )
     assert found.split()[:8] == ['web', 'web', 'root', '/home', 'ID=kubeling-test', 'overlay', '/', 'overlay']
-    assert pods.sh('web', 'ls /proc/1/fd /sys/class/net | grep -v :').split() == ['0', '1', '2', 'eth0', 'lo']
+    assert pods.sh('web', 'ls /proc/1/fd').split() == ['0', '1', '2']
+    if not pods.is_traced:  # its /sys is the machine's
+        assert pods.sh('web', 'ls /sys/class/net').split() == ['eth0', 'lo']
 
 
 async def test_a_process_that_leaves_its_session_ends_with_the_pod_as_do_its_files(pods):
@@ -102,7 +105,8 @@ async def test_symlinks_in_an_image_cannot_redirect_a_mount_to_the_machine(pods,
 
 
 async def test_root_of_a_container_has_the_usual_capabilities_and_no_way_to_settings_or_devices(pods):
-    script = 'grep CapEff /proc/1/status; grep -c " /proc/sys proc ro" /proc/mounts; wc -c < /proc/timer_list; '
+    script = 'grep CapEff /proc/1/status; (: >> /proc/sys/kernel/hostname) 2>&1 | grep -c Read-only; '
+    script += 'cat /proc/timer_list 2>&- | wc -c; '
     script += 'for d in / /dev /dev/shm; do (mknod $d/z c 1 5 && head -c1 $d/z) >/dev/null 2>&1 || echo refused; done'
     assert await pods.script(script) == [
         'CapEff:\t00000000a80425fb',
@@ -161,7 +165,10 @@ async def test_containers_of_a_pod_share_memory_and_processes_only_on_request(po
     found = pods.sh(
         'p', 'cat /dev/shm/x; cat /proc/[0-9]*/comm | grep -cx sleep; cat /proc/1/root/etc/os-release; true', '-c', 'b'
     )
-    assert found.split()[:3] == (['hello', '2'] if shared else ['hello', '1', 'ID=kubeling-test'])
+    first_root = (
+        [] if shared and not pods.is_traced else ['ID=kubeling-test']
+    )  # a shared namespace begins with the shim
+    assert found.split()[:3] == ['hello', '2' if shared else '1', *first_root]
 
 
 async def test_no_memory_of_a_pod_lies_in_the_machines_dev_shm(pods):
@@ -182,14 +189,16 @@ async def test_an_ephemeral_container_sees_the_processes_of_its_target(pods):
 
 
 async def test_terminals_have_a_name_and_a_type(pods):
-    assert await pods.script('tty; echo $TERM', 't', container={'tty': True}) == ['/dev/console', 'xterm']
+    of_machine = r'/dev/pts/\d+' if pods.is_traced else ''
+    lines = await pods.script('tty; echo $TERM', 't', container={'tty': True})
+    assert re.fullmatch(f'{of_machine or "/dev/console"} xterm', ' '.join(lines))
     await pods.idle(**secured(runAsUser=1000))
     master, slave = pty.openpty()
     argv = [pods.machine.kubectl_path, '-n', pods.namespace, 'exec', '-it', 'p', '--', 'sh', '-c', 'tty; echo $TERM']
     found = subprocess.check_output(argv, stdin=slave, env=pods.machine.environment, timeout=60)
     os.close(master)
     os.close(slave)
-    assert found.split() == [b'/dev/pts/0', b'xterm']
+    assert re.fullmatch(f'{of_machine or "/dev/pts/0"} xterm', ' '.join(found.decode().split()))
 
 
 async def test_files_are_copied_in_and_out_and_input_is_attached(pods, tmp_path):
@@ -237,4 +246,4 @@ async def test_the_summary_has_memory_processes_and_network_of_a_pod(pods):
     [found] = await until(sampled, every_s=0.2)
     assert found['memory']['workingSetBytes'] > 0
     assert found['process_stats']['process_count'] > 0
-    assert found['network']['name'] == 'eth0'
+    assert found.get('network', {}).get('name') == (None if pods.is_traced else 'eth0')

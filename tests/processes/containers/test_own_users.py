@@ -73,9 +73,9 @@ async def own_users_work(pods):
 
 @pytest.mark.needs('mount', 'linux-6.12')
 async def test_a_pod_gets_ids_of_its_own_under_root_and_a_clear_refusal_with_one_id(pods):
-    if pods.single_user:
+    if pods.single_user or pods.is_traced:
         await pods.create('p', 'true', hostUsers=False)
-        await pods.event('FailedCreatePodSandBox', saying='uidmap')
+        await pods.event('FailedCreatePodSandBox', saying='traces' if pods.is_traced else 'uidmap')
         assert await reports_user_namespaces(pods) == {False}
         return
     _, first, _ = await own_users_work(pods)

@@ -51,10 +51,10 @@ async def test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready(pod
         return
     service = await pods.client.get(SERVICES, 'web', pods.namespace)
     assert PAGE in await ask(service['spec']['clusterIP'], 8080)
-    if 'ip_unprivileged_port_start' in pods.machine.printed:
-        assert 'port-forward' in await pods.event('PodPortNotServed')
-    else:
+    if 'ip_unprivileged_port_start' not in pods.machine.printed:
         assert PAGE in await ask(addresses[0], 80)
+    elif not pods.is_traced:  # only the status says so there
+        assert 'port-forward' in await pods.event('PodPortNotServed')
 
 
 async def test_probes_reach_a_low_port_and_port_forward_the_localhost_of_the_pod(pods):

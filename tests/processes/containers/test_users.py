@@ -91,7 +91,7 @@ if (child := os.fork()) == 0:
     os.setgid(8), os.setuid(9)
     server = socket.create_server('\\0s', family=socket.AF_UNIX)
     connection = server.accept()[0]
-    print(peer(connection), connection.recv(1))
+    print(peer(connection) == (os.getppid(), 0, 0), connection.recv(1))
     sys.exit()
 client = socket.socket(socket.AF_UNIX)
 while client.connect_ex('\\0s'):
@@ -112,7 +112,7 @@ except PermissionError:
 
 async def test_a_program_sees_its_ids_with_threads_after_a_passing_switch_and_at_a_socket(pods):
     found = await pods.output('p', 'python3', '-uc', SWITCHES, image='small-python')
-    assert found.splitlines() == ['(0, 7, 0)', 'True', "(1, 0, 0) b'.'", '(6, 6, 6) 5 6 6', 'refused']
+    assert found.splitlines() == ['(0, 7, 0)', 'True', "True b'.'", '(6, 6, 6) 5 6 6', 'refused']
 
 
 async def test_a_pod_is_warned_if_a_process_with_threads_loses_its_user(pods):

@@ -1,4 +1,4 @@
-"""Clusters that pull from the tests' registry: an ordinary user's, and root's."""
+"""Clusters that pull from the tests' registry: an ordinary user's, root's, and one that traces its containers."""
 
 from __future__ import annotations
 
@@ -10,9 +10,12 @@ import tempfile
 
 import pytest
 
+from kcore.contracts.capabilities import TRACED
 from kcore.meta.gvk import EVENTS
 from tests.support.clusters import MODE, PRIVATE, LocalCluster
 from tests.support.conformance.pods import WITHIN_S, World, condition, open_world
+from tests.support.containers.refusals import AS_UBUNTU
+from tests.support.needs import is_met
 
 ORDINARY = ('unshare', '--map-user=4242', '--map-group=4242')
 """A user without any capability or subordinate id who can still read this checkout and its interpreter."""
@@ -22,14 +25,16 @@ USERS = (
 )
 
 
-@pytest.fixture(scope='package', params=USERS)
+@pytest.fixture(scope='package', params=(*USERS, 'traced'))
 def user(request):
     return request.param
 
 
 def _cluster(user, folder, port_base, *flags):
     made = LocalCluster(folder / 'cluster', port_base)
-    made.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
+    made.prefix = ORDINARY if user != 'root' and os.geteuid() == 0 and is_met('userns') else ()
+    if user == 'traced':
+        made.prefix += AS_UBUNTU
     made.settings['KNODE_STATS_PERIOD_S'] = '1'
     made.is_private = 'private' in flags
     with tempfile.TemporaryDirectory() as made.host_paths:  # short enough for Unix sockets, and the same on all nodes
@@ -73,7 +78,8 @@ class Pods(World):
         super().__init__(world.client, world.namespace)
         self.machine = machine
         self.registry = registry
-        self.single_user = 'one for each container' in machine.printed
+        self.is_traced = TRACED in machine.printed
+        self.single_user = 'one for each container' in machine.printed and not self.is_traced
 
     async def create(self, name, *command, image='shell', **spec):
         return await super().create(name, *command, image=image if '/' in image else self.registry.image(image), **spec)

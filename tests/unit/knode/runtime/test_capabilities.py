@@ -103,3 +103,13 @@ def test_low_ports_are_listed_only_while_the_kernel_restricts_them():
     shared = rows(None, NO_NAMESPACE, net__ipv4__ip_unprivileged_port_start='1024')
     assert shared['ports'][0] == 'pods cannot listen below 1024'
     assert 'ports' not in rows(Ids.RANGE, net__ipv4__ip_unprivileged_port_start='0')
+
+
+@pytest.mark.parametrize(
+    ('why', 'remedy'),
+    [('no user namespace', DOCKER), ('overlayfs does not work', '--data-dir'), ('', '--sandbox auto')],
+)
+def test_a_traced_node_says_that_it_isolates_nothing_and_how_to_get_namespaces(why, remedy):
+    row = table(Capabilities(ids=Ids.TRACED), '', Settings(**IN_DOCKER), why_traced=why)[0]
+    assert row.have == f'tracing, which is no isolation ({why or "on request"})'
+    assert remedy in row.remedy

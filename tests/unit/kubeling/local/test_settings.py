@@ -55,3 +55,8 @@ def test_a_misspelt_setting_is_an_error():
         override(nodse=1)
     with pytest.raises(KeyError, match='nodse'):
         Overrides().without('nodse')
+
+
+def test_only_a_new_cluster_may_trace_its_containers_unasked():
+    assert stored.from_json({}).sandbox == 'namespaces'
+    assert stored.from_json(stored.to_json(ClusterSettings(), is_machine=False)).sandbox == 'auto'

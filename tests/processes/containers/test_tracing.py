@@ -1,0 +1,107 @@
+"""What only the tracing sandbox does. Its cluster has chosen it because `mount` is denied, as on Ubuntu."""
+
+from __future__ import annotations
+
+import psutil
+import pytest
+
+from kcore.contracts.programs import ENFORCE
+from kcore.meta.gvk import EVENTS, NAMESPACES, SECRETS
+from knode.runtime.shim.state import STATE_FILE, latest
+from tests.support.conformance.pods import PATIENTLY, first
+from tests.support.containers.isolation import secured
+from tests.support.containers.volumes import mounted
+from tests.support.hush import hushed
+from tests.support.waiting import until
+
+
+def directory_of(pods, pod):
+    return pods.machine.data / pod['spec']['nodeName'] / 'pods' / pod['metadata']['uid']
+
+
+def shim_of(pods, pod):
+    return psutil.Process(latest((directory_of(pods, pod) / STATE_FILE).read_bytes())['pid'])
+
+
+def living(processes):
+    running = {p for p in psutil.process_iter(['status']) if p.info['status'] != psutil.STATUS_ZOMBIE}
+    return running.intersection(processes)
+
+
+async def test_the_status_and_one_event_say_that_a_pod_runs_without_isolation(pods):
+    assert 'tracing, which is no isolation (the kernel gives user' in pods.machine.printed
+    assert await pods.script('id -u', hostNetwork=True, hostPID=True) == ['0']
+    await pods.event('Started')
+    assert 'no isolation' in await pods.event('NotIsolated')
+    reasons = {event['reason'] for event in (await pods.client.list(EVENTS, pods.namespace)).items}
+    assert reasons - {'Scheduled', 'Pulling', 'Pulled', 'Created', 'Started', 'FailedMount'} == {'NotIsolated'}
+
+
+async def test_no_container_starts_in_a_namespace_that_enforces_baseline(pods):
+    await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE: 'baseline'}}})
+    await pods.create('p', 'true')
+    assert 'level "baseline"' in await pods.event('Failed', saying='traced and not isolated')
+
+
+async def test_events_name_what_a_traced_pod_cannot_get(pods):
+    sysctls = {'sysctls': [{'name': 'kernel.shm_rmid_forced', 'value': '1'}]}
+    await pods.create('p', 'mknod', '/zero', 'c', '1', '5', securityContext=sysctls, **secured(privileged=True))
+    inline = [{'name': 'v', 'csi': {'driver': 'csi.example.test'}}]
+    await pods.create('q', 'true', volumes=inline, container=mounted(('v', '/v')))
+    await pods.event('SystemCallRefused', saying='system call mknod')
+    await pods.event('SecurityNotEnforced', saying='cannot mount')
+    await pods.event('SysctlNotSet', saying='kernel.shm_rmid_forced')
+    await pods.event('FailedMount', saying='traced containers cannot mount')
+
+
+async def test_a_secret_stays_in_memory_and_its_sub_path_keeps_the_first_value(pods):
+    await pods.make(SECRETS, 's', stringData={'key': hushed('first\n')})
+    container = mounted(('v', '/v'), ('v', '/key', {'subPath': 'key'}))
+    pod = await pods.idle(volumes=[{'name': 'v', 'secret': {'secretName': 's'}}], container=container)
+    directory = directory_of(pods, pod)
+    memory = (directory / 'volumes/v').readlink().parent
+    on_disk = [path for path in directory.rglob('*') if path.is_file() and path.resolve().is_relative_to(directory)]
+    assert [path for path in on_disk if hushed('first').encode() in path.read_bytes()] == []
+    await pods.client.patch(SECRETS, 's', {'stringData': {'key': hushed('second\n')}}, pods.namespace)
+    await until(lambda: pods.sh('p', 'cat /v/key'), lambda text: 'second' in text, **PATIENTLY)
+    assert pods.sh('p', 'cat /key') == hushed('first')
+    await pods.delete('p')
+    await until(lambda: not memory.exists())
+
+
+async def test_a_volume_in_memory_runs_programs_and_is_held_to_its_size_limit(pods):
+    volumes = [{'name': 'v', 'emptyDir': {'medium': 'Memory', 'sizeLimit': '1Mi'}}]
+    script = 'echo "dd if=/dev/zero of=/v/f bs=1M count=2" > /v/run; chmod +x /v/run; /v/run; sleep 600'
+    await pods.create('p', 'sh', '-c', script, volumes=volumes, container=mounted(('v', '/v')))
+    assert 'exceeds the limit "1Mi"' in await pods.event('Evicted')
+
+
+@pytest.mark.parametrize('victim', ['shim', 'tracer'])
+async def test_a_killed_helper_leaves_no_process_and_the_container_starts_again(pods, victim):
+    shim = shim_of(pods, await pods.idle(restartPolicy='Always'))
+    pods.sh('p', '(setsid env -i sleep 600 <&- >&- 2>&- &)')
+    processes = shim.children(recursive=True)
+    [tracer] = [child for child in processes if child.cmdline() == shim.cmdline()]
+    (shim if victim == 'shim' else tracer).kill()
+    await until(lambda: living(processes), lambda left: not left)
+    pod = await pods.until('p', lambda p: first(p)['restartCount'] == 1 and first(p)['ready'])
+    assert pods.sh('p', 'uname -n') == 'p'
+    shim = shim_of(pods, pod)
+    processes = [shim, *shim.children(recursive=True)]
+    await pods.delete('p')
+    await until(lambda: living(processes), lambda left: not left)
+
+
+async def test_a_stand_in_has_its_token_its_name_server_and_its_termination_log(pods):
+    script = """import socket
+socket.gethostbyname('kubernetes.default.svc.cluster.local.')
+token = open('/var/run/secrets/kubernetes.io/serviceaccount/token').read()
+with open('/dev/termination-log', 'w') as log:
+    log.write(token[:3])"""
+    await pods.output('p', 'python', '-c', script, image='docker.io/python')
+    assert first(await pods.phase('p', 'Succeeded'))['state']['terminated']['message'] == 'eyJ'
+
+
+def test_a_shell_in_the_network_of_a_traced_cluster_is_refused(private_machine):
+    done = private_machine.kctl('shell', '--data-dir', str(private_machine.data), '--', 'true', check=False)
+    assert 'this cluster traces its pods' in done.stderr

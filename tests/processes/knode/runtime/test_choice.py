@@ -1,0 +1,41 @@
+"""How a node chooses its sandbox, and what becomes of running pods when that changes."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from knode.node.linux import host
+from knode.runtime.choice import Choice, SandboxKind, choose, choose_for_node
+from knode.runtime.process import ProcessDriver
+
+pytestmark = pytest.mark.needs('userns')
+
+
+def test_namespaces_are_chosen_where_they_work_and_the_trial_leaves_no_file(tmp_path):
+    assert choose('auto', tmp_path) == Choice(SandboxKind.NAMESPACES)
+    assert os.listdir(tmp_path) == []
+
+
+def test_a_store_without_overlays_means_tracing_unless_pods_must_stay_off_the_machine(tmp_path):
+    store = tmp_path / 'no-directory'
+    store.touch()
+    choice = choose_for_node('auto', store, 'allow')
+    assert choice.kind is SandboxKind.TRACING
+    assert choice.refusal.startswith(f'overlayfs does not work in {store}: ')
+    assert choose_for_node('auto', store, 'refuse').kind is SandboxKind.NAMESPACES
+    assert choose_for_node('tracing', store, 'refuse').kind is SandboxKind.TRACING
+
+
+@pytest.mark.parametrize('rig', ['own'], indirect=True)
+async def test_an_agent_with_another_sandbox_ends_the_containers_of_the_former(rig, env):
+    handle = await rig.open()
+    record = await rig.start(handle, 'sleep', '1000')
+    await rig.driver.close()
+    later = ProcessDriver(env, traced=True)
+    await later.prepare()
+    assert not await later.recover(handle, lambda: None)
+    assert [r.exit_code for r in later.observe(handle)] == [137]
+    assert host.start_ticks(record.pid) == 0
+    await later.close()

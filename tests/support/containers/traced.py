@@ -1,0 +1,31 @@
+"""The tests of containers that do not run on the tracing sandbox, by their reason. All others run on both sandboxes."""
+
+from __future__ import annotations
+
+EXCEPTIONS = {
+    'a traced container cannot mount': (
+        'test_csi.py',
+        'test_a_privileged_container_may_mount',
+        'test_a_sidecars_mount_in_an_empty_dir_reaches_the_containers_that_ask_for_it',
+        'test_a_bidirectional_mount_of_the_machine_is_refused_with_advice',
+        'test_mounts_pass_between_the_pods_of_a_node_also_after_its_agent_was_killed',
+        'test_a_plugin_prepares_a_claim_and_undoes_that_after_its_last_pod_although_the_agent_dies',
+    ),
+    'a traced pod has no namespaces': (
+        'test_a_pod_shares_the_machines_namespaces_when_it_asks_for_them',
+        'test_a_shell_has_the_clusters_names_and_api_and_the_users_id_and_passes_on_the_exit_code',
+        'test_a_container_in_a_control_group_does_not_swap',
+        'test_no_memory_of_a_pod_lies_in_the_machines_dev_shm',
+    ),
+    'a traced node runs no pod at the level `restricted`': ('test_confined.py',),
+    'NetworkPolicies are reported as not enforced': (
+        'test_network.py',
+        'test_network_policies_hold_between_private_pods',
+    ),
+    'a file gives no capabilities': ('test_a_file_gives_its_capabilities_without_privilege_escalation',),
+    'too slow to run a third time': (
+        'test_a_build_that_is_killed_at_any_step_leaves_the_pod_of_the_earlier_image_running',
+    ),
+    'the tracer needs no mount point': ('test_no_mount_point_is_made_in_a_read_only_host_path',),
+}
+"""Files and functions of tests/processes/containers."""
