@@ -35,8 +35,9 @@ else:
     CALL_BYTES = 2
 X86_RCX = 11
 
-_GET = 0x4204
-_SET = 0x4205
+_GET = 0x4204 if AARCH64 else 12
+_SET = 0x4205 if AARCH64 else 13
+"""The requests for the registers. Those of aarch64 take an iovec."""
 _GENERAL = 1
 _ARM_CALL = 0x404
 _Vector = ctypes.c_uint64 * 2
@@ -54,16 +55,19 @@ class Registers:
         self.tid = tid
         values = _Values()
         self._vector = _Vector(ctypes.addressof(values), ctypes.sizeof(values))
+        self._buffer = ctypes.byref(self._vector if AARCH64 else values)
         self.raw = memoryview(values).cast('B')
         self.registers = self.raw.cast('q')
 
     def load(self) -> None:
-        if ptrace(_GET, self.tid, _GENERAL, self._vector):
+        if ptrace(_GET, self.tid, _GENERAL, self._buffer):
             raise ProcessLookupError(errno.ESRCH, 'the thread has ended')
 
     def store(self) -> None:
-        if ptrace(_SET, self.tid, _GENERAL, self._vector):
+        if ptrace(_SET, self.tid, _GENERAL, self._buffer):
             raise ProcessLookupError(errno.ESRCH, 'the thread has ended')
+        if AARCH64:
+            self._vector[1] = len(self.raw)  # gVisor clears it
 
     def replace_call(self, number: int) -> None:
         """Change the number of the call that the thread is entering; -1 skips it. A `store` must follow."""

@@ -6,6 +6,8 @@ Source: ptrace(2).
 
 from __future__ import annotations
 
+import ctypes
+import errno
 import signal
 import struct
 from collections.abc import Generator, Sequence
@@ -29,6 +31,8 @@ PAUSE = 128
 RESTARTS = range(-516, -511)
 """The kernel's results for a call that has to be made again."""
 CONTINUE = 7
+_PEEK = 2
+_POKE = 5
 _DETACH = 17
 _SYSCALL = 24
 _GET_MESSAGE = 0x4201
@@ -40,6 +44,7 @@ _SET_MASK = 0x420B
 _GET_CALL = 0x420E
 _OPTIONS = 0x1F  # marked stops at calls, births and exec
 _FILTER_OPTIONS = 0x100080  # stops by the filter, and the end of all threads with their tracer
+_message = (ctypes.c_ulong * 1)()
 _STOP = struct.Struct('=B3xI8xQq6Q')
 
 
@@ -93,8 +98,9 @@ class Tracee(Registers):
 
     def other_thread(self) -> int:
         """The id of the new thread at a birth, and the thread's former id at an exec."""
-        kernel.trace(_GET_MESSAGE, self.tid, 0, message := bytearray(8))
-        return int.from_bytes(message, 'little')
+        if ptrace(_GET_MESSAGE, self.tid, None, _message):
+            raise ProcessLookupError(errno.ESRCH, 'the thread has ended')
+        return int(_message[0])
 
     def stop(self) -> Stop:
         kernel.trace(_GET_CALL, self.tid, _STOP.size, found := bytearray(_STOP.size))
@@ -105,6 +111,21 @@ class Tracee(Registers):
         self.load()
         self.registers[RESULT] = value
         self.store()
+
+    def write_without_proc(self, address: int, data: bytes | bytearray) -> None:
+        """Write to its memory, word by word if the kernel has no better call. Raises OSError."""
+        try:
+            kernel.write_memory(self.tid, address, bytes(data))
+        except OSError as e:
+            if e.errno != errno.ENOSYS:
+                raise
+            for at in range(0, len(data), 8):
+                word = bytearray(8)
+                part = data[at : at + 8]
+                if len(part) < 8:
+                    kernel.trace(_PEEK, self.tid, address + at, word)
+                word[: len(part)] = part
+                kernel.trace(_POKE, self.tid, address + at, int.from_bytes(word, 'little'))
 
     def block_signals(self) -> None:
         kernel.trace(_GET_MASK, self.tid, 8, self._mask)

@@ -55,15 +55,17 @@ def _chmod(t: Thread, node: Node, mode: int) -> int:
     if not rights.owns(t, node):
         return -errno.EPERM
     mode &= 0o7777
-    os.chmod(node.tree.own(node), layers.disk_mode(node.kind | mode))
+    on_disk = layers.disk_mode(node.kind | mode)
+    os.chmod(node.tree.own(node), on_disk)
     notes = t.container.pod.notes
-    found = node.status()
-    notes.set(found, notes.of(found)._replace(mode=mode))
+    if on_disk != mode or notes.may_have(node.inode):
+        found = node.status()
+        notes.set(found, notes.of(found)._replace(mode=mode))
     return 0
 
 
 def _chown(t: Thread, node: Node, at: int) -> int:
-    if node.kind in _DEVICES or not t.container.owners:
+    if node.kind in _DEVICES:
         return 0
     node.tree.check_writable(node)
     notes = t.container.pod.notes
@@ -135,7 +137,11 @@ def _set_attribute(find: _Find, t: Thread) -> int:
 
 
 def _remove_attribute(find: _Find, t: Thread) -> int:
-    os.removexattr(_changeable(t, find(t)), _attribute(t))
+    try:
+        os.removexattr(_changeable(t, find(t)), _attribute(t))
+    except OSError as e:  # a program that could set a plain list expects that it can remove lists
+        if e.errno != errno.ENOTSUP or not _attribute(t).startswith(b'system.posix_acl_'):
+            raise
     return 0
 
 

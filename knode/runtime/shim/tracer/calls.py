@@ -45,6 +45,8 @@ _FS_IOC_SETFLAGS = 0x40086602
 _FS_IOC_FSSETXATTR = 0x401C5820
 _FILE_FLAG_SETTERS = (_FS_IOC_SETFLAGS, _FS_IOC_FSSETXATTR)
 """The requests of chattr, which would change a file of the image through a descriptor for reading."""
+WITHOUT_OWNERS = seccomp.program(seccomp.answer(('chown', 'lchown', 'fchown', 'fchownat'), ERRNO | 0), foreign=ALLOW)
+"""A second filter, by which a change of owner succeeds without a stop and without effect."""
 _CLONE_UNTRACED = 0x800000
 _UTS_FIELD_BYTES = 65
 

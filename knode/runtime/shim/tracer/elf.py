@@ -6,6 +6,7 @@ Source: elf(5), execve(2) for scripts.
 from __future__ import annotations
 
 import errno
+import functools
 import mmap
 import os
 from collections.abc import Iterator
@@ -54,6 +55,7 @@ class _Segment(NamedTuple):
     alignment: int
 
 
+@functools.lru_cache(256)
 def row(call: str, *arguments: int) -> bytes:
     return ROW.pack(NUMBERS[call], *arguments, *[0] * (6 - len(arguments)))
 

@@ -42,7 +42,7 @@ class Engine:
         self._unannounced: dict[int, int] = {}
         """The status of each new thread that has stopped before its parent reported it."""
 
-    def admit(self, pid: int, name: str, settings: Settings | None, umask: int) -> None:
+    def admit(self, pid: int, name: str, settings: Settings | None, umask: int) -> Container:
         """Trace a process: the first of a container if there are settings. Raises OSError with a text for people."""
         container = Container(self._pod, name, settings, pid) if settings else self._containers.get(name)
         if not container:
@@ -64,6 +64,7 @@ class Engine:
             self._containers[name] = container
         t.view = container.view
         self._threads[pid] = t
+        return container
 
     def end_all(self) -> None:
         for container in list(self._containers.values()):

@@ -68,7 +68,8 @@ class Tracer:
         os.umask(umask)
         answer = self._ask({'pid': os.getpid(), 'name': name, 'settings': settings, 'umask': umask})
         sys.meta_path.clear()  # from here on an import would run the image's code
-        kernel.filter_calls(bytes.fromhex(answer['filter']))
+        for program in answer['filters']:
+            kernel.filter_calls(bytes.fromhex(program))
         os.chdir('/')
 
     def read_reports(self) -> list[tuple[str, str]]:

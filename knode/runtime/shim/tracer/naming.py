@@ -117,7 +117,7 @@ def _remove(t: Thread, at: int, flags: int) -> int:
         return -errno.ENOTDIR
     if node.is_mount:
         return -errno.EBUSY
-    found = None if node.shared else node.status()
+    found = node.status() if not node.shared and t.container.pod.notes.may_have(node.inode) else None
     node.tree.remove(node)
     _forget(t, found)
     return 0

@@ -25,7 +25,7 @@ class Caller(Protocol):
 class Node:
     """A name in the container, and the file of the machine that it stands for."""
 
-    __slots__ = ('children', 'host', 'inode', 'kind', 'layers', 'link', 'name', 'parent', 'shared', 'tree')
+    __slots__ = ('answer', 'children', 'host', 'inode', 'kind', 'layers', 'link', 'name', 'parent', 'shared', 'tree')
 
     def __init__(self, tree: Tree, parent: Node | None, name: bytes, host: bytes, kind: int) -> None:
         self.tree = tree
@@ -42,6 +42,8 @@ class Node:
         """The directories of the image that a directory merges, the topmost first."""
         self.inode = 0
         self.link = b''
+        self.answer: tuple[object, object, bytes] | None = None
+        """For a shared file: the latest result of stat, after its format and the user who got it."""
 
     @property
     def path(self) -> bytes:

@@ -21,9 +21,18 @@ class Notes:
     """The notes of all files that a pod has met, by inode."""
 
     def __init__(self) -> None:
+        self._inodes = set[int]()
         self.known: dict[Key, Note] = {}
         self.origins: dict[Key, Key] = {}
         """For a copy in a writable layer, the file of the image. Programs such as rm notice if an inode changes."""
+
+    def may_have(self, inode: int) -> bool:
+        """Whether anything may be known of a file with this inode, which is 0 if unknown. It spares a stat."""
+        return not inode or inode in self._inodes
+
+    def set_origin(self, copy: os.stat_result, original: os.stat_result) -> None:
+        self.origins[key(copy)] = key(original)
+        self._inodes.add(original.st_ino)
 
     def of(self, found: os.stat_result) -> Note:
         return self.known.get(key(found)) or Note(0, 0, stat.S_IMODE(found.st_mode))
@@ -33,10 +42,12 @@ class Notes:
             self.known.pop(key(found), None)
         else:
             self.known[key(found)] = note
+            self._inodes.add(found.st_ino)
 
     def forget(self, found: os.stat_result) -> None:
-        self.known.pop(key(found), None)
-        self.origins.pop(key(found), None)
+        file = key(found)
+        self.known.pop(file, None)
+        self.origins.pop(file, None)
 
     def load(self, directory: str) -> None:
         """Read the notes of a directory. Files that a killed tracer could not note get the owner of their parent."""

@@ -48,8 +48,7 @@ def _open(t: Thread, at: int, flags: int, mode: int) -> Answer:
         content = None if node.shared else node.tree.content(t, node)
         if content is not None:
             return _open_text(t, at, content)
-    t.change_text(at, node.tree.own(node) if node.kind == S_IFIFO else node.host)
-    return None
+    return at, node.tree.own(node) if node.kind == S_IFIFO else node.host
 
 
 def _open_to_change(t: Thread, at: int, node: Node, flags: int, mode: int) -> Answer:
@@ -68,8 +67,7 @@ def _open_to_change(t: Thread, at: int, node: Node, flags: int, mode: int) -> An
     node.tree.own(node, content=not flags & os.O_TRUNC)
     if flags & os.O_CREAT and node.tree.remembers:
         return _open_created(t, node, flags)
-    t.change_text(at, node.host)
-    return None
+    return at, node.host
 
 
 def _create(t: Thread, at: int, node: Node, flags: int, mode: int) -> Answer:
@@ -77,16 +75,20 @@ def _create(t: Thread, at: int, node: Node, flags: int, mode: int) -> Answer:
         return -errno.EINVAL
     rights.check_entry(t, node)
     if not (node.tree.remembers or t.container.owners) and disk_mode(mode) == mode:
-        t.change_text(at, node.host)
-        return None
+        return at, node.host
     try:
-        os.close(os.open(node.tree.own(node), _NEW, disk_mode(mode)))
+        fd = os.open(node.tree.own(node), _NEW, disk_mode(mode))
     except FileExistsError:
         if flags & os.O_EXCL:
             raise
     else:
-        rights.created(t, node, mode)
+        found = os.fstat(fd)
+        os.close(fd)
+        rights.created(t, node, mode, found)
         flags &= ~os.O_TRUNC  # ext4 writes a file out when it is closed after a truncation
+        if flags & os.O_EXCL:
+            t.change(at + 1, flags & ~_NEW)
+            return at, node.host
     return _open_created(t, node, flags)
 
 
@@ -146,8 +148,7 @@ def _truncate(t: Thread) -> Answer:
     if node.kind == S_IFREG:
         rights.check(t, node, os.W_OK)
         node.tree.own(node, content=bool(t.arguments[1]))
-    t.change_text(0, node.host)
-    return None
+    return 0, node.host
 
 
 def _watch(t: Thread) -> Answer:
@@ -155,8 +156,7 @@ def _watch(t: Thread) -> Answer:
     node = t.view.find(t, AT_FDCWD, t.text(1), not t.arguments[2] & _IN_DONT_FOLLOW)
     if not node.kind:
         return -errno.ENOENT
-    t.change_text(1, node.tree.own(node))
-    return None
+    return 1, node.tree.own(node)
 
 
 def _umask(t: Thread) -> None:

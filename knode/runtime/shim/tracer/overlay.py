@@ -95,7 +95,9 @@ class Overlay(Tree):
         if node.kind == S_IFDIR:
             node.layers = (node.host,)
         if node.host in self._noted:
-            self._notes.set(os.lstat(node.host), self._noted[node.host])
+            found = os.lstat(node.host)
+            node.inode = found.st_ino
+            self._notes.set(found, self._noted[node.host])
         return node
 
     def child(self, t: Caller, directory: Node, name: bytes) -> Node:
@@ -137,7 +139,8 @@ class Overlay(Tree):
             self._notes.forget(copy)
             self._notes.set(copy, self._notes.of(original))
             if node.kind == S_IFDIR or original.st_nlink == 1:
-                self._notes.origins[key(copy)] = key(original)
+                self._notes.set_origin(copy, original)
+                node.inode = original.st_ino
             else:
                 node.inode = copy.st_ino
             self.outdated.add(key(original))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import sys
@@ -26,16 +25,17 @@ def refusal() -> str:
             os.umask(0)
         finally:
             os._exit(0)
-    with contextlib.ExitStack() as cleanup:
-        cleanup.callback(os.close, waiting)
-        cleanup.callback(os.close, start)
-        cleanup.callback(os.waitpid, pid, 0)
-        cleanup.callback(os.kill, pid, signal.SIGKILL)
-        try:
-            tracing.Tracee(pid).seize_filtered()
-            os.close(os.open(f'/proc/{pid}/mem', os.O_RDWR))
-        except OSError as e:
-            return f'ptrace is refused: {str(e.strerror).lower()}'
-        os.write(start, b'.')
-        found = os.waitid(os.P_PID, pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
-        return '' if found and found.si_code == os.CLD_TRAPPED else 'seccomp filters are refused'
+    why = ''
+    try:
+        tracing.Tracee(pid).seize_filtered()
+        os.close(os.open(f'/proc/{pid}/mem', os.O_RDONLY))
+    except OSError as e:
+        why = f'ptrace is refused: {str(e.strerror).lower()}'
+    os.write(start, b'.')
+    os.close(start)
+    os.close(waiting)
+    if not os.WIFSTOPPED(os.waitpid(pid, 0)[1]):
+        return why or 'seccomp filters are refused'
+    os.kill(pid, signal.SIGKILL)
+    os.waitpid(pid, 0)
+    return why

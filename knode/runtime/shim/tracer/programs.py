@@ -76,8 +76,7 @@ def _exec(at: int, t: Thread) -> Answer:
     if scripts:
         t.change(at + 1, _script_arguments(t, words, t.arguments[at + 1]))
     t.launch = Launch(name, files, _next_user(t, program.node))
-    t.change_text(at, t.container.pod.launcher)
-    return None
+    return at, t.container.pod.launcher
 
 
 def _next_user(t: Thread, program: Node) -> User:
@@ -169,7 +168,7 @@ def _correct_vector(t: Thread, stack: int, values: dict[int, int]) -> None:
         if vector[at] in values:
             vector[at + 1] = values[vector[at]]
         at += 2
-    t.write(address, data)
+    t.write(address, data[: 8 * at])
 
 
 CALLS: dict[str, Handler] = {'execve': functools.partial(_exec, 0), 'execveat': functools.partial(_exec, 1)}

@@ -38,6 +38,9 @@ def check(t: Thread, node: Node, wanted: int, user: User | None = None) -> None:
         if wanted & os.X_OK and node.kind != stat.S_IFDIR and not node.status().st_mode & 0o111:
             raise failure(errno.EACCES)
         return
+    is_stored = node.tree.remembers and not (t.container.owners or t.container.pod.notes.may_have(node.inode))
+    if is_stored and (node.kind == stat.S_IFDIR or not wanted & os.X_OK):
+        return  # see `layers.disk_mode`
     uid, gid, mode = note_of(t, node, user)
     if uid == user.uid:
         mode >>= 6
@@ -67,13 +70,13 @@ def note_new(t: Thread, directory: Node, found: os.stat_result, mode: int) -> No
     if t.container.owners:
         above = note_of(t, directory)
         notes.set(found, Note(t.user.uid, above.gid if above.mode & stat.S_ISGID else t.user.gid, mode))
-    else:
+    elif mode != found.st_mode & 0o7777:
         notes.set(found, Note(0, 0, mode))
 
 
-def created(t: Thread, node: Node, mode: int) -> None:
+def created(t: Thread, node: Node, mode: int, found: os.stat_result | None = None) -> None:
     """Record a file that has been created for a missing name."""
-    found = os.lstat(node.host)
+    found = found or os.lstat(node.host)
     note_new(t, node.parent, found, mode)
     node.kind = found.st_mode & KIND
     node.tree.added(node, found)

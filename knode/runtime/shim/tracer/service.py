@@ -21,7 +21,7 @@ from typing import Any
 from knode.node.linux import host
 from knode.runtime.shim import client
 from knode.runtime.shim.tracer import launcher, system, user
-from knode.runtime.shim.tracer.calls import Calls
+from knode.runtime.shim.tracer.calls import WITHOUT_OWNERS, Calls
 from knode.runtime.shim.tracer.engine import Engine
 from knode.runtime.shim.tracer.settings import Mount, Settings
 from knode.runtime.shim.tracer.threads import Pod
@@ -122,8 +122,9 @@ class Service:
             settings = Settings(*request['settings'])
             settings = settings._replace(mounts=[Mount(*mount) for mount in settings.mounts])
         try:
-            self._engine.admit(request['pid'], request['name'], settings, request['umask'])
+            container = self._engine.admit(request['pid'], request['name'], settings, request['umask'])
         except OSError as e:
             where = f'{os.fsdecode(e.filename)}: ' if e.filename else ''
             return {'error': f'{where}{e.strerror}', 'errno': e.errno}
-        return {'filter': self._calls.filter.hex()}
+        filters = [self._calls.filter] if container.owners else [self._calls.filter, WITHOUT_OWNERS]
+        return {'filters': [program.hex() for program in filters]}

@@ -23,7 +23,8 @@ _ALWAYS_PASSED = _FAULTS | {signal.SIGSTOP, signal.SIGCONT, signal.SIGCHLD, sign
 def delivered(t: Thread, number: int) -> int:
     """The signal that a thread gets in place of one that has been sent to it; 0 for none."""
     if number in _DUMPING:  # the kernel would write the dump into the working directory, which may be a layer's
-        resource.prlimit(t.tid, resource.RLIMIT_CORE, (0, 0))
+        with contextlib.suppress(PermissionError):  # gVisor, which writes none
+            resource.prlimit(t.tid, resource.RLIMIT_CORE, (0, 0))
     settings = t.container.settings
     if number in _ALWAYS_PASSED or t.process.pid != t.container.first or settings.share_pids or not settings.layers:
         return number

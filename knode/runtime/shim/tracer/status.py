@@ -91,12 +91,18 @@ def _deliver(t: Thread, result: _Stat, key: Key, address: int, device: int = 0) 
 def _of_node(t: Thread, result: _Stat, node: Node, address: int) -> int:
     if not node.kind:
         return -errno.ENOENT
+    known = node.answer
+    if known and node.shared and known[0] is result and known[1] is t.user:
+        t.write(address, known[2])
+        return 0
     key = result.fill(node.host, AT_SYMLINK_NOFOLLOW if node.kind == S_IFLNK else 0)
     if node.layers or node.children:
         result.words[result.links] = 1  # tells find that the number of subdirectories is unknown
-    if node.kind == S_IFDIR and isinstance(node.tree, overlay.Overlay):
-        return _deliver(t, result, key, address, overlay.DEVICE)
-    return _deliver(t, result, key, address)
+    is_merged = node.kind == S_IFDIR and isinstance(node.tree, overlay.Overlay)
+    _deliver(t, result, key, address, overlay.DEVICE if is_merged else 0)
+    if node.shared:
+        node.answer = (result, t.user, bytes(result.data))
+    return 0
 
 
 def _of_descriptor(t: Thread, result: _Stat, fd: int, address: int) -> Answer:
@@ -140,10 +146,15 @@ def _readlink(at: int, t: Thread) -> Answer:
     capacity = t.integer(at + 2)
     if capacity <= 0:
         return -errno.EINVAL
-    node = t.existing(at, AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH)
-    if node.kind != S_IFLNK:
-        return -errno.EINVAL if t.text(at) else -errno.ENOENT
-    target = node.tree.read_link(t, node)[:capacity]
+    path = t.text(at)
+    program = t.process.program
+    if path == b'/proc/self/exe' and program and program.node.shared:  # a static glibc asks at every start
+        target = program.node.path[:capacity]
+    else:
+        node = t.view.find(t, t.directory(at), path, False) if path else t.view.opened(t, t.directory(at))
+        if node.kind != S_IFLNK:
+            return -errno.EINVAL if path and node.kind else -errno.ENOENT
+        target = node.tree.read_link(t, node)[:capacity]
     t.write(t.arguments[at + 1], target)
     return len(target)
 

@@ -7,9 +7,20 @@ code of the launcher that restores them. Elsewhere, and whenever a handler wants
 from __future__ import annotations
 
 import errno
+from types import GeneratorType
 from typing import Any
 
-from knode.runtime.shim.registers import CALL, CALL_BYTES, COUNTER, NUMBER, RESULT, X86_RCX, arguments_of, ptrace
+from knode.runtime.shim.registers import (
+    ARGUMENTS,
+    CALL,
+    CALL_BYTES,
+    COUNTER,
+    NUMBER,
+    RESULT,
+    X86_RCX,
+    arguments_of,
+    ptrace,
+)
 from knode.runtime.shim.syscalls import AARCH64, NUMBERS
 from knode.runtime.shim.tracer.launcher import FREE_CALL, RESTORE, RESTORING, ROW
 from knode.runtime.shim.tracer.threads import Handler, Steps, Thread
@@ -32,35 +43,42 @@ def at_filter(t: Thread, table: Table) -> None:
     t.call, handler = table.get(registers[CALL], _UNKNOWN)
     try:
         answer = handler(t)
-        if answer is None and t.changed:
-            answer = _itself() if AARCH64 else _divert(t)
-        if answer is not None and not isinstance(answer, int):
+        if type(answer) is tuple:
+            answer = _with_text(t, *answer)
+        elif answer is None and t.changed:
+            answer = _itself() if AARCH64 else _divert(t, b'')
+        if type(answer) is GeneratorType:
             _begin(t, answer, next(answer))
             return
     except StopIteration as end:
         answer = end.value
     except OSError as e:
         answer = -(e.errno or errno.EIO)
-    if answer is not None:
-        skip(t, answer)
+    if isinstance(answer, int):
+        if t.changed:
+            t.set_arguments(t.arguments)
+        registers[RESULT] = answer
+        t.replace_call(-1)
+        t.store()
     ptrace(CONTINUE, t.tid, None, 0)
 
 
-def skip(t: Thread, result: int) -> None:
-    if t.changed:
-        t.set_arguments(t.arguments)
-    t.registers[RESULT] = result
-    t.replace_call(-1)
-    t.store()
+def _with_text(t: Thread, position: int, text: bytes) -> Steps | None:
+    if AARCH64:
+        t.change_text(position, text)
+        return _itself()
+    return _divert(t, text, position)
 
 
 def _itself() -> Steps:
     return (yield None)
 
 
-def _divert(t: Thread) -> Steps | None:
+def _divert(t: Thread, text: bytes, position: int = -1) -> Steps | None:
     registers = t.registers
-    registers[X86_RCX] = t.put(ROW.pack(*t.arguments, registers[COUNTER]))
+    registers[X86_RCX] = t.put(ROW.pack(*t.arguments, registers[COUNTER]) + text + b'\0')
+    if position >= 0:
+        registers[ARGUMENTS[position]] = registers[X86_RCX] + ROW.size
     t.returns_to = registers[COUNTER]
     registers[COUNTER] = RESTORE
     t.store()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import functools
 import os
 
 from knode.node.linux import host
@@ -21,13 +22,16 @@ syscall = ctypes.PyDLL(None, use_errno=True).syscall
 syscall.restype = ctypes.c_long
 
 
+_text = functools.cache(os.strerror)
+
+
 def failure(number: int) -> OSError:
-    return OSError(number, os.strerror(number))
+    return OSError(number, _text(number))
 
 
 def call(name: str, *arguments: object) -> int:
     """Make a system call in this process. Raises OSError."""
-    result: int = syscall(NUMBERS[name], *(ctypes.c_long(a) if isinstance(a, int) else a for a in arguments))
+    result: int = syscall(NUMBERS[name], *[ctypes.c_long(a) if isinstance(a, int) else a for a in arguments])
     if result == -1:
         raise failure(ctypes.get_errno())
     return result

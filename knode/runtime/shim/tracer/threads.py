@@ -32,8 +32,9 @@ from knode.runtime.shim.tracing import Tracee
 
 Steps = Generator[tuple[Any, ...] | None, int, int]
 """Yields None for the stopped call, or the name and arguments of another. Gets each result, and returns the final."""
-Answer = int | Steps | None
-"""The result in place of the kernel's; or calls to make; or None to let the kernel make the call, with any changes."""
+Answer = int | tuple[int, bytes] | Steps | None
+"""The result in place of the kernel's; or calls to make; or None to let the kernel make the call, with any changes.
+A position and a text are like None after `change_text`, but faster."""
 Handler = Callable[['Thread'], Answer]
 AGAIN = -513
 """The result of `Steps` after which the thread makes its call anew."""
@@ -101,7 +102,10 @@ class Memory:
         self._used = 0
 
     def open(self, tid: int) -> int:
-        self.fd = os.open(b'/proc/%d/mem' % tid, os.O_RDWR)
+        try:
+            self.fd = os.open(b'/proc/%d/mem' % tid, os.O_RDWR)
+        except PermissionError:  # gVisor
+            self.fd = os.open(b'/proc/%d/mem' % tid, os.O_RDONLY)
         return self.fd
 
     def take_slot(self) -> int:
@@ -188,14 +192,20 @@ class Thread(Tracee):
         fd = self.memory.fd
         try:
             written = os.pwrite(fd if fd >= 0 else self.memory.open(self.tid), data, address)
-        except (OSError, OverflowError):
-            written = -1
+        except OSError as e:
+            if e.errno not in {errno.EINVAL, errno.EBADF} or address < 0:
+                raise failure(errno.EFAULT) from None
+            self.write_without_proc(address, data)  # gVisor's file cannot be written
+            return
         if written < len(data):
             raise failure(errno.EFAULT)
 
     def text(self, position: int) -> bytes:
         """The string that an argument points to."""
-        text, end, _ = self.read_some(self.arguments[position], 256).partition(b'\0')
+        try:
+            text, end, _ = os.pread(self.memory.fd, 256, self.arguments[position]).partition(b'\0')
+        except OSError:
+            end = b''
         if not end:
             text, end, _ = self.read_some(self.arguments[position], PATH_MAX).partition(b'\0')
             if not end:

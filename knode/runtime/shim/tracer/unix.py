@@ -123,6 +123,7 @@ class Unix:
         fd, address, length = t.arguments[:3]
         [capacity] = _INT.unpack(t.read(length, 4))
         answer = self._other(t)
+        assert not isinstance(answer, tuple)
         if isinstance(answer, int):
             return answer
         result = (yield from answer) if answer else (yield None)

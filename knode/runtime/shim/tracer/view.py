@@ -14,6 +14,7 @@ from knode.runtime.shim.tracer.overlay import Overlay
 from knode.runtime.shim.tracer.system import AT_FDCWD, KIND, failure
 
 LINKS_MAX = 40
+_SLASH = ord('/')
 _RECENT_MAX = 4096
 _NAMELESS = Nameless(read_only=False)
 _NAMELESS_SHARED = Nameless(read_only=True)
@@ -66,7 +67,9 @@ class View:
         """Resolve a path as a call with this descriptor of a directory does."""
         if not path:
             raise failure(errno.ENOENT)
-        return self.walk(t, self.root if path.startswith(b'/') else self.opened(t, directory), path, follow)
+        if path[0] == _SLASH:
+            return self.walk(t, self.root, path[1:], follow)
+        return self.walk(t, self.opened(t, directory), path, follow)
 
     def opened(self, t: Caller, fd: int) -> Node:
         """The file behind a descriptor of a thread, or its working directory. Raises OSError."""
