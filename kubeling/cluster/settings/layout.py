@@ -310,6 +310,8 @@ class Layout:
     def parse(data: Path, text: bytes) -> Layout:
         """Parse the text of cluster.json. Raises ValueError or TypeError, and ClusterError for unknown keys."""
         content = unseal(text)
+        if 'data' in content:
+            raise ValueError('no release writes the path of the directory')
         unknown = ', '.join(sorted(content.keys() - REMEMBERED.keys() - _OWN_KEYS.keys()))
         if unknown:
             raise ClusterError(f'cluster.json was written by a newer release (unknown keys: {unknown}); use that one.')

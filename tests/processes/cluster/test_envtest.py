@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import shutil
 import signal
 import ssl
 import subprocess
@@ -21,7 +22,6 @@ import pytest
 from kclient.blocking.errors import Refused
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
-from kcore import __version__
 from tests.support.certificates import Authority, pem
 from tests.support.manual.pages import DOCS, blocks
 from tests.support.ports import free_ports
@@ -178,6 +178,7 @@ def test_the_programs_that_release_0_2_1_has_written_run_this_release(tmp_path):
     check_out('0.2.1', tmp_path / 'released')
     suite = Suite(tmp_path)
     suite.type(f'export PYTHONPATH={tmp_path / "released"}\n{WITH_GC}')
+    shutil.rmtree(tmp_path / 'released')
     assert '-m kctl.envtest' in Path(suite.variables['TEST_ASSET_ETCD']).read_text()
     with suite.etcd(), suite.server() as api:
-        assert __version__ in api.get('/version')['gitVersion']
+        assert api.get('/version')['minor'] == '34'

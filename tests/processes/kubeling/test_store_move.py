@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -20,6 +19,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
 from tests.support.etcd import running
 from tests.support.kapi.storage.drivers import setting
 
@@ -138,7 +138,7 @@ async def test_a_move_from_a_stale_store_does_not_erase_the_current_objects(etcd
             with pytest.raises(ClusterError, match='differs'):
                 await move(old.data, etcd.url())
     current = await content(url)
-    replace(old, storage=await filled(etcd.url(), KEYS[:1])).save(ENV)
+    old.changed(override(storage=await filled(etcd.url(), KEYS[:1]))).save(ENV)
     with pytest.raises(ClusterError, match='objects of another cluster'):
         await move(old.data, url)
     assert await content(url) == current

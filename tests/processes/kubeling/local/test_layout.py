@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import prepare
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
 
 ENV = Env.real()
 
@@ -35,8 +35,8 @@ def test_a_cluster_with_the_addresses_of_a_running_one_is_refused_and_both_are_n
             two.cluster_cidr,
         ):
             assert text in str(refused.value)
-        claims.check(replace(two, port_base=int(str(refused.value).rpartition('--port-base ')[2][:-1])), ENV)
-        claims.check(replace(two, nodes=0), ENV)
+        claims.check(two.changed(override(port_base=int(str(refused.value).rpartition('--port-base ')[2][:-1]))), ENV)
+        claims.check(two.changed(override(nodes=0)), ENV)
         claims.check(one, ENV)  # another machine of the same cluster
         with pytest.raises(ClusterError), claims.held(two, ENV):
             raise AssertionError('unreachable')
