@@ -13,7 +13,7 @@ from kctl.main import cli
 from kctl.manual.pages import with_reference
 from scripts.imports import ROOT
 
-PAGES = ('*.md', 'docs/**/*.md', 'examples/**/README.md', 'bench/README.md')
+PAGES = ('*.md', 'docs/**/*.md', 'examples/**/README.md', 'bench/README.md', 'tests/README.md')
 """The patterns of all pages in the repository."""
 MODULES = [name for name in kubeling.__all__ if name != '__version__']
 LINK = re.compile(r'(?P<label>\[[^][]*\])\((?!\w+://)(?P<path>[^)#\s]+)(?P<anchor>#[^)]*)?\)')
