@@ -8,6 +8,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from kclient.catchup import caught_up
 from kcore.contracts.balancer import entries_of, served_port
+from kcore.contracts.capabilities import TRACED
 from kcore.contracts.ingress import INGRESSES
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, machine_address
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
@@ -52,8 +53,9 @@ async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(priva
 async def test_each_node_has_its_own_ports_name_and_localhost_for_pods_with_host_network(private_pods):
     pods = private_pods
     probe = {'host': '127.0.0.1'}
+    declared = {'ports': [{'containerPort': 9100}]} if TRACED in pods.machine.printed else {}  # for --publish
     one, two = await asyncio.gather(
-        serve(pods, 'a', 80, 9100, probe=probe, hostNetwork=True, nodeName='node-1'),
+        serve(pods, 'a', 80, 9100, container=declared, probe=probe, hostNetwork=True, nodeName='node-1'),
         serve(pods, 'b', 80, probe=probe, hostNetwork=True, nodeName='node-2'),
     )
     for status, name in ((one, 'node-1'), (two, 'node-2')):
