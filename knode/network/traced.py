@@ -11,9 +11,9 @@ from typing import Any
 
 import structlog
 
-from kcore.contracts.private import PrivateRanges
+from kcore.contracts.private import PrivateRanges, Published
 from kcore.env.net import connected
-from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_range, join_address, split_address
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_address, ip_range, join_address, split_address
 from kcore.tasks import BadSetting
 from knode.network.netns.dnat import BACKENDS_MAX
 from knode.network.netns.networks import BACKLOG, PodNetworks
@@ -96,6 +96,12 @@ class TracedNetwork:
         self.pods: set[str] = set()
         """The uids of this node's pods that have their own network."""
         self.marks = Marks()
+        self._published = [p.port for p in map(Published.parse, config.publish) if ip_address(p.ip).is_unspecified]
+        self._reserve_published()
+
+    def _reserve_published(self) -> None:
+        for port in self._published:
+            self.marks.add(loopback.published_mark(port))
 
     @property
     def node(self) -> TracedNetwork | None:
@@ -105,6 +111,7 @@ class TracedNetwork:
     def add(self, uid: str, address: str) -> None:
         """Record a pod with its own network. The agent holds the marks of the node's address, which pods share."""
         self.pods.add(uid)
+        self._reserve_published()  # the agent that held these marks may have ended
         if address == self._pool.node:
             for real in (self.map.real(address), *loopback.localhosts(self.map.real(address)).values()):
                 self.marks.add(real)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from dataclasses import replace
+from functools import partial
 
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
 from knode.network.proxy.model import Frontend, Plan, Target
@@ -23,10 +24,10 @@ class TracedPort:
         is_tcp = frontend.protocol == 'TCP'
         address = network.real_address(frontend.ip, on_node=frontend.on_node)
         self._marks = network.marks
-        self._kind = socket.SOCK_STREAM if is_tcp else socket.SOCK_DGRAM
-        self._number = frontend.port
-        self._mark = loopback.moved_mark(self._kind, address, frontend.port)
-        refusal = loopback.refusal(self._kind, frontend.port) if loopback.owner_of(address) >= loopback.PODS else 0
+        kind = socket.SOCK_STREAM if is_tcp else socket.SOCK_DGRAM
+        self._refusal = partial(network.map.refusal, kind, address, frontend.port)
+        self._mark = loopback.moved_mark(kind, address, frontend.port)
+        refusal = self._refusal() if loopback.owner_of(address) >= loopback.PODS else 0
         self.refusal = refusal if address == frontend.ip and not route.target.pods_only else 0
         """The errno for which programs of the machine do not reach the frontend, although they should; else 0."""
         real = address, loopback.substitute(frontend.port) if refusal else frontend.port
@@ -44,7 +45,7 @@ class TracedPort:
         if not self.is_moved:
             return True
         self._marks.add(self._mark)
-        return bool(loopback.refusal(self._kind, self._number))
+        return bool(self._refusal())
 
     def close(self) -> None:
         self._marks.discard(self._mark)

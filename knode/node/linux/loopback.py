@@ -87,15 +87,28 @@ class AddressMap:
                 return _text(private + offset)
         return address
 
-    def real_port(self, kind: int, address: str, port: int) -> int:
-        """The port to dial for a port of a real loopback address. kind: the socket's type. Raises OSError."""
-        if is_marked(moved_mark(kind, address, port)) or (port and refusal(kind, port) and self._is_exclusive(address)):
-            return substitute(port)
-        return port
+    def _is_traced(self, address: str) -> bool:
+        return (owner_of(address) == PODS and self.shown(address) != address) or is_marked(address)
 
-    def _is_exclusive(self, address: str) -> bool:
-        """Whether a program of the machine that listens on all addresses must not answer at this real address."""
-        return owner_of(address) in {SERVICES, BALANCERS} or self.shown(address) != address or is_marked(address)
+    def refusal(self, kind: int, address: str, port: int) -> int:
+        """The errno for which a real address cannot have a port; 0 if it can. kind: the socket's type. Raises OSError.
+
+        The agents and the ingress share ports by SO_REUSEPORT, also with a published port. A pod does not.
+        """
+        if not self._is_traced(address):
+            return bind_error(kind, _spare_address(), port, shared=True)
+        return errno.EADDRINUSE if is_marked(published_mark(port)) else bind_error(kind, _spare_address(), port)
+
+    def real_port(self, kind: int, address: str, port: int) -> int:
+        """The port to dial for a port of a real loopback address. Raises OSError.
+
+        A program of the machine that listens on all addresses must not answer in place of a traced pod or a Service.
+        """
+        if is_marked(moved_mark(kind, address, port)):
+            return substitute(port)
+        if not port or not self.refusal(kind, address, port):
+            return port
+        return substitute(port) if owner_of(address) in {SERVICES, BALANCERS} or self._is_traced(address) else port
 
 
 class Marks:
@@ -138,16 +151,23 @@ def moved_mark(kind: int, address: str, port: int) -> str:
     return f'{address}/{kind:d}/{port}'
 
 
+def published_mark(port: int) -> str:
+    """The mark that keeps pods off a port which `--publish` needs on all addresses of the machine."""
+    return f'published/{port}'
+
+
 def substitute(port: int) -> int:
     """The port that takes the place of one which the machine refuses."""
     return LOW_SUBSTITUTES + port if port < PRIVILEGED_PORTS else HIGH_SUBSTITUTES[port % len(HIGH_SUBSTITUTES)]
 
 
-def bind_error(kind: int, address: str, port: int) -> int:
+def bind_error(kind: int, address: str, port: int, *, shared: bool = False) -> int:
     """The errno that a server would get for binding this real address; 0 if none. Raises OSError."""
     with socket.socket(IPV4.domain, kind) as sock:
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if shared:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         try:
             sock.bind((address, port))
         except OSError as e:
@@ -155,7 +175,6 @@ def bind_error(kind: int, address: str, port: int) -> int:
     return 0
 
 
-def refusal(kind: int, port: int) -> int:
-    """The errno with which the machine refuses a port at every loopback address; 0 if none. Raises OSError."""
-    spare = _LOOPBACK + (1 << 16) + os.getpid() % ((PODS - 1) << 16)  # so that two processes' trials do not meet
-    return bind_error(kind, _text(spare), port)
+def _spare_address() -> str:
+    """An unused address, which shows whether a port is free on all addresses. Each process has its own."""
+    return _text(_LOOPBACK + (1 << 16) + os.getpid() % ((PODS - 1) << 16))

@@ -38,6 +38,17 @@ while stdin not in (ready := select([stdin, stream, datagrams], [], [])[0]):
         datagrams.sendto(peer[0].encode(), peer)
 """
 """Tells each client of port 8080 its address, until its input ends."""
+AGENT = """
+import socket, sys
+from knode.node.linux import loopback
+marks = loopback.Marks()
+marks.add(loopback.published_mark(8080))
+service = socket.create_server(('127.96.0.1', 8080), reuse_port=True)
+input('reserved\\n')
+published = socket.create_server(('', 8080), reuse_port=True)
+print('published')
+sys.stdin.read()
+"""
 CLIENT = """
 for kind in (SOCK_STREAM, SOCK_DGRAM):
     for is_bound in (False, True):
@@ -61,12 +72,12 @@ class Hosts:
         self.machine, self.far = stack.enter_context(two_hosts())
         self.routes = RouteLinks(folder / 'routes')
 
-    def _python(self, host, *words):
+    def python(self, host, *words):
         pipes = {'stdin': subprocess.PIPE, 'stdout': subprocess.PIPE, 'stderr': subprocess.STDOUT}
         return self._stack.enter_context(subprocess.Popen([*host, sys.executable, '-u', *words], text=True, **pipes))
 
     def serve(self, host):
-        server = self._python(host, '-ISc', SERVER)
+        server = self.python(host, '-ISc', SERVER)
         assert server.stdout.readline() == 'listening\n'
         return server
 
@@ -74,7 +85,7 @@ class Hosts:
         ranges = ['10.244.0.0/16', '10.96.0.0/16']
         network = {'address': POD, 'ranges': ranges, 'routes': str(self.routes.folder)} | network
         folder = tempfile.mkdtemp(dir=self._folder)
-        pod = self._python(self.machine, '-m', traced_pod.__name__, folder, json.dumps(network), code)
+        pod = self.python(self.machine, '-m', traced_pod.__name__, folder, json.dumps(network), code)
         pod.tracer = int(pod.stdout.readline())
         return pod
 
@@ -107,6 +118,17 @@ def test_a_pod_has_a_port_that_a_program_of_the_machine_has_on_all_addresses(hos
     hosts.expect('10.244.1.2', POD)
     program.communicate()
     hosts.expect('10.244.1.2', POD)
+
+
+def test_a_port_that_is_published_on_all_addresses_hides_no_pod_and_no_service(hosts):
+    agent = hosts.python(hosts.machine, '-c', AGENT)
+    assert agent.stdout.readline() == 'reserved\n'
+    assert hosts.pod(SERVER, address='10.244.1.2').stdout.readline() == 'listening\n'
+    print(file=agent.stdin, flush=True)
+    assert agent.stdout.readline() == 'published\n'
+    hosts.expect('10.244.1.2', POD)
+    code = 'for host in "10.96.0.1", "10.244.0.9": print(socket().connect_ex((host, 8080)))'
+    assert hosts.output(code) == ['0', str(errno.ECONNREFUSED)]
 
 
 def test_a_pod_follows_the_route_of_a_service_until_the_next_agent_sweeps_it_away(hosts):
