@@ -20,12 +20,18 @@ from kubeling.cluster.settings.layout import Layout
 
 
 def known(layout: Layout, env: Env) -> Choice | None:
-    """What the cluster served last; None if no API server of this Kubeling has run on these data."""
+    """The Kubernetes release and gates that the cluster served last.
+
+    None if no API server of this Kubeling has run on these data.
+    """
     return load(env.disk, layout.release_file, Choice)
 
 
 def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) -> Choice | None:
-    """The choice after the request; None if only the store can tell. Raises ClusterError."""
+    """Check a requested change of release, gates or APIs, and return its result; None if only the store can tell.
+
+    Raises ClusterError.
+    """
     try:
         if new:
             choice = Choice.of(requested)

@@ -17,7 +17,10 @@ SI_KERNEL = 0x80
 
 
 def exit_on_signals() -> None:
-    """Until the command starts, a signal raises SystemExit. Ignored signals stay ignored, as `nohup` expects."""
+    """Make the forwarded signals raise SystemExit until the command starts.
+
+    Ignored signals stay ignored, as `nohup` expects.
+    """
     signal.signal(signal.SIGCHLD, lambda *_: None)  # POSIX may discard a blocked signal that has no handler
     for number in FORWARDED:
         if signal.getsignal(number) != signal.SIG_IGN:

@@ -36,7 +36,9 @@ def entry(document: Obj, section: str, name: str) -> Obj:
 
 
 def add(path: Path, entries: Entries, context: str, check: Callable[[Obj], None], env: Env) -> None:
-    """Put entries in the place of those of the same names, and select a context. A context keeps its namespace.
+    """Add entries to a kubeconfig file, replacing those of the same names, and select a context.
+
+    A context keeps its namespace.
 
     check: gets the file's content while it is locked, and raises if another cluster has the names.
     Raises ClusterError, OSError.
@@ -71,7 +73,7 @@ def remove(paths: Iterable[Path], find: Callable[[Obj], Entries], env: Env) -> N
 
 
 def read(path: Path, env: Env) -> Obj:
-    """A missing file is an empty kubeconfig. Raises ClusterError."""
+    """Read a kubeconfig file. A missing file counts as an empty one. Raises ClusterError."""
     if os.path.exists(path) and not path.is_file() and path != Path(os.devnull):
         raise ClusterError(f'{path} is not a regular file.')
     try:
@@ -92,7 +94,7 @@ def _is_section(value: object) -> bool:
 
 @contextlib.contextmanager
 def _changing(path: Path, env: Env) -> Iterator[Obj]:
-    """The file's content, which is written back after the block. Raises ClusterError."""
+    """Lock a kubeconfig file and yield its content, which is written back after the block. Raises ClusterError."""
     if path == Path(os.devnull):
         yield read(path, env)
         return

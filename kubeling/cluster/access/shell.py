@@ -85,14 +85,20 @@ def _use_cluster_dns(layout: Layout, env: Env) -> None:
 
 
 def _show_own_ids(uid: int, gid: int) -> None:
-    """The user is root in the cluster's namespace. A nested one gives the usual ids back, and no capabilities."""
+    """Enter a nested user namespace with the user's usual ids and no capabilities.
+
+    In the cluster's own namespace the user is root.
+    """
     kernel.unshare(kernel.CLONE_NEWUSER)
     for name, text in (('setgroups', 'deny'), ('uid_map', f'{uid} 0 1'), ('gid_map', f'{gid} 0 1')):
         host.write_file(f'/proc/self/{name}', text)
 
 
 def environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[str, str]:
-    """The variables of a program inside. With LOCALDOMAIN, glibc does not ask nscd (source: nscd/nscd_getai.c)."""
+    """The environment of a program inside `kctl shell`.
+
+    With LOCALDOMAIN, glibc does not ask nscd (source: nscd/nscd_getai.c).
+    """
     found = {**outside, SHELL_VARIABLE: layout.context, 'LOCALDOMAIN': SEARCH}
     if layout.is_server:
         found['KUBECONFIG'] = str(_kubeconfig(layout, env))

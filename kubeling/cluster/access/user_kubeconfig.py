@@ -50,7 +50,10 @@ def remove(layout: Layout, env: Env) -> None:
 
 
 def _merged(layout: Layout, document: Obj) -> merging.Entries:
-    """The entries that lead to the cluster's files. Its own kubeconfig is not needed, since it may be lost."""
+    """The entries of a user's kubeconfig that refer to this cluster's files.
+
+    The cluster's own kubeconfig is not needed, since it may be lost.
+    """
     if _authority(document, layout) != layout.pki / CA_FILE:
         return {}
 

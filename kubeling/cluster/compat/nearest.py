@@ -1,4 +1,4 @@
-"""The nearest that Kubeling serves to the release, gates and APIs that a project asks of another tool.
+"""Finds the Kubernetes release, gates and APIs that come nearest to what a project asks of another tool.
 
 Such a project was not written for Kubeling. Most of its tests pass without the rest, so that gets a warning.
 """
@@ -24,7 +24,10 @@ def release(minor: int, source: str, warn: Warn) -> str:
 
 
 def choice(version: str | None, gates: Iterable[str], apis: Iterable[str], warn: Warn) -> RequestedChoice:
-    """A request with those of the gates and APIs that the release can have. Raises BadSetting for a wrong release."""
+    """Request a release with the gates and APIs that it can have, and warn of the others.
+
+    Raises BadSetting for a wrong release.
+    """
     Choice.of(RequestedChoice(version))
 
     def accepted(setting: str, check: Callable[[], object]) -> bool:

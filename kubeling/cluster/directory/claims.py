@@ -25,7 +25,7 @@ from kubeling.cluster.settings.model import PORT_BASE_MAX, ClusterSettings
 
 SOCKETS = Path('/proc/net/unix')
 PREFIX, WITHOUT_ADDRESSES = 'kubeling-addresses-', 'kubeling-cluster-'
-"""A cluster without nodes claims no addresses."""
+"""The prefixes of the claims' socket names. A cluster without nodes claims no addresses."""
 _NAME = re.compile(
     rf'@(?P<kind>{PREFIX}|{WITHOUT_ADDRESSES})(?P<block>\d+)-(?P<base>\d+)-(?P<cluster>\w+)-(?P<pid>\d+):(?P<data>.*)'
 )

@@ -21,7 +21,7 @@ class LogFile:
     """Standard error of a child: a file that is rotated by size, in place, under the same descriptor."""
 
     def __init__(self, path: Path, descriptor: int) -> None:
-        """descriptor: the one that is to lead to the file, or NEW. STDERR takes STDOUT along."""
+        """Open the log at the file descriptor `descriptor`, or with NEW at a new one. STDERR takes STDOUT along."""
         self._path = path
         self._descriptor = descriptor
         self._left = 0

@@ -74,7 +74,10 @@ def survivors(processes: Iterable[psutil.Process], timeout_s: float) -> list[psu
 
 
 def in_a_fork(work: Callable[[], T]) -> T:
-    """Return or raise what `work` does. It runs in a child, so this process keeps nothing that it imports or reads."""
+    """Run `work` in a forked child, and return or raise its outcome.
+
+    This process then keeps nothing that `work` imports or reads.
+    """
     reading, writing = os.pipe2(os.O_CLOEXEC)
     parent = os.getpid()
     child = os.fork()

@@ -12,7 +12,7 @@ from kubeling.cluster.settings.layout import CONFIG_FILE
 
 LAYOUT_FILE = 'cluster.json'
 EARLIER_FILE = '.not-kubeling'
-"""Lists what had the name of a cluster's file before the cluster was created, one name a line."""
+"""The file that lists the user's own entries which had the names of a cluster's files before it was created."""
 OWN = re.compile(
     r'\.lock|\.?((cluster|roster|backups)\.json|kubeconfig|retired|split|mover-id)(\.[\w.]*tmp)?'
     r'|pki(\.\d+)?|persistent-volumes|(?P<role>api|node)-\d+|(?P<store>store)-\d+(\.\d+)?'
@@ -20,19 +20,22 @@ OWN = re.compile(
 COMMON = frozenset({'images', 'logs', 'run'})
 """Folders of a cluster whose names other programs use, too. They stay in a directory that has other files."""
 CONTENTS = {'api': {'history'}, 'node': {'manifests', 'pods'}, 'store': {'lock', 'wal', 'state'}}
-"""A component's folder is empty or has one of these. `node-18` may as well be a release of Node.js."""
+"""By role, the entries that identify a component's folder unless it is empty.
+
+`node-18` may as well be a release of Node.js.
+"""
 LEFTOVERS = ('store-[0-9]*/lock', 'api-[0-9]*/history', 'node-[0-9]*/pods', 'logs/store-[0-9].log')
 """The files that components write again if their directory is deleted while they run."""
 
 
 REMAINS = ('persistent-volumes/pvc-*/data', 'persistent-volumes/snap*/data', 'node-[0-9]*/pods', 'images/layers-*/*/fs')
-"""What `rm -r` and `git clean` may have to leave, because files in it belong to the users of containers."""
+"""Patterns of the folders that `rm -r` and `git clean` may leave, because the users of containers own their files."""
 SECRET_PATTERNS = (
     *('/.gitignore', '/.lock', '/.not-kubeling', '/cluster.json', '/roster.json', '/backups.json', '/kubeconfig'),
     *('/pki/', '/pki.[0-9]*/', '/persistent-volumes/', '/api-[0-9]*/', '/node-[0-9]*/', '/store-[0-9]*/'),
     *('/run/', '/logs/', '/images/registry/', '/images/layers-*/', '/images/blobs/', '/images/drafts/'),
 )
-"""The cluster's files for Git, in a directory that has other files too."""
+"""The `.gitignore` patterns for a cluster's files, in a directory that has other files too."""
 
 
 def has_remains(data: Path) -> bool:

@@ -27,12 +27,15 @@ LOST = 255
 
 
 class Recorder:
-    """An agent shows itself, and the supervisor's first agent also shows the other components."""
+    """Writes the records of components' runs, which node agents show as mirror pods.
+
+    An agent shows itself, and the supervisor's first agent also shows the other components.
+    """
 
     def __init__(
         self, layout: Layout, components: Sequence[Component], env: Env, failed: Callable[[str, str], None]
     ) -> None:
-        """failed: gets a component's name and why its record was not written."""
+        """Prepare the records' folders. `failed` gets a component's name and why its record was not written."""
         self._layout = layout
         self._env = env
         self._failed = failed
@@ -71,7 +74,7 @@ class Recorder:
             self._save(component, runs)
 
     def ended(self, component: Component, code: int) -> None:
-        """code: the exit code, or a negated signal."""
+        """Record a component's end. `code` is its exit code, or a negated signal."""
         if self._first and (runs := Runs.load(self._env.disk, self._path(component))):
             runs.latest.finished = self._now()
             runs.latest.exit_code = code if code >= 0 else 128 - code

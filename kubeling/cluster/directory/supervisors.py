@@ -57,7 +57,7 @@ class Running:
 
 @contextlib.contextmanager
 def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
-    """Hold the pid file `name` of this process."""
+    """Write this process's pid file, hold it open during the block, and remove it afterwards."""
     path = layout.pid_file(name)
     env.disk.replace(path, identity(os.getpid()))
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -81,7 +81,7 @@ def everywhere(env: Env) -> list[Running]:
 
 
 def _held(pid: int) -> Iterator[str]:
-    """What the descriptors of a process lead to. Raises OSError."""
+    """Yield the targets of a process's open file descriptors. Raises OSError."""
     descriptors = Path(f'/proc/{pid}/fd')
     for number in os.listdir(descriptors):
         with contextlib.suppress(FileNotFoundError):

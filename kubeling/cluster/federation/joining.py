@@ -50,7 +50,10 @@ async def join(
     labels: Mapping[str, str] | None = None,
     timeout_s: float = WAIT_S,
 ) -> None:
-    """Return when the member is ready. servers: its URLs as the hub reaches them. Raises CommandError, ClientError."""
+    """Add a cluster to a hub as a member, and wait until it is ready.
+
+    `servers` are the member's URLs as the hub reaches them. Raises CommandError, ClientError.
+    """
     if dns_label(name):
         raise CommandError(f'"{name}" cannot name a member; pass --name with at most 63 of a-z, 0-9 and "-"')
     hub_id, member_id = [uid_of(await client.get(NAMESPACES, 'kube-system')) for client in (hub, member)]

@@ -23,7 +23,7 @@ from kubeling.cluster.settings.layout import Layout
 
 EXAMPLES = Path(__file__).resolve().parent.parent / 'examples'
 KINDS: dict[str, Resource] = {r.kind: r for r in (CONFIGMAPS, SECRETS, SERVICES, DEPLOYMENTS)}
-"""What an example may consist of."""
+"""The resource of each kind that an example may contain."""
 
 
 async def run_example(name: str, layout: Layout, env: Env, progress: Progress) -> None:

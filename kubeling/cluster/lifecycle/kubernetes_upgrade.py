@@ -28,7 +28,10 @@ POLL_S = 0.2
 
 
 class Mover:
-    """Talks to each API server, because each knows only its own clients."""
+    """Checks and changes a cluster's Kubernetes release.
+
+    It asks each API server, because each knows only its own clients.
+    """
 
     def __init__(self, layout: Layout, urls: Sequence[str], env: Env) -> None:
         config = load(layout.kubeconfig, env)

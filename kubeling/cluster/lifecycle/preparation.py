@@ -178,7 +178,9 @@ def holder_of(port: int) -> str:
 
 
 def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Component]:
-    """Certificates, kubeconfigs and the components to run; refuses what already runs or cannot listen.
+    """Write certificates and kubeconfigs, and return the components to run.
+
+    Refuses components that already run or cannot listen.
 
     The caller holds the lock until it has claimed what is found free here.
     """

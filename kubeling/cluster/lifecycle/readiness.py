@@ -78,7 +78,7 @@ class Reports:
         return [f'! {name}: {what}' for name, what in self._trouble.items()]
 
     def trouble(self, names: set[str]) -> str:
-        """What is known: why nothing runs, which components died of what, else which of `names` are not ready."""
+        """Say why the start is stuck: a refusal, else which components died of what, else which are not ready."""
         if self._refusal:
             return self._refusal
         unready = dict.fromkeys(sorted(names - self._ready), 'not ready yet')

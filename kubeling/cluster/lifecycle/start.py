@@ -21,7 +21,7 @@ from kubeling.cluster.settings.overrides import Overrides
 
 
 class Template(Protocol):
-    """What a new cluster is a copy of. `kubeling.cluster.archives.saved.start.Origin` implements it."""
+    """A source from which a new cluster is copied. `kubeling.cluster.archives.saved.start.Origin` implements it."""
 
     def settings(self, given: Overrides, progress: Progress) -> Overrides:
         """The given settings, with the template's own for the others."""

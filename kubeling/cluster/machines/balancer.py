@@ -23,7 +23,7 @@ log = structlog.get_logger('kctl.balancer')
 
 Address = tuple[str, int]
 SILENCE_S = 0.2
-"""A server that leaves a request unanswered for this long is tested with a new connection."""
+"""How long a request may be unanswered before its server is tested with a new connection."""
 CONNECT_S, LAST_CONNECT_S = 0.4, 5.0
 """The timeouts for connecting to a server, and for a second attempt after all servers have failed."""
 TESTS_MAX = 25

@@ -88,7 +88,7 @@ class Coordinator:
         self._tainted = not layout.is_server
         self._recorded = self._rivals = split.load(layout, self._env)
         self._unchallenged = self._env.clock.monotonic()
-        """The last time at which no rival was known, or this machine's own side served."""
+        """The last time at which no server of a later epoch was known, or a server of this machine's epoch answered."""
         self._info = Informer(client, CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={NAME}')
         self._node = Informer(client, NODES, field_selector=f'metadata.name={layout.machine}')
         for informer in (self._info, self._node):
@@ -134,7 +134,10 @@ class Coordinator:
         self._changed.set()
 
     async def _survey(self) -> NoReturn:
-        """Finds what a watch cannot: servers that hang, and a cluster that has gone on without this machine."""
+        """Poll all servers for their roster.
+
+        This finds what a watch cannot: servers that hang, and a cluster that has gone on without this machine.
+        """
         silent: set[str] = set()
         async with contextlib.aclosing(Survey(self._env)) as survey:
             while True:

@@ -27,7 +27,7 @@ class Heard:
     server: tuple[str, int] | None = None
     """The address of a server that has answered."""
     changes_sides: bool = False
-    """The command line tells this server to join a cluster that has split from its own."""
+    """Whether the command line tells this server to join a cluster that has split from its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class NoLayout:
     obstacle: str = ''
     """Why no new cluster may be made here; empty if one may."""
     was_machine: bool = False
-    """A machine has run here and has left its roster."""
+    """Whether a machine has run in the directory and has left its roster there."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class Machine:
     retired: str = ''
     """Why the machine no longer belongs to its cluster; empty if it does."""
     uncertified_on: date | None = None
-    """Today's date, if it is an agent whose certificates are missing or have expired."""
+    """Today's date if the machine is an agent whose certificates are missing or have expired; else None."""
     heard: Heard | None = None
     """What the servers have answered; None until they have been asked."""
 
@@ -76,7 +76,7 @@ class Join:
 
     defaults: Layout
     only_its_own: bool = False
-    """The cluster must have the authority of the directory's roster."""
+    """Whether the machine may join only the cluster whose authority is in the directory's roster."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -104,7 +104,7 @@ class ServerDuties:
             self._urls, self._fresh = roster.urls(), plan.fresh()
 
     def _amend(self, roster: Roster) -> Roster:
-        """Enter this server, and the authority's certificate once it has been extended."""
+        """Update the roster with this server's entry, a pending `--machine-programs`, and a renewed authority."""
         lay = self._layout
         own = entry(self._layout)
         listed = roster.servers.get(lay.machine, own)

@@ -41,7 +41,10 @@ from kubeling.cluster.settings.layout import Layout, MachineLayout, join
 from kubeling.cluster.settings.overrides import Overrides, machine_defaults, override
 
 REVISION_BUMP = 1_000_000_000
-"""Keeps resource versions from going backwards, and makes watching clients list again."""
+"""The amount by which a restore or recovery raises the store's revision.
+
+It keeps resource versions from going backwards, and makes watching clients list again.
+"""
 
 
 def new_cluster(data: Path, given: Overrides, env: Env) -> MachineLayout:

@@ -26,7 +26,7 @@ from kubeling.text.durations import seconds
 
 POLL_S = 0.25
 PATIENCE_S = 20.0
-"""After this long `kctl` prints why the machine is not ready yet."""
+"""How long `kctl` waits before it prints why the machine is not ready yet."""
 
 
 def say(text: str) -> None:

@@ -15,7 +15,10 @@ from kubeling.cluster.machines import sealing
 from kubeling.cluster.plan import SECRET_KEYS, TOKEN_KEY
 
 TRANSFER_KEY = 'transfer.key'
-"""Encrypts the next generation of keys. It is installed last, so an interrupted installation is repeated."""
+"""The file of the key that encrypts the next generation of shared keys.
+
+It is installed last, so an interrupted installation is repeated.
+"""
 AUTHORITIES = ('ca', 'front-proxy-ca', 'store-ca')
 FILES = (
     *(name + suffix for name in AUTHORITIES for suffix in ('-bridge.crt', '.crt', '.key')),

@@ -19,7 +19,7 @@ from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout, MachineLayout, join
 
 VOTERS_MAX = 5
-"""The members of further servers stay learners."""
+"""The most voting members of the store. The members of further servers stay learners."""
 CONNECT_S = 3.0
 Status = Mapping[str, Any]
 """A member's status, as `StoreClient.status` returns it."""
@@ -49,7 +49,7 @@ def promotions(leader: Status) -> list[int]:
 
 
 async def closed(address: tuple[str, int], env: Env) -> str:
-    """Why no connection can be made; empty if one can."""
+    """Try to connect to an address, and return why that failed; empty if it worked."""
     try:
         async with asyncio.timeout(CONNECT_S):
             transport, _ = await env.net.connect(asyncio.Protocol, *address)

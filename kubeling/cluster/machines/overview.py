@@ -174,7 +174,7 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
 
 
 async def settled(layout: MachineLayout, env: Env, timeout_s: float) -> Overview:
-    """The overview once this server serves and its member has settled, or after that time."""
+    """Wait up to `timeout_s` until this server serves and its store member has settled, and return the overview."""
     deadline = env.clock.monotonic() + timeout_s
     while not (found := await servers(layout, env)).settled(layout) and env.clock.monotonic() < deadline:  # noqa: ASYNC110
         await asyncio.sleep(POLL_S)

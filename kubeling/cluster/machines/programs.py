@@ -1,4 +1,4 @@
-"""`--machine-programs` is one setting for the whole cluster.
+"""Keeps `--machine-programs` the same on all machines of a cluster.
 
 The roster has the cluster's value, and each layout the value that its machine runs with. A server that is started with
 another value announces it in the roster. The other machines then restart the components that enforce it.

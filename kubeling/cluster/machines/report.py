@@ -108,7 +108,10 @@ class Report:
 
 
 def _kubernetes(node: Obj) -> str:
-    """The release of one of our node agents. A machine of Kubeling 0.2.0 does not follow the cluster's."""
+    """The Kubernetes release that a Kubeling node agent reports; empty for other nodes.
+
+    A machine of Kubeling 0.2.0 does not follow the cluster's.
+    """
     version, is_ours, _ = (get_path(node, 'status.nodeInfo.kubeletVersion') or '').partition('-kubeling.')
     return version.removeprefix('v').rpartition('.')[0] if is_ours else ''
 

@@ -38,7 +38,7 @@ UID_LABEL = 'kubeling.dev/machine-uid'
 KEYS_ANNOTATION = 'kubeling.dev/keys-generation'
 """The Node annotation with the generation of keys that its machine has installed."""
 ANSWER_S = 4.0
-"""An API server that takes longer to send the roster counts as not answering."""
+"""How long an API server may take to send the roster before it counts as not answering."""
 REMOVED_MAX = 200
 """Most removed machines that the roster remembers. The certificates of earlier ones stay revoked."""
 

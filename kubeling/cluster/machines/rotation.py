@@ -25,10 +25,10 @@ from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.model import ClusterSettings
 
 CONFIRM_S = 120.0
-"""A rotation fails if a machine takes longer to confirm a step. It can be repeated."""
+"""How long a machine may take to confirm a step before the rotation fails. A rotation can be repeated."""
 POLL_S = 0.25
 RELOAD_S = 2.0
-"""Within this time every process has read its changed files."""
+"""The time that all processes get to read their changed key files."""
 
 
 def steps(

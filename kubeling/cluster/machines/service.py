@@ -28,9 +28,12 @@ BOOTED = Path('/run/systemd/system')
 START_S = 60.0
 POLL_S = 0.25
 SETTLED_S = 3.0
-"""A machine that runs this long has passed the checks of its start."""
+"""How long a machine's unit must run to count as having passed the checks of its start."""
 EXIT_EXEC = 203
-"""systemd could not execute the program. Source: systemd.exec(5), "Process exit codes"."""
+"""The exit code with which systemd reports that it could not execute the program.
+
+Source: systemd.exec(5), "Process exit codes".
+"""
 UNIT = """[Unit]
 Description=Kubeling
 Wants=network-online.target
@@ -64,7 +67,10 @@ ExecStopPost=-find {OWN_GROUP} -depth -type d \
 
 
 def command(layout: MachineLayout) -> list[str]:
-    """Starts the machine with this installation. `-P` keeps a checkout in the working directory from replacing it."""
+    """The command line that starts the machine with this installation.
+
+    `-P` keeps a checkout in the working directory from replacing it.
+    """
     return [sys.executable, '-P', '-m', 'kctl', layout.command, f'--data-dir={layout.data}']
 
 

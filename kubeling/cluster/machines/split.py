@@ -14,20 +14,23 @@ from kubeling.cluster.machines.roster import Roster, newest
 from kubeling.cluster.settings.layout import Layout
 
 FILE = 'split'
-"""Names the rivals that were seen while the machine's own side served."""
+"""The file that names the servers which were seen in a later epoch while this machine's own side served."""
 GRACE_S = 20.0
-"""How long a side that could have a majority gets to show it, once a rival has answered."""
+"""How long this machine's side of a split gets to show a majority, once a server of a later epoch has answered."""
 Answers = Mapping[str, Roster | None]
 """The roster with which each server answered a survey, by URL."""
 
 
 def serves(known: Roster, answers: Answers) -> bool:
-    """Whether a server of the own side has answered, which takes a majority."""
+    """Whether a server of this machine's epoch has answered, which takes a majority of the store."""
     return any((theirs := answers.get(url)) and theirs.epoch == known.epoch for url in known.urls())
 
 
 def rivals(known: Roster, answers: Answers, before: Collection[str] = ()) -> set[str]:
-    """The names of the rivals. One that is silent stays a rival until it is removed."""
+    """The names of the rivals: the servers that have moved to a later epoch.
+
+    One that is silent stays a rival until it is removed.
+    """
     return {
         name
         for name, server in known.servers.items()
@@ -38,7 +41,7 @@ def rivals(known: Roster, answers: Answers, before: Collection[str] = ()) -> set
 def choose(
     known: Roster, answers: Answers, *, named: Collection[str] = (), recorded: bool = False, waited_s: float = 0.0
 ) -> Roster:
-    """The roster to go on with. Pure.
+    """Choose the roster that this machine follows, from its own and those that the servers have sent. Pure.
 
     named: URLs that the administrator gave. recorded: a split is on record. waited_s: since a rival first answered.
     """

@@ -22,7 +22,10 @@ from kubeling.cluster.supervisor.child import STOP_SIGNALS
 from kubeling.cluster.supervisor.core import Child, Supervisor
 
 LISTENER_VARIABLE = 'KUBELING_RESUME_LISTENER'
-"""Tells a new release that it continues a running supervisor. The value is the descriptor of the balancer's socket."""
+"""The variable that tells a new Kubeling version that it continues a running supervisor.
+
+The value is the descriptor of the balancer's socket.
+"""
 WAKE = signal.SIGIO
 HELD_SIGNALS = (*STOP_SIGNALS, WAKE)
 """The signals that stay blocked until the new release has handlers for them."""
@@ -87,7 +90,10 @@ class MachineSupervisor(Supervisor):
             super()._ended(child, code)
 
     def _stop_all(self) -> None:
-        """Also end the agents that have handed over. They may still relay connections, and they hold the listener."""
+        """Stop all components, and kill the agents that have handed over to a successor.
+
+        Those may still relay connections, and they hold the listener.
+        """
         super()._stop_all()
         for process in psutil.Process().children():
             with contextlib.suppress(psutil.NoSuchProcess):

@@ -47,7 +47,10 @@ async def create(client: Client, lasts_s: float, description: str, server: Machi
 
 
 async def create_as(access: ClientConfig, lasts_s: float, description: str, *, server: bool) -> JoinToken:
-    """`create` with a user's kubeconfig. The keys for a server come from the directory of that kubeconfig."""
+    """Create a join token with a user's kubeconfig.
+
+    The keys for a server come from the directory of that kubeconfig.
+    """
     env = Env.real()
     source = None
     if server:

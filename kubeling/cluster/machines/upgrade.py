@@ -29,7 +29,7 @@ from kubeling.cluster.settings.layout import MachineLayout
 from kubeling.text.columns import aligned
 
 STEP_S = 120.0
-"""An upgrade fails if a step takes longer. It can be repeated."""
+"""How long one step may take before the upgrade fails. An upgrade can be repeated."""
 POLL_S = 0.1
 
 

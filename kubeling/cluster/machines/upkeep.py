@@ -17,7 +17,7 @@ from kubeling.cluster.supervisor.upkeep import Upkeep
 
 class MachineUpkeep(Upkeep):
     def __init__(self, layout: MachineLayout, env: Env, *, listener: int, named: tuple[str, ...]) -> None:
-        """listener, named: the settings of the coordinator with these names."""
+        """Set up the upkeep. `listener` and `named` become the coordinator's flags of these names."""
         super().__init__(layout, env)
         self._coordinator_flags = f'--listener={listener}', f'--named={",".join(named)}'
         self._backups = Scheduler(layout, env, self.report)

@@ -30,7 +30,7 @@ from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf
 AUTHORITY_YEARS = 10
 LEAF_DAYS = 365
 BACKDATE = timedelta(days=365)
-"""Certificates begin this long ago: a clock that was ahead when they were made may be put right."""
+"""How far certificates are backdated, in case the clock was ahead when they were made and is corrected later."""
 
 SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
@@ -85,7 +85,7 @@ class Authority:
         return certificate.not_valid_before_utc <= now < certificate.not_valid_after_utc - timedelta(days=days)
 
     def _extend(self, certificates: Sequence[x509.Certificate]) -> x509.Certificate:
-        """A new certificate for the same key: what it has signed stays good."""
+        """Renew the authority's certificate with the same key, so that all that it has signed stays valid."""
         subject = next(c.subject for c in certificates if c.public_key() == self._key.public_key())
         root = self._authority(self._key, subject, self._key)
         others = b''.join(_pem(c) for c in certificates if c.public_key() != self._key.public_key())
@@ -94,7 +94,7 @@ class Authority:
         return root
 
     def rotate(self) -> Authority:
-        """A new key for the same name. What the old one has signed stays good until `forget`.
+        """Give the authority a new key under the same name. What the old one has signed stays good until `forget`.
 
         The old key cross-signs the new authority before it is discarded. That certificate goes with every new leaf, so
         clients that trust only the old authority accept the new leaves.

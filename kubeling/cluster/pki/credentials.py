@@ -21,7 +21,7 @@ ALIAS = 'kubeling'
 
 @dataclass(frozen=True, slots=True)
 class Leaf:
-    """One key pair to have: file name, user, groups, and the names and addresses that it serves under."""
+    """A certificate to issue: its file name, user and groups, and the names and addresses that it serves under."""
 
     name: str
     user: str

@@ -12,7 +12,7 @@ from kubeling.text.columns import aligned
 
 HEADER = ('CONTAINERS', 'ON THIS MACHINE', 'TO CHANGE IT, AS ROOT')
 REMEDY_CHARS_MAX = 40
-"""A longer command is printed below the table, where it can be copied as one line."""
+"""The length limit of a remedy in the table. A longer one is printed below, where it can be copied as one line."""
 
 
 def tables(nodes: Iterable[Obj]) -> list[str]:

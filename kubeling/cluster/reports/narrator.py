@@ -26,7 +26,7 @@ from kubeling.cluster.settings.layout import Layout
 LOOK_S = 0.5
 """The interval at which each store member is asked, and at which the pods that have moved are reported."""
 SILENCE_S = 3.0
-"""A store member whose process runs counts as lost if it has not answered for this long."""
+"""How long a store member whose process runs may be silent before it counts as lost."""
 
 
 async def narrate(layout: Layout, env: Env, say: Say) -> None:

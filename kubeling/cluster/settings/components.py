@@ -53,7 +53,10 @@ START_STAGES: tuple[tuple[Role, ...], ...] = (
     ('node',),
     ('manager', 'simulator', 'registry'),
 )
-"""The roles of a stage are imported together, and their forks inherit no later stage."""
+"""The roles in the order of their start, in stages.
+
+The roles of a stage are imported together, and their forks inherit no later stage.
+"""
 STOP_ORDER: tuple[Role, ...] = ('registry', 'manager', 'simulator', 'node', 'coordinator', 'api', 'store')
 """The order in which roles stop: clients before the servers that they act on."""
 SHARED_PROCESS = 'components'

@@ -58,7 +58,7 @@ SHELL_VARIABLE = 'KUBELING_SHELL'
 """Names the cluster's context inside `kctl shell`."""
 
 ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'load balancers': 192}
-"""Owner → second octet of the first of its ADDRESS_BLOCKS."""
+"""For each use of loopback addresses, the second octet of the first of its ADDRESS_BLOCKS."""
 PORTS = {
     'api': range(3, 12),
     'registry': range(15, 16),
@@ -66,7 +66,7 @@ PORTS = {
     'store http': range(41, 50),
     'manager': range(61, 80),
 }
-"""Owner → ports of LOCALHOST above the cluster's port base."""
+"""The ports of each kind of listener on LOCALHOST, as offsets from the cluster's port base."""
 
 _OWN_KEYS = {'members': list, 'agent_ports': int, 'machine': str, 'uid': str, 'ip': str}
 """The keys of cluster.json that are fields of a layout and no settings, with their types."""
@@ -272,7 +272,7 @@ class Layout:
 
     @property
     def release_file(self) -> Path:
-        """The API server's copy of what the store says about the release."""
+        """The file in which the API server copies the store's record of the Kubernetes release."""
         return self.data / 'run' / 'release.json'
 
     def pid_file(self, component: str) -> Path:
@@ -285,7 +285,10 @@ class Layout:
 
     @staticmethod
     def load(data: Path, env: Env) -> Layout | None:
-        """What an earlier `up` wrote; None in a fresh directory. Raises ClusterError when the file is damaged."""
+        """Read the layout from a directory's cluster.json; None if there is none.
+
+        Raises ClusterError when the file is damaged.
+        """
         try:
             text = env.disk.read(data / 'cluster.json')
         except FileNotFoundError:

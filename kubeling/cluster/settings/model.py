@@ -210,7 +210,10 @@ class ClusterSettings:
         restored=False,
         opposite='enable-agent',
     )
-    """The node agent still runs, because the API server and the ingress reach pods through it."""
+    """Whether this server runs no pods.
+
+    The node agent still runs, because the API server and the ingress reach pods through it.
+    """
 
     # The images
     image_sources: tuple[str, ...] = setting(

@@ -36,7 +36,7 @@ class Overrides:
         return SETTINGS[name].name in self.by_name
 
     def __or__(self, other: Overrides) -> Overrides:
-        """The values of both. Those on the right take precedence."""
+        """Merge two sets of values. Those on the right take precedence."""
         return Overrides({**self.by_name, **other.by_name})
 
     def where(self, wanted: Callable[[Setting], bool]) -> Overrides:

@@ -10,7 +10,7 @@ from kubeling.cluster.settings.declaration import UNLIMITED
 from kubeling.cluster.settings.layout import CONFIG_FILE, Role
 
 _TEXT = ['string', 'number', 'boolean']
-"""A text is read as it is written, so `1.35` needs no quotes."""
+"""The JSON types that are accepted for a text. A text is read as it is written, so `1.35` needs no quotes."""
 
 
 def schema(keys: Iterable[Key]) -> Obj:

@@ -36,13 +36,14 @@ from kubeling.cluster.supervisor.warm import Warm, shared
 RESTART_FIRST_S, RESTART_CAP_S = 0.2, 10.0
 """The first and the longest pause before a component is restarted."""
 STABLE_AFTER_S = 30.0
-"""A component that ran this long starts its back-off anew when it dies."""
+"""How long a component must have run for its restart back-off to begin anew."""
 UPKEEP_S = 10.0
-"""A moved data directory, a changed clock and an ageing certificate are noticed within this time."""
+"""The longest pause between checks for a moved data directory, a changed clock and ageing certificates."""
 MANAGERS_WAIT_S = 5.0
-"""Managers start when the API servers and the nodes are ready, or after this time.
+"""The longest time for which the managers' start waits for the API servers and the nodes to be ready.
 
-Without an API server they would fail and back off, and their seventy TLS handshakes would delay the nodes."""
+Without an API server they would fail and back off, and their seventy TLS handshakes would delay the nodes.
+"""
 
 
 @dataclass(slots=True)
@@ -66,7 +67,10 @@ class Supervisor:
     upkeep: Upkeep
     """The upkeep, which runs every UPKEEP_S and when a file of the data directory is deleted."""
     ties: dict[int, Callable[[], str]] = field(default_factory=dict)
-    """Descriptors that become readable once; the function then returns why the cluster must end, if it must."""
+    """Descriptors that can end the cluster, each with a function.
+
+    When one becomes readable, its function returns why the cluster must end, if it must.
+    """
     kept: tuple[int, ...] = ()
     """Descriptors that the components inherit: they live as long as the last of them."""
     _warm: Warm = field(default_factory=Warm)

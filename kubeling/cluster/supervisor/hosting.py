@@ -13,7 +13,7 @@ T = TypeVar('T')
 
 
 class ComponentTask:
-    """The place of one component on the loop. The component can be cancelled, and started again."""
+    """Runs one component as a task of the event loop. The component can be cancelled, and started again."""
 
     def __init__(self, name: str) -> None:
         self.name = name

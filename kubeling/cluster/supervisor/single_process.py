@@ -56,7 +56,7 @@ def main(layout: Layout, components: Sequence[Component], line: socket.socket, o
 
 
 class Logs(io.TextIOBase):
-    """Standard error. It writes to the log of the component whose task is running."""
+    """A replacement for standard error that writes to the log of the component whose task is running."""
 
     def __init__(self, layout: Layout, own: LogFile) -> None:
         self._layout = layout
@@ -88,7 +88,10 @@ class Host:
         self._tasks: dict[Role, dict[str, ComponentTask]] = {role: {} for role in STOP_ORDER}
         self._never_ready = {component.name for component in components}
         self._envs: dict[str, Env] = defaultdict(Env.real)
-        """Each component has its own threads, so that an agent's slow files do not delay the store's."""
+        """The `Env` of each component.
+
+        Each has its own threads, so that an agent's slow files do not delay the store's.
+        """
         self._stopping = False
 
     async def run(self, config: Config, env: Env, ready: process.Ready) -> None:

@@ -28,7 +28,10 @@ class SingleSupervisor(Supervisor):
     _shared: Shared | None = None
 
     def _prepare(self, stage: list[Component]) -> None:
-        """Import nothing. The only child would copy most of those pages, and share them with no other."""
+        """Import no modules before the fork.
+
+        The only child would copy most of those pages, and share them with no other.
+        """
 
     def _launch(self, component: Component, ready: int) -> int:
         self._shared = self._shared or self._fork_shared()

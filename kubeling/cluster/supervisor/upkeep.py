@@ -64,7 +64,7 @@ class Upkeep(ABC):
 
 class LocalUpkeep(Upkeep):
     def __init__(self, layout: Layout, env: Env, report: Report, machine: int | None = None) -> None:
-        """machine: the number that `kctl cluster server` was given."""
+        """Set up the upkeep. `machine` is the number that `kctl cluster server` was given."""
         super().__init__(layout, env)
         self._machine = machine
         self._fresh: tuple[datetime, datetime] | None = None

@@ -67,7 +67,10 @@ def writing(path: Path, head: Obj, passphrase: str, env: Env) -> Iterator[Writer
 
 @contextlib.contextmanager
 def drafted(path: Path, passphrase: str, env: Env) -> Iterator[BinaryIO]:
-    """A new backup, which replaces no file. Raises ClusterError, OSError."""
+    """Yield the stream of a new backup file, which is verified after the block and replaces no file.
+
+    Raises ClusterError, OSError.
+    """
 
     def require_free() -> None:
         if os.path.lexists(path):
@@ -88,7 +91,10 @@ def drafted(path: Path, passphrase: str, env: Env) -> Iterator[BinaryIO]:
 
 @contextlib.contextmanager
 def new_file(path: Path, env: Env, verify: Callable[[BinaryIO], None]) -> Iterator[BinaryIO]:
-    """A file that gets its name once `verify` has read it back from the disk. Raises OSError."""
+    """Yield the stream of a new file, which gets its name once `verify` has read it back from the disk.
+
+    Raises OSError.
+    """
     _sweep(path.parent, env)
     draft = path.with_name(DRAFT + env.new_uid())
     try:
@@ -145,7 +151,10 @@ class Part:
 
 @contextlib.contextmanager
 def reading(path: Path, passphrase: str) -> Iterator[tuple[Obj, Iterator[Part]]]:
-    """The head and the parts. The file is verified once the parts are exhausted. Raises ClusterError, OSError."""
+    """Open a backup, and yield its head and an iterator of its parts.
+
+    The file is verified once the parts are exhausted. Raises ClusterError, OSError.
+    """
     try:
         with path.open('rb') as stream:
             try:

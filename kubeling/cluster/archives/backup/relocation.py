@@ -22,7 +22,7 @@ from kstore.state.fsm import StoreFsm
 
 HOSTNAME = 'kubernetes.io/hostname'
 Listing = Callable[[str], Iterator[tuple[bytes, Obj]]]
-"""Takes the plural of a kind, with its group before it; yields keys and objects."""
+"""A function that yields the stored keys and objects of a resource, given as its group and plural."""
 
 
 @dataclass(frozen=True, slots=True)

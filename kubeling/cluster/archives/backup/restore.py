@@ -109,7 +109,7 @@ def describe(file: Path, passphrase: str) -> list[str]:
 
 
 class _Unpacked:
-    """The parts of a backup, beside the places that they will take."""
+    """The unpacked parts of a backup, staged in the data directory until they replace the existing data."""
 
     def __init__(self, data: Path, options: RestoreOptions, env: Env) -> None:
         self._options = options
@@ -207,7 +207,7 @@ def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None]:
 
 
 def _layout(saved: Layout, here: Layout | None, options: RestoreOptions, env: Env) -> Layout:
-    """The cluster's settings come from the backup, the machine's name and address from this machine."""
+    """Build the restored layout: the cluster's settings from the backup, and the name and address from this machine."""
     own = Overrides.of(here.settings if here else ClusterSettings())
     saved = saved.changed(own.where(lambda setting: not setting.restored))
     if options.nodes and (saved.has_peers or not saved.settings.stores):

@@ -31,7 +31,7 @@ STORE_ATTEMPTS = 5
 class Saved:
     volumes: int = 0
     missing: list[str] = field(default_factory=list)
-    """Sentences about what should be in the backup, and is not or is torn."""
+    """Messages about data that are missing from the backup, or that changed while they were read."""
     notes: list[str] = field(default_factory=list)
     """Warnings that `kctl backup` and `kctl restore` print."""
 

@@ -18,7 +18,7 @@ from kubeling.cluster.archives.backup.file import Part
 from kubeling.cluster.errors import ClusterError
 
 SILENCE_S = 12 * BEAT_S
-"""The volumes of a node that is silent for this long are reported as missing."""
+"""How long a node may be silent before its volumes are reported as missing."""
 FRAME_BYTES_MAX = 1 << 20
 Frames = Iterator[tuple[bytes, bytes]]
 """The kind and the content of each frame of a node's answer."""
@@ -236,7 +236,7 @@ def _result(data: bytes) -> Obj:
 
 
 def torn(volume: Volume, outcome: Obj) -> list[str]:
-    """A warning if a volume was saved from different moments."""
+    """Return a warning if a volume changed while it was read."""
     if not outcome.get('torn'):
         return []
     why = outcome.get('why', 'its node runs a release that pauses no pods')
@@ -244,7 +244,7 @@ def torn(volume: Volume, outcome: Obj) -> list[str]:
 
 
 def disowned(volume: Volume, outcome: Obj) -> list[str]:
-    """A warning if a restored volume has lost owners."""
+    """Return a warning if files of a restored volume could not be given their owners."""
     if not outcome.get('disowned'):
         return []
     return [f"{outcome['disowned']} files of {volume} belong to the node's user, who cannot give them their owners."]

@@ -36,16 +36,19 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
 
 RESERVED = 10
-"""The first addresses of the Services' range. They include those of the API and of the name servers."""
+"""How many addresses at the start of the Service range are never chosen for a Service that has to move.
+
+They include those of the API and of the name servers.
+"""
 _VOLUMES = f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}'
 _KEPT_STATUS = ('qosClass', 'resourceClaimStatuses', 'extendedResourceClaimStatus')
 _MALFORMED = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError)
-"""What code that was written for valid objects raises for others."""
+"""The exceptions that a malformed object can cause in code that expects valid ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The new cluster."""
+    """The addresses, nodes, volume store and certificate authority of the new cluster."""
 
     ranges: Ranges
     nodes: list[str]
@@ -61,7 +64,7 @@ class Copy:
     """The objects of a file, as the new cluster stores them. Raises ClusterError, OSError."""
 
     def __init__(self, file: SavedFile, place: Place, inspector: consent.Inspector | None, env: Env) -> None:
-        """inspector: None if the user trusts the file."""
+        """Read and adapt the file's objects. `inspector` is None if the user trusts the file."""
         self._file = file
         self._place = place
         self._env = env
@@ -85,7 +88,7 @@ class Copy:
                 self._follow_services()
 
     def _read(self, inspector: consent.Inspector | None) -> Iterator[str]:
-        """Read all objects, and yield the reasons to ask the user."""
+        """Read and adapt all objects, and yield the reasons why the file needs the user's consent."""
         with self._file.reading(part := self._file.index.objects) as source:
             for key, obj in objects.read(source, part.room):
                 with _checking(key):
@@ -129,7 +132,10 @@ class Copy:
             annotations_of(obj)[STORE] = self._place.store
 
     def _node(self, node: Obj) -> None:
-        """An agent's Node keeps what users have added. The new agent reports the rest."""
+        """Adapt a Node to the new cluster, or note that it is gone.
+
+        An agent's Node keeps what users have added. The new agent reports the rest.
+        """
         spec = node.setdefault('spec', {})
         metadata = node['metadata']
         name = name_of(node)
@@ -216,7 +222,7 @@ class _Addresses:
         return f'{new[offset]}/{prefix}' if offset < new.num_addresses and int(prefix) >= new.prefixlen else ''
 
     def of_services(self, addresses: list[str]) -> dict[str, str]:
-        """The new address for each of these that is in the old range. Raises ClusterError."""
+        """Map each Service address in the old range to one in the new range. Raises ClusterError."""
         new = self._new.services
         last = self._new.services.num_addresses - 1
         offsets = {a: offset for a in addresses if (offset := _offset(a, self._old.services)) is not None}

@@ -34,7 +34,10 @@ LISTED_MAX = 5
 NODES_MAX, SIMULATED_NODES_MAX = 10, 1000
 """The most nodes that a file may ask for by itself."""
 OBJECTS_FREE_BYTES = 64 << 20
-"""What the objects may take beyond their share of the file. Each store member and API server has all of them."""
+"""How many bytes the unpacked objects may take without consent, beyond the allowed multiple of their packed size.
+
+Each store member and API server holds all objects.
+"""
 FREE_SHARE_MIN = 0.1
 """The share of the free space that the unpacked file must leave."""
 POOL = 'kube-system/load-balancer'
@@ -51,7 +54,7 @@ def require(file: SavedFile, reasons: Iterable[str]) -> None:
 
 
 def of_sizes(file: SavedFile) -> Iterator[str]:
-    """Reasons that the index shows: contents that are far larger than the file."""
+    """Yield a reason to ask for consent if the file's contents unpack to far more than their packed size."""
     objects = file.index.objects
     parts = [part for _, part in file.index.parts()]
     room = sum(part.room for part in parts)
@@ -62,7 +65,7 @@ def of_sizes(file: SavedFile) -> Iterator[str]:
 
 
 def of_nodes(nodes: int, simulated: int) -> Iterator[str]:
-    """Reasons in the numbers of nodes that the user has left to the file."""
+    """Yield the reasons to ask for consent if the file, and not the user, asks for very many nodes."""
     if nodes > NODES_MAX:
         yield f'it has {nodes} nodes, and --nodes was not given'
     if simulated > SIMULATED_NODES_MAX:
@@ -82,7 +85,10 @@ def require_room(file: SavedFile, *needed: tuple[Path, int]) -> None:
 
 @dataclass(frozen=True)
 class Inspector:
-    """Finds the reasons in objects. They go to the store directly, so no API server has checked them."""
+    """Finds the objects of a saved cluster that need the user's consent.
+
+    They go to the store directly, so no API server has checked them.
+    """
 
     choice: Choice
     has_processes: bool
@@ -92,7 +98,10 @@ class Inspector:
     has_namespaces: bool
 
     def reasons(self, plural: str, obj: Obj) -> Iterator[str]:
-        """Raises Damaged for what no cluster can have stored. It puts the object into its normal form."""
+        """Yield the reasons why an object needs consent.
+
+        Raises Damaged for what no cluster can have stored. It puts the object into its normal form.
+        """
         what = f'{obj.get("kind")} {key_of(obj)}'
         if plural == f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}':
             if not all(re.fullmatch(NAME, name) for name in (name_of(obj), obj['spec'].get('source') or 'a')):

@@ -42,7 +42,10 @@ class Job:
     what: str
     """The tree's name in messages."""
     kind: Literal['volume', 'layer', 'files']
-    """A tree of the kind `files` has only directories and regular files, whose attributes do not matter."""
+    """What the tree holds.
+
+    A tree of the kind `files` has only directories and regular files, whose attributes do not matter.
+    """
     tree: Path
     checksum: int | None = None
     """The checksum that a layer must have to be packed."""
@@ -168,7 +171,7 @@ def _begin_to_sync(path: str) -> None:
 
 
 def _noted(found: trees.Attributes) -> tuple[int, int] | None:
-    """The owner that a file should have had; None if it has no such note."""
+    """The intended uid and gid in a file's extended attributes; None if they are missing or invalid."""
     uid, _, gid = found.extended.get(OWNER, b'')[:24].partition(b':')
     is_valid = uid.isdigit() and gid.isdigit() and max(int(uid), int(gid)) < (1 << 32) - 1
     return (int(uid), int(gid)) if is_valid else None

@@ -37,7 +37,7 @@ HEAD = b'%b%d\n' % (MAGIC, VERSION)
 TRAILER = struct.Struct('>QQIQ4s')
 END = b'end\n'
 INDEX_BYTES_MAX = 16 << 20
-"""A file with a larger index is refused."""
+"""The size limit of a saved cluster's index. A file with a larger one is refused."""
 TEXT_CHARS_MAX = 300
 _HEAD = re.compile(MAGIC + rb'(\d{1,9})\n')
 

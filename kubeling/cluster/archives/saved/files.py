@@ -57,7 +57,10 @@ class Files:
 
     @contextlib.contextmanager
     def unpacking(self, ids: Ids | None, *, sync: bool) -> Iterator[None]:
-        """Unpack all in other processes during the block. Raises ClusterError, OSError."""
+        """Unpack the volumes, layers and image registry in child processes during the block.
+
+        Raises ClusterError, OSError.
+        """
         index = self.file.index
         volumes = [
             Job(f'volume {name}', 'volume', self.volumes / name / DATA, part=volume.part, size=volume.size)

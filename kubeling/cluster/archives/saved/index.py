@@ -23,7 +23,7 @@ from kubeling.cluster.settings.overrides import Overrides
 NAME = '[a-z0-9][-a-z0-9.]{0,252}'
 """The name of a volume or a node."""
 IMAGE_NAMES_MAX = 5000
-"""Each takes a synced file."""
+"""The most images, tags and digests in a saved cluster. Each takes a synced file."""
 Line = Annotated[str, Field(pattern=r'^[^\p{Cc}]*$', max_length=4096)]
 Digest = Annotated[str, Field(pattern=r'^sha256:[0-9a-f]{64}$')]
 Count = Annotated[int, Field(ge=0, lt=1 << 60)]
@@ -38,7 +38,10 @@ _Travelling = create_model('Settings', **_FIELDS)
 
 
 def read_settings(content: object) -> ClusterSettings:
-    """Read the settings that travel, and ignore all other keys. Raises ValidationError."""
+    """Read the settings that a saved cluster passes on to its copies, and ignore all other keys.
+
+    Raises ValidationError.
+    """
     return Overrides(dict(_Travelling.model_validate(content))).applied_to(ClusterSettings())
 
 
@@ -47,7 +50,7 @@ Settings = Annotated[
     PlainValidator(read_settings),
     PlainSerializer(lambda settings: stored.travelling(settings).by_name),
 ]
-"""The settings that travel. The others have their defaults."""
+"""The settings that a saved cluster passes on to its copies. The others have their defaults."""
 
 
 class Ranges(BaseModel):
@@ -107,7 +110,7 @@ class Index(BaseModel):
     choice: Choice
     settings: Settings
     options: list[Line] = Field(max_length=1000)
-    """The options that name something of the machine. They are only shown."""
+    """The original's options that refer to its machine, such as ports and paths. They are only shown."""
     ranges: Ranges
     authority: str = Field(max_length=1 << 16)
     """The certificates of the cluster's authority, as PEM. They tell what it has signed."""

@@ -17,10 +17,10 @@ from kubeling.cluster.plan import SECRET_KEYS
 from kubeling.cluster.settings.layout import Layout
 
 AUTHORITIES = {'ca': 'this cluster', 'front-proxy-ca': "this cluster's front proxy", 'store-ca': "this cluster's store"}
-"""What the certificates of each authority open."""
+"""For each certificate authority, the words for what its certificates give access to."""
 DECODED_BYTES_MAX = 64 << 20
 DEPTH_MAX = 12
-"""How much of one object is decoded, and through how many encodings."""
+"""The limits on decoding one object: its decoded size, and the depth of nested encodings."""
 _SAMPLE = re.compile(rb'[A-Za-z0-9+/=]{43,}')
 _LAST_LINE = re.compile(rb'\S+\s+-----END')
 """The last line of a key in PEM. It is of the public half, which a certificate has too."""
@@ -31,15 +31,18 @@ _GZIP = b'\x1f\x8b\x08'
 @dataclass(slots=True)
 class Found:
     key: str = ''
-    """The file of a key that the object has."""
+    """The file of a cluster key that was found in the object; empty if none was."""
     opens: str = ''
-    """What a certificate in the object opens."""
+    """What a client certificate in the object gives access to; empty if none was found."""
     is_partial: bool = False
     """Whether a limit has ended the search."""
 
 
 class Search:
-    """Users give keys to an operator, such as cert-manager, or to a monitor of the store."""
+    """Searches objects for the cluster's private keys and client certificates.
+
+    Users give keys to an operator, such as cert-manager, or to a monitor of the store.
+    """
 
     def __init__(self, layout: Layout, env: Env) -> None:
         self._samples: dict[bytes, str] = {}

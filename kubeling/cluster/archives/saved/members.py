@@ -55,7 +55,10 @@ def create(
 async def _make_members(
     layout: Layout, puts: Iterator[tuple[bytes, bytes]], revision: int, folder: Path, env: Env
 ) -> None:
-    """Resource versions go on above the saved `revision`, because objects and volumes may refer to earlier ones."""
+    """Create the directories of the store's members with these keys and values.
+
+    Resource versions go on above the saved `revision`, because objects and volumes may refer to earlier ones.
+    """
     fsm = StoreFsm(Engine(MemoryBackend()))
     snapshot = folder / 'snapshot'
     fsm.store.revision += revision

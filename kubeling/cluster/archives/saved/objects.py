@@ -24,9 +24,9 @@ from kubeling.cluster.machines import keys
 
 LENGTHS = struct.Struct('>HI')
 OVERHEAD_BYTES = 1024
-"""What an object counts beside its text, so that one limit also bounds the number of objects."""
+"""The bytes that each object counts besides its text, so that one limit also bounds the number of objects."""
 ROOM_MAX = 2 << 30
-"""The store's usual quota."""
+"""The size limit of a saved cluster's unpacked objects, which is the store's usual quota."""
 ANONYMOUS = ('ranges',)
 """The stored values that are no API objects, and have no uid."""
 _UID = re.compile(r'[-0-9A-Za-z]{1,64}')
@@ -60,7 +60,10 @@ def plural_of(key: str) -> str:
 
 
 def scrub(key: str, obj: Obj) -> bool:
-    """Remove the credentials and the holder from an object. Returns False if all of it belongs to one cluster."""
+    """Remove a token Secret's credentials or a Lease's holder.
+
+    Returns False if the whole object belongs to one cluster, and must be left out.
+    """
     plural = plural_of(key)
     if plural in _TRANSIENT or key in _OWN or _is_own(plural, obj):
         return False
@@ -109,7 +112,10 @@ def write(objects: Iterable[tuple[str, bytes]], out: BinaryIO) -> int:
 
 
 def read(source: BinaryIO, room: int) -> Iterator[tuple[str, Obj]]:
-    """The keys and objects. Each object has the name of its key, and a uid that is fit for a path. Raises Damaged."""
+    """Yield the keys and objects of a saved cluster.
+
+    Each object has the name of its key, and a uid that is fit for a path. Raises Damaged.
+    """
     while lengths := source.read(LENGTHS.size):
         key_size, size = LENGTHS.unpack(lengths.ljust(LENGTHS.size, b'\xff'))
         if key_size > KEY_BYTES_MAX or size > VALUE_BYTES_MAX:

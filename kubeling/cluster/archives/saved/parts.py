@@ -24,11 +24,11 @@ class Damaged(Exception):
 class Part(NamedTuple):
     at: int
     packed: int
-    """Its length in the file."""
+    """The part's length in the file."""
     crc: int
-    """The CRC-32 of these bytes."""
+    """The CRC-32 of the part's bytes in the file."""
     room: int
-    """The most bytes that its content takes when it is unpacked. Readers stop there."""
+    """The most bytes that the part's content takes when it is unpacked. Readers stop there."""
 
 
 def write(fd: int, produce: Callable[[BinaryIO], int]) -> Part:

@@ -63,7 +63,10 @@ from kubeling.cluster.settings.stored import travelling
 from kubeling.files import git_warning
 
 ATTEMPTS = 3
-"""A save begins again if a volume changes although its pods are paused, as when another pod starts."""
+"""The most attempts to save a cluster.
+
+A save begins again if a volume changes although its pods are paused, as when another pod starts.
+"""
 PAGE_KEYS = 500
 SLICES = f'{REGISTRY}discovery.k8s.io/endpointslices/'
 
@@ -111,7 +114,7 @@ def _require_replaceable(path: Path) -> None:
 
 @dataclass
 class _Saving:
-    """One attempt."""
+    """One attempt to write a cluster to the open file `fd`."""
 
     layout: Layout
     fd: int
@@ -230,7 +233,10 @@ class _Saving:
         return revision, choice, {item.key: item.value for item in items}
 
     def _copy_of_store(self, folder: Path) -> Layout:
-        """Copy what the members need. Their start converts files, which an earlier release then cannot read."""
+        """Copy a stopped store into `folder`, and return the copy's layout.
+
+        Starting the original would convert its files, which an earlier Kubeling version then cannot read.
+        """
         layout = self.layout
         members = [layout.store_data(n) for n in range(1, layout.settings.stores + 1)]
         roster = Roster.of(layout, self.env)
@@ -328,7 +334,10 @@ class _Saving:
 
     @contextlib.contextmanager
     def _scratch(self) -> Iterator[Path]:
-        """An empty directory. What a killed save has left there is removed first."""
+        """Yield an empty scratch directory, and remove it afterwards.
+
+        What a killed save has left there is removed first.
+        """
         folder = self.layout.data / 'run' / 'saving'
         remove_tree(folder)
         self.env.disk.mkdir(folder)

@@ -90,7 +90,10 @@ class Origin:
     def launched(
         self, layout: Layout, env: Env, lock: int, say: Callable[[str], None], *, owner: int | None, movable: bool
     ) -> Iterator[tuple[Layout, int]]:
-        """Create the cluster, and do as `launch.launched`. After the block, wait for its pods and Services."""
+        """Create the cluster from the file, and start it as `launch.launched` does.
+
+        After the block, wait for its pods and Services.
+        """
         _require_new(layout.data, env)
         with contextlib.ExitStack() as stack:
             with _undone(layout, env, keep_directory=self._had_directory):
@@ -235,7 +238,7 @@ def _require_new(data: Path, env: Env) -> None:
 
 @contextlib.contextmanager
 def _emptied(directory: Path, env: Env) -> Iterator[None]:
-    """An empty directory for the time of the block."""
+    """Create or empty a directory for the block, and remove it afterwards."""
     remove_tree(directory)
     env.disk.mkdir(directory)
     try:

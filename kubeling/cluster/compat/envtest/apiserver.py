@@ -141,7 +141,10 @@ def _durations(flags: Flags, warn: nearest.Warn) -> dict[str, int]:
 
 
 def _issuer(flags: Flags, warn: nearest.Warn) -> dict[str, Any]:
-    """The first issuer signs tokens. All of them are the audiences, unless `--api-audiences` names others."""
+    """The settings for `--service-account-issuer`.
+
+    The first issuer signs tokens. All of them are the audiences, unless `--api-audiences` names others.
+    """
     issuers = flags.each('service-account-issuer')
     if not issuers:
         return {}

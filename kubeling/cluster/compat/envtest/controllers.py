@@ -29,10 +29,13 @@ PODS_PER_NODE = 250
 
 
 class Controllers:
-    """The controllers of a switch. envtest keeps the key of its authority, so they get their certificates from ours."""
+    """The controllers that `kctl envtest --with` runs beside the API server.
+
+    Their certificates come from an authority of ours, because envtest does not share its key.
+    """
 
     def __init__(self, switch: str, api: ApiConfig, folder: Path, env: Env) -> None:
-        """Write their credentials to `folder`. Raises OSError."""
+        """Write the controllers' credentials to `folder`. Raises OSError."""
         authority = Authority(folder, env)
         trusted = folder / 'client-ca.crt'
         pods = switch == 'pods'
@@ -49,7 +52,7 @@ class Controllers:
         if pods:  # the default StorageClass; the CRDs of the other add-ons would collide with a suite's own
             changes |= {'addons': True, 'disable_addons': tuple(name for name in addons.names() if name != 'storage')}
         self.api = api.model_copy(update=changes)
-        """The settings of the server, which now trusts them."""
+        """The API server's settings, changed so that it trusts the controllers' certificates."""
         control: dict[str, Any] = {
             'kubeconfig': credentials(MANAGER),
             'scheduler_kubeconfig': credentials(SCHEDULER),

@@ -15,7 +15,10 @@ from kubeling.cluster.compat.nearest import Warn
 
 
 class Flags:
-    """Flags by name. Each is taken out when it is used, so the unknown ones remain."""
+    """The parsed flags of a Go program's command line.
+
+    Each is taken out when it is used, so the unknown ones remain.
+    """
 
     def __init__(self, arguments: Sequence[str]) -> None:
         self.left: dict[str, list[str]] = {}

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from kcore.tasks import BadSetting
 
 SWITCHES = ('gc', 'controllers', 'pods')
-"""Each includes those before it."""
+"""The values of `--with`. Each includes those before it."""
 
 
 def highest(given: Collection[str]) -> str:

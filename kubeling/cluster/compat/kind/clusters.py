@@ -1,4 +1,7 @@
-"""kind knows a cluster by its name alone. So each has a data directory of that name below the user's own."""
+"""Finds, lists and deletes the clusters of `kctl kind`. kind knows a cluster by its name alone.
+
+So each has a data directory of that name below the user's own.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from kubeling.cluster.settings.layout import Layout
 from kubeling.files import user_folder
 
 NAME = re.compile(r'[a-z0-9]([-.a-z0-9]{0,47}[a-z0-9])?')
-"""With `-control-plane`, a name must fit into the label of a node."""
+"""The pattern of a cluster's name. With `-control-plane`, a name must fit into the label of a node."""
 
 
 def _home() -> Path:

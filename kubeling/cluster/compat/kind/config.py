@@ -22,7 +22,7 @@ class _Part(BaseModel):
     @model_validator(mode='before')
     @classmethod
     def _without_empty_values(cls, given: Any) -> Any:
-        """kind takes an empty value for the default."""
+        """Drop the empty values, which mean the default in kind."""
         if not isinstance(given, dict):
             return given
         return {key: value for key, value in given.items() if value not in (None, '')}
