@@ -140,7 +140,8 @@ class Upstream:
         """Run Kubernetes at its fastest: no TLS to etcd, no election, and controllers without rate limits or RBAC."""
         with tempfile.TemporaryDirectory(prefix='bench-') as folder, contextlib.ExitStack() as stack:
             side = sides.Side('kubernetes', Path(folder), stack, self.folder)
-            side.gates, began = self.gates, now()
+            side.gates = self.gates
+            began = now()
             sides.start_api_server(side, _start_etcd(side), '--profiling=false')
             side.wait_until_ready()
             common = ('--kubeconfig', side.kubeconfig, '--secure-port=0', '--leader-elect=false')

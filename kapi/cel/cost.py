@@ -209,7 +209,8 @@ class _Estimate:
             case '_[_]' if any(o.parameters and o.parameters[0].name != OPTIONAL for o in node.overloads):
                 return _Value(_total(given, 1), t, given[0].elements, self._step(given[0], lambda decl: decl.items))
         if node.overloads and node.overloads[0].library == 'list extensions':
-            cost, size = _new_list(name, node.overloads, given[0].size, node.e.parts[node.e.kind == 'method' :])
+            arguments = node.e.parts[1:] if node.e.kind == 'method' else node.e.parts
+            cost, size = _new_list(name, node.overloads, given[0].size, arguments)
             return _Value(_total(given, cost), t, size)
         limit = node.e.parts[2].value if name == 'split' and len(given) == 3 else None
         found = [_overload(name, overload, given) for overload in node.overloads]

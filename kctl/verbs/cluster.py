@@ -118,7 +118,8 @@ def _restartable(start: Callable[..., None]) -> Callable[..., None]:
     def checked(*, data_dir: Path, **options: object) -> None:
         from kubeling.cluster.directory import hints, supervisors  # noqa: PLC0415
 
-        layout = loaded(data_dir, env := Env.real())
+        env = Env.real()
+        layout = loaded(data_dir, env)
         if layout.has_peers:
             raise ClusterError(
                 f'this machine runs in the foreground: run `{hints.cluster(layout, "down")}` and then '

@@ -208,7 +208,8 @@ def delete_clusters(names: Sequence[str], file: str, *, all_: bool) -> None:
     env = Env.real()
     if not (names or all_):
         raise CommandError('no cluster names provided')
-    for name in (names := clusters.names(env) if all_ else names):
+    names = clusters.names(env) if all_ else names
+    for name in names:
         _delete(name, file, env)
     _remark(f'Deleted clusters: {_quoted(names)}')
 
@@ -231,7 +232,8 @@ def _quoted(names: Sequence[str]) -> str:
 def get_clusters() -> None:
     """Print the names of the clusters."""
     env = Env.real()
-    for name in (names := clusters.names(env)):
+    names = clusters.names(env)
+    for name in names:
         say(name)
         stopped = clusters.why_stopped(Layout.load_or_default(clusters.data_of(name), env), env)
         if stopped:
@@ -287,7 +289,8 @@ def export_logs(directory: Path | None, name: str) -> None:
 
 @contextlib.contextmanager
 def _targets(name: str, nodes: Sequence[str]) -> Iterator[list[image_nodes.Node]]:
-    layout = clusters.find(name, env := Env.real())
+    env = Env.real()
+    layout = clusters.find(name, env)
     stopped = clusters.why_stopped(layout, env)
     if stopped:
         raise ClusterError(f'{stopped}.')
@@ -328,7 +331,8 @@ def _load_image(image: str, nodes: Sequence[image_nodes.Node]) -> int:
             if ours:
                 _warn(f'both {engine} and `kctl image build` have "{image}"; that of {engine} is loaded')
             with tempfile.TemporaryDirectory(prefix='kubeling-') as folder:
-                images.save(engine, image, archive := Path(folder) / 'image.tar')
+                archive = Path(folder) / 'image.tar'
+                images.save(engine, image, archive)
                 return image_nodes.load_archive(str(archive), image, nodes)  # Podman has named it localhost/…
         if ours is None:
             raise CommandError(f'image: "{image}" not present locally: not in Docker, Podman or `kctl image build`')

@@ -29,7 +29,8 @@ def command(data_dir: Path, node: str | None, program: tuple[str, ...]) -> None:
     with imports.quickly():
         from kubeling.cluster.access import shell  # noqa: PLC0415
 
-    layout = loaded(data_dir, env := Env.real())
+    env = Env.real()
+    layout = loaded(data_dir, env)
     shell.enter(layout, node, env)
     variables = shell.environment(layout, os.environ, env)
     if not program and sys.stdin.isatty():

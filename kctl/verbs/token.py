@@ -57,7 +57,8 @@ def create(session: Session, role: str, ttl: str | None, description: str, *, jo
     """Make a token and print it."""
     lasts_s = seconds(ttl or TTLS[role])
     infos = session.http.get(PUBLIC, {'fieldSelector': 'metadata.name=cluster-info'}).get('items') or [{}]
-    if ROSTER_ENTRY in (data := infos[0].get('data') or {}):
+    data = infos[0].get('data') or {}
+    if ROSTER_ENTRY in data:
         with imports.quickly():
             from knode.agent.discovery import servers_of  # noqa: PLC0415
             from kubeling.cluster.machines import tokens  # noqa: PLC0415
@@ -88,7 +89,8 @@ def join_command(session: Session, token: str) -> str:
     from kubeling.cluster.directory.supervisors import data_of  # noqa: PLC0415 — loads psutil
 
     found = f'kctl agent --server {",".join(session.config.servers)} --token {token}'
-    data = data_of(session.flags.files(), session.flags.context, env := Env.real())
+    env = Env.real()
+    data = data_of(session.flags.files(), session.flags.context, env)
     if data and (layout := Layout.load_or_default(data, env)).settings.is_private:
         found += f' --pod-network private --cluster-cidr {layout.cluster_cidr} --service-cidr {layout.service_cidr}'
     services = session.http.get(

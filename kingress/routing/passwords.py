@@ -66,7 +66,8 @@ def _users(htpasswd: bytes) -> dict[bytes, bytes]:
     for number, line in enumerate(map(bytes.strip, htpasswd.splitlines()), 1):
         if not line or line.startswith(b'#'):
             continue
-        user, hashed, *_ = *line.split(b':'), b''
+        user, _, rest = line.partition(b':')
+        hashed = rest.partition(b':')[0]
         scheme = _HASHES.identify(hashed)
         if scheme is None:
             raise ValueError(f'line {number} is not USER:HASH as htpasswd writes it')

@@ -70,7 +70,8 @@ class Networked:
         router = await self._networks.router()
         if router != self._router:  # a zygote of the one before cannot enter this one's pods
             await self._zygote.close()
-            self._zygote.ids, self._zygote.keeps = self._networks.ids, self._networks.keeping()
+            self._zygote.keeps = self._networks.keeping()
+            self._zygote.ids = self._networks.ids
             self._router = router
         return self._networks
 

@@ -75,7 +75,8 @@ class NodeLogs:
 def _select(path: Path, query: Mapping[str, str]) -> bytes:
     """The lines of a file that the query asks for. Raises BadRequestError, ValueError."""
     text = end_of(path, QUERY_BYTES_MAX)
-    lines = text.split(b'\n')[len(text) == QUERY_BYTES_MAX : -1]
+    first_whole_line = 1 if len(text) == QUERY_BYTES_MAX else 0
+    lines = text.split(b'\n')[first_whole_line:-1]
     since, until = (parse_time(query[k]) if query.get(k) else None for k in ('sinceTime', 'untilTime'))
     if since or until:
         dated = ((parse_time(found[1].decode()), line) for line in lines if (found := _TIME.search(line)))

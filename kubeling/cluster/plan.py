@@ -158,12 +158,13 @@ class Plan:
     @cached_property
     def _pki(self) -> Path:
         """The directory of keys. Only a new cluster gets new ones, which would void Secrets and credentials."""
-        lay, disk = self._layout, self._env.disk
+        lay = self._layout
+        disk = self._env.disk
         lost = [name for name in self._keys if not (disk.exists(lay.pki / name) and disk.read(lay.pki / name))]
         if lost and disk.exists(lay.data / 'cluster.json'):
             raise ClusterError(
                 f'{lay.pki} has lost {", ".join(lost)}; put the files back'
-                f'{" or copy them from another server" * lay.has_peers}, or {intact.RESTORE}.'
+                f'{" or copy them from another server" if lay.has_peers else ""}, or {intact.RESTORE}.'
             )
         return lay.pki
 
@@ -373,7 +374,8 @@ class Plan:
         }
 
     def _node_flags(self, n: int) -> dict[str, str]:
-        lay, name = self._layout, name_of('node', n)
+        lay = self._layout
+        name = name_of('node', n)
         certificate, key = self._node_pair(n)
         return {
             'name': lay.node_name(n),
@@ -423,7 +425,8 @@ class Plan:
         return self._admin_urls()
 
     def _write_kubeconfig(self, leaf: Leaf, *, people: bool = False) -> None:
-        lay, disk = self._layout, self._env.disk
+        lay = self._layout
+        disk = self._env.disk
         certificate, key = self._authority.ensure(leaf, anew=self._anew)
         text = kubeconfig(
             self._admin_urls() if people else lay.api_urls(),

@@ -54,7 +54,8 @@ class Access(Assertions):
     @namespace.setter
     def namespace(self, name: str) -> None:
         site = self._world.site
-        self._namespace, self.kubeconfig = name, site.write_kubeconfig('kubeconfig', name, site.token(ADMIN))
+        self.kubeconfig = site.write_kubeconfig('kubeconfig', name, site.token(ADMIN))
+        self._namespace = name
 
     @property
     def url(self) -> str:

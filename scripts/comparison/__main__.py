@@ -14,7 +14,7 @@ def main(arguments: list[str]) -> int:
     named = MODES.get(''.join(arguments[:1]))
     mode = importlib.import_module(f'scripts.comparison.{named or "command"}')
     try:
-        return int(mode.main(arguments[bool(named) :]))
+        return int(mode.main(arguments[1:] if named else arguments))
     except SetupError as error:
         print(f'twin: {error}', file=sys.stderr)
         return 2

@@ -228,7 +228,8 @@ class _Reader:
     def _rewrite(self, line: Line, words: list[str]) -> tuple[Rename, bool]:
         """Read a `rewrite` directive. Its `answer` clauses are ignored: an answer always has its question's name."""
         goes_on = words[:1] == ['continue']
-        words = words[words[:1] in (['continue'], ['stop']) :]
+        if words[:1] in (['continue'], ['stop']):
+            words = words[1:]
         words = words[: words.index('answer')] if 'answer' in words else words
         match words:
             case ['name', old, new] | ['name', 'exact', old, new]:

@@ -131,7 +131,8 @@ class Switches:
             return
         if thread:
             asked.answer()
-            thread.ids, thread.raised = new, thread.raised and new.uids == old.uids
+            thread.raised = thread.raised and new.uids == old.uids
+            thread.ids = new
         elif new == old:
             asked.answer()
         else:
@@ -181,7 +182,8 @@ class Switches:
         with contextlib.suppress(ProcessLookupError, FileNotFoundError, ChildProcessError):  # killed meanwhile
             if event == tracing.EXEC:  # the thread has taken the id of its process
                 self._threads[tid] = moved = self._threads.pop(Tracee(tid).other_thread())
-                moved.tid, moved.ids = tid, moved.ids.after_exec()
+                moved.ids = moved.ids.after_exec()
+                moved.tid = tid
                 moved.executed = True
                 moved.crowded = False
                 moved.raised = False

@@ -51,11 +51,13 @@ class Journal:
         journal = Journal(**{f.name: state[f.name] for f in fields(Journal) if f.name in state})
         if journal.running:
             with contextlib.suppress(BlockingIOError), run_lock(layout, fcntl.LOCK_SH | fcntl.LOCK_NB):
-                journal.running, journal.error = False, f'the one that began at {journal.attempted} was interrupted'
+                journal.running = False
+                journal.error = f'the one that began at {journal.attempted} was interrupted'
         return journal
 
     def succeed(self, file: Path, env: Env) -> None:
-        self.succeeded, self.file = env.clock.wall().isoformat(timespec='seconds'), str(file.absolute())
+        self.succeeded = env.clock.wall().isoformat(timespec='seconds')
+        self.file = str(file.absolute())
 
     def summary(self, now: datetime) -> str:
         """One line for people; empty if there is nothing to say."""
@@ -73,7 +75,8 @@ class Journal:
 def changed(layout: Layout, env: Env) -> Iterator[Journal]:
     """Read, change and write the journal, one process at a time. Raises OSError."""
     with locked(layout.data, os.O_RDONLY, fcntl.LOCK_EX):
-        yield (journal := Journal.load(layout, env))
+        journal = Journal.load(layout, env)
+        yield journal
         write_state(env.disk, layout.data / FILE, asdict(journal))
 
 

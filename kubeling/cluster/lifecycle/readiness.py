@@ -23,6 +23,7 @@ from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, STORE_START_S, Watcher, holds
 from kubeling.cluster.settings.components import name_of
 from kubeling.cluster.settings.layout import Layout, Role
+from kubeling.text.counts import counted
 
 
 class Reports:
@@ -106,7 +107,7 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
 async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> None:
     names = {layout.node_name(n) for n in range(1, layout.settings.nodes + 1)}
     await Watcher(client, progress).until(
-        f'{layout.settings.nodes} node{"s" * (layout.settings.nodes != 1)} Ready',
+        f'{counted(layout.settings.nodes, "node")} Ready',
         NODES,
         lambda nodes: names <= {n['metadata']['name'] for n in nodes if holds(n, 'Ready')},
         hint=f'see {layout.log("node-1")}',
@@ -134,10 +135,10 @@ async def _components(layout: Layout, reports: Reports, progress: Progress) -> N
             'node',
             layout.settings.nodes,
             layout.settings.nodes,
-            f'{layout.settings.nodes} node agent{"s" * (layout.settings.nodes != 1)}',
+            counted(layout.settings.nodes, 'node agent'),
         ),
         ('manager', layout.settings.managers, 1, managers or 'controller manager and scheduler'),
-        ('simulator', layout.simulators, layout.simulators, f'{simulated} simulated node{"s" * (simulated != 1)}'),
+        ('simulator', layout.simulators, layout.simulators, counted(simulated, 'simulated node')),
         ('registry', layout.settings.registry, 1, f'registry at {layout.registry_host}'),
     )
     for role, count, need, what in (part for part in parts if part[1]):

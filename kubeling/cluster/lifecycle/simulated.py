@@ -12,6 +12,7 @@ from kcore.meta.gvk import NODES
 from kcore.meta.objects import name_of
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.progress import Progress
+from kubeling.text.counts import counted
 
 
 async def delete_surplus(client: Client, wanted: int, progress: Progress) -> None:
@@ -29,7 +30,7 @@ async def delete_surplus(client: Client, wanted: int, progress: Progress) -> Non
         nodes = (await client.list(NODES, label_selector=later, metadata_only=True)).items
         surplus = [name for name in map(name_of, nodes) if node_number(name) > wanted]
         if surplus:
-            progress.say(f'Deleting {len(surplus)} simulated node{"s" * (len(surplus) != 1)} of an earlier start.')
+            progress.say(f'Deleting {counted(len(surplus), "simulated node")} of an earlier start.')
             await asyncio.gather(*map(delete, surplus))
     except ClientError as e:
         raise ClusterError(f'the simulated nodes beyond {wanted} were not deleted: {e}') from e

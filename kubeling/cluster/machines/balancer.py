@@ -79,7 +79,8 @@ class Balancer:
 
     def update(self, servers: Sequence[Address], unhealthy: Collection[Address] = ()) -> None:
         """Set the API servers, the preferred one first, and those of them that are unhealthy."""
-        self._servers, self._down = servers, set(unhealthy)
+        self._servers = servers
+        self._down = set(unhealthy)
         self._close_dead()
 
     async def run(self) -> NoReturn:

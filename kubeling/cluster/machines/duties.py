@@ -101,7 +101,8 @@ class ServerDuties:
         if self._urls != roster.urls() or not self._fresh[0] <= self._env.clock.wall() < self._fresh[1]:
             plan = ServerPlan(self._layout, self._env)
             plan.prepare()
-            self._urls, self._fresh = roster.urls(), plan.fresh()
+            self._fresh = plan.fresh()
+            self._urls = roster.urls()
 
     def _amend(self, roster: Roster) -> Roster:
         """Update the roster with this server's entry, a pending `--machine-programs`, and a renewed authority."""

@@ -74,7 +74,8 @@ async def _kill(layout: MachineLayout, who: str, signal: str, env: Env) -> str:
     require_server(layout)
     number = status.signal_named(signal)
     found = await overview.servers(layout, env)
-    if component not in (names := [c.name for c in everyone(layout)]):
+    names = [c.name for c in everyone(layout)]
+    if component not in names:
         raise ClusterError(f'there is no component {component}; a server has {", ".join(names)}.')
     if machine not in {*found.apis, *found.stores}:
         raise ClusterError(f'{machine} is not a running server; run this command on that machine.')

@@ -106,7 +106,8 @@ def _only(rule: Obj, name: str) -> bool:
 def _check(found: overview.Overview, here: str, name: str) -> None:
     if not found.apis:
         raise ClusterError(f'no API server answers here. {found.tolerance()}')
-    if name not in (names := [release.machine for release in found.releases()]):
+    names = [release.machine for release in found.releases()]
+    if name not in names:
         raise ClusterError(f'there is no machine {name}; the cluster has {", ".join(names)}.')
     if name == here:
         raise ClusterError('a server cannot remove itself; run this command on another server.')

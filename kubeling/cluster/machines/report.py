@@ -56,7 +56,12 @@ class Report:
         node = found.nodes.get(name)
         contact = self.contacts.get(name, Contact())
         manager = 'leads' if name == found.manager else 'standby'
-        api = 'ok' if name in found.apis else 'separate' if name in found.rivals else 'unavailable'
+        if name in found.apis:
+            api = 'ok'
+        elif name in found.rivals:
+            api = 'separate'
+        else:
+            api = 'unavailable'
         return {
             'machine': name,
             'role': 'server' if server else 'agent',
@@ -79,7 +84,11 @@ class Report:
         found = self.found
         if name not in found.stores:
             return 'separate' if name in found.rivals else 'unreachable'
-        return 'leader' if name == found.leader else 'follower' if name in found.voting else 'learner'
+        if name == found.leader:
+            return 'leader'
+        if name in found.voting:
+            return 'follower'
+        return 'learner'
 
     def table(self) -> str:
         rows = []

@@ -81,7 +81,8 @@ async def _distribute(client: Client, layout: MachineLayout, before: SharedKeys,
     def announce(roster: Roster) -> None:
         if roster.keys != before.generation:
             raise ClusterError('another rotation is in progress.')
-        roster.keys, roster.authority = keys.generation, keys.files['ca.crt']
+        roster.keys = keys.generation
+        roster.authority = keys.files['ca.crt']
 
     await client.create(SECRETS, keys.to_secret(keys.generation, before.files[TRANSFER_KEY]))
     await _confirmed(client, await change(client, layout, announce))

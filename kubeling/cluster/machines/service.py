@@ -88,7 +88,8 @@ def unit(layout: MachineLayout, *, user: bool) -> str:
         'Environment=' + _quoted(f'PATH={os.environ.get("PATH", os.defpath)}'),
         'EnvironmentFile=-' + str(_variables_file(user=user)).replace('%', '%%'),
     ]
-    if re.fullmatch(r'[^\n]*[^\s\\]', directory := os.getcwd()):  # for relative paths in variables; it has no quoting
+    directory = os.getcwd()
+    if re.fullmatch(r'[^\n]*[^\s\\]', directory):  # for relative paths in variables; it has no quoting
         settings.append('WorkingDirectory=-' + directory.replace('%', '%%'))
     if not user:
         uid = layout.data.stat().st_uid
@@ -154,7 +155,7 @@ def install(layout: MachineLayout, env: Env, *, user: bool) -> str:
 async def _await_start(layout: MachineLayout, env: Env, *, user: bool) -> str:
     """Why the unit has not come up; empty if it has. systemd calls a unit active before it executes the program."""
     began = absent = env.clock.monotonic()
-    journal = f'see `journalctl{" --user" * user} -u kubeling`.'
+    journal = f'see `journalctl{" --user" if user else ""} -u kubeling`.'
     while (now := env.clock.monotonic()) - absent < SETTLED_S:
         shown = _systemctl('show', '--property=SubState,ExecMainStatus', NAME, user=user)
         state = dict(line.partition('=')[::2] for line in shown.splitlines())

@@ -109,7 +109,8 @@ def own_addresses() -> list[str]:
 
 def check_addresses(layout: MachineLayout) -> None:
     """Check that the machine's addresses can be used. Raises ClusterError."""
-    if layout.ip not in (own := own_addresses()):
+    own = own_addresses()
+    if layout.ip not in own:
         has = ', '.join(own) or 'none'
         raise ClusterError(f'{layout.ip} is not an IPv4 address at which other machines reach this one; it has {has}.')
     for name, cidr in (('pods', layout.cluster_cidr), ('Services', layout.service_cidr)):

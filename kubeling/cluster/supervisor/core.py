@@ -197,7 +197,9 @@ class Supervisor:
         pid = self._launch(child.component, ready)
         os.close(ready)
         self._selector.register(child.readiness, selectors.EVENT_READ, partial(self._hear, child))
-        child.pid, child.started, child.restart_at = pid, self.env.clock.monotonic(), None
+        child.pid = pid
+        child.started = self.env.clock.monotonic()
+        child.restart_at = None
         self._remember(child)
         self.report('started', child.component.name, str(pid))
 

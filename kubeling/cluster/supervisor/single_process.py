@@ -66,7 +66,8 @@ class Logs(io.TextIOBase):
     def enter(self, name: str) -> None:
         """Give the running task, and all that it starts, the log of a component."""
         file = LogFile(self._layout.log(name), self._descriptors.get(name, NEW))
-        self._files[file.fileno()], self._descriptors[name] = file, file.fileno()
+        self._files[file.fileno()] = file
+        self._descriptors[name] = file.fileno()
         log.DESCRIPTOR.set(file.fileno())
         structlog.contextvars.bind_contextvars(component=name)
 

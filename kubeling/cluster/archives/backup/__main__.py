@@ -15,6 +15,7 @@ if __name__ == '__main__':
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # also ends the operator's command
     die_with_parent(int(supervisor))
     log.setup('backup')
-    layout = Layout.load(Path(data), env := Env.real())
+    env = Env.real()
+    layout = Layout.load(Path(data), env)
     if layout:
         rounds.run(layout, env, attempted)

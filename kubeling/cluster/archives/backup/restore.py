@@ -138,7 +138,8 @@ class _Unpacked:
                 await backup.save(_stream(part.data), self.snapshot, self._env)
             elif part.about.get('kind') == 'volume':
                 volume = Volume.of(part)
-                unknown -= (names := {volume.name, volume.owner, *volume.nodes})
+                names = {volume.name, volume.owner, *volume.nodes}
+                unknown -= names
                 if self._options.volumes and not names & self._options.leave:
                     await self._unpack(volume, part)
             else:
@@ -148,7 +149,8 @@ class _Unpacked:
 
     async def _unpack(self, volume: Volume, part: Part) -> None:
         self._env.disk.mkdir(self._waiting.root)
-        outcome = await converse(('unpack', home := self._waiting.home(volume.name), volume.size), _stream(part.data))
+        home = self._waiting.home(volume.name)
+        outcome = await converse(('unpack', home, volume.size), _stream(part.data))
         if 'error' in part.outcome:
             remove_tree(Path(home))
         elif 'error' in outcome:

@@ -47,7 +47,8 @@ def run(layout: Layout, env: Env, attempted: str) -> None:
             log.error('backup failed', err=error)
         with backup_journal.changed(layout, env) as entries:
             more = f'; {len(errors) - 1} more errors are in {layout.log("backup")}' if errors[1:] else ''
-            entries.running, entries.error = False, errors[0].rstrip('.') + more if errors else ''
+            entries.running = False
+            entries.error = errors[0].rstrip('.') + more if errors else ''
 
 
 @contextlib.contextmanager
@@ -88,7 +89,8 @@ def _rotate(layout: Layout, file: Path, env: Env, *, complete: bool) -> None:
             entries.succeed(file, env)
     beside = [made for made in Journal.load(layout, env).made if Path(made['path']).parent == file.parent]
     present = [made for made in beside if _is_present(made)]
-    for made in (old := superfluous(present, layout.settings.backup_keep)):
+    old = superfluous(present, layout.settings.backup_keep)
+    for made in old:
         env.disk.remove(Path(made['path']))
         log.info('old backup deleted', file=made['path'])
     forgotten = {(made['path'], made['id']) for made in (*old, *(m for m in beside if m not in present))}

@@ -34,7 +34,8 @@ def _only(volumes: list[Volume], what: str, where: str) -> Volume:
 def save(fleet: Fleet, volume: Volume, file: Path, passphrase: str, env: Env) -> None:
     """Write one volume to an encrypted file. Raises OSError; ClusterError, also after it has written a torn copy."""
     with writing(file, {'kind': 'volume'}, passphrase, env) as writer:
-        if 'error' in (outcome := fleet.save([volume], writer)[volume.name]):
+        outcome = fleet.save([volume], writer)[volume.name]
+        if 'error' in outcome:
             raise ClusterError(f'{volume} was not saved: {outcome["error"]}.')
     if outcome.get('torn'):
         raise ClusterError('\n'.join([f'{file} was written, but is not from one moment.', *torn(volume, outcome)]))

@@ -193,7 +193,8 @@ def _frames(chunks: Iterable[bytes]) -> Frames:
             kind, size = FRAME.unpack_from(rest)
             if size > FRAME_BYTES_MAX:
                 raise Unreachable('its answer is malformed')
-            if len(rest) < (end := FRAME.size + size):
+            end = FRAME.size + size
+            if len(rest) < end:
                 break
             yield kind, bytes(rest[FRAME.size : end])
             del rest[:end]

@@ -89,7 +89,8 @@ class Copy:
 
     def _read(self, inspector: consent.Inspector | None) -> Iterator[str]:
         """Read and adapt all objects, and yield the reasons why the file needs the user's consent."""
-        with self._file.reading(part := self._file.index.objects) as source:
+        part = self._file.index.objects
+        with self._file.reading(part) as source:
             for key, obj in objects.read(source, part.room):
                 with _checking(key):
                     if objects.scrub(key, obj):
@@ -102,10 +103,12 @@ class Copy:
     def _put(self, key: str, obj: Obj | None) -> None:
         if obj is None:
             self.values.pop(key, None)
-        elif len(value := objects.encode(obj)) > VALUE_BYTES_MAX - objects.OVERHEAD_BYTES * ('/secrets/' in key):
+            return
+        value = objects.encode(obj)
+        reserve = objects.OVERHEAD_BYTES if '/secrets/' in key else 0
+        if len(value) > VALUE_BYTES_MAX - reserve:
             raise Damaged(f'{key} is larger than the store allows')
-        else:
-            self.values[key] = value
+        self.values[key] = value
 
     def _listed(self, plural: str) -> Iterator[tuple[bytes, Obj]]:
         keys = dict.fromkeys(self._keys.get(plural, ()))

@@ -49,7 +49,9 @@ def require(file: SavedFile, reasons: Iterable[str]) -> None:
     """Raise ClusterError if there is a reason to ask the user."""
     found = [*islice(reasons, LISTED_MAX + 1)]
     if found:
-        listed = '; '.join([*map(shown, found[:LISTED_MAX]), *['and more'] * (len(found) > LISTED_MAX)])
+        listed = '; '.join(map(shown, found[:LISTED_MAX]))
+        if len(found) > LISTED_MAX:
+            listed += '; and more'
         raise ClusterError(f'{file.path} needs your consent: {listed}. If you trust its author, add --trust.')
 
 
@@ -58,7 +60,8 @@ def of_sizes(file: SavedFile) -> Iterator[str]:
     objects = file.index.objects
     parts = [part for _, part in file.index.parts()]
     room = sum(part.room for part in parts)
-    if room > limits.bytes_max(packed := sum(part.packed for part in parts)):
+    packed = sum(part.packed for part in parts)
+    if room > limits.bytes_max(packed):
         yield f'its {packed:,} bytes unpack to {room:,}'
     elif objects.room > OBJECTS_FREE_BYTES + limits.EXPANSION_MAX * objects.packed:
         yield f'the {objects.packed:,} bytes of its objects unpack to {objects.room:,}'

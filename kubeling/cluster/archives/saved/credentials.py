@@ -37,7 +37,8 @@ class Earlier:
             return found[0]
 
         for holder, name, is_base64 in _places(plural, obj):
-            after = _CERTIFICATE.sub(renewed, before := _decoded(holder[name], is_base64))
+            before = _decoded(holder[name], is_base64)
+            after = _CERTIFICATE.sub(renewed, before)
             if after != before:
                 holder[name] = (base64.b64encode(after) if is_base64 else after).decode()
 

@@ -76,7 +76,7 @@ class SavedFile:
         head = os.pread(fd, 64, 0)
         found = _HEAD.match(head)
         if not found:
-            backup = '; it is a backup, which `kctl restore` reads' * head.startswith(b'kubeling-sealed')
+            backup = '; it is a backup, which `kctl restore` reads' if head.startswith(b'kubeling-sealed') else ''
             raise ClusterError(f'{path} is no file of `kctl cluster save`{backup}.')
         if int(found[1]) != VERSION:
             raise ClusterError(f'{path} has the format {int(found[1])}, which needs a newer Kubeling.')

@@ -66,7 +66,8 @@ class _Sink(io.RawIOBase):
         self.crc = 0
 
     def write(self, data: Any) -> int:
-        self.crc, rest = zlib.crc32(data, self.crc), memoryview(data)
+        self.crc = zlib.crc32(data, self.crc)
+        rest = memoryview(data)
         while rest:
             rest = rest[os.write(self._fd, rest) :]
         return len(data)

@@ -255,7 +255,8 @@ class _Saving:
     def _kept(self, stored: elsewhere.Stored) -> Iterator[tuple[str, bytes]]:
         search = Search(self.layout, self.env)
         for key, value in stored.items():
-            if objects.scrub(key, obj := orjson.loads(value)):
+            obj = orjson.loads(value)
+            if objects.scrub(key, obj):
                 plural = objects.plural_of(key)
                 self._check(f'{obj.get("kind")} {key_of(obj)}', search.within(obj))
                 self._look_at(plural, obj)

@@ -39,6 +39,7 @@ from kubeling.cluster.settings import network, stored
 from kubeling.cluster.settings.components import everyone
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.text.counts import counted
 
 STAGE = '.unpacking'
 NAMED_MAX = 3
@@ -176,7 +177,9 @@ class Origin:
         try:
             await self._progress.wait(what, seen(client, resource, None, done), timeout_s=START_TIMEOUT_S)
         except TimeoutError:
-            names = ', '.join([*map(shown, sorted(keys)[:NAMED_MAX]), *['…'] * (len(keys) > NAMED_MAX)])
+            names = ', '.join(map(shown, sorted(keys)[:NAMED_MAX]))
+            if len(keys) > NAMED_MAX:
+                names += ', …'
             print(f'! Not ready after {START_TIMEOUT_S:g} s: {names}. `kctl why` explains it.', file=sys.stderr)
         return not keys
 
@@ -225,7 +228,7 @@ def machine_options(layout: Layout) -> list[str]:
 
 def contents(file: SavedFile) -> str:
     counts = {'volume': len(file.index.volumes), 'image': len({image.id for image in file.index.images})}
-    return 'the objects, ' + ' and '.join(f'{count} {noun}{"s" * (count != 1)}' for noun, count in counts.items())
+    return 'the objects, ' + ' and '.join(counted(count, noun) for noun, count in counts.items())
 
 
 def _require_new(data: Path, env: Env) -> None:

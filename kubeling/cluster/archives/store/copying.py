@@ -32,7 +32,7 @@ async def copy(source: Storage, target: Storage, event_ttl_s: int) -> None:
     async def write(item: Versioned) -> None:
         async with turns:
             try:
-                await target.create(item.key, item.value, ttl_s=event_ttl_s * item.key.startswith(EVENTS))
+                await target.create(item.key, item.value, ttl_s=event_ttl_s if item.key.startswith(EVENTS) else 0)
             except StorageError as e:
                 raise ClusterError(f'{item.key} was not copied: {e}.') from e
 

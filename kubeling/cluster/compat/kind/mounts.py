@@ -68,7 +68,7 @@ def _as_option(mount: Mount) -> str:
     if '\0' in mount.host_path + mount.container_path:
         raise ClusterError('extraMounts: a path must have no NUL character.')
     source = os.path.abspath(os.path.expanduser(mount.host_path))
-    text = f'{source}:{mount.container_path}{":ro" * mount.read_only}'
+    text = f'{source}:{mount.container_path}{":ro" if mount.read_only else ""}'
     if {',', ':'} & {*source, *mount.container_path}:
         raise ClusterError(f'extraMounts: a path must have no comma and no colon: {text!r}.')
     return text
