@@ -132,8 +132,7 @@ async def test_an_agent_that_is_killed_at_any_moment_leaves_no_part_of_a_layer(t
         served.content.image('app', str(turn), layers)
         process = await asyncio.create_subprocess_exec(
             sys.executable,
-            '-c',
-            PULLING,
+            *('-c', PULLING),
             str(tmp_path),
             f'{served.address}/app:{turn}',
             stdout=subprocess.PIPE,

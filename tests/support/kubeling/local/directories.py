@@ -46,8 +46,7 @@ def kctl(tmp_path, base, monkeypatch, capfd):
         words = line.split()
         if line.startswith(('server', 'cluster up')):
             words += [
-                '--port-base',
-                str(base),
+                *('--port-base', str(base)),
                 *(['--address=127.0.0.1', '--name=km1'] if words[0] == 'server' else []),
             ]
         code = None
