@@ -124,8 +124,8 @@ class Ownership:
                 endpoint = replace(endpoint, ignored=ignored)
         return node, endpoint
 
-    def _version(self, other: Kind, kind: Kind) -> fields.Version:
-        return fields.Version(
+    def _version(self, other: Kind, kind: Kind) -> fields.OtherVersion:
+        return fields.OtherVersion(
             self._node_of(other.resource),
             lambda obj: to_served(other, to_stored(kind, obj)),
             lambda obj: to_served(kind, to_stored(other, obj)),

@@ -14,7 +14,7 @@ from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.history.records import micros
 from kapi.why.findings import Finding, ago, counted, listed, pairs
-from kcore.contracts.causes import Verdict
+from kcore.contracts.causes import FilterVerdict
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_condition, is_pod_finished, meta, name_of, spec_of, status_of
@@ -75,7 +75,7 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
     named = await reader.may(Ref(NODES))
     if not named and reader.gates.is_open('the scheduler names no taints'):
         text = _TAINT.sub('untolerated taint(s)', text)
-    verdicts = Verdict.parse_all(text) if text else []
+    verdicts = FilterVerdict.parse_all(text) if text else []
     reasons = ', '.join(
         [
             said.replace('taint(s)', '') if named and verdicts else said,
@@ -87,7 +87,7 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
     return Finding(ref, 'Unschedulable', 'The pod is Pending because no node can run it.', [said], advice, table=table)
 
 
-def _table(verdicts: list[Verdict], *, named: bool) -> list[list[str]]:
+def _table(verdicts: list[FilterVerdict], *, named: bool) -> list[list[str]]:
     filters = list(dict.fromkeys(name for verdict in verdicts for name in verdict.filters))
     singly = named and sum(verdict.total for verdict in verdicts) <= ROWS_MAX
     rows: list[list[str]] = []

@@ -7,7 +7,7 @@ from operator import add
 
 from kcontrol.scheduler.attempt import Attempt
 from kcontrol.scheduler.nodeset import members, refine, regroup
-from kcore.contracts.causes import Verdict
+from kcore.contracts.causes import FilterVerdict
 
 NAMED = (200, 50, 10, 1)
 """The limits, tried in order, on how many nodes a group of verdicts names.
@@ -48,7 +48,7 @@ def verdicts(attempt: Attempt) -> str:
     ]
     rows.sort(key=lambda row: (-row[0], row[1]))
     for named in NAMED:
-        text = '|'.join(Verdict(total, tuple(names[:named]), filters).text() for total, names, filters in rows)
+        text = '|'.join(FilterVerdict(total, tuple(names[:named]), filters).text() for total, names, filters in rows)
         if len(text) <= TEXT_CHARS_MAX:
             return text
     return text[:TEXT_CHARS_MAX].rpartition('|')[0]

@@ -27,7 +27,7 @@ class Cause(NamedTuple):
     trigger: str = ''
     """A `reference` to the version that started the reconcile."""
     verdicts: str = ''
-    """The scheduler's filter results; see `Verdict`."""
+    """The scheduler's filter results; see `FilterVerdict`."""
 
     def header(self) -> str:
         return _COMPACT.encode({k: v for k, v in zip(self._fields, self, strict=True) if v})
@@ -48,7 +48,7 @@ def reference(resource: Resource, key: str, version: str = '') -> str:
     return f'{resource.group}/{resource.plural}/{key}@{version}'.removeprefix('/')
 
 
-class Verdict(NamedTuple):
+class FilterVerdict(NamedTuple):
     """What the scheduler's filters say about a group of nodes.
 
     Text form: `2;node-1,node-2;NodePorts=;NodeResourcesFit=Insufficient cpu`. A `|` separates groups.
@@ -64,7 +64,7 @@ class Verdict(NamedTuple):
         return ';'.join((str(self.total), ','.join(self.nodes), *(f'{k}={v}' for k, v in self.filters.items())))
 
     @classmethod
-    def parse_all(cls, text: str) -> list[Verdict]:
+    def parse_all(cls, text: str) -> list[FilterVerdict]:
         """Parse the text form of several verdicts; empty for a malformed text."""
         try:
             return [
@@ -73,3 +73,7 @@ class Verdict(NamedTuple):
             ]
         except ValueError:
             return []
+
+
+Verdict = FilterVerdict
+"""The name under which Kubeling 0.2.0 released `FilterVerdict`."""

@@ -68,7 +68,7 @@ _SERVER_METADATA = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Version:
+class OtherVersion:
     """Another API version of the objects. Its managers name their fields by its schema."""
 
     schema: Node
@@ -86,7 +86,7 @@ class Endpoint:
     """Fields whose changes the endpoint discards, besides `spec` or `status`."""
     only: Obj = field(default_factory=dict)
     """The only fields that the endpoint lets a write change; empty for no such restriction."""
-    versions: dict[str, Version] = field(default_factory=dict)
+    versions: dict[str, OtherVersion] = field(default_factory=dict)
     """The objects' other versions, by apiVersion. A version that is not listed has the same fields."""
     resets: bool = True
     """Whether a write of the object owns nothing in `status`, and a write of the status nothing in `spec`."""

@@ -6,7 +6,7 @@ import pytest
 
 from kcontrol.scheduler.core import VERDICTS_S, Core
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
-from kcore.contracts.causes import CHARS_MAX, Cause, Verdict
+from kcore.contracts.causes import CHARS_MAX, Cause, FilterVerdict
 
 
 def add_node(core: Core, number: int, taint: str) -> None:
@@ -25,7 +25,7 @@ def test_the_verdicts_of_a_thousand_nodes_fit_into_the_header(unique):
     for number in range(1_000):
         add_node(core, number, f't{number}' if number < unique else 'common')
     header = Cause(verdicts=core.new_verdicts(refused_pod(core))).header()
-    largest = Verdict.parse_all(Cause.parse(header).verdicts)[0]
+    largest = FilterVerdict.parse_all(Cause.parse(header).verdicts)[0]
     assert len(header) <= CHARS_MAX
     assert (largest.total, largest.filters['NodeResourcesFit']) == (1_000 - unique, 'Too many pods')
 
