@@ -9,7 +9,7 @@ import ast
 import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache, cached_property
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -19,6 +19,7 @@ import kctl
 import knode
 from scripts.imports import PACKAGES, ROOT, Graph, circles, folder_of, imported, part_graph
 from tests.support.modules import ALL
+from tests.support.sources import Source, read
 
 MAY_IMPORT: Mapping[str, set[str]] = {
     'kcore': set(),
@@ -81,11 +82,15 @@ CLASS_LINES_MAX = 300
 @dataclass(frozen=True)
 class Module:
     name: str
-    tree: ast.Module
+    source: Source
 
-    @cached_property
+    @property
+    def tree(self) -> ast.Module:
+        return self.source.tree
+
+    @property
     def nodes(self) -> list[ast.AST]:
-        return list(ast.walk(self.tree))
+        return self.source.nodes
 
     @property
     def package(self) -> str:
@@ -93,7 +98,7 @@ class Module:
 
 
 def parse(name: str, text: str) -> Module:
-    return Module(name, ast.parse(text))
+    return Module(name, Source(Path(name), text))
 
 
 MOVED = kcore.released.MOVED | kctl.MOVED | knode.MOVED
@@ -102,7 +107,7 @@ IMPORTABLE = ALL.keys() | MOVED.keys()
 
 @cache
 def module(name: str) -> Module:
-    return parse(name, ALL[name].read_text())
+    return Module(name, read(ALL[name]))
 
 
 @cache
