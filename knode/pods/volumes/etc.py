@@ -46,11 +46,13 @@ def domain_name(pod: Obj) -> str:
 
 def hosts(pod: Obj, address: str, of_machine: str, *, own_network: bool = False) -> str:
     """A pod's /etc/hosts. of_machine: the node's own file, on which that of a hostNetwork pod is based."""
-    if pod['spec'].get('hostNetwork') and not own_network:
-        lines = [f'{MANAGED} (host network).', of_machine.rstrip('\n')]
+    host_network = pod['spec'].get('hostNetwork')
+    header = f'{MANAGED} (host network).' if host_network else f'{MANAGED}.'
+    if host_network and not own_network:
+        lines = [header, of_machine.rstrip('\n')]
     else:
         names = [n for n in (domain_name(pod), hostname(pod, own_network=own_network)) if n]
-        lines = [f'{MANAGED}.', *LOCAL, '\t'.join([address, *dict.fromkeys(names)])]
+        lines = [header, *LOCAL, '\t'.join([address, *dict.fromkeys(names)])]
     aliases = pod['spec'].get('hostAliases') or ()
     if aliases:
         lines += ['', '# Entries added by HostAliases.']

@@ -24,6 +24,12 @@ def test_a_pod_of_the_host_network_keeps_the_hosts_of_its_machine(make_pod):
     assert text == '# Kubernetes-managed hosts file (host network).\n127.0.0.1 machine\n'
 
 
+def test_the_hosts_file_of_a_pod_on_a_private_nodes_network_says_so(make_pod):
+    text = etc.hosts(make_pod(hostNetwork=True, nodeName='one'), '10.0.0.1', 'unused', own_network=True)
+    assert text.startswith('# Kubernetes-managed hosts file (host network).\n')
+    assert text.endswith('\n10.0.0.1\tone\n')
+
+
 @pytest.mark.parametrize(
     ('spec', 'name'),
     [
