@@ -10,8 +10,10 @@ from functools import partial
 
 import pytest
 
+from knode.node.linux import asroot
 from knode.node.linux.asroot import RootCall
 from knode.node.linux.userns import Ids
+from tests.support.containers.refusals import WITHOUT_FILE_FEATURES
 from tests.support.registry.content import Entry, directory, link, tar
 from tests.support.registry.node import KINDS, Node
 from tests.support.registry.views import views
@@ -77,3 +79,18 @@ async def test_a_loaded_image_outlives_a_change_of_the_sandbox(tmp_path, served,
 
     for chain in image.chain:
         assert described(node.store.path(chain)) == described(fresh.store.path(chain))
+
+
+async def test_layers_are_unpacked_checked_and_removed_without_chroot_devices_or_attributes(
+    tmp_path, served, monkeypatch
+):
+    monkeypatch.setattr(asroot, 'COMMAND', (*WITHOUT_FILE_FEATURES, *asroot.COMMAND))
+    lower = [Entry('d/gone'), Entry('d/f', b'good', uid=7, pax={'SCHILY.xattr.user.word': 'yes'})]
+    served.content.image('x', '1', [lower, [Entry('d/.wh.gone')]])
+    async with Node(tmp_path, Ids.TRACED) as node:
+        image = await node.pull(f'{served.address}/x:1')
+    (node.store.path(image.chain[0]) / 'd/f').write_text('evil')
+    async with Node(tmp_path, Ids.TRACED) as node:
+        assert await node.store.verify(image.chain) == [image.chain[0]]
+        await node.store.sweep(set)
+    assert os.listdir(tmp_path / 'layers-traced') == []

@@ -15,3 +15,8 @@ AS_UBUNTU = (*_DENY, 'EACCES', 'mount,fsopen,open_tree')
 """Ubuntu's AppArmor allows a user namespace, and denies every mount in it."""
 AS_GVISOR = (*_DENY, 'ENOSYS', 'mount_setattr,openat2')
 WITHOUT_PTRACE = (*_DENY, 'EPERM', 'ptrace')
+WITHOUT_FILE_FEATURES = (
+    *_DENY,
+    'ENOTSUP',
+    'unshare,mount,chroot,mknodat,openat2,setxattr,lsetxattr,listxattr,llistxattr',
+)
