@@ -42,7 +42,7 @@ async def settle(config: NodeConfig, env: Env, *, traced: bool = False) -> None:
 
 async def _settle_traced(config: NodeConfig, env: Env) -> None:
     """Record the tracing sandbox. Data of a range keep their record, unless the settings ask for one id."""
-    if recorded(config.volume_store) is Ids.RANGE and config.user_ids == Ids.SINGLE:
+    if recorded(config.volume_store) is Ids.RANGE and config.user_ids == 'single':
         best = await env.disk.offload(userns.available)
         await _settle_user(config, env, best or Ids.SINGLE)
     userns.use_tracing()
