@@ -25,7 +25,7 @@ PYTHON = os.path.join(BIN, 'python')
 OLDEST = (3, 11)
 NEWEST = (3, 14)
 OLDEST_GLIBC = (2, 28)
-SUPPORTED = 'CPython %d.%d to %d.%d on Linux with glibc %d.%d or newer, on x86_64 or aarch64' % (
+SUPPORTED = 'CPython %d.%d to %d.%d on macOS, and on Linux with glibc %d.%d or newer, on x86_64 or aarch64' % (
     OLDEST + NEWEST + OLDEST_GLIBC
 )
 SELDOM_IMPORTED = (
@@ -88,10 +88,10 @@ def unsupported():
     libc, version = platform.libc_ver()
     if platform.python_implementation() != 'CPython':
         return platform.python_implementation()
-    if sys.version_info[:2] > NEWEST:
-        return 'Python %d.%d' % sys.version_info[:2]
     if 't' in getattr(sys, 'abiflags', ''):
         return 'a free-threaded Python'
+    if platform.system() == 'Darwin':
+        return None
     if platform.system() != 'Linux' or platform.machine() not in ('x86_64', 'aarch64'):
         return platform.system() + ' on ' + platform.machine()
     if libc != 'glibc':
@@ -162,8 +162,9 @@ def ensure(option):
 
 
 def main(argv):
-    if sys.version_info < OLDEST:
-        fail('needs Python 3.11 or newer, and %s is %d.%d.' % ((sys.executable,) + sys.version_info[:2]))
+    if not OLDEST <= sys.version_info[:2] <= NEWEST:
+        found = (sys.executable,) + sys.version_info[:2]
+        fail('needs Python %d.%d to %d.%d, and %s is %d.%d.' % (OLDEST + NEWEST + found))
     option = argv.pop(0) if argv and argv[0] in LOCKS else ''
     ensure(option)
     os.execv(PYTHON, [PYTHON] + argv)

@@ -70,15 +70,29 @@ def test_an_unsupported_system_is_reported_and_may_build_from_source(
     assert '--only-binary' not in script.ran[0]
 
 
-def test_a_python_that_is_too_new_is_reported(script: ModuleType) -> None:
+def test_a_python_that_is_too_new_is_refused(script: ModuleType, capsys: pytest.CaptureFixture[str]) -> None:
     script.NEWEST = (3, sys.version_info.minor - 1)
-    assert script.unsupported() == f'Python 3.{sys.version_info.minor}'
+    script.ensure = lambda _option: pytest.fail('the installation has begun')
+    with pytest.raises(SystemExit):
+        script.main([])
+    assert f'and {sys.executable} is 3.{sys.version_info.minor}.' in capsys.readouterr().err
+
+
+def test_a_mac_gets_wheels_without_a_warning(script, monkeypatch, capsys):
+    monkeypatch.setattr(platform, 'system', lambda: 'Darwin')
+    monkeypatch.setattr(platform, 'machine', lambda: 'arm64')
+    script.ensure('')
+    assert '--only-binary' in script.ran[0]
+    assert '!' not in capsys.readouterr().err
 
 
 def test_the_script_the_classifiers_and_the_docs_name_the_same_pythons() -> None:
     from scripts.bootstrap import NEWEST, OLDEST
 
-    classifiers = tomllib.loads((ROOT / 'pyproject.toml').read_text())['project']['classifiers']
+    project = tomllib.loads((ROOT / 'pyproject.toml').read_text())['project']
+    assert project['requires-python'] == f'>=3.{OLDEST[1]},<3.{NEWEST[1] + 1}'
+    assert f'{OLDEST} <= sys.version_info[:2] <= {NEWEST}' in (ROOT / 'scripts' / '_python.sh').read_text()
+    classifiers = project['classifiers']
     listed = [c.rpartition(' ')[2] for c in classifiers if ':: 3.' in c]
     assert listed == [f'3.{minor}' for minor in range(OLDEST[1], NEWEST[1] + 1)]
     assert f'CPython {listed[0]} to {listed[-1]}' in (ROOT / 'docs' / 'install.md').read_text()
