@@ -15,8 +15,7 @@ jobs:
       - run: pipx install "$KUBELING"
         env:
           KUBELING: ${{ vars.KUBELING }}
-      # For real pods, remove `--pods simulated` and allow user namespaces, which Ubuntu restricts:
-      # - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      # For real pods, remove `--pods simulated`. They need no further step.
       - run: kctl cluster run --pods simulated --logs cluster-logs -- go test -count=1 -p 1 ./...
       - if: failure()
         uses: actions/upload-artifact@v4

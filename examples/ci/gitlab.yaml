@@ -1,13 +1,17 @@
-# Copy to .gitlab-ci.yml. With simulated pods, the job needs no Docker service and no privileged runner.
-# `kctl help cluster-run` says what real pods need.
+# Copy to .gitlab-ci.yml. The job needs no Docker service, no privileged runner and no root.
+# See `kctl help cluster-run`.
 test:
   image: golang:bookworm
   timeout: 20m
   before_script:
-    - apt-get update && apt-get install -y --no-install-recommends pipx
+    # The image has Python, but neither pip nor venv's copy of it.
+    - python3 -m venv --without-pip /tmp/kubeling
+    - curl -fsSL -o /tmp/pip.pyz https://bootstrap.pypa.io/pip/pip.pyz
     # Set the CI/CD variable KUBELING to the URL of a wheel, or to git+URL@COMMIT.
-    - PIPX_BIN_DIR=/usr/local/bin pipx install "$KUBELING"
+    - /tmp/kubeling/bin/python /tmp/pip.pyz install "$KUBELING"
+    - export PATH="$PATH:/tmp/kubeling/bin"
   script:
+    # For real pods, remove `--pods simulated`. They need no further step.
     - kctl cluster run --pods simulated --logs cluster-logs -- go test -count=1 -p 1 ./...
   artifacts:
     when: on_failure
