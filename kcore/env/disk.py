@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import fcntl
 import os
 import threading
 import time
@@ -149,13 +150,29 @@ class RealAppendFile:
 
     def truncate(self, size: int) -> None:
         os.ftruncate(self._fd, size)
-        os.fsync(self._fd)
+        full_sync(self._fd)
         self._size = self._zeroed = size
 
     def close(self) -> None:
         if self._zeroed > self._size:
             os.ftruncate(self._fd, self._size)
         os.close(self._fd)
+
+
+def full_sync(fd: int) -> None:
+    """Write a file or directory through to the medium. Raises OSError.
+
+    On macOS `fsync` leaves the data in the drive's cache. Source: its fsync(2) and fcntl(2).
+    """
+    request = getattr(fcntl, 'F_FULLFSYNC', None)
+    if request is not None:
+        try:
+            fcntl.fcntl(fd, request)
+            return
+        except OSError as e:
+            if e.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):  # network file systems lack the request
+                raise
+    os.fsync(fd)
 
 
 def _reserve(fd: int, length: int) -> None:
@@ -174,7 +191,7 @@ def _reserve(fd: int, length: int) -> None:
 
 AHEAD_BYTES = 128 * 1024
 """Zeros written at a time ahead of the data of a file with a reservation."""
-_datasync: Callable[[int], None] = getattr(os, 'fdatasync', os.fsync)
+_datasync: Callable[[int], None] = getattr(os, 'fdatasync', full_sync)
 QUICK_S = 0.005
 """Longest time of a `sync_soon` on a quick disk, but for what the thread spent waiting for a processor."""
 SLOW_S = 0.025
@@ -224,7 +241,7 @@ class RealDisk:
             while view:
                 view = view[os.write(fd, view) :]
             if sync:
-                os.fsync(fd)
+                full_sync(fd)
         except BaseException:
             draft.unlink(missing_ok=True)
             raise
@@ -297,6 +314,6 @@ def _waited_s() -> float:
 def _sync_directory(path: Path) -> None:
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(fd)
+        full_sync(fd)
     finally:
         os.close(fd)

@@ -21,6 +21,7 @@ import structlog
 from lmdb.verify import VerifyError, verify
 
 from kcore.env import DISK_FULL
+from kcore.env.disk import full_sync
 from kstore.engine import rows
 from kstore.engine.layers import LAYER_BYTES_MAX, Records, Table
 from kstore.engine.rows import NAMES, SUMMARY, Databases, Rows, Summary
@@ -193,6 +194,6 @@ def sync(path: Path) -> None:
     """Make a file or a directory durable."""
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        os.fsync(fd)
+        full_sync(fd)
     finally:
         os.close(fd)

@@ -13,6 +13,7 @@ import errno
 import fcntl
 import itertools
 import os
+import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -22,6 +23,7 @@ import orjson
 
 from kcore import __version__
 from kcore.env import Env
+from kcore.env.disk import full_sync
 from kcore.meta.objects import Obj
 from kubeling.cluster.directory.backup_journal import locked
 from kubeling.cluster.errors import ClusterError
@@ -102,8 +104,9 @@ def new_file(path: Path, env: Env, verify: Callable[[BinaryIO], None]) -> Iterat
             yield stream
             stream.flush()
             fd = stream.fileno()
-            os.fsync(fd)
-            os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+            full_sync(fd)
+            if sys.platform == 'linux':
+                os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
             stream.seek(0)
             verify(stream)
             if not draft.exists():  # with a `dir_fd`, Python calls linkat(2), which can follow this link
@@ -116,12 +119,15 @@ def new_file(path: Path, env: Env, verify: Callable[[BinaryIO], None]) -> Iterat
 
 
 def _create(draft: Path) -> int:
-    """Create the draft without a name, so that even kill -9 leaves nothing. On NFS and FAT it needs a name."""
-    try:
-        fd = os.open(draft.parent, os.O_RDWR | os.O_TMPFILE, 0o600)
-    except OSError as e:
-        if e.errno != errno.EOPNOTSUPP:
-            raise
+    """Create the draft without a name, so that even kill -9 leaves nothing. NFS, FAT and macOS need a name."""
+    fd = None
+    if sys.platform == 'linux':
+        try:
+            fd = os.open(draft.parent, os.O_RDWR | os.O_TMPFILE, 0o600)
+        except OSError as e:
+            if e.errno != errno.EOPNOTSUPP:
+                raise
+    if fd is None:
         fd = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
     fcntl.flock(fd, fcntl.LOCK_EX)
     return fd
