@@ -20,7 +20,7 @@ from kcore.meta.gvk import BadNameError
 from kcore.terminal import Terminal
 from kctl.terminal import adapt_to
 from kctl.verbs.lib.flags import for_click
-from kctl.verbs.lib.session import GLOBAL_OPTIONS, Flags
+from kctl.verbs.lib.session import GLOBAL_OPTIONS, WORDS, Flags
 from kctl.verbs.lib.suggestions import Commands, with_advice
 
 SECTIONS = {
@@ -100,6 +100,7 @@ class Root(Commands):
     """The group of all verbs. It imports a verb when it is asked for."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta[WORDS] = tuple(args)
         return super().parse_args(ctx, args if ctx.resilient_parsing else for_click(ctx, args, until_word=True))
 
     def list_commands(self, ctx: click.Context) -> list[str]:

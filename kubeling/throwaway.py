@@ -18,6 +18,7 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -41,6 +42,7 @@ from kubeling.cluster.reports import status
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.layout import TEST_PORT_BASE, Layout
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.pods import kill_pods
 
 MARK = 'KUBELING_RUN_DIR'
@@ -59,6 +61,10 @@ class Throwaway:
     trust: bool = False
     _env: Env = field(default_factory=Env.real)
 
+    def __getstate__(self) -> dict[str, object]:
+        """The part of this object that a keeper in a new interpreter needs."""
+        return {name: value for name, value in vars(self).items() if name not in ('_env', '_socket')}
+
     def __enter__(self) -> Throwaway:
         self._folder = temporary_directory().resolve()
         self._command: list[psutil.Process] = []
@@ -66,6 +72,8 @@ class Throwaway:
         self._keeper = os.fork()
         if not self._keeper:
             self._socket.close()
+            if sys.platform != 'linux':
+                fresh.execute(partial(self._resume, theirs.fileno()), [theirs.fileno()])
             self._keep(theirs)
         theirs.close()
         return self
@@ -93,6 +101,10 @@ class Throwaway:
         """Have the process `pid` ended with the cluster, even if it clears its environment."""
         with suppress(ConnectionError):
             self._socket.sendall(b'%d\n' % pid)
+
+    def _resume(self, peer: int) -> NoReturn:
+        self._env = Env.real()
+        self._keep(socket.socket(fileno=peer))
 
     def _keep(self, peer: socket.socket) -> NoReturn:
         try:

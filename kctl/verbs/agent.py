@@ -21,6 +21,7 @@ from kctl.verbs.lib.suggestions import Commands
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.layout import KUBELET_PORT, Layout
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.systems import require_linux
 
 TOKEN_VARIABLE = 'KUBELING_JOIN_TOKEN'  # noqa: S105 — a name
 
@@ -71,6 +72,7 @@ def command(
     given: Overrides,
 ) -> None:
     """Join a cluster and run its pods on this machine, until interrupted."""
+    require_linux('`kctl agent`')
     if ctx.invoked_subcommand:
         return options_follow_subcommand(ctx)
     with imports.quickly():

@@ -11,21 +11,26 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.verbs.lib.clusters import DATA_DIR, NOT_EMPTY, data_dir_option, loaded, one_line_errors
+from kctl.verbs.lib import forwarding
+from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, data_dir_option, loaded, one_line_errors
 from kctl.verbs.lib.machines import machine_in, require_usable
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
+from kctl.verbs.lib.session import warn
+from kctl.verbs.lib.settings import completed, settings_options
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import NODES_MAX
+from kubeling.cluster.settings.overrides import Overrides
 
 
 @click.command()
-@click.argument('file', type=NOT_EMPTY)
+@click.argument('file', type=NEW_FILE)
 @DATA_DIR
 @PASSPHRASE_FILE
 @click.option('--volumes/--no-volumes', default=True, help='Whether the data of volumes and snapshots are included.')
 @one_line_errors
-def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: bool) -> None:
+def backup(file: Path, data_dir: Path, passphrase_file: Path | None, *, volumes: bool) -> None:
     """Write the cluster's objects, keys and volumes to an encrypted FILE, or to a new file in that directory.
 
     Pods are paused while their volumes are copied. If a volume cannot be read, or changes all the same, the file
@@ -39,7 +44,7 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
     layout = loaded(data_dir, env)
     if layout.has_peers:
         layout = machine_in(data_dir, env, server=True)
-    path = Path(file, default_name(layout, env)) if Path(file).is_dir() else Path(file)
+    path = Path(file, default_name(layout, env)) if file.is_dir() else file
     saved = save(layout, path, passphrase(passphrase_file, env, new=True), env, volumes=volumes)
     holds = f'{"all objects and keys" if layout.settings.stores else "the keys"}, and {_counted(saved.volumes)}'
     rest = '' if layout.settings.stores else '; back up the external store too'
@@ -78,11 +83,13 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
 @click.option('--check', is_flag=True, help='Only verify the file and list what it holds.')
 @click.option('--force', is_flag=True, help='Replace the stopped cluster in the data directory.')
 @one_line_errors
+@settings_options(Command.RESTORE)
 def restore(
     file: Path,
     data_dir: Path,
     passphrase_file: Path | None,
     *,
+    given: Overrides,
     check: bool,
     force: bool,
     name: str | None,
@@ -100,9 +107,11 @@ def restore(
         from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
     env = Env.real()
-    data = data_dir.resolve()
+    data = forwarding.data_inside() or data_dir.resolve()
     if check:
         return print(*restoring.describe(file, passphrase(passphrase_file, env, new=False)), sep='\n')
+    if not forwarding.data_inside():
+        _forward_restore(data, completed(given, data), env)
     options = restoring.RestoreOptions(name=name, address=address, nodes=nodes, volumes=volumes, leave=frozenset(leave))
     with exclusive(Layout(data), env):
         launch.require_stopped(data, env)
@@ -112,6 +121,17 @@ def restore(
         done = asyncio.run(restoring.restore(file, passphrase(passphrase_file, env, new=False), data, options, env))
     start = f'Start it with: kctl {done.layout.command} --data-dir {shlex.quote(str(data_dir))}'
     return print(*done.notes, f'The cluster is restored, with {_counted(len(done.volumes))}. {start}', sep='\n')
+
+
+def _forward_restore(data: Path, given: Overrides, env: Env) -> None:
+    """Restore into the volume of a container and exit, unless the cluster is to run on this machine."""
+    with imports.quickly():
+        from kubeling.cluster.container import lifecycle, placement  # noqa: PLC0415
+
+    engine = placement.engine_for(data, given, env)
+    if engine:
+        with lifecycle.opened(engine, data, given.values.base_image, env, warn):
+            forwarding.forward(data, forwarding.named_files())
 
 
 def _counted(volumes: int) -> str:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable
-from functools import partial, wraps
+from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -17,7 +17,10 @@ from kctl.verbs import cluster_end, cluster_run, volume
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
     DATA_DIR,
+    NEW_FILE,
     NOT_EMPTY,
+    OUTER_DATA_DIR,
+    OUTER_SHOWN_DATA_DIR,
     PLAIN_DATA_DIR,
     SHOWN_DATA_DIR,
     Verbs,
@@ -28,12 +31,11 @@ from kctl.verbs.lib.clusters import (
 )
 from kctl.verbs.lib.machines import machine_in, operations_in
 from kctl.verbs.lib.settings import completed, configurable, file_options, key_of, settings_options
+from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.overrides import Overrides
-
-if TYPE_CHECKING:
-    from kubeling.cluster.lifecycle.start import Template
+from kubeling.cluster.settings.systems import require_linux
 
 
 @click.group('cluster', cls=Verbs)
@@ -77,22 +79,15 @@ def up(
     if trust and source is None:
         raise click.UsageError('--trust needs --from.')
     given = completed(given, data_dir, is_copy=source is not None)
-    start = partial(_start, data_dir, given, example=example, with_parent=with_parent, merge=merge_kubeconfig)
-    if source is None:
-        return start()
-    with imports.quickly():
-        from kubeling.cluster.archives.saved import file  # noqa: PLC0415
-        from kubeling.cluster.archives.saved.start import Origin  # noqa: PLC0415
-
-    with file.opened(source) as saved:
-        return start(template=Origin(saved, trust, data_dir.resolve()))
+    request = StartRequest(given, source, trust)
+    _start(data_dir, request, example=example, with_parent=with_parent, merge=merge_kubeconfig)
 
 
 @command.command()
-@click.argument('file', type=NOT_EMPTY)
+@click.argument('file', type=NEW_FILE)
 @DATA_DIR
 @one_line_errors
-def save(file: str, data_dir: Path) -> None:
+def save(file: Path, data_dir: Path) -> None:
     """Write the objects, volumes and images to FILE, from which `up --from` starts copies of the cluster.
 
     The cluster may be running. Its pods with volumes are paused while these are read.
@@ -107,8 +102,9 @@ def save(file: str, data_dir: Path) -> None:
     layout = loaded(data_dir, env)
     if layout.has_peers:
         layout = machine_in(data_dir, env, server=True)
+    require_linux('`kctl cluster save`')
     configfile.export(layout.data, env)  # it may name the directory of volumes
-    print(*write(layout, Path(file), env, Progress(env).say), sep='\n')
+    print(*write(layout, file, env, Progress(env).say), sep='\n')
 
 
 def _restartable(start: Callable[..., None]) -> Callable[..., None]:
@@ -133,7 +129,7 @@ def _restartable(start: Callable[..., None]) -> Callable[..., None]:
 
 
 @command.command()
-@DATA_DIR
+@OUTER_DATA_DIR
 @START_OPTIONS
 @one_line_errors
 @_restartable
@@ -143,30 +139,40 @@ def restart(
     data_dir: Path, given: Overrides, *, example: str | None, with_parent: bool, merge_kubeconfig: bool
 ) -> None:
     """Stop the cluster and its pods, and start it again. It takes the options of `up`."""
-    _start(data_dir, given, example=example, with_parent=with_parent, merge=merge_kubeconfig, restart=True)
+    _start(
+        data_dir, StartRequest(given), example=example, with_parent=with_parent, merge=merge_kubeconfig, restart=True
+    )
 
 
 def _start(
     data_dir: Path,
-    given: Overrides,
+    request: StartRequest,
     *,
     example: str | None,
     with_parent: bool,
     merge: bool,
     restart: bool = False,
-    template: Template | None = None,
 ) -> None:
     with imports.quickly():
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
+        from kubeling.cluster.container import lifecycle, placement  # noqa: PLC0415
         from kubeling.cluster.directory import hints  # noqa: PLC0415
         from kubeling.cluster.lifecycle.start import start_cluster  # noqa: PLC0415
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
 
     env = Env.real()
     progress = Progress(env)
-    layout, found_pid = start_cluster(
-        data_dir.resolve(), given, env, progress, restart=restart, with_parent=with_parent, template=template
-    )
+    data = data_dir.resolve()
+    engine = placement.engine_for(data, request.given, env)
+    if engine and with_parent:
+        raise ClusterError('--with-parent needs --in here: a container cannot follow a process of this machine.')
+    if engine:
+        layout, found_pid = lifecycle.start(engine, data, request, env, progress.say, restart=restart)
+    else:
+        with request.template(data) as template:
+            layout, found_pid = start_cluster(
+                data, request.given, env, progress, restart=restart, with_parent=with_parent, template=template
+            )
     if example:
         from kubeling.cluster.lifecycle.example import run_example  # noqa: PLC0415
 
@@ -183,7 +189,8 @@ def _start(
     if found_pid is None:
         progress.say(f'The cluster is up after {progress.elapsed_s:.1f} s. Try:')
     else:
-        progress.say(f'The cluster in {layout.data} already runs (process {found_pid}). Try:')
+        where = f'in {engine.program}' if engine else f'process {found_pid}'
+        progress.say(f'The cluster in {layout.data} already runs ({where}). Try:')
     progress.say(hints.what_to_try(layout, hello=example == 'hello'))
 
 
@@ -198,6 +205,7 @@ def server(machine: int, data_dir: Path, given: Overrides) -> None:
     with imports.quickly():
         from kubeling.cluster.lifecycle import launch  # noqa: PLC0415
 
+    require_linux('`kctl cluster server`')
     launch.supervise(data_dir.resolve(), completed(given, data_dir), machine, Env.real())
 
 
@@ -214,7 +222,7 @@ def schema() -> None:
 
 
 @command.command()
-@SHOWN_DATA_DIR
+@OUTER_SHOWN_DATA_DIR
 @click.option('--merge', is_flag=True, help='Add the context to ~/.kube/config and make it the current one.')
 @click.option('--user', type=NOT_EMPTY, help="Issue a new administrator's certificate, which outlives this server.")
 @one_line_errors

@@ -10,9 +10,9 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.verbs.lib.clusters import DATA_DIR, elsewhere, one_line_errors
+from kctl.verbs.lib.clusters import OUTER_DATA_DIR, elsewhere, one_line_errors
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout, MachineLayout
 
 
 def _say(text: str) -> None:
@@ -24,6 +24,7 @@ def _say(text: str) -> None:
 def list_() -> None:
     """Show the clusters that run on this machine, wherever their data are."""
     from kcore.meta.times import human_duration  # noqa: PLC0415 — `kctl version` must not pay for it
+    from kubeling.cluster.container import record  # noqa: PLC0415
     from kubeling.cluster.directory import supervisors  # noqa: PLC0415
     from kubeling.text.columns import aligned  # noqa: PLC0415
 
@@ -35,6 +36,10 @@ def list_() -> None:
         name = layout.context if one.name == supervisors.SUPERVISOR else f'{layout.context} ({one.name})'
         where = f'{one.data} (deleted)' if one.deleted else str(one.data)
         rows.append((name, layout.user_urls()[0], str(one.process.pid), human_duration(age), where))
+    for container in record.running(env, _say):
+        layout = Layout.load_or_default(container.data, env)
+        age = env.clock.wall().timestamp() - (container.data / CONTAINER_FILE).stat().st_mtime
+        rows.append((layout.context, layout.user_urls()[0], container.program, human_duration(age), str(layout.data)))
     if rows:
         print(aligned([('NAME', 'SERVER', 'PID', 'AGE', 'DATA'), *sorted(rows)]))
     else:
@@ -42,11 +47,12 @@ def list_() -> None:
 
 
 @click.command()
-@DATA_DIR
+@OUTER_DATA_DIR
 @click.option('--all', 'all_', is_flag=True, help='Every cluster of yours on this machine.')
 @one_line_errors
 def down(data_dir: Path, *, all_: bool) -> None:
     """Stop every process of the cluster, pods included; the data stay."""
+    from kubeling.cluster.container import record  # noqa: PLC0415
     from kubeling.cluster.directory import supervisors  # noqa: PLC0415 — `kctl version` must not pay for it
     from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
@@ -59,25 +65,29 @@ def down(data_dir: Path, *, all_: bool) -> None:
         }
         for layout in mine.values():
             stop(layout, env, lambda text, data=layout.data: _say(f'{data}: {text}'))  # type: ignore[misc]
-        if not mine:
+        stopped = [container.stop(_say) for container in record.running(env, _say)]
+        if not (mine or stopped):
             _say('No cluster of yours runs on this machine.')
         return
     data = data_dir.resolve()
     known = Layout.load_or_default(data, env)
     if not (env.disk.exists(data / 'cluster.json') or supervisors.of(known, env)):  # it may run without its directory
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')
-    if not stop(known, env, _say):
+    container = record.load(data, env)
+    was_running = container.stop(_say) if container else stop(known, env, _say)
+    if not was_running:
         _say(f'No cluster runs in {data_dir}.')
 
 
 @click.command()
-@DATA_DIR
+@OUTER_DATA_DIR
 @click.option('-y', '--yes', is_flag=True, help='Do not ask.')
 @one_line_errors
 def delete(data_dir: Path, *, yes: bool) -> None:
     """Stop the cluster and delete its data directory."""
     with imports.quickly():
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
+        from kubeling.cluster.container import record  # noqa: PLC0415
         from kubeling.cluster.directory import removal  # noqa: PLC0415
         from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
@@ -85,6 +95,7 @@ def delete(data_dir: Path, *, yes: bool) -> None:
     layout = Layout.load_or_default(data_dir.resolve(), env)
     names = set(env.disk.listdir(layout.data))
     is_whole = 'cluster.json' in names and bool(names & {'.lock', 'run'})  # other programs have a cluster.json too
+    is_whole |= CONTAINER_FILE in names
     if not is_whole and ('cluster.json' in names or not removal.has_remains(layout.data)):
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')
     if not yes:
@@ -93,6 +104,7 @@ def delete(data_dir: Path, *, yes: bool) -> None:
             _say(f'Other machines keep counting {layout.machine} until `kctl machines remove {layout.machine}`.')
             what = f'the machine {layout.machine} of {layout.context}'
         click.confirm(f'Delete {what} and its data in {layout.data}, volumes included?', abort=True, err=True)
+    record.discard(layout.data, env)
     stop(layout, env, _say)
     user_kubeconfig.remove(layout, env)
     if layout.settings.storage:

@@ -13,6 +13,7 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
 from kctl.verbs.image_delivery import Delivery
+from kctl.verbs.image_forwarding import forward_unless_linux
 from kctl.verbs.image_nodes import NODES
 from kctl.verbs.lib.flags import FALSE, listed, together
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
@@ -116,14 +117,17 @@ def build(session: Session, directory: str, flags: Flags) -> int:
     command = _Command(session, flags, Env.real())
     try:
         with at(0):
+            forward_unless_linux(session, directory, flags)
             return command.run(directory)
     except BuildError as e:
         raise CommandError(command.explain(e)) from None
 
 
 @click.command('prune', cls=Verb)
-def prune() -> None:
+@with_session
+def prune(session: Session) -> None:
     """Empty the cache of `kctl image build`, as soon as no build runs. The images on the nodes stay."""
+    forward_unless_linux(session)
     freed = builds.prune(Env.real(), lambda: warn('Waiting for a build to end.'))
     say(f'Removed {freed / MB:.1f} MB.')
 

@@ -28,10 +28,12 @@ from knode.node.errors import ImageError
 from kubeling import files
 from kubeling.cluster.compat import launchers, nearest
 from kubeling.cluster.compat.kind import clusters, images, kubeconfig
+from kubeling.cluster.container import placement
+from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.settings.overrides import Overrides
+from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.text import durations
 
 VERSION = '0.33.0'
@@ -176,10 +178,17 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     apis = [f'{api}={state}' for api, state in read.runtime_config.items()]
     requested = in_a_fork(partial(nearest.choice, planned.release or defaults.release.release, gates, apis, _warn))
     given = defaults.where(lambda setting: Command.KIND in setting.commands) | given
-    given |= creation.settings_of(planned, _warn_always, given.values.sandbox)
+    engine = placement.engine_for(data, given, env)
+    given |= creation.settings_of(planned, _warn_always, given.values.sandbox, in_container=engine is not None)
     _remark(f'Creating cluster "{name}" ...')
-    progress = Progress(env, quiet=_is_quiet())
-    layout = creation.create(data, planned, given, requested, env, progress=progress, retain=retain)
+    if engine:
+        given |= override(feature_gates=requested.feature_gates or (), runtime_config=requested.runtime_config or ())
+        if requested.release:
+            given |= override(kubernetes_version=requested.release)
+        layout = creation.create_in(engine, data, planned, StartRequest(given, quiet=_is_quiet()), env, retain=retain)
+    else:
+        progress = Progress(env, quiet=_is_quiet())
+        layout = creation.create(data, planned, given, requested, env, progress=progress, retain=retain)
     _select(target, layout, env)
     where = f' --kubeconfig {shlex.quote(file)}' if file else ''
     _remark(f'You can now use your cluster with:\n\nkubectl cluster-info --context {kubeconfig.context(data)}{where}')

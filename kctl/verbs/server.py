@@ -19,6 +19,7 @@ from kctl.verbs.lib.settings import completed, configurable, settings_options
 from kctl.verbs.lib.suggestions import Commands
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.overrides import Overrides
+from kubeling.cluster.settings.systems import require_linux
 
 
 @click.group('server', cls=Commands, invoke_without_command=True, subcommand_metavar='[install]')
@@ -47,6 +48,7 @@ def command(
 
     The options are saved in the data directory, so later starts need none.
     """
+    require_linux('`kctl server`')
     if ctx.invoked_subcommand:
         return options_follow_subcommand(ctx)
     if join and recover:

@@ -12,11 +12,13 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.verbs.cluster_run import NOT_EXECUTABLE, NOT_FOUND, fail
-from kctl.verbs.lib.clusters import SHOWN_DATA_DIR, loaded, one_line_errors
+from kctl.verbs.lib.clusters import OUTER_SHOWN_DATA_DIR, loaded, one_line_errors
+from kctl.verbs.lib.forwarding import has_container
+from kubeling.cluster.errors import ClusterError
 
 
 @click.command('shell', context_settings={'allow_interspersed_args': False})
-@SHOWN_DATA_DIR
+@OUTER_SHOWN_DATA_DIR
 @click.option('--node', help='The node whose address the program has. Default: the first of this machine.')
 @click.argument('program', nargs=-1, metavar='[COMMAND]...')
 @one_line_errors
@@ -26,6 +28,8 @@ def command(data_dir: Path, node: str | None, program: tuple[str, ...]) -> None:
     It runs as you and with your files, reaches pods and Services, and resolves their names. Its exit code is passed
     on. Example: kctl shell -- curl http://web
     """
+    if sys.platform != 'linux' or has_container(data_dir):
+        raise ClusterError('`kctl shell` needs nodes on this machine; `kctl port-forward` and `kctl exec` reach a pod.')
     with imports.quickly():
         from kubeling.cluster.access import shell  # noqa: PLC0415
 

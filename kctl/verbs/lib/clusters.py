@@ -8,13 +8,14 @@ import sys
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import click
 
 from kcore import imports, log
 from kcore.env import Env
 from kcore.tasks import causes
+from kctl.verbs.lib import forwarding
 from kctl.verbs.lib.flags import F
 from kctl.verbs.lib.session import Flags
 from kctl.verbs.lib.suggestions import Commands
@@ -41,6 +42,7 @@ class _NotEmpty(click.ParamType):  # type: ignore[type-arg]  # generic only in r
 
 NOT_EMPTY = _NotEmpty(click.STRING)
 DIRECTORY = _NotEmpty(click.Path(file_okay=False, path_type=Path))
+NEW_FILE = _NotEmpty(click.Path(readable=False, path_type=Path))
 EXISTING_FILE = _NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path))
 
 
@@ -89,6 +91,9 @@ def meant_data(ctx: click.Context, usual: Path, *, only_shows: bool) -> Path:
     A command that changes a cluster follows the kubeconfig only if flags select it. Otherwise a script's clean-up in
     an empty directory would stop whichever cluster the user's kubeconfig names.
     """
+    inside = forwarding.data_inside()
+    if inside:
+        return inside
     flags = ctx.find_object(Flags) or Flags()
     is_given = ctx.get_parameter_source('data_dir') is click.core.ParameterSource.COMMANDLINE
     if is_given or ctx.resilient_parsing or not (found := _data_of_kubeconfig(usual, flags)):
@@ -100,12 +105,30 @@ def meant_data(ctx: click.Context, usual: Path, *, only_shows: bool) -> Path:
     return usual
 
 
-DATA_DIR = data_dir_option(_usual_data, callback=lambda ctx, _, usual: meant_data(ctx, usual, only_shows=False))
-SHOWN_DATA_DIR = data_dir_option(
+def _forwarded(option: Callable[[Any], Any]) -> Callable[[F], F]:
+    """Add a `--data-dir` to a command, which then runs inside the container of a cluster that has one."""
+
+    def decorate(command: F) -> F:
+        @wraps(command)
+        def placed(*args: object, data_dir: Path, **parameters: object) -> object:
+            if forwarding.has_container(data_dir):
+                one_line_errors(forwarding.forward)(data_dir, forwarding.named_files())
+            return command(*args, data_dir=data_dir, **parameters)
+
+        return cast('F', option(placed))
+
+    return decorate
+
+
+OUTER_DATA_DIR = data_dir_option(_usual_data, callback=lambda ctx, _, usual: meant_data(ctx, usual, only_shows=False))
+"""The option for commands that are not forwarded, because they act on the container itself."""
+OUTER_SHOWN_DATA_DIR = data_dir_option(
     _usual_data,
     ", or else that of the kubeconfig's cluster",
     callback=lambda ctx, _, usual: meant_data(ctx, usual, only_shows=True),
 )
+DATA_DIR = _forwarded(OUTER_DATA_DIR)
+SHOWN_DATA_DIR = _forwarded(OUTER_SHOWN_DATA_DIR)
 """The option for commands that change nothing."""
 PLAIN_DATA_DIR = data_dir_option(_usual_data)
 """The option that ignores the kubeconfig, for commands that may create a cluster."""

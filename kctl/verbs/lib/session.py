@@ -45,6 +45,8 @@ class Family(Commands):
         return super().parse_args(ctx, args)
 
 
+WORDS = 'kctl.words'
+"""Key of `click.Context.meta`: the whole command line, without the program."""
 GLOBAL = ('kubeconfig', 'context', 'namespace', 'as_user', 'as_group')
 """The fields of `Flags`, which are also the names of their options."""
 GLOBAL_OPTIONS: Callable[[Any], Any] = flags.together(

@@ -67,7 +67,7 @@ def monotonic() -> float:
 
 def close_all_but(*kept: int) -> None:
     """Close all descriptors but 0, 1, 2 and `kept`. Shells and event loops leave some in their children."""
-    for fd in map(int, os.listdir('/proc/self/fd')):
+    for fd in map(int, os.listdir('/proc/self/fd' if sys.platform == 'linux' else '/dev/fd')):
         if fd > 2 and fd not in kept:
             os.closerange(fd, fd + 1)  # unlike `close`, it accepts the descriptor that `listdir` has already closed
 
@@ -197,6 +197,8 @@ def watch_removals(directory: str) -> None:
 
     Any number of processes can do so, whereas a user has only 128 inotify instances.
     """
+    if sys.platform != 'linux':
+        return
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     with contextlib.suppress(OSError):
         fcntl.fcntl(fd, fcntl.F_NOTIFY, fcntl.DN_DELETE | fcntl.DN_MULTISHOT)

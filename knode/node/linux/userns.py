@@ -49,6 +49,8 @@ def available() -> Ids | None:
 
     A successful `unshare` proves nothing: AppArmor may allow the namespace and deny every privilege in it.
     """
+    if sys.platform != 'linux':
+        return None
     answer, theirs = os.pipe2(os.O_CLOEXEC)
     program = [sys.executable, '-I', '-S', os.path.abspath(__file__)]
     pid = os.posix_spawn(program[0], program, os.environ, file_actions=[(os.POSIX_SPAWN_DUP2, theirs, 1)])

@@ -8,7 +8,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 
 HELLO = """  {kubectl} scale deployment hello --replicas=5
   {kubectl} logs -f deploy/hello
@@ -47,10 +47,12 @@ def _where(layout: Layout) -> str:
 def what_to_try(layout: Layout, *, hello: bool) -> str:
     kubectl = 'kubectl' if shutil.which('kubectl') else kctl()
     more = HELLO.format(kubectl=kubectl) if hello else f'  {cluster(layout, "up --example hello")}\n'
-    if layout.settings.is_private and layout.settings.nodes:
+    if (layout.data / CONTAINER_FILE).exists():  # this machine does not reach the addresses of pods
+        more += f'  {kubectl} port-forward service/hello 8080:80\n' if hello else ''
+    elif layout.settings.is_private and layout.settings.nodes:
         inside = '-- curl http://hello' if hello else "   # a shell in the cluster's network"
         more += f'  {kctl()} shell{_where(layout)} {inside}\n'
-    elif hello:
+    elif hello and layout.settings.nodes:
         more += CURL.format(kubectl=kubectl)
     return f"""
   export KUBECONFIG={shown(layout.kubeconfig)}

@@ -8,6 +8,7 @@ import os
 import pickle
 import select
 import signal
+import sys
 import traceback
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -34,7 +35,7 @@ def identity(pid: int) -> bytes:
     """The content of a process's pid file.
 
     Clock ticks since boot tell it from a later process with its number, whatever the clock does. `created` is for
-    readers of the first release.
+    readers of the first release, and for systems without /proc.
     """
     return orjson.dumps({'pid': pid, 'created': psutil.Process(pid).create_time(), 'ticks': start_ticks(pid)})
 
@@ -50,7 +51,7 @@ def running(layout: Layout, component: str, env: Env) -> psutil.Process | None:
 
 
 def _is(process: psutil.Process, known: dict[str, Any]) -> bool:
-    if 'ticks' in known:
+    if 'ticks' in known and sys.platform == 'linux':
         return known['ticks'] != 0 and start_ticks(process.pid) == int(known['ticks'])
     return abs(process.create_time() - float(known['created'])) < 1.0 and process.status() != psutil.STATUS_ZOMBIE
 
@@ -78,7 +79,7 @@ def in_a_fork(work: Callable[[], T]) -> T:
 
     This process then keeps nothing that `work` imports or reads.
     """
-    reading, writing = os.pipe2(os.O_CLOEXEC)
+    reading, writing = os.pipe()
     parent = os.getpid()
     child = os.fork()
     if not child:

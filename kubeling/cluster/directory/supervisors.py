@@ -9,6 +9,7 @@ import contextlib
 import itertools
 import os
 import re
+import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +17,7 @@ from pathlib import Path
 import psutil
 
 from kcore.env import Env
+from kubeling.cluster.directory import known
 from kubeling.cluster.directory.claims import Claim, claim_of, claims
 from kubeling.cluster.directory.processes import STOPPING, identity, running
 from kubeling.cluster.settings.layout import Layout
@@ -58,6 +60,8 @@ class Running:
 @contextlib.contextmanager
 def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
     """Write this process's pid file, hold it open during the block, and remove it afterwards."""
+    if sys.platform != 'linux':
+        known.add(layout.data, env)
     path = layout.pid_file(name)
     env.disk.replace(path, identity(os.getpid()))
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -71,6 +75,8 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
 
 def everywhere(env: Env) -> list[Running]:
     """All supervisors on this machine whose processes this user may inspect."""
+    if sys.platform != 'linux':
+        return list(_without_claims(env))
     found = []
     for claim in claims(env):
         with contextlib.suppress(psutil.Error, OSError):
@@ -78,6 +84,15 @@ def everywhere(env: Env) -> list[Running]:
             if f'socket:[{claim.inode}]' in held:  # else its children hold the claim, and the number may be another's
                 found.append(_running(claim, held))
     return found
+
+
+def _without_claims(env: Env) -> Iterator[Running]:
+    """This user's supervisors, on a system that has no abstract sockets."""
+    for data in known.directories(env):
+        layout = Layout.load_or_default(data, env)
+        process = running(layout, SUPERVISOR, env)
+        if process:
+            yield Running(SUPERVISOR, process, data, False, claim_of(layout))
 
 
 def _held(pid: int) -> Iterator[str]:
@@ -139,7 +154,10 @@ def data_of(kubeconfigs: Sequence[Path], context: str | None, env: Env) -> Path 
         return None
     authority_file = cluster.file.parent / str(cluster.body.get('certificate-authority'))
     serving = (one.data for one in everywhere(env) if cluster.body.get('server') in one.layout(env).api_urls())
-    for data in itertools.chain((cluster.file.resolve().parent, authority_file.resolve().parent.parent), serving):
+    beside = (cluster.file.resolve().parent, authority_file.resolve().parent.parent)
+    server = cluster.body.get('server')
+    unclaimed = (data for data in known.directories(env) if server in Layout.load_or_default(data, env).api_urls())
+    for data in itertools.chain(beside, serving, unclaimed):
         with contextlib.suppress(OSError):
             if (
                 authority

@@ -19,7 +19,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import holder_of
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import Watcher, holds
-from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 
 EXAMPLES = Path(__file__).resolve().parent.parent / 'examples'
 KINDS: dict[str, Resource] = {r.kind: r for r in (CONFIGMAPS, SECRETS, SERVICES, DEPLOYMENTS)}
@@ -37,7 +37,8 @@ async def run_example(name: str, layout: Layout, env: Env, progress: Progress) -
     except FileNotFoundError as e:
         there = ', '.join(p.removesuffix('.yaml') for p in env.disk.listdir(EXAMPLES) if p.endswith('.yaml'))
         raise ClusterError(f'there is no example {name}; there is {there}.') from e
-    if not layout.settings.is_private:
+    has_pods_here = layout.settings.nodes and not env.disk.exists(layout.data / CONTAINER_FILE)
+    if has_pods_here and not layout.settings.is_private:
         _check_ports(name, objects, layout)
     async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
         for obj in objects:

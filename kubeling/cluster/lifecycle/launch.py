@@ -125,8 +125,8 @@ def launched(
     if not layout.settings.single_process:  # the components need most of it too; a single child would copy those pages
         with imports.quickly():
             importlib.import_module('kubeling.cluster.lifecycle.readiness')
-    reports, feed = os.pipe2(os.O_CLOEXEC)
-    held, leash = os.pipe2(os.O_CLOEXEC)
+    reports, feed = os.pipe()
+    held, leash = os.pipe()
     with claims.turn():
         layout = ports.choose(layout, env, movable=movable)
         components = prepare(layout, env)

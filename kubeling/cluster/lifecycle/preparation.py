@@ -21,7 +21,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings import configfile, network
 from kubeling.cluster.settings.components import Component, everyone
-from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, Layout, join
+from kubeling.cluster.settings.layout import CONTAINER_FILE, DNS_PORT, HEALTHZ_PORT, Layout, join
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 
@@ -184,6 +184,8 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
 
     The caller holds the lock until it has claimed what is found free here.
     """
+    if env.disk.exists(layout.data / CONTAINER_FILE):
+        raise ClusterError(f'this cluster runs in a container; `{hints.cluster(layout, "up")}` starts it.')
     active = supervisors.of(layout, env)
     for name, process in active.items():
         conflict = f'{name} of {layout.data} already runs (process {process.pid})'

@@ -15,7 +15,7 @@ from kubeling.cluster.directory import hints, lock, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import down, launch, preparation
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings import backups
+from kubeling.cluster.settings import backups, systems
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides
 
@@ -56,7 +56,9 @@ def start_cluster(
         preparation.ask_for_user_ids(given.values.user_ids)
     down.finish_stop(data, env, progress.say)
     if template:
+        systems.require_linux('--from')
         given = template.settings(given, progress)
+    given = systems.adapted(given, Layout.load_or_default(data, env).settings, progress.say)
     layout = preparation.layout_for(data, given, env)
     release.checked(layout, given.release, env, new=Layout.load(data, env) is None)
     if restart:  # only now, so that a wrong option leaves the cluster running

@@ -31,6 +31,7 @@ class Command(enum.Flag):
     AGENT = enum.auto()
     KIND = enum.auto()
     UPGRADE = enum.auto()
+    RESTORE = enum.auto()
     MACHINES = SERVER | AGENT
     STARTS = UP | TERMINAL | RUN | SERVER | AGENT
 

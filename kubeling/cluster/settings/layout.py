@@ -54,6 +54,9 @@ AGENT_PORTS = (KUBELET_PORT, HEALTHZ_PORT, DNS_PORT)
 ADDRESS_BLOCKS = 32
 LOCALHOST = '127.0.0.1'
 CONFIG_FILE = 'kubeling.yaml'
+CONTAINER_FILE = 'container.json'
+CONTAINER_VARIABLE = 'KUBELING_CONTAINER_DATA'
+"""Names the data directory inside the containers of `--in docker`."""
 SHELL_VARIABLE = 'KUBELING_SHELL'
 """Names the cluster's context inside `kctl shell`."""
 

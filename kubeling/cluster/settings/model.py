@@ -23,6 +23,8 @@ API_PROCESSES_MAX = 64
 PodNetwork = Literal['loopback', 'private']
 LOOPBACK: Final = 'loopback'
 PRIVATE: Final = 'private'
+HERE = 'here'
+ENGINES = ('docker', 'podman')
 
 _LOCAL = Command.UP | Command.RUN
 _LASTING = Command.UP | Command.SERVER
@@ -334,6 +336,26 @@ class StartSettings(ClusterSettings):
         user_default=True,
         metavar='API=BOOL,...',
         parse_all=values.comma_lists,
+    )
+
+    # container.json has these; see `kubeling.cluster.container`.
+    runs_in: str = setting(
+        '',
+        'Where a new cluster runs: here, or in one container. Default: here on Linux, else an engine that runs.',
+        commands=Command.UP | Command.KIND | Command.RESTORE,
+        user_default=True,
+        option='in',
+        variable='KUBELING_IN',
+        choices=(HERE, *ENGINES),
+    )
+    base_image: str = setting(
+        '',
+        "The base of that container's image; it needs python3 and pip. Default: the official Python image.",
+        commands=Command.UP | Command.KIND | Command.RESTORE,
+        user_default=True,
+        variable='KUBELING_BASE_IMAGE',
+        metavar='IMAGE',
+        parse=values.not_empty,
     )
 
     # The directory of the volumes records its user ids.

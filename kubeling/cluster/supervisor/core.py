@@ -14,6 +14,7 @@ import contextlib
 import os
 import selectors
 import signal
+import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -29,6 +30,7 @@ from kubeling.cluster.directory.runs import Recorder
 from kubeling.cluster.directory.stopping import STOP_GRACE_S
 from kubeling.cluster.settings.components import START_STAGES, STOP_ORDER, Component
 from kubeling.cluster.settings.layout import Layout, Role
+from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.child import STOP_SIGNALS, become, fork
 from kubeling.cluster.supervisor.upkeep import Report, Upkeep
 from kubeling.cluster.supervisor.warm import Warm, shared
@@ -119,7 +121,8 @@ class Supervisor:
                 self._add(component)
 
     def _prepare(self, stage: list[Component]) -> None:
-        self._warm.load(shared(stage))
+        if sys.platform == 'linux':  # elsewhere each component is a new interpreter
+            self._warm.load(shared(stage))
 
     def _await_ready(self, *roles: Role) -> None:
         awaited = [c for c in self._children.values() if c.component.role in roles]
@@ -145,7 +148,9 @@ class Supervisor:
         def stop(number: int, frame: object) -> None:
             self._stopping = True
 
-        wakeup, feed = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        wakeup, feed = os.pipe()
+        os.set_blocking(wakeup, False)
+        os.set_blocking(feed, False)
         signal.set_wakeup_fd(feed, warn_on_full_buffer=False)
         heeded = set(STOP_SIGNALS)
         if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:  # as under `nohup`
@@ -193,7 +198,7 @@ class Supervisor:
 
     def _start(self, child: Child) -> None:
         self._runs.starting(child.component)
-        child.readiness, ready = os.pipe2(os.O_CLOEXEC)
+        child.readiness, ready = os.pipe()
         pid = self._launch(child.component, ready)
         os.close(ready)
         self._selector.register(child.readiness, selectors.EVENT_READ, partial(self._hear, child))
@@ -206,6 +211,8 @@ class Supervisor:
     def _launch(self, component: Component, ready: int) -> int:
         """Start a component, and return the id of its process."""
         main = partial(become, component, self._warm, self.layout, ready, self.kept)
+        if sys.platform != 'linux':
+            main = partial(fresh.execute, main, (ready, *self.kept))
         return fork(component.name, self.layout.data, main)
 
     def _remember(self, child: Child) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from datetime import datetime
@@ -49,7 +50,9 @@ class Upkeep(ABC):
         stop_pods(self.place(), nodes, self._env)
 
     def place(self) -> Path:
-        """Where the data directory is now."""
+        """Where the data directory is now. Only on Linux is a moved one followed."""
+        if sys.platform != 'linux':
+            return self._layout.data
         return Path(os.readlink(f'/proc/self/fd/{self._directory}'))
 
     def _loss(self) -> str:

@@ -33,6 +33,7 @@ from kubeling.cluster.settings.components import everyone
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.model import NODES_MAX, STORES_MAX, ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.systems import require_linux
 from kubeling.cluster.supervisor.pods import stop_pods
 
 
@@ -64,6 +65,8 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
     with contextlib.closing(_Unpacked(data, options, env)) as unpacked:
         with reading(file, passphrase) as (head, parts):
             saved, keys, roster = _parse(head, data)
+            if saved.has_peers:
+                require_linux('the backup of a `kctl server`')
             layout = _layout(saved, here, options, env)
             await unpacked.take(parts)
         if here is not None:  # a new directory can get another --storage at its first start
@@ -148,6 +151,7 @@ class _Unpacked:
             raise ClusterError(f'--leave: the backup has no volume of {min(unknown)!r}; --check lists what it has.')
 
     async def _unpack(self, volume: Volume, part: Part) -> None:
+        require_linux('without --no-volumes, this restore')
         self._env.disk.mkdir(self._waiting.root)
         home = self._waiting.home(volume.name)
         outcome = await converse(('unpack', home, volume.size), _stream(part.data))

@@ -13,6 +13,7 @@ import stat
 from pathlib import Path
 
 from kcore.env import Env
+from kubeling.cluster.container import record
 from kubeling.cluster.directory import hints, removal, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.down import down
@@ -55,13 +56,15 @@ def find(name: str, env: Env) -> Layout:
 
 def why_stopped(layout: Layout, env: Env) -> str:
     """A sentence that says how to start a cluster again, as after a reboot; empty if it runs."""
-    if supervisors.of(layout, env):
+    container = record.load(layout.data, env)
+    if container.is_running() if container else supervisors.of(layout, env):
         return ''
     return f'cluster "{layout.data.name}" is stopped; `{hints.cluster(layout, "up")}` starts it'
 
 
 def delete(data: Path, env: Env) -> None:
     """Stop a cluster and delete its data, if there is one. Raises ClusterError."""
+    record.discard(data, env)
     down(Layout.load_or_default(data, env), env, lambda _: None)
     if env.disk.exists(data):
         removal.remove(data, env)

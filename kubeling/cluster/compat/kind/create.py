@@ -7,6 +7,7 @@ import contextlib
 import os
 import re
 import socket
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -24,12 +25,16 @@ from kubeling.cluster import release
 from kubeling.cluster.compat.kind import clusters, mounts
 from kubeling.cluster.compat.kind.plan import ROLE, NodePlan, Plan
 from kubeling.cluster.compat.nearest import Warn
+from kubeling.cluster.container import lifecycle as containers
+from kubeling.cluster.container.engine import Engine
+from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.directory import lock, removal
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.lifecycle.readiness import up
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import Watcher
+from kubeling.cluster.settings import systems
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import LOOPBACK, PRIVATE
 from kubeling.cluster.settings.network import ALLOW_LOW_PORTS
@@ -47,12 +52,16 @@ FIELDS = {
 """The fields of kind's configuration, by the options of `kctl cluster up` that errors name."""
 
 
-def settings_of(plan: Plan, warn: Warn, sandbox: str = 'auto') -> Overrides:
+def settings_of(plan: Plan, warn: Warn, sandbox: str = 'auto', *, in_container: bool = False) -> Overrides:
     """The settings of the cluster on this machine, which may be unable to give it private addresses."""
     given = plan.settings | override(stores=1, nodes=len(plan.nodes), node_names=tuple(n.name for n in plan.nodes))
-    if given.values.published:
+    if sys.platform != 'linux' and not in_container:
+        with _in_kinds_words(retain=True):
+            given = systems.adapted(given, given.values, lambda text: warn(text.strip('! .')))
+        return given.without('node_names') | override(pod_network=PRIVATE)
+    if given.values.published and not in_container:
         given |= override(published=tuple(_allowed_port(text, warn) for text in given.values.published))
-    if has_sandbox(override(sandbox=sandbox).values):
+    if in_container or has_sandbox(override(sandbox=sandbox).values):
         for source in mounts.missing_sources(given.values.mounts):
             trap = '; variables are not expanded' if '$' in source else ''
             warn(f'extraMounts: {source} does not exist, and is created as an empty directory{trap}')
@@ -86,8 +95,7 @@ def create(
     Raises ClusterError, OSError.
     """
     with lock.exclusive(Layout(data), env, progress.say) as held, contextlib.ExitStack() as cleanup:
-        if clusters.exists(data, env):
-            raise ClusterError(f'node(s) already exist for a cluster with the name "{data.name}"')
+        _require_new(data, env)
         if not retain:
             cleanup.callback(removal.remove, data, env)
         with _in_kinds_words(retain=retain):
@@ -102,6 +110,26 @@ def create(
     return layout
 
 
+def create_in(engine: Engine, data: Path, plan: Plan, request: StartRequest, env: Env, *, retain: bool) -> Layout:
+    """Do as `create`, in a container of an engine."""
+    _require_new(data, env)
+    progress = Progress(env, quiet=request.quiet)
+    with contextlib.ExitStack() as cleanup, _in_kinds_words(retain=retain):
+        if not retain:
+            cleanup.callback(clusters.delete, data, env)
+        for source in mounts.missing_sources(request.given.values.mounts):
+            os.makedirs(source, exist_ok=True)
+        layout = containers.start(engine, data, request, env, progress.say).layout
+        asyncio.run(_prepare_for_pods(layout, plan, env, progress))
+        cleanup.pop_all()
+    return layout
+
+
+def _require_new(data: Path, env: Env) -> None:
+    if clusters.exists(data, env):
+        raise ClusterError(f'node(s) already exist for a cluster with the name "{data.name}"')
+
+
 @contextlib.contextmanager
 def _in_kinds_words(*, retain: bool) -> Iterator[None]:
     try:
@@ -114,8 +142,12 @@ def _in_kinds_words(*, retain: bool) -> Iterator[None]:
 
 async def _finish(layout: Layout, plan: Plan, reports: int, env: Env, progress: Progress) -> None:
     await up(layout, reports, env, progress)
+    await _prepare_for_pods(layout, plan, env, progress)
+
+
+async def _prepare_for_pods(layout: Layout, plan: Plan, env: Env, progress: Progress) -> None:
     async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
-        for node in plan.nodes:
+        for node in plan.nodes[: layout.settings.nodes]:  # simulated nodes have other names
             while not await _mark(client, node):
                 pass
         await Watcher(client, progress).until('the default ServiceAccount', SERVICEACCOUNTS, bool, namespace='default')

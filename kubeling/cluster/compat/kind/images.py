@@ -7,8 +7,7 @@ import subprocess
 from pathlib import Path
 
 from kclient.blocking.errors import CommandError
-
-ENGINES = ('docker', 'podman')
+from kubeling.cluster.settings.model import ENGINES
 
 
 def engine_with(image: str) -> str | None:

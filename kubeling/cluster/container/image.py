@@ -1,0 +1,85 @@
+"""Builds the container's image: a base with Python, Kubeling's dependencies for Linux, and the code that runs now."""
+
+from __future__ import annotations
+
+import hashlib
+import importlib.metadata
+import os
+import re
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from kcore.env import Env
+from kubeling.cluster.container.engine import Engine
+from kubeling.cluster.container.sharing import CODE, HOME
+from kubeling.cluster.errors import ClusterError
+
+DEFAULT_BASE = f'docker.io/library/python:3.{sys.version_info.minor}-slim'
+REPOSITORY = 'localhost/kubeling'
+PACKAGES = ('kapi', 'kclient', 'kcontrol', 'kcore', 'kctl', 'kingress', 'knode', 'kstore', 'kubeling')
+ROOT = Path(__file__).resolve().parents[3]
+"""The checkout, or the site-packages of an installed wheel."""
+DOCKERFILE = """\
+FROM {base}
+USER 0
+ENTRYPOINT []
+COPY requirements.txt {code}/
+RUN PIP_BREAK_SYSTEM_PACKAGES=1 python3 -m pip install --quiet --no-cache-dir --disable-pip-version-check \\
+    --only-binary :all: {pip_options} -r {code}/requirements.txt
+COPY code {code}
+RUN cd {code} && python3 -m kubeling.cluster.container.install
+ENV HOME={home}
+"""
+
+
+def ensure(engine: Engine, base: str, env: Env, say: Callable[[str], None]) -> str:
+    """Return the image's name, which has a hash of its inputs. A missing image is built. Raises ClusterError."""
+    files = context(base, env)
+    digest = hashlib.sha256()
+    for name, content in sorted(files.items()):
+        digest.update(b'%b\0%d\0%b' % (os.fsencode(name), len(content), content))
+    image = f'{REPOSITORY}:{digest.hexdigest()[:16]}'
+    if not engine.run('images', '--quiet', image):
+        say(f'· building the image {image} from {base}; the first time takes a few minutes')
+        with tempfile.TemporaryDirectory(prefix='kubeling-') as folder:
+            for name, content in files.items():
+                path = Path(folder, name)
+                path.parent.mkdir(parents=True, exist_ok=True)
+                env.disk.replace(path, content, sync=False)
+                path.chmod(0o644)
+            engine.run('build', '--force-rm', '--tag', image, folder)
+    return image
+
+
+def context(base: str, env: Env, root: Path = ROOT) -> dict[str, bytes]:
+    """The files of the build, by their relative paths. Raises ClusterError."""
+    if not re.fullmatch(r'\w[\w.:/@-]*', base):
+        raise ClusterError(f'--base-image: {base!r} is not the name of an image.')
+    lock = root / 'requirements.lock'
+    is_checkout = env.disk.exists(lock)
+    pip_options = '--no-deps --require-hashes' if is_checkout else ''
+    return {
+        'Dockerfile': DOCKERFILE.format(base=base, code=CODE, home=HOME, pip_options=pip_options).encode(),
+        'requirements.txt': env.disk.read(lock) if is_checkout else _declared_requirements(),
+        **{f'code/{path.relative_to(root)}': env.disk.read(path) for path in _sources(root)},
+    }
+
+
+def _declared_requirements() -> bytes:
+    """The dependencies of the installed wheel. pip evaluates their markers inside the container."""
+    try:
+        declared = importlib.metadata.requires('kubeling') or ()
+    except importlib.metadata.PackageNotFoundError:
+        raise ClusterError(
+            'this Kubeling is neither installed nor a checkout, so its dependencies are unknown.'
+        ) from None
+    return ''.join(f'{line}\n' for line in declared if 'extra ==' not in line).encode()
+
+
+def _sources(root: Path) -> Iterator[Path]:
+    for package in PACKAGES:
+        for parent, folders, files in os.walk(root / package):
+            folders[:] = [folder for folder in folders if folder != '__pycache__']
+            yield from (Path(parent, file) for file in files if not file.startswith('.'))

@@ -1,0 +1,107 @@
+"""Carries the published ports from the container's interface to its loopback, where the cluster listens."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import sys
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import cast
+
+import psutil
+
+from kcore.env import Env
+from kcore.ip import IPV4, IPRange, ip_address, ip_range
+from kubeling.cluster.container.ports import RELAY_PORT_BASE, Port
+
+CHUNK_BYTES = 1 << 16
+FLOWS_MAX = 256
+"""How many UDP clients of a port get answers at a time. A further one displaces the longest silent."""
+_ALL_ADDRESSES = '0.0.0.0'  # noqa: S104 — the engine publishes it on loopback only
+Address = tuple[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Neighbours:
+    """The addresses of the engine's other containers. They are refused, because the registry has no login."""
+
+    networks: Sequence[IPRange]
+    but: Collection[str]
+    """The gateways and the container's own addresses, from which engines forward a published port."""
+
+    @staticmethod
+    def find(env: Env) -> Neighbours:
+        own = [one for each in psutil.net_if_addrs().values() for one in each if one.family == IPV4.domain]
+        routes = env.disk.read(Path('/proc/net/route')).splitlines()[1:]
+        gateways = {IPV4.unpack(int(route.split()[2], 16).to_bytes(4, sys.byteorder)) for route in routes}
+        networks = [ip_range(f'{one.address}/{one.netmask}', strict=False) for one in own]
+        return Neighbours(networks, gateways | {one.address for one in own})
+
+    def __contains__(self, host: str) -> bool:
+        return host not in self.but and any(ip_address(host) in network for network in self.networks)
+
+
+async def listen(ports: Sequence[Port], neighbours: Neighbours) -> None:
+    """Serve the ports for as long as the event loop runs."""
+    loop = asyncio.get_running_loop()
+    for number, port in enumerate(ports, RELAY_PORT_BASE):
+        target = (port.host, port.number)
+        if port.protocol == 'udp':
+            await loop.create_datagram_endpoint(partial(_Datagrams, target, neighbours), (_ALL_ADDRESSES, number))
+        else:
+            await asyncio.start_server(partial(_carry, target, neighbours), _ALL_ADDRESSES, number)
+
+
+async def _carry(
+    target: Address, neighbours: Neighbours, from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter
+) -> None:
+    """Carry one connection. The client learns of an error at the other end by the close."""
+    with contextlib.closing(to_client), contextlib.suppress(OSError):
+        if to_client.get_extra_info('peername')[0] not in neighbours:
+            from_server, to_server = await asyncio.open_connection(*target)
+            with contextlib.closing(to_server):
+                await asyncio.gather(_copy(from_client, to_server), _copy(from_server, to_client))
+
+
+async def _copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+    while chunk := await source.read(CHUNK_BYTES):
+        sink.write(chunk)
+        await sink.drain()
+    sink.write_eof()
+
+
+class _Datagrams(asyncio.DatagramProtocol):
+    """Carries one UDP port. Each client has its own socket to the target. An error drops the datagram."""
+
+    def __init__(self, target: Address, neighbours: Neighbours) -> None:
+        self._target = target
+        self._neighbours = neighbours
+        self._flows: dict[Address, socket.socket] = {}
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast('asyncio.DatagramTransport', transport)
+
+    def datagram_received(self, data: bytes, addr: Address) -> None:
+        if addr[0] not in self._neighbours:
+            with contextlib.suppress(OSError):
+                self._flows[addr] = self._flows.pop(addr, None) or self._open(addr)
+                self._flows[addr].send(data)
+
+    def _open(self, client: Address) -> socket.socket:
+        loop = asyncio.get_running_loop()
+        if len(self._flows) >= FLOWS_MAX:
+            with self._flows.pop(next(iter(self._flows))) as oldest:
+                loop.remove_reader(oldest)
+        flow = socket.socket(type=socket.SOCK_DGRAM)
+        flow.setblocking(False)
+        flow.connect(self._target)
+        loop.add_reader(flow, self._answer, flow, client)
+        return flow
+
+    def _answer(self, flow: socket.socket, client: Address) -> None:
+        with contextlib.suppress(OSError):
+            self._transport.sendto(flow.recv(CHUNK_BYTES), client)

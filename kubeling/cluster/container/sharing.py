@@ -1,0 +1,79 @@
+"""The files and environment variables of this machine that a container gets. A file keeps its path."""
+
+from __future__ import annotations
+
+import csv
+import io
+import os
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from urllib.parse import parse_qsl
+
+from kcore.contracts import nodemounts
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.model import ClusterSettings
+
+CODE = Path('/kubeling/code')
+HOME = Path('/kubeling/home')
+OUTSIDE = Path('/kubeling/outside')
+"""Where the container sees the data directory of this machine, whose own path the volume has."""
+SYSTEM = (
+    *map(Path, ('/dev', '/etc/hosts', '/proc', '/sys')),
+    *(Path(prefix, name) for prefix in ('/', '/usr', '/usr/local') for name in ('bin', 'lib', 'lib64', 'sbin')),
+    CODE.parent,
+)
+"""The container's own paths, which no mount may cover or change."""
+COMPONENT_PREFIXES = ('KAPI_', 'KCONTROL_', 'KINGRESS_', 'KNODE_', 'KREGISTRY_', 'KSIMULATOR_', 'KSTORE_')
+COMMAND_PREFIXES = (*COMPONENT_PREFIXES, 'KCTL_', 'KUBELING_', 'NO_COLOR', 'SOURCE_DATE_EPOCH')
+
+
+def mount_option(kind: str, source: Path | str, target: Path) -> str:
+    """The engine's option for one mount. It is a line of CSV, so a path may have commas and colons."""
+    line = io.StringIO()
+    csv.writer(line, lineterminator='').writerow((f'type={kind}', f'source={source}', f'target={target}'))
+    return f'--mount={line.getvalue()}'
+
+
+def is_shareable(path: Path, data: Path) -> bool:
+    return path != data and not any(own.is_relative_to(path) or path.is_relative_to(own) for own in SYSTEM)
+
+
+def bind_options(paths: Iterable[Path], data: Path) -> list[str]:
+    """The options that mount existing absolute paths. Raises ClusterError."""
+    options = []
+    for path in sorted(set(paths)):
+        if not is_shareable(path, data):
+            raise ClusterError(f"the cluster's container has a {path} of its own; use a file in another directory.")
+        options.append(mount_option('bind', path.resolve(), path))
+    return options
+
+
+def for_command(names: Iterable[str | Path], data: Path) -> Iterator[Path]:
+    """The paths to mount, so that a command can read, create or replace the named files."""
+    for name in names:
+        path = Path(os.path.abspath(name))
+        for form in {path, path.resolve()}:
+            if form.is_dir() or (form.exists() and not is_shareable(form.parent, data)):
+                yield form
+            else:
+                yield next(folder for folder in form.parents if folder.is_dir())
+
+
+def for_cluster(settings: ClusterSettings) -> Iterator[Path]:
+    """The paths that a cluster's settings name. Missing ones are left out, and the start reports them."""
+    named = (
+        settings.backup_dir,
+        settings.backup_copy_dir,
+        settings.backup_passphrase_file,
+        *settings.devices,
+        *(nodemounts.parse(text).machine for text in settings.mounts),
+        *(value for _, value in parse_qsl(settings.storage.partition('?')[2])),
+        *(value for name, value in os.environ.items() if name.startswith(COMPONENT_PREFIXES)),
+    )
+    return (Path(text) for text in named if os.path.isabs(text) and os.path.exists(text))
+
+
+def variable_options(prefixes: tuple[str, ...], also: Iterable[str] = ()) -> list[str]:
+    """The options that pass variables on. They have only the names, because other users can read a command line."""
+    named = set(also)
+    return [f'--env={name}' for name in sorted(os.environ) if name.startswith(prefixes) or name in named]
