@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,7 @@ from tests.support.needs import ADMINISTRATORS_PATH
 from tests.support.registry.fixture import registry
 
 __all__ = ['registry']
-pytest_plugins = [f'tests.support.{name}' for name in ('garbage', 'isolation', 'logs', 'skipping', 'tiers')]
+pytest_plugins = [f'tests.support.{name}' for name in ('garbage', 'isolation', 'logs', 'tiers', 'skipping')]
 
 ONE_WORKER = ('tests/processes/containers/', 'tests/processes/conformance/node/')
 """The tests of each of these folders share one fixture."""
@@ -34,6 +35,8 @@ settings.load_profile('kubeling')
 
 def pytest_configure() -> None:
     os.environ.pop('KUBELING_VENV', None)  # tests of the installation would change the environment that runs them
+    if sys.platform != 'linux':
+        os.environ['KUBELING_IN'] = 'here'  # or a cluster would run in the developer's engine
     os.environ['KUBECTL_KUBERC'] = 'false'  # a developer's aliases and default flags
     os.environ['PATH'] = f'{Path(KUBECTL).parent}:{os.environ.get("PATH", os.defpath)}:{ADMINISTRATORS_PATH}'
 

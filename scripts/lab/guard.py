@@ -16,6 +16,8 @@ The code that starts a process or makes a temporary directory needs no care, bec
 After SIGINT, SIGTERM or SIGHUP the script prints its result so far and exits, without unwinding its stack. When the
 script has ended, or the command was killed, the keeper kills all its descendants and removes the directory. If the
 keeper is killed, the command does that.
+
+Only Linux lets a process adopt orphans. Elsewhere the script runs unguarded, in the command's own process.
 """
 
 from __future__ import annotations
@@ -78,6 +80,8 @@ def begin(name: str) -> Path:
     sys.stdout.flush()
     output.outlive_readers()
     lasting = Path(tempfile.gettempdir())
+    if sys.platform != 'linux':
+        return lasting
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, HANDLED)
     directory = Path(tempfile.mkdtemp(prefix='kubeling-')).resolve()
     directory.chmod(0o711)  # some servers run as other users

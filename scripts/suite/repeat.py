@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import os
 import subprocess
 import sys
 from pathlib import Path
 
 from scripts.lab import guard
-from scripts.suite.run import PYTEST, ROOT, guarded, run_tests
+from scripts.suite.run import CORES, PYTEST, ROOT, guarded, run_tests
 
 TEST_FILES = ':(glob)tests/**/test_*.py'
 
@@ -28,7 +27,7 @@ def changed_tests(checkout: Path, since: str) -> list[str]:
 def repeat(tests: list[str], times: int) -> int:
     """Run the tests until a run fails, and return the last exit code. The guard ends the busy loops."""
     environment = guarded('repeat')
-    loops = [subprocess.Popen([sys.executable, '-c', 'while True: pass']) for _ in os.sched_getaffinity(0)]
+    loops = [subprocess.Popen([sys.executable, '-c', 'while True: pass']) for _ in range(CORES)]
     workers = ['-n', '0'] if len(tests) == 1 and '.py' in tests[0] else []
     for number in range(1, times + 1):
         print(f'· run {number} of {times}, beside {len(loops)} busy loops', flush=True)

@@ -13,9 +13,10 @@ from scripts.lab import guard
 from tests.support.needs import SUPPORTED_PYTHONS, complaint, is_fatal, is_met
 
 ROOT = Path(__file__).resolve().parents[2]
+CORES = len(os.sched_getaffinity(0)) if sys.platform == 'linux' else (os.cpu_count() or 1)
 MOST_WORKERS = 8
 """Most test workers. Each runs up to three clusters at a time, and a machine has 31 blocks of addresses for them."""
-WORKERS = min(len(os.sched_getaffinity(0)) + 1, MOST_WORKERS)
+WORKERS = min(CORES + 1, MOST_WORKERS)
 """The number of test workers. Tests of real processes wait for a fifth of their time, which one more worker fills."""
 PYTEST = (sys.executable, '-m', 'pytest', '-n', str(WORKERS), '--no-loadscope-reorder')
 ENVIRONMENT = {**os.environ, 'PYTHONDONTWRITEBYTECODE': ''}
@@ -70,7 +71,7 @@ def on_other_pythons(environment: dict[str, str]) -> list[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(
         prog='./scripts/test',
-        description="Runs Kubeling's own tests. Without options it needs only Linux and Python.",
+        description="Runs Kubeling's own tests. Without options it needs only Python.",
         epilog='Other arguments go to pytest, for example: ./scripts/test -k rollout -x',
         allow_abbrev=False,
     )

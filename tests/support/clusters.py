@@ -63,6 +63,7 @@ class LocalCluster:
             'KUBECONFIG': str(self.data / 'kubeconfig'),
             'KAPI_AUDIT_LOG_PATH': str(self.data.parent / 'audit.log'),
             'KAPI_AUDIT_POLICY_FILE': str(self._tell_all()),
+            'KUBELING_IN': 'here',
             **OFFLINE,
             **self.settings,
         }

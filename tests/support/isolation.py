@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import socket
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -19,7 +20,7 @@ from knode.runtime.shim import kernel
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if not hasattr(config, 'workerinput'):
+    if not hasattr(config, 'workerinput') or sys.platform != 'linux':
         return
     try:
         kernel.unshare(kernel.CLONE_NEWNET)

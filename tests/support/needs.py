@@ -1,4 +1,4 @@
-"""What tests can need beyond Linux and Python, how each is found, and the command that provides it.
+"""What tests can need beyond Python, how each is found, and the command that provides it.
 
 A test declares its needs with `@pytest.mark.needs('nginx', 'root')`. `tests/support/skipping.py` acts on the marks.
 """
@@ -92,6 +92,7 @@ def _history() -> bool:
 
 
 NEEDS: dict[str, Need] = {
+    'linux': Need(lambda: sys.platform == 'linux', 'run the tests on Linux, or in a container'),
     'root': Need(lambda: os.geteuid() == 0, 'sudo ./scripts/test --full'),
     'userns': Need(_user_namespaces, 'allow user namespaces: see docs/containers.md'),
     'linux-6.12': Need(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
@@ -111,6 +112,7 @@ NEEDS: dict[str, Need] = {
     'busybox': debian('busybox-static', 'busybox'),
     'chromium': Need(_chromium, 'sudo apt-get install chromium', program=True, packages=('chromium',)),
     'curl': debian('curl', 'curl'),
+    'docker': debian('docker.io', 'dockerd'),
     'docker-registry': debian('docker-registry', 'docker-registry'),
     'e2fsprogs': debian('e2fsprogs', 'mkfs.ext4'),
     'etcd': debian('etcd-server etcd-client', 'etcd', 'etcdctl'),
@@ -132,6 +134,7 @@ NEEDS: dict[str, Need] = {
     'prometheus': debian('prometheus', 'prometheus'),
     'proot': debian('proot', 'proot'),
     'redis': debian('redis-server', 'redis-server'),
+    'runsc': debian('runsc', 'runsc'),
     'skopeo': debian('skopeo', 'skopeo'),
     'systemd': debian('systemd', 'systemd-analyze'),
     'uml': debian('user-mode-linux xfsprogs e2fsprogs', 'linux.uml', 'mkfs.xfs', 'mkfs.ext4'),

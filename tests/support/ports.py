@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import socket
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -20,15 +21,17 @@ from kubeling.cluster.settings.model import ClusterSettings
 
 BATCH = 50
 BATCHES = (*range(11_000, 14_000, BATCH), *range(15_100, 18_000, BATCH))
+LOCK_PORT_OFFSET = 20_000
 PORT_BASES = range(25_500, 22_400, -100)
 """A port base for each block of addresses but the default one. Clusters that choose for themselves count upwards."""
 
 
-def _reserve(name: str) -> socket.socket | None:
-    """The socket that holds the name, or None if another one does."""
-    lock = socket.socket(socket.AF_UNIX)
+def _reserve(name: str, port: int) -> socket.socket | None:
+    """The socket that holds the name, or None if another one does. Without abstract sockets it holds a UDP port."""
+    is_linux = sys.platform == 'linux'
+    lock = socket.socket(socket.AF_UNIX) if is_linux else socket.socket(type=socket.SOCK_DGRAM)
     try:
-        lock.bind(f'\0kubeling-tests-{name}')
+        lock.bind(f'\0kubeling-tests-{name}' if is_linux else ('127.0.0.1', port + LOCK_PORT_OFFSET))
     except OSError as error:
         lock.close()
         if error.errno != errno.EADDRINUSE:
@@ -51,7 +54,7 @@ def _is_unused(address: tuple[str, int]) -> bool:
 
 def _own_ports() -> Iterator[int]:
     for first in BATCHES:
-        lock = _reserve(f'ports-{first}')
+        lock = _reserve(f'ports-{first}', first)
         if lock:
             lock.detach()  # The descriptor stays open until the process ends.
             yield from (port for port in range(first, first + BATCH) if _is_unused(('127.0.0.1', port)))
@@ -75,14 +78,15 @@ def _has_no_cluster(base: int) -> bool:
     layout = Layout(Path(), ClusterSettings(port_base=base))
     if layout.block in {claim.block for claim in claims(Env.real())}:
         return False
-    return all(_is_unused(layout.address(owner, 1)) for owner in ('api', 'store', 'node'))
+    owners = ('api', 'store', 'node') if sys.platform == 'linux' else ('api', 'store')
+    return all(_is_unused(layout.address(owner, 1)) for owner in owners)
 
 
 @contextlib.contextmanager
 def port_base() -> Iterator[int]:
     """A `--port-base` for a whole cluster: a hundred ports and a block of addresses, reserved inside the `with`."""
     for base in PORT_BASES:
-        lock = _reserve(f'base-{base}')
+        lock = _reserve(f'base-{base}', base)
         if lock:
             with lock:
                 if _has_no_cluster(base):

@@ -7,6 +7,15 @@ from collections import Counter
 import pytest
 
 from tests.support.needs import NEEDS, complaint, is_fatal, is_met
+from tests.support.tiers import MISSION, PROCESSES, SERVERS, UNIT
+
+_OF_NODES = ('bench', 'containers', 'knode', 'kubeling', 'registry', 'scripts', 'storage')
+LINUX_FOLDERS = (
+    PROCESSES,
+    f'{SERVERS}kingress/',
+    *(f'{tier}{part}/' for tier in (UNIT, SERVERS) for part in _OF_NODES),
+)
+"""The tests in these folders need Linux without a mark. Those in MISSION are the exception."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -18,6 +27,8 @@ def needs_of(item: pytest.Item) -> list[str]:
     unknown = [name for name in names if name not in NEEDS]
     if unknown:
         raise pytest.UsageError(f'{item.nodeid} needs {unknown[0]!r}, which tests/support/needs.py does not list')
+    if not is_met('linux') and item.nodeid.startswith(LINUX_FOLDERS) and not item.nodeid.startswith(MISSION):
+        return ['linux']
     return names
 
 

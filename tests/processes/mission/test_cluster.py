@@ -28,6 +28,7 @@ def cluster(tmp_path_factory):
             cluster.down()
 
 
+@pytest.mark.needs('linux')
 async def test_the_processes_of_a_deployment_answer_through_a_service(cluster):
     cluster.kubectl('expose', 'deployment', 'hello', '--name=front', '--port=8000', '--target-port=8080')
     address = cluster.get('service', 'front')['spec']['clusterIP']

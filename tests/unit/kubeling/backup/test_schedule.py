@@ -105,7 +105,7 @@ def test_a_torn_copy_of_one_volume_is_written_and_reported_as_a_failure(env, tmp
     assert len(file.contents(tmp_path / 'one', 'secret')[1]) == 1
 
 
-@pytest.mark.parametrize('unnamed', [os.O_TMPFILE, None], ids=['with unnamed files', 'as on NFS'])
+@pytest.mark.parametrize('unnamed', [True, False], ids=['with unnamed files', 'as on NFS'])
 def test_a_backup_that_fails_or_reads_back_wrong_leaves_nothing_and_deletes_nothing(layout, env, monkeypatch, unnamed):
     def like_nfs(path, flags, *rest, real=os.open, **more):
         if flags & os.O_TMPFILE == os.O_TMPFILE:

@@ -1,0 +1,50 @@
+"""An imitated Mac without a container engine. `Mac` fails each command that ends in a Python error."""
+
+from __future__ import annotations
+
+import sys
+
+import psutil
+
+from tests.support.platforms.mac import Mac
+from tests.support.ports import port_base
+
+EACH = """
+import sys
+from kctl.main import main
+for line in sys.argv[1:]:
+    try:
+        main(line.split())
+    except SystemExit as end:
+        assert end.code, line
+"""
+"""Runs several commands in one process."""
+
+
+def test_a_cluster_has_simulated_pods_and_says_so(tmp_path):
+    mac = Mac(tmp_path)
+    with port_base() as base:
+        try:
+            said = mac.kctl(f'cluster up --stores 1 --port-base {base} --example hello')
+            assert said.count('Pods are simulated') == 1, said
+            assert '✓ example hello Available' in said
+            supervisor = psutil.Process(int(mac.kctl('cluster list').splitlines()[1].split()[2]))
+            assert {child.cmdline()[3] for child in supervisor.children()} == {'kubeling.cluster.supervisor.fresh'}
+            assert 'holds all objects' in mac.python('-c', EACH, 'cluster status', 'backup first.backup')
+        finally:
+            stopped = mac.kctl('cluster down --all')
+    assert 'supervisor stopped' in stopped
+    assert 'is deleted' in mac.kctl('cluster delete --yes')
+
+
+def test_a_throwaway_cluster_serves_its_command(tmp_path):
+    assert 'node-2' in Mac(tmp_path).kctl('cluster run --', sys.executable, '-m', 'kctl', 'get', 'nodes')
+
+
+def test_a_command_that_needs_linux_names_the_way_out(tmp_path):
+    mac = Mac(tmp_path)
+    commands = ('server', 'agent', 'cluster server 1', 'cluster up --registry', 'image build .', 'image prune')
+    said = mac.python('-c', EACH, *commands, 'cluster up --in podman')
+    assert said.count('`kctl cluster up --in docker`') == len(commands), said
+    assert 'podman is not on the PATH' in said
+    assert list(mac.project.iterdir()) == []
