@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -17,6 +16,7 @@ from kubeling.build.actions import fields
 from kubeling.build.contexts import STANDARD_INPUT
 from kubeling.build.flags import Flags
 from kubeling.build.plan import ARCHIVE
+from kubeling.cluster.settings.systems import IS_LINUX
 
 
 def forward_unless_linux(session: Session, directory: str = '', flags: Flags | None = None) -> None:
@@ -24,7 +24,7 @@ def forward_unless_linux(session: Session, directory: str = '', flags: Flags | N
     inside = forwarding.data_inside()
     if inside:
         session.flags = replace(session.flags, kubeconfig=str(inside / 'kubeconfig'), context=None)
-    if sys.platform == 'linux':
+    if IS_LINUX:
         return
     from kubeling.cluster.directory import supervisors  # noqa: PLC0415 — a build on Linux starts sooner
 

@@ -88,7 +88,7 @@ class _Datagrams(asyncio.DatagramProtocol):
     def datagram_received(self, data: bytes, addr: Address) -> None:
         if addr[0] not in self._neighbours:
             with contextlib.suppress(OSError):
-                self._flows[addr] = self._flows.pop(addr, None) or self._open(addr)
+                self._flows[addr] = self._flows.pop(addr) if addr in self._flows else self._open(addr)
                 self._flows[addr].send(data)
 
     def _open(self, client: Address) -> socket.socket:

@@ -9,19 +9,20 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override
 
+IS_LINUX = sys.platform == 'linux'
 SIMULATED = (
     '! Pods are simulated and run no program: real ones need Linux, or a running Docker or Podman (--in docker).'
 )
 
 
 def require_linux(what: str) -> None:
-    if sys.platform != 'linux':
+    if not IS_LINUX:
         raise ClusterError(f'{what} needs Linux; `kctl cluster up --in docker` runs a cluster in a Linux container.')
 
 
 def adapted(given: Overrides, before: ClusterSettings, say: Callable[[str], None]) -> Overrides:
     """The settings with simulated nodes in the place of node agents, if this is not Linux. Raises ClusterError."""
-    if sys.platform == 'linux':
+    if IS_LINUX:
         return given
     given.only('nodes').validate()
     wanted = given.applied_to(before)

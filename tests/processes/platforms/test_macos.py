@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import sys
-
 import psutil
 
+from tests.support.kubectl import KUBECTL
 from tests.support.platforms.mac import Mac
 from tests.support.ports import port_base
 
@@ -38,7 +37,7 @@ def test_a_cluster_has_simulated_pods_and_says_so(tmp_path):
 
 
 def test_a_throwaway_cluster_serves_its_command(tmp_path):
-    assert 'node-2' in Mac(tmp_path).kctl('cluster run --', sys.executable, '-m', 'kctl', 'get', 'nodes')
+    assert 'node-2' in Mac(tmp_path).kctl('cluster run --', KUBECTL, 'get', 'nodes')
 
 
 def test_a_command_that_needs_linux_names_the_way_out(tmp_path):
