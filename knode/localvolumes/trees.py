@@ -130,10 +130,18 @@ def extents(fd: int, size: int, bytes_max: int) -> Iterator[tuple[int, int]]:
     """The offsets and lengths of the data in a file's first `size` bytes, without the holes."""
     at = 0
     with _ignoring(errno.ENXIO):  # the rest is a hole
-        while (at := os.lseek(fd, at, os.SEEK_DATA)) < size:
-            end = min(os.lseek(fd, at, os.SEEK_HOLE), size)
+        while (at := _seek(fd, at, os.SEEK_DATA, otherwise=at)) < size:
+            end = min(_seek(fd, at, os.SEEK_HOLE, otherwise=size), size)
             yield from ((begin, min(bytes_max, end - begin)) for begin in range(at, end, bytes_max))
             at = end
+
+
+def _seek(fd: int, at: int, what: int, *, otherwise: int) -> int:
+    """The offset of the next data or hole. A kernel that cannot tell, such as gVisor, has only data."""
+    found = otherwise
+    with _ignoring(errno.EINVAL):
+        found = os.lseek(fd, at, what)
+    return found
 
 
 def attributes_of(entry: Entry) -> Attributes:
