@@ -28,11 +28,13 @@ from kcore.network.tls import Identity
 from knode.logs.live.container import read_log
 from knode.logs.live.records import LogOptions
 from knode.network.netns.node import NodeNetwork
+from knode.network.traced import TracedNetwork, listeners_of
 from knode.node.config import NodeConfig
 from knode.node.errors import BadRequestError, NotFoundError, ProtocolRefused
+from knode.node.linux.loopback import AddressMap
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
-from knode.pods.stats.network import listening
+from knode.pods.stats.network import SOCKETS_MAX, listening
 from knode.pods.workers import Workers
 from knode.runtime.driver import Record
 from knode.server.access import Access
@@ -77,6 +79,7 @@ class NodeServer:
         self._config = config
         self._env = env
         self._workers = workers
+        self._address_map = node.map if isinstance(node, TracedNetwork) else AddressMap()
         self._stats = stats
         self._access = access
         self._traffic = Traffic(env.clock, stats.registry)
@@ -200,9 +203,13 @@ class NodeServer:
         state = worker.state if worker else None
         if not (state and state.handle and state.own_network and state.sandbox) or state.driver.capabilities.simulated:
             raise NotFoundError('there is no such pod with a network of its own')
-        if state.driver.capabilities.is_traced:
-            raise NotFoundError('the sockets of a traced pod are not known')
-        return web.json_response(await asyncio.to_thread(listening, state.handle.pid))
+        found = await asyncio.to_thread(listening, state.handle.pid)
+        if not state.driver.capabilities.is_traced:
+            return web.json_response(found)
+        own = listeners_of(self._address_map, state.address, found) if 0 < len(found) < SOCKETS_MAX else None
+        if own is None:
+            raise NotFoundError('the sockets of this traced pod are not known')
+        return web.json_response(own)
 
     async def _logs(self, request: web.Request) -> web.StreamResponse:
         where = request.match_info
