@@ -80,7 +80,7 @@ class Used:
     disk: Mapping[str, int] = field(default_factory=dict)
     """Bytes of logs and of the writable layer, by container."""
     volumes: Mapping[str, int] = field(default_factory=dict)
-    """Bytes in each emptyDir that is on disk."""
+    """Bytes in each emptyDir; 0 for a tmpfs of the pod, whose size the kernel limits."""
     inodes: int = 0
     processes: int = 0
 
@@ -89,7 +89,10 @@ class Used:
             case 'memory':
                 return sum(self.memory.values())
             case 'ephemeral-storage':
-                return sum(self.disk.values()) + sum(self.volumes.values())
+                volumes = self.pod['spec'].get('volumes') or ()
+                in_memory = {v['name'] for v in volumes if (v.get('emptyDir') or {}).get('medium')}
+                on_disk = (size for name, size in self.volumes.items() if name not in in_memory)
+                return sum(self.disk.values()) + sum(on_disk)
             case 'inodes':
                 return self.inodes
         return self.processes
@@ -141,7 +144,7 @@ def over_own_limit(used: Used) -> tuple[str, str]:
     for v in spec.get('volumes') or ():
         source = v.get('emptyDir') or {}
         size = source.get('sizeLimit')
-        if size and source.get('medium') != 'Memory' and used.volumes.get(v['name'], 0) > quantity.value(size) > 0:
+        if size and used.volumes.get(v['name'], 0) > quantity.value(size) > 0:
             return 'emptydirfs.limit', f'Usage of EmptyDir volume "{v["name"]}" exceeds the limit "{size}". '
     containers = [*(spec.get('containers') or ()), *(spec.get('initContainers') or ())]
     limits = {c['name']: limit(c, 'ephemeral-storage') for c in containers}

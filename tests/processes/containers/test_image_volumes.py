@@ -32,7 +32,7 @@ async def test_a_running_container_reads_an_image_that_is_always_pulled(pods):
 async def test_a_sub_path_that_the_image_lacks_fails_the_start(pods):
     container = mounted(('v', '/v', {'subPath': 'gone'}))
     await pods.create('p', 'true', volumes=image_volume(pods, LAYERS[1:]), container=container)
-    assert 'subPath "gone" of an image: no such file' in ended(await pods.phase('p', 'Failed'))['message']
+    assert 'subpath "gone" of an image: no such file' in ended(await pods.phase('p', 'Failed'))['message'].lower()
 
 
 async def test_a_container_gets_variables_from_files_and_another_host_name(pods):

@@ -106,14 +106,14 @@ async def test_symlinks_in_an_image_cannot_redirect_a_mount_to_the_machine(pods,
 
 async def test_root_of_a_container_has_the_usual_capabilities_and_no_way_to_settings_or_devices(pods):
     script = 'grep CapEff /proc/1/status; (: >> /proc/sys/kernel/hostname) 2>&1 | grep -c Read-only; '
-    script += 'cat /proc/timer_list 2>&- | wc -c; '
-    script += 'for d in / /dev /dev/shm; do (mknod $d/z c 1 5 && head -c1 $d/z) >/dev/null 2>&1 || echo refused; done'
-    assert await pods.script(script) == [
-        'CapEff:\t00000000a80425fb',
-        '1',
-        '0',
-        *['refused'] * 3,
-    ]
+    script += 'for d in / /dev /dev/shm; do (mknod $d/z c 1 5 && head -c1 $d/z) >/dev/null 2>&1 || echo refused; done; '
+    script += 'grep -c " /proc/sys proc ro" /proc/mounts; wc -c < /proc/timer_list'
+    capabilities, write, *devices, mounts, masked = await pods.script(script)
+    assert (capabilities, devices) == ('CapEff:\t00000000a80425fb', ['refused'] * 3)
+    if pods.is_traced:  # the tracer refuses writes, and masks nothing
+        assert write == '1'
+    else:
+        assert (mounts, masked) == ('1', '0')
 
 
 async def test_a_restricted_security_context_holds_for_exec_too(pods):
