@@ -175,7 +175,7 @@ def _this_machine(config: NodeConfig, env: Env, networks: AnyNetworks | None) ->
         from knode.runtime.traced_root import TracedNodeRoot  # noqa: PLC0415
 
         root_class = TracedNodeRoot if config.is_traced else NodeRoot
-        root = root_class(config, env, driver.errand, machine_id=machine.machine_id, logs=logs.root)
+        root = root_class(config, env, driver.run_in_root, machine_id=machine.machine_id, logs=logs.root)
     images = open_images(config, env, networks.node if networks else None)
     checkpoints = Checkpoints(env, config.data_dir)
     return Platform(machine, drivers, images, checkpoints, log_directory=logs, node_root=root)

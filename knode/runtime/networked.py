@@ -54,13 +54,13 @@ class Networked:
         """What the shim must know about the pod's network when it starts a container."""
         return {}
 
-    async def errand(self, errand: dict[str, Any], namespace: int) -> tuple[ShimConnection, Any]:
-        """Run an errand in the user namespace of these pods; see `Zygote.errand`."""
+    async def run_in_root(self, operation: dict[str, Any], namespace: int) -> tuple[ShimConnection, Any]:
+        """Run an operation in the user namespace of these pods; see `Zygote.run_in_root`."""
         try:
             await self._prepared()
         except NetworkError as e:
             raise ShimError(f'pod network: {e}') from e
-        return await self._zygote.errand(errand, namespace)
+        return await self._zygote.run_in_root(operation, namespace)
 
     async def _prepared(self) -> PodNetworks:
         """The pod networks, with the holder and the zygote ready. Raises NetworkError."""

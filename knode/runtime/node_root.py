@@ -35,7 +35,7 @@ from knode.runtime.shim_client import ShimConnection
 log = structlog.get_logger('knode.node_root')
 
 Ask = Callable[[dict[str, Any], int], Awaitable[tuple[ShimConnection, Any]]]
-"""Runs an errand in a mount namespace, or -1 for none. The errand's process lives until the connection is closed."""
+"""Runs an operation in a mount namespace, or -1 for none. Its process lives until the connection is closed."""
 Missing = Literal['directory', 'file', '']
 
 KUBELET = '/var/lib/kubelet'
@@ -115,7 +115,7 @@ class NodeRoot:
         """logs: the directory with `pods` and `containers`."""
         self.directory = config.data_dir / 'root'
         self.namespace = -1
-        """The descriptor of the mount namespace, once an errand has run."""
+        """The descriptor of the mount namespace, once an operation has run."""
         self.used = asyncio.Event()
         """Set when the directory exists."""
         self._mounts = [nodemounts.parse(text) for text in config.node_mounts]
@@ -157,7 +157,7 @@ class NodeRoot:
         for target, problem in self._failed.items():
             if Path(path).is_relative_to(target):
                 raise OSError(errno.EIO, problem, path)
-        async with self._errand({'open': path, 'missing': missing}) as answer:
+        async with self._run({'open': path, 'missing': missing}) as answer:
             fd = os.open(f'/proc/{answer["pid"]}/fd/{answer["fd"]}', os.O_PATH | os.O_CLOEXEC)
         try:
             yield Opened(fd, answer['path'])
@@ -172,7 +172,7 @@ class NodeRoot:
     async def remove_directories(self, paths: Sequence[str]) -> None:
         """Remove these directories in turn. Raises OSError if one is not empty or is still mounted, and ShimError."""
         await self.prepare()
-        async with self._errand({'remove': paths}):
+        async with self._run({'remove': paths}):
             return
 
     async def prepare(self) -> None:
@@ -184,7 +184,7 @@ class NodeRoot:
             if self.namespace < 0:
                 self.namespace = self._kept_by_shims()
             contents = self._contents()
-            async with self._errand({'contents': contents}) as answer:
+            async with self._run({'contents': contents}) as answer:
                 namespace = os.open(f'/proc/{answer["pid"]}/ns/mnt', os.O_RDONLY | os.O_CLOEXEC)
             self._failed.clear()
             for source, target, _ in contents['mounts']:
@@ -205,9 +205,9 @@ class NodeRoot:
         self._populated = False
 
     @contextlib.asynccontextmanager
-    async def _errand(self, errand: dict[str, Any]) -> AsyncIterator[dict[str, Any]]:
+    async def _run(self, operation: dict[str, Any]) -> AsyncIterator[dict[str, Any]]:
         try:
-            connection, answer = await self._ask({'root': str(self.directory), **errand}, self.namespace)
+            connection, answer = await self._ask({'root': str(self.directory), **operation}, self.namespace)
         except ShimError as e:
             raise ShimError(f"the node's root directory: {e}") from e
         with contextlib.closing(connection):

@@ -110,7 +110,7 @@ class ProcessDriver:
         self._zygote = Zygote(env)
         namespaced = Networked(env, networks if isinstance(networks, PodNetworks) else None)
         self._networked = TracedNetworked(self._zygote, networks) if isinstance(networks, TracedNetwork) else namespaced
-        self.errand = namespaced.errand
+        self.run_in_root = namespaced.run_in_root
         self._pods: dict[str, _Pod] = {}
 
     async def prepare(self) -> None:
@@ -160,7 +160,7 @@ class ProcessDriver:
 
     async def open(self, sandbox: Sandbox, changed: Callable[[], None]) -> Handle:
         self._restore(sandbox)
-        await self._bury(sandbox.directory)
+        await self._kill_leftovers(sandbox.directory)
         own_pids = self.capabilities.isolates_pids and not sandbox.host_pids
         zygote = self._networked if sandbox.own_network else self._zygote
         connection, state = await zygote.fork(sandbox, own_pids=own_pids)
@@ -200,7 +200,7 @@ class ProcessDriver:
                 raise ShimGone('another shim has the socket' if same_sandbox else 'the node has changed its sandbox')
             except ShimError as e:
                 log.warning('shim did not answer', uid=handle.uid, err=str(e))
-        await self._bury(handle.directory)
+        await self._kill_leftovers(handle.directory)
         self._networked.release(handle)
         pod = _Pod(handle, changed, self._cgroups)
         for data in self._saved(handle.directory):
@@ -226,7 +226,7 @@ class ProcessDriver:
         except (FileNotFoundError, ValueError, KeyError):
             return []
 
-    async def _bury(self, directory: str) -> None:
+    async def _kill_leftovers(self, directory: str) -> None:
         """Kill the processes that a dead or unresponsive shim of this directory has left behind."""
         path = Path(directory) / STATE_FILE
         if not self._env.disk.exists(path):
@@ -359,7 +359,7 @@ class ProcessDriver:
                     await pod.lost.wait()
             except (ShimError, TimeoutError) as e:
                 log.warning('shim did not end', uid=handle.uid, err=f'{type(e).__name__}: {e}')
-        await self._bury(handle.directory)
+        await self._kill_leftovers(handle.directory)
 
     def forget(self, handle: Handle) -> None:
         """Drop all that is known of a pod that is gone for good."""

@@ -73,10 +73,10 @@ class Zygote:
         request |= {'shared': sandbox.shared, 'node_root': sandbox.node_root >= 0}
         return await self._request(request, [fd for fd in (network, sandbox.node_root) if fd >= 0])
 
-    async def errand(self, errand: dict[str, Any], namespace: int) -> tuple[ShimConnection, Any]:
+    async def run_in_root(self, operation: dict[str, Any], namespace: int) -> tuple[ShimConnection, Any]:
         """Run `knode.runtime.shim.node_root.run` in a fork, which ends with the connection. Raises ShimError."""
         descriptors = [namespace] if namespace >= 0 else []
-        return await self._request({'errand': errand, 'node_root': namespace >= 0}, descriptors)
+        return await self._request({'operation': operation, 'node_root': namespace >= 0}, descriptors)
 
     async def probe(self) -> dict[str, str]:
         """Try the kernel's container features, and return why each fails; see `shim.probe.look`. Raises ShimError."""

@@ -110,8 +110,8 @@ def _answer(request: dict[str, Any], agent: Client, children: type[Children]) ->
             from knode.runtime.shim import probe  # noqa: PLC0415 — needed once, in this fork alone
 
             agent.send({'id': 0, 'ok': probe.look()})
-        elif 'errand' in request:
-            agent.send({'id': 0, 'ok': node_root.run(request['errand'], request['node_root'])})
+        elif 'operation' in request:
+            agent.send({'id': 0, 'ok': node_root.run(request['operation'], request['node_root'])})
             agent.wait_for_close()  # the agent opens our descriptors through /proc
         else:
             _be_shim(request, agent, children)

@@ -1,4 +1,4 @@
-"""The mount namespace in which a node's root directory has its mounts, and the errands that the agent has run in it.
+"""The mount namespace in which a node's root directory has its mounts, and the agent's operations in it.
 
 The root is a shared mount there. The shims of the pods that use it start from this namespace, so a mount below the
 root reaches all of them. No process owns the namespace: the agent and these shims each keep a descriptor of it, and the
@@ -30,23 +30,23 @@ def enter(namespace: int) -> None:
     kernel.join(NODE_ROOT_FD, kernel.CLONE_NEWNS)
 
 
-def run(errand: Mapping[str, Any], namespace: int) -> dict[str, Any]:
-    """Run one errand of `knode.runtime.node_root`. Only for a child that exits afterwards.
+def run(operation: Mapping[str, Any], namespace: int) -> dict[str, Any]:
+    """Run one operation of `knode.runtime.node_root`. Only for a child that exits afterwards.
 
     An OSError becomes the answer's `errno` and `path`.
     """
     try:
-        if 'contents' in errand:
-            failed = _populate(errand['root'], errand['contents'], namespace)
+        if 'contents' in operation:
+            failed = _populate(operation['root'], operation['contents'], namespace)
             return {'pid': os.getpid(), 'failed': failed}
         enter(namespace)
-        _confine(errand['root'])
-        if 'remove' in errand:
-            for path in errand['remove']:
+        _confine(operation['root'])
+        if 'remove' in operation:
+            for path in operation['remove']:
                 with contextlib.suppress(FileNotFoundError):
                     os.rmdir(os.path.realpath(path))
             return {}
-        path = _make(errand['open'], errand['missing'])
+        path = _make(operation['open'], operation['missing'])
         return {'pid': os.getpid(), 'fd': open_within('/', path), 'path': path}
     except OSError as e:
         return {'errno': e.errno or errno.EIO, 'path': e.filename}

@@ -35,7 +35,7 @@ async def root(env, tmp_path):
     )
     zygote = Zygote(env)
     zygote.ids = userns.available()
-    made = node_root.NodeRoot(config, env, zygote.errand, machine_id='1', logs=tmp_path / 'logs')
+    made = node_root.NodeRoot(config, env, zygote.run_in_root, machine_id='1', logs=tmp_path / 'logs')
     with contextlib.closing(made):
         yield made
     await zygote.close()
