@@ -62,7 +62,7 @@ class Device:
 
 
 class Pool:
-    """The newest generation of a pool."""
+    """A driver's pool of devices, as its ResourceSlices of the newest generation describe it."""
 
     def __init__(self, identity: PoolId, slices: Iterable[Obj], rules: Iterable[Obj]) -> None:
         specs = [spec_of(one) for one in sorted(slices, key=name_of)]

@@ -318,7 +318,7 @@ class Connection(asyncio.Protocol):
             self.certificate = self._transport.get_extra_info('peercert')
 
     def hold(self) -> bytes | None:
-        """Keep a peer's frames back until `release`, and return its secret. None if that was done before."""
+        """Buffer a peer's frames while it is verified, and return the secret of its hello; None at a second call."""
         secret = self._secret
         self._secret = None
         if secret is not None:

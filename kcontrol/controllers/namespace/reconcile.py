@@ -20,7 +20,7 @@ RECHECK_S = 2.0
 
 
 def namespace_of_gone(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The namespace of a deleted pod, which may have waited for it."""
+    """The key of a deleted pod's namespace, whose own deletion may have waited for that pod."""
     return (namespace_of(old),) if new is None and old is not None else ()
 
 

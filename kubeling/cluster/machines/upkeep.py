@@ -17,7 +17,11 @@ from kubeling.cluster.supervisor.upkeep import Upkeep
 
 class MachineUpkeep(Upkeep):
     def __init__(self, layout: MachineLayout, env: Env, *, listener: int, named: tuple[str, ...]) -> None:
-        """Set up the upkeep. `listener` and `named` become the coordinator's flags of these names."""
+        """Prepare the periodic duties of a machine's supervisor.
+
+        listener:  the descriptor on which the balancer over the API servers listens.
+        named:     the URLs to follow if no server of the saved roster answers.
+        """
         super().__init__(layout, env)
         self._coordinator_flags = f'--listener={listener}', f'--named={",".join(named)}'
         self._backups = Scheduler(layout, env, self.report)
