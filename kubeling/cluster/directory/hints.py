@@ -10,9 +10,7 @@ from pathlib import Path
 
 from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 
-HELLO = """  {kubectl} scale deployment hello --replicas=5
-  {kubectl} logs -f deploy/hello
-"""
+HELLO = '  {kubectl} scale deployment hello --replicas=5\n'
 CURL = "  curl http://$({kubectl} get pod -l app=hello -o jsonpath='{{.items[0].status.podIP}}'):8080\n"
 FOR_CHARTS = (
     'Pods have loopback addresses and share the ports and files of this machine. '
@@ -47,6 +45,8 @@ def _where(layout: Layout) -> str:
 def what_to_try(layout: Layout, *, hello: bool) -> str:
     kubectl = 'kubectl' if shutil.which('kubectl') else kctl()
     more = HELLO.format(kubectl=kubectl) if hello else f'  {cluster(layout, "up --example hello")}\n'
+    if hello and layout.settings.nodes:  # a simulated pod has no log
+        more += f'  {kubectl} logs -f deploy/hello\n'
     if (layout.data / CONTAINER_FILE).exists():  # this machine does not reach the addresses of pods
         more += f'  {kubectl} port-forward service/hello 8080:80\n' if hello else ''
     elif layout.settings.is_private and layout.settings.nodes:

@@ -58,6 +58,7 @@ def settings_of(plan: Plan, warn: Warn, sandbox: str = 'auto', *, in_container: 
     if sys.platform != 'linux' and not in_container:
         with _in_kinds_words(retain=True):
             given = systems.adapted(given, given.values, lambda text: warn(text.strip('! .')))
+        warn('simulated nodes do not get the names, labels and taints of the configuration')
         return given.without('node_names') | override(pod_network=PRIVATE)
     if given.values.published and not in_container:
         given |= override(published=tuple(_allowed_port(text, warn) for text in given.values.published))
