@@ -39,7 +39,7 @@ class Binary(NamedTuple):
     entry: int
     headers: int
     """The address of the segments' headers."""
-    count: int
+    header_count: int
     loader: bytes
     runs_stack: bool
 
@@ -82,7 +82,7 @@ def read(fd: int, base: int) -> Script | Binary:
         rows=b''.join(call for s in loaded for call in _map(s, shift)) + row('close', OPENED),
         entry=entry + shift,
         headers=holder.address - holder.offset + table + shift,
-        count=count,
+        header_count=count,
         loader=loader.partition(b'\0')[0],
         runs_stack=any(s.kind == PT_GNU_STACK and s.flags & 1 for s in segments),
     )

@@ -129,7 +129,7 @@ def executed(t: Thread) -> None:
     uids, gids = t.user.ids
     values = {
         _AT_PHDR: binary.headers,
-        _AT_PHNUM: binary.count,
+        _AT_PHNUM: binary.header_count,
         _AT_BASE: launcher.LOADER if binary.loader else 0,
         _AT_ENTRY: binary.entry,
         _AT_UID: uids.real,
