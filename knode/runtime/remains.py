@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import select
 import signal
@@ -13,6 +14,7 @@ from knode.node.linux import host
 from knode.runtime.shim.contract import MARK
 
 State = Mapping[str, Any]
+POLL_S = 0.01
 
 
 def end_all(states: Sequence[State]) -> int:
@@ -32,6 +34,10 @@ def _end_shim(state: State) -> int:
         process = linux.open_process(state['pid'])
     except ProcessLookupError:  # it ended by itself just now, and its zygote left no zombie
         return 0
+    except OSError as e:
+        if e.errno != errno.ENOSYS:
+            raise
+        return _end_by_pid(state)
     try:
         if host.start_ticks(state['pid']) != state['start_ticks']:
             return 0
@@ -43,6 +49,17 @@ def _end_shim(state: State) -> int:
         return 0
     finally:
         os.close(process)
+    return 1
+
+
+def _end_by_pid(state: State) -> int:
+    """Do as `_end_shim`, on a kernel without pidfd, such as gVisor."""
+    try:
+        os.kill(state['pid'], signal.SIGKILL)
+    except ProcessLookupError:
+        return 0
+    while host.start_ticks(state['pid']) == state['start_ticks']:
+        select.select([], [], [], POLL_S)
     return 1
 
 

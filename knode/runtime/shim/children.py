@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import Any, NamedTuple
 
 from knode.node.linux import host
@@ -108,13 +109,16 @@ class Children:
         """Start an exec command in a container's namespaces, and return its pid. Raises StartError."""
         c = session.container
         try:
-            with self.pids.beside(c.pid) as process:
+            with self._beside(c) as process:
                 started = spawn({**c.surroundings, **spec}, stdio, self._sandbox, tty=tty, beside=process)
         except OSError as e:
             raise StartError(f'unable to start container process: {e.strerror}') from e
         self.sessions[started.pid] = session._replace(host_pid=started.host_pid)
         self._serve_switches(c, started.listener)
         return started.pid
+
+    def _beside(self, c: Container) -> AbstractContextManager[int]:
+        return self.pids.beside(c.pid)
 
     def ended(self) -> Iterator[tuple[int, int]]:
         """Reap the children that have ended: the pid of each, and its exit code or its negated signal number."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
@@ -36,6 +37,15 @@ class TracedChildren(Children):
             self._helpers = {tracing.tracer.pid}
             self._loop.watch(tracing.tracer.reports, lambda _: self._read_reports(tracing))
         super().start(c, spec, stdio, tty=tty)
+
+    @contextlib.contextmanager
+    def _beside(self, c: Container) -> Iterator[int]:
+        """A descriptor of the container's process. No namespace is joined, and gVisor has no pidfd."""
+        process = os.open(f'/proc/{c.pid}', os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            yield process
+        finally:
+            os.close(process)
 
     def ended(self) -> Iterator[tuple[int, int]]:
         for pid, code in super().ended():
