@@ -110,7 +110,8 @@ def test_no_message_names_a_file_of_the_manual() -> None:
 def test_the_product_has_every_message_that_troubleshooting_quotes() -> None:
     tables = re.findall(r'^\| message.*\n.*\n((?:\|.*\n)+)', (DOCS / 'troubleshooting.md').read_text(), re.MULTILINE)
     quoted = [message for row in ''.join(tables).splitlines() for message in spans(row.split('|')[1])]
-    code = ''.join(text for _, text in sources()) + (ROOT / 'scripts/bootstrap.py').read_text()
+    code = ''.join(text for _, text in sources())
+    code += ''.join((ROOT / 'scripts' / name).read_text() for name in ('_python.sh', 'bootstrap.py'))
     assert quoted
     assert [message for message in quoted if message not in code] == []
 

@@ -24,6 +24,7 @@ RELEASED = {
     'knode.pods.volumes.types': 'knode.volumes.types.volume',
     'knode.standins': 'knode.images.hello',
     'kubeling': 'kctl.pytest_plugin',
+    'kubeling.cluster.settings': 'kctl.local.components',
     'kubeling.testing': """
         kctl.testing.clock kctl.testing.faults kctl.testing.machine kctl.testing.nodes kctl.testing.stores""",
 }
