@@ -117,7 +117,7 @@ async def bare_cluster(seed: int = 1, *, addons: bool = False, kubernetes: str =
     cluster._boots = addons  # tests replace the add-ons, so no template may keep them
     async with cluster:
         yield cluster
-    assert not [context for context in errors if 'handle' in context]
+    assert not [context for context in errors if 'handle' in context], errors
 
 
 def run_virtually(

@@ -23,7 +23,6 @@ from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
 from kcore.meta.gvk import VOLUMEATTRIBUTESCLASSES as CLASSES
 from kcore.meta.objects import condition_is, name_of
 from knode.localvolumes import keeper, operations, trees
-from knode.localvolumes.__main__ import call
 from knode.node.config import NodeConfig
 from tests.support.kcontrol.fixtures import pki  # noqa: F401 — fixture
 from tests.support.plane import run_virtually
@@ -114,7 +113,7 @@ class Site:
 @pytest.fixture
 def play(tmp_path, monkeypatch):
     async def in_process(*calls):
-        return [call(*one) for one in calls]
+        return operations.perform_all(calls)
 
     monkeypatch.setattr(keeper, 'perform', in_process)
     monkeypatch.setattr(operations, 'sync', lambda _: None)

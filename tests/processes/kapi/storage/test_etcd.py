@@ -81,7 +81,7 @@ async def test_each_write_is_applied_once_when_the_leader_fails(etcd, connect, f
 @pytest.mark.needs('etcd')
 async def test_a_lost_reply_does_not_change_the_result_of_a_write(etcd, connect, monkeypatch):
     storage = await connect(etcd.url())
-    only = grpc.Call.only
+    only = grpc.ClientCall.only
 
     async def lose_once(call):
         monkeypatch.undo()
@@ -89,7 +89,7 @@ async def test_a_lost_reply_does_not_change_the_result_of_a_write(etcd, connect,
         raise ConnectionResetError
 
     def lossy(write):
-        monkeypatch.setattr(grpc.Call, 'only', lose_once)
+        monkeypatch.setattr(grpc.ClientCall, 'only', lose_once)
         return write
 
     made = await lossy(storage.create(PODS + 'a', b'0'))
@@ -103,11 +103,11 @@ async def test_a_lost_reply_does_not_change_the_result_of_a_write(etcd, connect,
 @pytest.mark.needs('etcd')
 async def test_the_search_for_a_lost_reply_outlasts_another_lost_connection(etcd, connect, monkeypatch):
     storage = await connect(etcd.url())
-    only = grpc.Call.only
+    only = grpc.ClientCall.only
     watch_reply = messages.watch_reply
 
     async def lose_reply(call):
-        monkeypatch.setattr(grpc.Call, 'only', only)
+        monkeypatch.setattr(grpc.ClientCall, 'only', only)
         await only(call)
         raise ConnectionResetError
 
@@ -115,7 +115,7 @@ async def test_the_search_for_a_lost_reply_outlasts_another_lost_connection(etcd
         monkeypatch.setattr(messages, 'watch_reply', watch_reply)
         raise ConnectionResetError
 
-    monkeypatch.setattr(grpc.Call, 'only', lose_reply)
+    monkeypatch.setattr(grpc.ClientCall, 'only', lose_reply)
     monkeypatch.setattr(messages, 'watch_reply', lose_watch)
     assert await storage.create(PODS + 'a', b'0') == await storage.get(PODS + 'a')
     assert messages.watch_reply is watch_reply

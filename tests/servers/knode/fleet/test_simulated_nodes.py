@@ -223,7 +223,7 @@ def test_the_api_server_has_no_address_for_a_simulated_node_or_pod():
     with pytest.raises(errors.BadRequest, match='node simulated-7 is simulated'):
         url_of({'metadata': {'name': 'simulated-7'}, 'spec': {'podCIDR': '250.0.7.0/24'}})
     with pytest.raises(errors.BadRequest, match='accepts no connections'):
-        proxy._host(simulation.address(7, 2))
+        proxy._reachable(simulation.address(7, 2))
 
 
 @with_fleet()
