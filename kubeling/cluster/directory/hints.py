@@ -13,7 +13,7 @@ from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 HELLO = '  {kubectl} scale deployment hello --replicas=5\n'
 CURL = "  curl http://$({kubectl} get pod -l app=hello -o jsonpath='{{.items[0].status.podIP}}'):8080\n"
 FOR_CHARTS = (
-    'Pods have loopback addresses and share the ports and files of this machine. '
+    'Pods have loopback addresses, and nodes share the ports and files of this machine. '
     'For public charts, create a cluster with --pod-network private.'
 )
 
