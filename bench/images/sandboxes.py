@@ -39,8 +39,8 @@ FLAGS = ('--stores=1', '--nodes=1', '--image-sources=registry')
 PROGRAMS = {
     "Python's imports": (5, 'python3 -c "import asyncio, http.server, json, ssl, urllib.request"'),
     'fork and exec': (200, '/bin/true'),
-    'reading 2,000 files': (2, 'grep -r content /tree'),
-    'writing 2,000 files': (1, 'tar -c tree | tar -x -C /tmp; rm -r /tmp/tree'),
+    'reading 2,000 files': (2, 'grep -r content {tree}'),
+    'writing 2,000 files': (1, 'tar -c {tree} | tar -x -C /tmp; rm -r /tmp/tree'),
 }
 """The shell command of each case, with the number of its repetitions."""
 STOPWATCH = """
@@ -82,8 +82,9 @@ def measure(lab: Lab) -> None:
         places['PRoot'] = stack.enter_context(_in_proot(lab))
         for place in places.values():
             _await_servers(place)
+        tree = 'tree/0' if lab.settings.smoke else 'tree'
         for case, (count, command) in PROGRAMS.items():
-            _compare(lab, case, places, partial(_program, lab.count(count), command))
+            _compare(lab, case, places, partial(_program, lab.count(count), command.format(tree=tree)))
         for mode in traffic.MODES:
             _compare(lab, f'nginx, {mode}', places, partial(_nginx, lab, mode))
         _compare(lab, 'Redis', places, partial(_redis, lab))

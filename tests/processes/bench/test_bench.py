@@ -72,7 +72,6 @@ def test_the_image_benchmark_pulls_builds_and_starts_a_container():
     assert {'pull and unpack', 'rebuild', 'start, plain process', 'start, image container'} <= measured
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.needs('busybox', 'nginx', 'proot', 'redis', 'wrk', 'userns')
 def test_the_tracing_sandbox_is_measured_beside_both_peers():
     compared = {figure['case'] for figure in bench('images', '--case=sandboxes') if figure['ratio']}
