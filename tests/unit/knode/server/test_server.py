@@ -25,7 +25,7 @@ GUARDED = ('/configz', '/runningpods/', '/containerLogs/default/p/c', '/logs/', 
 
 
 @pytest.fixture
-async def doors(env, make_pod, make_record, make_state, tmp_path):
+async def urls(env, make_pod, make_record, make_state, tmp_path):
     """The base URLs of the main, the healthz and the read-only listener."""
     health, reading = free_ports(2)
     config = NodeConfig(
@@ -61,10 +61,10 @@ async def doors(env, make_pod, make_record, make_state, tmp_path):
         await server.close()
 
 
-async def test_each_listener_serves_only_its_own_routes(doors):
+async def test_each_listener_serves_only_its_own_routes(urls):
     async with aiohttp.ClientSession() as session:
         found = []
-        for base in doors:
+        for base in urls:
             codes = {}
             for path in (*OPEN, *GUARDED):
                 async with session.get(base + path) as answer:
@@ -74,19 +74,19 @@ async def test_each_listener_serves_only_its_own_routes(doors):
     assert found == [{*OPEN, *GUARDED}, {'/healthz', '/healthz/ping'}, set(OPEN)]
 
 
-async def test_the_agent_shows_its_flags_without_those_that_are_urls(doors):
-    async with aiohttp.ClientSession() as session, session.get(f'{doors[0]}/flagz') as answer:
+async def test_the_agent_shows_its_flags_without_those_that_are_urls(urls):
+    async with aiohttp.ClientSession() as session, session.get(f'{urls[0]}/flagz') as answer:
         text = await answer.text()
     assert '\nname=n\n' in text
     assert 'log-forward-loki' not in text
 
 
-async def test_requests_are_counted_by_their_route(doors):
+async def test_requests_are_counted_by_their_route(urls):
     async with aiohttp.ClientSession() as session:
         for path in ('/containerLogs/default/p/c', '/containerLogs/default/p/none', '/no/such', '/metrics/cadvisor'):
-            async with session.get(doors[0] + path) as answer:
+            async with session.get(urls[0] + path) as answer:
                 await answer.read()
-        async with session.get(f'{doors[2]}/metrics') as answer:
+        async with session.get(f'{urls[2]}/metrics') as answer:
             text = await answer.text()
     figures = dict(line.rsplit(' ', 1) for line in text.splitlines() if line.startswith('kubelet_http_'))
     for path, kind, number in (
@@ -100,11 +100,11 @@ async def test_requests_are_counted_by_their_route(doors):
         assert float(figures[f'kubelet_http_inflight_requests{labels}']) == (path == 'metrics')
 
 
-async def test_pods_lists_what_the_agent_knows_and_running_pods_what_the_runtime_knows(doors):
+async def test_pods_lists_what_the_agent_knows_and_running_pods_what_the_runtime_knows(urls):
     async with aiohttp.ClientSession() as session:
-        async with session.get(f'{doors[0]}/pods') as answer:
+        async with session.get(f'{urls[0]}/pods') as answer:
             pods = await answer.json()
-        async with session.get(f'{doors[0]}/runningpods/') as answer:
+        async with session.get(f'{urls[0]}/runningpods/') as answer:
             running = await answer.json()
     assert (pods['kind'], pods['items'][0]['status']) == ('PodList', {'phase': 'Running'})
     assert running['items'] == [
@@ -124,19 +124,19 @@ async def test_pods_lists_what_the_agent_knows_and_running_pods_what_the_runtime
         ('default/none/c', 404, 'pod does not exist'),
     ],
 )
-async def test_a_checkpoint_request_is_refused_as_unsupported(doors, path, code, text):
-    async with aiohttp.ClientSession() as session, session.post(f'{doors[0]}/checkpoint/{path}') as answer:
+async def test_a_checkpoint_request_is_refused_as_unsupported(urls, path, code, text):
+    async with aiohttp.ClientSession() as session, session.post(f'{urls[0]}/checkpoint/{path}') as answer:
         assert answer.status == code
         assert text in await answer.text()
 
 
-async def test_configz_shows_the_settings_as_a_kubelet_configuration(doors):
-    async with aiohttp.ClientSession() as session, session.get(f'{doors[0]}/configz') as answer:
+async def test_configz_shows_the_settings_as_a_kubelet_configuration(urls):
+    async with aiohttp.ClientSession() as session, session.get(f'{urls[0]}/configz') as answer:
         told = (await answer.json())['kubeletconfig']
     assert (told['kind'], told['maxPods'], told['nodeLeaseDurationSeconds']) == ('KubeletConfiguration', 110, 40)
     assert told['evictionHard']['memory.available'] == '100Mi'
     assert (told['readOnlyPort'], told['podPidsLimit'], told['authorization']) == (
-        int(doors[2].rpartition(':')[2]),
+        int(urls[2].rpartition(':')[2]),
         -1,
         {'mode': 'Certificate'},
     )
@@ -162,7 +162,7 @@ AGENT_LOG = [f'{{"event": "e{n}", "ts": "2026-01-01T00:00:0{n}.5Z"}}\n' for n in
         ('/pods/..%2Fc.log', 404, '404 page not found\n'),
     ],
 )
-async def test_the_logs_of_the_node_are_listed_and_queried(doors, tmp_path, *, path, code, text):
+async def test_the_logs_of_the_node_are_listed_and_queried(urls, tmp_path, *, path, code, text):
     (tmp_path / 'stderr').write_text(''.join(AGENT_LOG))
-    async with aiohttp.ClientSession() as session, session.get(f'{doors[0]}/logs{path}') as answer:
+    async with aiohttp.ClientSession() as session, session.get(f'{urls[0]}/logs{path}') as answer:
         assert (answer.status, await answer.text()) == (code, text)
