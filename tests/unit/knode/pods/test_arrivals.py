@@ -36,6 +36,9 @@ class Images:
     def is_incomplete(self, reference):
         return False
 
+    def is_own(self, reference):
+        return self.hosted(reference) is not None
+
     def hosted(self, reference):
         return self if self._has_registry else None
 

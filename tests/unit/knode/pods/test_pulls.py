@@ -40,6 +40,9 @@ class FakeRegistry:
     def is_incomplete(self, reference):
         return False
 
+    def is_own(self, reference):
+        return self.hosted(reference) is not None
+
     def hosted(self, reference):
         return None
 

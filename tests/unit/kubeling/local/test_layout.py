@@ -149,6 +149,7 @@ def test_mirrors_and_plain_registries_are_kept_until_they_are_cleared(tmp_path: 
     assert node_flags(replace(kept.settings, image_sources=())) == {
         'registry-mirrors': 'docker.io=http://a.test https://c.test,r.test=https://b.test/r',
         'insecure-registries': 'd.test:5000',
+        'sandbox': 'auto',
     }
     assert start(tmp_path, registry_mirrors=()).settings.registry_mirrors == ()
 
