@@ -160,7 +160,8 @@ def _summary(results: Mapping[str, Measurement]) -> str:
                 if r.get('peer_value'):
                     peer = [f'{tables.number(r["peer_value"])} ({r["peer"].partition(" on ")[0]})', tables.ratio(r)]
                 lines.append([label, tables.number(r['value']), *peer])
-    machines = dict.fromkeys(f'{m.about["processor"]} ({m.about["system"]})' for m in results.values())
+    shown = [results[name] for _, name, *_ in SUMMARY if name in results]
+    machines = dict.fromkeys(f'{m.about["processor"]} ({m.about["system"]})' for m in shown)
     return f'{tables.markdown(lines)}\nMeasured on: {"; ".join(machines)}. '
 
 
