@@ -264,8 +264,27 @@ def terminal_of(pid: int) -> tuple[int, int]:
 
 
 def environ(pid: int) -> bytes:
-    """The environment `pid` was started with, `\\0`-separated; empty when it may not be read."""
-    try:
-        return read_file(f'/proc/{pid}/environ')
-    except OSError:
-        return b''
+    """The environment `pid` was started with, `\\0`-separated; empty when it may not be read.
+
+    The kernel shows none during an exec, so this waits for the end of one, for at most a second.
+    """
+    deadline = monotonic() + 1
+    with contextlib.suppress(OSError):
+        while not (text := read_file(f'/proc/{pid}/environ')):
+            if _lacks_environment(pid) or monotonic() > deadline:
+                break
+            time.sleep(0.001)
+        return text
+    return b''
+
+
+def _lacks_environment(pid: int) -> bool:
+    """Whether a process has no memory, or has started its program without variables. Source: proc_pid_stat(5)."""
+    fields = read_file(f'/proc/{pid}/stat').rpartition(b')')[2].split()
+    page_faults = int(fields[7])
+    if not page_faults:  # gVisor fills in neither this field nor the addresses
+        return True
+    memory_bytes = int(fields[20])
+    code_start = int(fields[23])  # an exec sets it after the environment
+    start, end = fields[47:49]
+    return not memory_bytes or (code_start != 0 and start == end)
