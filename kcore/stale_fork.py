@@ -3,7 +3,7 @@
 Such a supervisor imports a single API server or store member only in the fork that restarts it. That fork would mix the
 modules of two releases, so it executes `kctl.local` in a new interpreter instead. No other process is affected.
 
-This must be the first import of what such a fork loads, and it may import nothing of Kubeling.
+This must be the first import of what such a fork loads, and it may import nothing that differs between the releases.
 """
 
 from __future__ import annotations
@@ -23,11 +23,13 @@ def _execute(arguments: Mapping[str, Any]) -> None:
     """Continue the call that has these arguments in a new interpreter, with the same process id and descriptors."""
     import pickle  # noqa: PLC0415 — no other process needs it
 
+    from kcore.linux import memory_file  # noqa: PLC0415 — both releases have it
+
     if 'line' in arguments:
         call = 'host', arguments['components'], arguments['line'].fileno()
     else:
         call = 'become', arguments['component'], arguments['ready']
-    request = os.memfd_create('request')  # other users can read a command line, and a flag may have a password
+    request = memory_file('request')  # other users can read a command line, and a flag may have a password
     os.pwrite(request, pickle.dumps((arguments['layout'].data, *call)), 0)
     for descriptor in os.listdir('/proc/self/fd'):  # the fork has closed all that it does not need
         with contextlib.suppress(OSError):  # that of the list itself

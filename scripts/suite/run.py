@@ -26,6 +26,7 @@ PYTHON_DEPENDENT = (
     'tests/processes/kcore',
     'tests/processes/knode/runtime',
     'tests/processes/released',
+    'tests/processes/tracer',
     'tests/servers/testing',
     'tests/unit/kclient',
     'tests/unit/kcore',

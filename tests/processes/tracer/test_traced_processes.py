@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from kcore import linux
 from knode.node.linux import host
 from knode.runtime.shim.syscalls import NUMBERS
 from knode.runtime.shim.tracer import stops, system
@@ -75,7 +76,7 @@ def test_a_file_that_is_no_program_is_refused_as_by_the_kernel(inside):
 
 def test_any_thread_may_run_a_program_that_has_no_name(inside):
     def replace():
-        fd = os.memfd_create('program')
+        fd = linux.memory_file('program')
         os.write(fd, Path('/bin/busybox').read_bytes())
         threading.Thread(target=os.execve, args=(fd, ['sh', '-c', 'exit 7'], {})).start()
         threading.Event().wait()
@@ -130,7 +131,7 @@ def test_signals_reach_only_the_container_whose_first_process_is_number_1(inside
 
     def run():
         os.kill(os.getpid(), signal.SIGTERM)  # it has no handler
-        pid = re.search(r'Pid:\t(\d+)', Path(f'/proc/self/fdinfo/{os.pidfd_open(1)}').read_text())[1]
+        pid = re.search(r'Pid:\t(\d+)', Path(f'/proc/self/fdinfo/{linux.open_process(1)}').read_text())[1]
         assert int(pid) == os.getpid()
         return [error_of(os.kill, target, 0) for target in (1, 0, -1, outside, -group)]
 

@@ -7,6 +7,7 @@ import os
 from functools import partial
 from stat import S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG
 
+from kcore import linux
 from knode.node.linux import host
 from knode.runtime.shim.tracer import rights
 from knode.runtime.shim.tracer.layers import disk_mode
@@ -111,7 +112,7 @@ def _open_unnamed(t: Thread, at: int, directory: Node, mode: int) -> Steps:
 
 
 def _open_text(t: Thread, at: int, content: bytes) -> Steps:
-    with open(os.memfd_create('proc'), 'wb', buffering=0) as file:
+    with open(linux.memory_file('proc'), 'wb', buffering=0) as file:
         host.write_all(file.fileno(), content)
         held = t.container.pod.lender.lend(os.dup(file.fileno()))
     t.change_text(at, held.path)
