@@ -181,4 +181,6 @@ def test_a_build_step_changes_only_its_own_devices(site):
 def test_a_build_step_cannot_run_the_builders_program(site):
     script = 'RUN echo "#!/proc/self/exe" > /script && chmod +x /script'
     log = build(site, script, 'RUN ["/script", "--version"]', code=1)
-    assert 'leads out of the container' in log, log
+    # With one id the step is traced, and the tracer shows no /proc/self/exe before the first exec.
+    refusal = 'leads out of the container' if site.is_root else 'exec /script: no such file or directory'
+    assert refusal in log, log
