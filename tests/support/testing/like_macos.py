@@ -10,10 +10,12 @@ import os
 import resource
 import select
 import selectors
+import shutil
 import signal
 import socket
 import sys
 import sysconfig
+import tempfile
 import time
 import types
 
@@ -83,7 +85,10 @@ for name in ('stat', 'lstat', 'readlink'):
     hide_kernel_files(name)
 if hasattr(os, 'process_cpu_count'):
     os.process_cpu_count = os.cpu_count  # as CPython defines it without sched_getaffinity
+# These modules choose at their import, which pytest does before it loads a plugin.
 selectors.DefaultSelector = selectors.PollSelector
+tempfile._O_TMPFILE_WORKS = False
+shutil._copyxattr = lambda *_args, **_options: None
 resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 sysconfig.get_config_vars()  # the name of their file has the real platform
 sys.modules['_scproxy'] = types.ModuleType('_scproxy')
