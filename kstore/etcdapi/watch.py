@@ -116,7 +116,7 @@ class WatchCall:
         if end is not None and end != NO_END and key >= end:
             return 'mvcc: watcher range is empty'
         if request.watch_id and request.watch_id in self._watchers:
-            return 'mvcc: duplicate watch ID provided on the WatchCall'
+            return 'mvcc: duplicate watch ID provided on the WatchStream'
         if self._all.weight >= WATCHERS_MAX:
             return f'etcdserver: this member has reached its limit of {WATCHERS_MAX} watchers'
         return ''
