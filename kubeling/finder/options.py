@@ -1,0 +1,52 @@
+"""The options of a search for an operator's bugs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from pathlib import Path
+
+DIRECTORY = Path('.kubeling-findings')
+
+
+class FaultKind(StrEnum):
+    """A kind of disturbance that a real cluster can cause."""
+
+    CRASH = 'crash'
+    LOST_ANSWER = 'lost-answer'
+    REFUSAL = 'refusal'
+    LAG = 'lag'
+    MISSED_STATE = 'missed-state'
+    PAST = 'past'
+    REST = 'rest'
+    POD_TIMING = 'pod-timing'
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options:
+    """What to test, and for how long."""
+
+    command: Sequence[str]
+    """The operator's program with its arguments."""
+    manifests: Sequence[Path | str]
+    """Files, directories and kustomizations with the operator's installation and its samples."""
+    scenario: Path | str | None = None
+    """A scenario file, or a kuttl or chainsaw test. By default the steps are derived from the samples."""
+    deployment: str = ''
+    """The name of the operator's Deployment or StatefulSet, if the manifests have several."""
+    namespace: str = ''
+    """The namespace of objects that name none. By default it is the operator's."""
+    pods: Mapping[str, str] = field(default_factory=dict)
+    """The script of the pods that the operator creates, such as `{'ready': 'false'}`."""
+    faults: Sequence[FaultKind] = tuple(FaultKind)
+    undisturbed: int = 0
+    """If positive, inject no fault, and judge this many further undisturbed runs as if they had one."""
+    budget_s: float | None = None
+    """The real time after which no further fault is tried."""
+    workers: int = 0
+    """How many runs go on at once. By default there is one for each core."""
+    kubernetes: str = ''
+    seed: int = 0
+    directory: Path = DIRECTORY
+    """Where each finding is stored for its replay."""
