@@ -115,6 +115,7 @@ def controller(
 ) -> Callable[[Reconcile], Controller]:
     """Declare the decorated function as a controller.
 
+    A change of an object in `owns` enqueues its controlling owner, and every possible adopter when it has none.
     `concerns` selects the changes of the primary resource to reconcile; by default all.
     """
 

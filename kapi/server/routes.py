@@ -63,10 +63,14 @@ def standard(ctx: Context, kind: Kind) -> Awaitable[Reply | web.StreamResponse]:
 
 @dataclass(frozen=True, slots=True)
 class Subresource:
+    """A path below an object, with the verbs that it serves."""
+
     name: str
     verbs: tuple[str, ...]
     handler: Handler
+    """`standard` serves get, update and patch of the object. Another handler refuses by an error of `kapi.errors`."""
     rules: Rules = WHOLE
+    """What a write may change: `WHOLE`, `STATUS`, or a `Part`."""
     body: Resource | None = None
     """The type of the subresource's request body, if that is not the object itself."""
     is_proxy: bool = False

@@ -18,8 +18,6 @@ MADE_BY_THE_READER = {
     'examples/monitoring/ca.crt',
     'examples/monitoring/data',
     'kapi/kinds/GROUP/KIND.py',
-    'kapi/server/handlers/rollout.py',
-    'knode/pods/volumes/types/flex.py',
     'tests/released/VERSION.txt',
 }
 GENERATED = re.compile(r'<!-- bench .*?<!-- end -->', re.DOTALL)

@@ -18,9 +18,9 @@ PODS = '/api/v1/namespaces/default/pods'
 
 async def test_the_documented_subresources_work(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     section = PAGE.read_text().partition('# Adding a subresource')[2]
-    code, entries, *_ = re.findall(r'```python\n(.*?)```', section, re.DOTALL)
+    entries, *_ = re.findall(r'```python\n(.*?)```', section, re.DOTALL)
     rollout = ModuleType('rollout')
-    exec(code, vars(rollout))
+    exec((ROOT / 'examples/extending/rollout.py').read_text(), vars(rollout))
     monkeypatch.setattr(
         routes, 'SUBRESOURCES', routes.SUBRESOURCES | eval(entries, vars(routes) | {'rollout': rollout})
     )
