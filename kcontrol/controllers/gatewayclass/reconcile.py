@@ -1,4 +1,4 @@
-"""Marks GatewayClasses as accepted.
+"""Marks GatewayClasses as accepted, and lists their features.
 
 A GatewayClass must be accepted before its first Gateway exists, and the ingress proxy does not run until then.
 """
@@ -6,6 +6,7 @@ A GatewayClass must be accepted before its first Gateway exists, and the ingress
 from __future__ import annotations
 
 from kcontrol.controller import Ctx, controller
+from kcontrol.controllers.gatewayclass.features import FEATURES
 from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, Verdict, conditions
 from kcore.meta.objects import spec_of, status_of
 
@@ -19,4 +20,5 @@ async def reconcile(c: Ctx, key: str) -> None:
     if spec_of(found).get('parametersRef'):
         verdict = Verdict(False, 'InvalidParameters', 'this controller takes no parametersRef')
     new = conditions(found, status_of(found).get('conditions'), {'Accepted': verdict}, c.now())
-    await c.patch_status(GATEWAYCLASSES, found, {'conditions': new})
+    features = [{'name': name} for name in FEATURES]
+    await c.patch_status(GATEWAYCLASSES, found, {'conditions': new, 'supportedFeatures': features})

@@ -32,6 +32,13 @@ def test_a_class_is_accepted_in_each_generation_and_foreign_ones_are_left_alone(
     assert {c['reason'] for c in lab.get(GATEWAYS, 'gw')['status']['conditions']} == {'Pending'}
 
 
+def test_the_class_lists_its_features_in_order(lab: Lab):
+    features = until_sync(lambda: lab.get(GATEWAYCLASSES, 'kubeling')['status'].get('supportedFeatures'))
+    names = [feature['name'] for feature in features]
+    assert names == sorted(set(names))
+    assert {'Gateway', 'HTTPRoute', 'GRPCRoute', 'ReferenceGrant'} < set(names)
+
+
 @covers('GatewayModifyListeners', 'GatewayObservedGenerationBump', 'HTTPRouteObservedGenerationBump')
 @covers('HTTPRouteSimpleSameNamespace')
 def test_listeners_and_routes_change_and_their_statuses_follow(lab: Lab):
