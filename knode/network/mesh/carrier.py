@@ -76,9 +76,14 @@ class Carrier:
         stream.on_answer = answered
 
     def channel(
-        self, client: str, server: Address, received: Callable[[memoryview], None], refused: Callable[[], None]
+        self,
+        client: str,
+        server: Address,
+        received: Callable[[memoryview], None],
+        refused: Callable[[], None],
+        node: str = '',
     ) -> Channel | None:
-        opened = self._open(client, server, udp=True)
+        opened = self._open(client, server, udp=True, node=node)
         return None if opened is None else Channel(*opened, received, refused)
 
     def _open(self, client: str, server: Address, *, udp: bool, node: str = '') -> tuple[Link, int] | None:

@@ -16,7 +16,7 @@ from knode.network.mesh.link import Link
 from knode.network.mesh.offers import Offers
 from knode.network.mesh.streams import Channel, Stream
 from knode.network.proxy.dial import Dial
-from knode.network.proxy.model import Address, Backend
+from knode.network.proxy.model import Address, Backend, Frontend
 from knode.network.proxy.remote import Sink
 from knode.network.proxy.udp import Flow
 from knode.network.proxy.work import Work
@@ -49,12 +49,12 @@ class Listener:
         is_pod: Callable[[str], bool],
         identify: Callable[[asyncio.BaseTransport], str] = node_of,
         admit: Callable[[str, Open], Open | None] = lambda node, request: request,
-        is_ingress: Callable[[Address], bool] = lambda address: False,
+        is_ingress: Callable[[Frontend], bool] = lambda frontend: False,
     ) -> None:
         """is_node: whether the cluster has a node of this name. is_pod: whether this node has a pod at this address.
 
         admit:  translates a node's request; None refuses it.
-        is_ingress:  whether this machine's ingress proxy listens at this TCP address.
+        is_ingress:  whether this machine's ingress proxy listens at this frontend.
         """
         self.identify = identify
         self.admit = admit
@@ -75,7 +75,8 @@ class Listener:
         )
 
     def serves(self, request: Open) -> bool:
-        return self._is_pod(request.server[0]) or (not request.udp and self._is_ingress(request.server))
+        protocol = 'UDP' if request.udp else 'TCP'
+        return self._is_pod(request.server[0]) or self._is_ingress(Frontend(protocol, *request.server))
 
     def review(self) -> None:
         """End the links of deleted nodes."""

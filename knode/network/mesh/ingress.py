@@ -7,6 +7,7 @@ In a private cluster the load balancer's loopback address takes the ClusterIP's 
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 
 import structlog
@@ -16,7 +17,7 @@ from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_address
 from kcore.meta.objects import Obj
 from knode.network.netns.listening import has_listener
 from knode.network.proxy.ingress import addresses
-from knode.network.proxy.model import MACHINE, Address, Frontend
+from knode.network.proxy.model import MACHINE, Frontend
 from knode.network.proxy.ports import Ports
 
 log = structlog.get_logger('knode.mesh')
@@ -26,23 +27,23 @@ INDEX = 'ingress-address'
 
 def proxy_addresses(service: Obj) -> Iterator[str]:
     """Index function of Services: the addresses at which the ingress proxy serves a Service."""
-    for ip, _, served in addresses(service):
+    for protocol, ip, _, served in addresses(service):
         cluster_ip = service['spec']['clusterIP']
         of_cluster = ip.startswith(IPV4_LOOPBACK_PREFIX) and IPV4.is_address(ip) and ip_address(ip) not in MACHINE
         if ip == cluster_ip or (of_cluster and not cluster_ip.startswith(IPV4_LOOPBACK_PREFIX)):
-            yield str(Frontend('TCP', ip, served))
+            yield str(Frontend(protocol, ip, served))
 
 
-def is_ingress(services: Store, ports: Ports, address: Address) -> bool:
-    """Whether this machine's ingress proxy listens at the address.
+def is_ingress(services: Store, ports: Ports, frontend: Frontend) -> bool:
+    """Whether this machine's ingress proxy listens at the frontend.
 
     services: indexed by INDEX. ports: this agent's, which listens at the ClusterIPs of Services with endpoints.
     """
-    frontend = Frontend('TCP', *address)
     if not services.by_index(INDEX, str(frontend)) or ports.route(frontend) is not None:
         return False
+    kind = socket.SOCK_DGRAM if frontend.protocol == 'UDP' else socket.SOCK_STREAM
     try:
-        return has_listener(*address)
+        return has_listener(frontend.ip, frontend.port, kind)
     except OSError as e:
         log.warning('connection to the ingress refused: listening sockets cannot be listed', err=str(e))
         return False

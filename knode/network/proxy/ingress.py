@@ -16,37 +16,38 @@ from kcore.meta.objects import Obj, key_of
 from knode.network.proxy.model import Backend, Frontend, Target
 
 
-def addresses(service: Obj) -> Iterator[tuple[str, int, int]]:
-    """The IP address, port and actually bound port of an ingress Service's listeners. Other Services yield nothing."""
+def addresses(service: Obj) -> Iterator[tuple[str, str, int, int]]:
+    """The protocol, IP address, port and bound port of an ingress Service's listeners. Other Services yield nothing."""
     spec = service['spec']
     entries = [entry for entry in entries_of(service) if entry.get('ip')]
     if not (entries and is_managed(service) and spec.get('clusterIP')):
         return
     shifted = shifted_ports(entries[0])
     for port in spec.get('ports') or ():
-        if port.get('protocol', 'TCP') == 'TCP':
+        protocol = port.get('protocol', 'TCP')
+        if protocol in {'TCP', 'UDP'}:
             for ip in (spec['clusterIP'], *(entry['ip'] for entry in entries)):
-                yield ip, port['port'], shifted.get(port['port'], port['port'])
+                yield protocol, ip, port['port'], shifted.get(port['port'], port['port'])
 
 
 def targets(service: Obj, servers: Sequence[str], *, private: bool = False) -> Iterator[tuple[Frontend, Target]]:
     """The frontends that the agent relays for an ingress Service, with their targets. servers: see `Facts`."""
     key = key_of(service)
-    for ip, port, served in addresses(service):
+    for protocol, ip, port, served in addresses(service):
         proxy = _proxy_for(service, ip, private=private), served
         for number in (port, served):
             backends = _backends(Backend(ip, number, via=proxy), servers)
             if backends[0].through or number != served or (private and ip != proxy[0]):
-                yield Frontend('TCP', ip, number), Target(key, f'{key}:{port}', backends, pods_only=number != served)
+                yield Frontend(protocol, ip, number), Target(key, f'{key}:{port}', backends, pods_only=number != served)
 
 
-def entrances(service: Obj, servers: Sequence[str], *, private: bool) -> Iterator[tuple[int, Target]]:
-    """Each port of an ingress Service, with a target that leads to the proxy."""
+def entrances(service: Obj, servers: Sequence[str], *, private: bool) -> Iterator[tuple[str, int, Target]]:
+    """Each protocol and port of an ingress Service, with a target that leads to the proxy."""
     key = key_of(service)
-    for ip, port, served in addresses(service):
+    for protocol, ip, port, served in addresses(service):
         if ip == service['spec']['clusterIP']:
             proxy = Backend(ip, port, via=(_proxy_for(service, ip, private=private), served))
-            yield port, Target(key, f'{key}:{port}', _backends(proxy, servers))
+            yield protocol, port, Target(key, f'{key}:{port}', _backends(proxy, servers))
 
 
 def _proxy_for(service: Obj, ip: str, *, private: bool) -> str:

@@ -173,8 +173,8 @@ class _Planner:
     def _of_ingress(self) -> Iterator[tuple[Frontend, Target]]:
         facts = self._facts
         yield from ingress.targets(self._service, facts.servers, private=bool(facts.private))
-        for port, target in ingress.entrances(self._service, facts.servers, private=bool(facts.private)):
-            yield from ((frontend, target) for frontend in published(facts.published, 'TCP', port))
+        for protocol, port, target in ingress.entrances(self._service, facts.servers, private=bool(facts.private)):
+            yield from ((frontend, target) for frontend in published(facts.published, protocol, port))
 
     def _is_free(self, frontend: Frontend) -> bool:
         reserved = self._facts.is_reserved(frontend.ip, frontend.port)
@@ -263,8 +263,10 @@ def _reserved(frontend: Frontend) -> str:
 
 
 def usable_addresses(port_name: str, slices: Iterable[Obj]) -> list[tuple[str, int]]:
-    """The endpoints of a TCP port for a client that belongs to no node, such as the ingress."""
-    return [backend.address for backend in anywhere(Slices(slices).of({'name': port_name}))]
+    """The endpoints of a TCP or UDP port for a client that belongs to no node, such as the ingress."""
+    known = Slices(slices)
+    offered = known.of({'name': port_name}) or known.of({'name': port_name, 'protocol': 'UDP'})
+    return [backend.address for backend in anywhere(offered)]
 
 
 def host_ports(

@@ -46,7 +46,12 @@ class Remote(Protocol):
         """Call `then` once; with None if the pod refuses or cannot be reached. node: see `Backend.through`."""
 
     def channel(
-        self, client: str, server: Address, received: Callable[[memoryview], None], refused: Callable[[], None]
+        self,
+        client: str,
+        server: Address,
+        received: Callable[[memoryview], None],
+        refused: Callable[[], None],
+        node: str = '',
     ) -> RemoteChannel | None:
         """Open a UDP flow to a pod; None if the pod's machine cannot be reached."""
 
@@ -72,6 +77,11 @@ class Nowhere:
         then(None)
 
     def channel(
-        self, client: str, server: Address, received: Callable[[memoryview], None], refused: Callable[[], None]
+        self,
+        client: str,
+        server: Address,
+        received: Callable[[memoryview], None],
+        refused: Callable[[], None],
+        node: str = '',
     ) -> RemoteChannel | None:
         return None

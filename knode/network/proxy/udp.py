@@ -11,7 +11,7 @@ import socket
 from typing import Protocol
 
 from knode.network.proxy.model import Address, Backend
-from knode.network.proxy.remote import RemoteChannel
+from knode.network.proxy.remote import Nowhere, RemoteChannel
 from knode.network.proxy.route import Route
 from knode.network.proxy.work import Work
 
@@ -147,13 +147,14 @@ class Flow:
 
     def _next(self) -> None:
         self.seen = self._work.now()
-        self.backend = self._order.pop(0)
-        remote = self._work.carrier_to(self.backend.ip)
+        self.backend = backend = self._order.pop(0)
+        server = backend.via or backend.address
+        remote = (self._work.remote or Nowhere()) if backend.through else self._work.carrier_to(server[0])
         if remote is None:
-            self._server = self._work.real(socket.SOCK_DGRAM, self.backend.address)
+            self._server = self._work.real(socket.SOCK_DGRAM, server)
             self._work.toward(socket.SOCK_DGRAM, self.client[0], self._server, self._connect)
             return
-        channel = remote.channel(self.client[0], self.backend.address, self._answered, self._refused)
+        channel = remote.channel(self.client[0], server, self._answered, self._refused, backend.through)
         if channel:
             self._use(channel)
         else:

@@ -24,6 +24,7 @@ from knode.network.mesh.frames import HEAD, PAYLOAD_BYTES_MAX, WINDOW_BYTES, Bad
 from knode.network.mesh.inbound import Listener
 from knode.network.mesh.outbound import Dialler
 from knode.network.mesh.peers import Peer, Table, cluster_mode
+from knode.network.proxy.ingress import targets
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.sockets import abort
@@ -179,6 +180,26 @@ async def test_a_server_admits_the_tcp_ports_of_its_ingress_and_a_dead_server_is
     assert not pair.listener.serves(Open(False, proxy, CLIENT))
     pair.far_ports.set('d/s', Plan({Frontend('TCP', *proxy): target}, {}))
     assert not pair.listener.serves(Open(False, proxy, CLIENT)), 'the agent itself listens there'
+
+
+async def test_datagrams_reach_the_udp_port_of_a_gateway_on_a_server(pair):
+    proxy = (f'{NET}.3.1', PORT)
+    client, server = (pair.keep(socket.socket(type=socket.SOCK_DGRAM)) for _ in range(2))
+    client.bind((CLIENT, 0))
+    server.bind(proxy)
+    service = {
+        'metadata': {'name': 's', 'labels': LABELS},
+        'spec': {'clusterIP': proxy[0], 'ports': [{'port': PORT, 'protocol': 'UDP'}]},
+        'status': {'loadBalancer': {'ingress': [{'ip': VIP}]}},
+    }
+    pair.services.put(service)
+    frontend = Frontend('UDP', VIP, PORT)
+    pair.ports.set('d/s', Plan({frontend: dict(targets(service, ['dead', 'far']))[frontend]}, {}))
+    client.sendto(b'question', (VIP, PORT))
+    data, sender = await pair.loop.sock_recvfrom(server, 100)
+    assert (data, sender[0]) == (b'question', CLIENT)
+    server.sendto(b'answer', sender)
+    assert await pair.loop.sock_recv(client, 100) == b'answer'
 
 
 async def test_a_tcp_reset_is_passed_on_as_a_reset(pair):
