@@ -115,6 +115,7 @@ def for_start(annotations: Mapping[str, str], name: str, kind: str, program: Pro
 
 
 def program_of(programs: Mapping[str, Program], image: str) -> Program:
-    """The program for an image: found by the whole reference, or else by its name without tag and digest."""
+    """The program for an image: found by the whole reference, by its name without tag and digest, or as `*`."""
     folder, slash, last = image.partition('@')[0].rpartition('/')
-    return programs.get(image) or programs.get(folder + slash + last.partition(':')[0]) or _NO_PROGRAM
+    name = folder + slash + last.partition(':')[0]
+    return programs.get(image) or programs.get(name) or programs.get('*') or _NO_PROGRAM

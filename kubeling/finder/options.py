@@ -36,7 +36,7 @@ class Options:
     deployment: str = ''
     """The name of the operator's Deployment or StatefulSet, if the manifests have several."""
     namespace: str = ''
-    """The namespace of objects that name none. By default it is the operator's."""
+    """The namespace of objects that name none."""
     pods: Mapping[str, str] = field(default_factory=dict)
     """The script of the pods that the operator creates, such as `{'ready': 'false'}`."""
     faults: Sequence[FaultKind] = tuple(FaultKind)
@@ -47,6 +47,8 @@ class Options:
     workers: int = 0
     """How many runs go on at once. By default there is one for each core."""
     kubernetes: str = ''
+    controllers: Sequence[str] = ('*',)
+    """The built-in controllers that run, such as `('*', '-deployment')`."""
     seed: int = 0
     directory: Path = DIRECTORY
     """Where each finding is stored for its replay."""

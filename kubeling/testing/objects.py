@@ -42,7 +42,7 @@ def _documents(source: Source) -> Iterator[Obj]:
     elif isinstance(source, str | os.PathLike):
         if not os.fspath(source):
             raise UsageError('an empty string names no manifest')
-        read = _read(os.fspath(source))
+        read = read_source(os.fspath(source))
         if not read:
             raise UsageError(f'{source} has no objects')
         found = iter(read)
@@ -51,7 +51,8 @@ def _documents(source: Source) -> Iterator[Obj]:
     return (manifest.obj for manifest in found)
 
 
-def _read(source: str) -> list[manifests.Manifest]:
+def read_source(source: str) -> list[manifests.Manifest]:
+    """The objects of a file, a directory or a kustomization. Raises CommandError and UsageError."""
     path = Path(source)
     if path.name in KUSTOMIZATIONS and path.is_file():
         path = path.parent
