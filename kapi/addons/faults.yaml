@@ -42,16 +42,23 @@ spec:
                       maxItems: 32
                       items: &pattern {type: string, minLength: 1, maxLength: 253}
                     namespace: *pattern
-                    name: {<<: *pattern, description: 'The name in the URL, or of the object of a watch event.'}
+                    name: {<<: *pattern, description: 'The name in the URL, or of the object of a watch event or a create.'}
                     user: *pattern
                     userAgent: {<<: *pattern, description: Any part of the User-Agent header.}
                 status: {type: integer, description: 'The HTTP error to return, from 400 to 599.'}
-                applied: {type: boolean, description: Carry the request out before the error is returned.}
+                applied: {type: boolean, description: Carry the request out before the delay and the error.}
+                effective: {type: boolean, description: Match only the writes that change a stored object.}
+                conflict: {type: boolean, description: Give the object a new resourceVersion just before a write.}
+                revision:
+                  description: Answer lists with resourceVersion=0 from this revision, and hold their watches.
+                  type: integer
                 delay: {type: string, maxLength: 32, description: A duration such as 500ms or 2s.}
                 watch:
-                  description: Act on watch events instead of requests. expire ends the watch with 410 Gone.
+                  description: >-
+                    Act on watch events instead of requests. expire ends the watch with 410 Gone. hold and miss keep
+                    events back until the rule ends; then hold delivers them, and miss expires the watch.
                   type: string
-                  enum: [drop, duplicate, delay, expire, close]
+                  enum: [drop, duplicate, delay, expire, close, hold, miss]
                 probability: {type: number, description: 'The chance of a fault for each match, from 0 to 1. Default 1.'}
                 skip: {type: integer, description: The number of matches that pass before the first fault.}
                 count: {type: integer, description: The most faults to inject.}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 
 from kapi.errors import ApiError, Denied, Expired
@@ -43,18 +43,49 @@ class Faults:
         """Remove a rule if it is present. The requests and events that it delays continue at once."""
         rule.removed.set()
         self.rules = [other for other in self.rules if other is not rule]
+        self.counted.set()
 
     @property
     def active(self) -> bool:
         return bool(self.rules or self._ending)
 
-    async def inject(self, request: Request, *, applied: bool) -> None:
-        """Inject the faults that match a request. It is called before and after the request runs. Raises ApiError."""
-        for rule in tuple(self.rules):
-            if not rule.watch and rule.applied == applied and self._strikes(rule, request):
-                await _delay(rule)
-                if rule.status:
-                    raise _error(rule.status, request)
+    async def before_request(self, request: Request) -> None:
+        """Inject the faults that come before a request. Like the next three methods, it raises ApiError."""
+        for rule in self._for_requests(applied=False):
+            if not rule.effective and self._strikes(rule, request):
+                await _act(rule, request)
+
+    async def before_create(self, request: Request, name: str) -> None:
+        """Inject the faults that match a create only by the name in its body."""
+        for rule in self._for_requests(applied=False):
+            if not rule.effective and not rule.match(request) and self._strikes(rule, _named(rule, request, name)):
+                await _act(rule, request.about(name))
+
+    async def before_write(self, write: Request, rewrite: Callable[[], Awaitable[None]]) -> None:
+        """Inject the faults that come just before an object changes. `rewrite` gives it a new resourceVersion."""
+        is_new = write.info.verb == 'create' and not write.info.subresource
+        for rule in self._for_requests(applied=False):
+            if rule.effective and not (rule.conflict and is_new) and self._strikes(rule, write):
+                await _act(rule, write)
+                if rule.conflict:
+                    await rewrite()
+
+    async def before_answer(self, request: Request, new_name: str, writes: list[Request]) -> None:
+        """Inject the faults that follow a successful request. `writes` has an item for each object that it changed."""
+        for rule in self._for_requests(applied=True):
+            for candidate in writes if rule.effective else [_named(rule, request, new_name)]:
+                if self._strikes(rule, candidate):
+                    await _act(rule, candidate)
+
+    def past_revision(self, request: Request, kept: range) -> int:
+        """The old revision, among those `kept`, at which to answer a list. It is 0 if no rule names one."""
+        for rule in self.rules:
+            if rule.revision and rule.revision in kept and self._strikes(rule, request):
+                return rule.revision
+        return 0
+
+    def _for_requests(self, *, applied: bool) -> list[Rule]:
+        return [rule for rule in self.rules if rule.applied == applied and not (rule.watch or rule.revision)]
 
     @contextmanager
     def watching(self, watcher: Watcher, request: Request) -> Iterator[None]:
@@ -73,6 +104,7 @@ class Faults:
         request = self._watches[watcher]
         sent = []
         delaying = []
+        holding = [rule for rule in self.rules if self._follows_past(rule, request)]
         for event in events:
             obj = event.event.entry.obj
             copies = 1
@@ -80,20 +112,35 @@ class Faults:
             for rule in self.rules:
                 if rule.watch and watcher not in self._ending and self._strikes(rule, about):
                     copies *= {'drop': 0, 'duplicate': 2}.get(rule.watch, 1)
-                    if rule.delay_s:
+                    if rule.holds:
+                        holding.append(rule)
+                    elif rule.delay_s:
                         delaying.append(rule)
                     if rule.watch in _ENDING:
                         self._ending[watcher] = rule
             sent += [event] * copies
         if delaying:
             await _delay(max(delaying, key=lambda rule: rule.delay_s))
+        for rule in holding if events else ():
+            await rule.removed.wait()
+            if rule.watch == 'miss':
+                self._ending[watcher] = rule
         ending = self._ending.get(watcher)
-        if ending and ending.watch == 'expire':
+        if ending and ending.watch != 'close':
             raise Expired(f'too old resource version: {watcher.progress} (injected fault)')
         return None if ending else sent
 
+    def _follows_past(self, rule: Rule, watch: Request) -> bool:
+        """Whether a watch continues a list that the rule has answered from its old revision."""
+        if not rule.revision or not rule.injected:
+            return False
+        return str(rule.revision) in watch.info.query.get('resourceVersion', ()) and self._applies(rule, watch)
+
+    def _applies(self, rule: Rule, request: Request) -> bool:
+        return not rule.removed.is_set() and rule.match(request) and not any(exempt(request) for exempt in self.exempt)
+
     def _strikes(self, rule: Rule, request: Request) -> bool:
-        if rule.removed.is_set() or not rule.match(request) or any(exempt(request) for exempt in self.exempt):
+        if not self._applies(rule, request):
             return False
         rule.matched += 1
         self.counted.set()
@@ -101,7 +148,29 @@ class Faults:
             return False
         rule.injected += 1
         routine.note_change()
+        if not rule.has_begun:
+            self._begin(rule)
         return True
+
+    def _begin(self, rule: Rule) -> None:
+        rule.has_begun = True
+        if rule.on_first:
+            rule.on_first()
+        if rule.holds and rule.delay_s:
+            asyncio.get_running_loop().call_later(rule.delay_s, self.remove, rule)
+
+
+def _named(rule: Rule, request: Request, new_name: str) -> Request:
+    """A create with the name from its body, if the rule lists that verb."""
+    return request.about(new_name) if new_name and 'create' in rule.match.verbs else request
+
+
+async def _act(rule: Rule, request: Request) -> None:
+    if rule.then:
+        await rule.then()
+    await _delay(rule)
+    if rule.status:
+        raise _error(rule.status, request)
 
 
 async def _delay(rule: Rule) -> None:

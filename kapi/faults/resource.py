@@ -11,6 +11,7 @@ FAULTRULES = Resource('testing.kubeling.dev', 'v1', 'faultrules', 'FaultRule', n
 PREFIX = f'/registry/{FAULTRULES.group}/{FAULTRULES.plural}/'
 RULES_MAX = 100
 """The most FaultRules of a cluster. Each request is compared with each rule."""
+_PLAIN_FIELDS = ('status', 'applied', 'watch', 'probability', 'skip', 'count', 'effective', 'conflict', 'revision')
 
 
 def manages_rules(request: Request) -> bool:
@@ -30,7 +31,7 @@ def rule_of(obj: Obj) -> Rule:
         return Rule(
             Match(verbs, resources, *patterns),
             delay_s=parse_duration(spec.get('delay', '0')).total_seconds(),
-            **{key: spec[key] for key in ('status', 'applied', 'watch', 'probability', 'skip', 'count') if key in spec},
+            **{key: spec[key] for key in _PLAIN_FIELDS if key in spec},
         )
     except (AttributeError, KeyError, OverflowError, TypeError) as e:
         raise ValueError(f'a field is missing, too large or of the wrong type: {e}') from None

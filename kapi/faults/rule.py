@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Literal, NamedTuple, get_args
@@ -13,13 +13,18 @@ from kapi.requestinfo import RequestInfo
 from kcore.meta.gvk import Resource
 
 VERBS = ('get', 'list', 'watch', 'create', 'update', 'patch', 'delete', 'deletecollection')
-WatchFault = Literal['drop', 'duplicate', 'delay', 'expire', 'close']
+WatchFault = Literal['drop', 'duplicate', 'delay', 'expire', 'close', 'hold', 'miss']
+WRITES = frozenset(VERBS) - {'get', 'list', 'watch'}
 
 
 class Request(NamedTuple):
     info: RequestInfo
     user: str
     user_agent: str
+
+    def about(self, name: str) -> Request:
+        """This request, as if its URL named an object."""
+        return self._replace(info=self.info._replace(name=name))
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +39,10 @@ class Match:
     """
     namespace: str = ''
     name: str = ''
-    """The name in the URL, which a create or a list does not have. For a watch event, the name of its object."""
+    """The name in the URL. For a watch event or an effective write, the name of its object.
+
+    A rule that lists the verb `create` also matches the name in the body.
+    """
     user: str = ''
     user_agent: str = ''
     """A pattern that may match any part of the User-Agent header."""
@@ -81,43 +89,81 @@ class Rule:
     status: int = 0
     """The HTTP error to answer with."""
     applied: bool = False
-    """Carry the request out before the error is sent, as when an answer is lost."""
+    """Carry the request out before the fault acts, as when an answer is lost."""
     delay_s: float = 0.0
     watch: WatchFault | None = None
-    """Act on the events of watches instead of on requests. `expire` and `close` also end open watches at once."""
+    """Act on the events of watches instead of on requests. `expire` and `close` also end open watches at once.
+
+    `hold` and `miss` keep events back until the rule ends. Then `hold` delivers them, and `miss` expires the watch.
+    """
     probability: float = 1.0
     skip: int = 0
     """How many matches pass before the first fault."""
     count: int | None = None
     """The most faults to inject."""
+    effective: bool = False
+    """Match only the writes that change a stored object."""
+    conflict: bool = False
+    """Store the object anew just before a write, whose resourceVersion is then outdated. It implies `effective`."""
+    revision: int = 0
+    """Answer lists with resourceVersion=0 from this revision, and hold the watches that start there."""
+    then: Callable[[], Awaitable[None]] | None = None
+    """A function to call while the request waits."""
+    on_first: Callable[[], None] | None = None
+    """Called at the first injected fault."""
     matched: int = field(default=0, init=False)
     injected: int = field(default=0, init=False)
+    has_begun: bool = field(default=False, init=False)
+    """Whether this server has injected a fault. `injected` also counts those of other servers."""
     removed: asyncio.Event = field(default_factory=asyncio.Event, init=False)
 
     @property
     def exhausted(self) -> bool:
-        return self.count is not None and self.injected >= self.count
+        return self.removed.is_set() or (self.count is not None and self.injected >= self.count)
+
+    @property
+    def holds(self) -> bool:
+        """Whether events wait for the rule's end: its removal, or `delay_s` after its first fault."""
+        return self.watch in {'hold', 'miss'} or bool(self.revision)
 
     def __post_init__(self) -> None:
         if self.status == 410 and self.match.verbs == ('watch',):  # servers report this inside the stream
             self.status = 0
             self.watch = 'expire'
+        self.effective = self.effective or self.conflict
+        problem = next((text for text, found in self._problems().items() if found), '')
+        if problem:
+            raise ValueError(problem)
+
+    def _problems(self) -> dict[str, object]:
+        verbs = set(self.match.verbs)
+        acts_on_answer = self.status or self.delay_s or self.then
+        has_effect = acts_on_answer or self.watch or self.conflict or self.revision
+        is_for_requests = self.status or self.applied or self.effective or self.then
         problems: dict[str, object] = {
-            'a fault needs a status, a delay or a watch action': not (self.status or self.delay_s or self.watch),
+            'a fault needs a status, a delay, a watch action, a conflict or a revision': not has_effect,
             f'status must be from 400 to 599, not {self.status!r}': self.status and self.status not in range(400, 600),
             f'probability must be from 0 to 1, not {self.probability}': not 0 <= self.probability <= 1,
             'delay, skip and count must not be negative': min(self.delay_s, self.skip, self.count or 0) < 0,
             'delay must be finite': not math.isfinite(self.delay_s),
-            'applied needs a status': self.applied and not self.status,
+            'applied needs a status or a delay': self.applied and not acts_on_answer,
+            'effective and conflict take only verbs that write': self.effective and verbs - WRITES,
+            'conflict excludes status and applied': self.conflict and (self.status or self.applied),
         }
         if self.watch:
             known = get_args(WatchFault)
+            waits = self.holds or self.watch == 'delay'
             problems |= {
                 f'watch must be one of {", ".join(known)}, not {self.watch!r}': self.watch not in known,
-                'a watch action takes no status and no other verb': self.status or {*self.match.verbs} - {'watch'},
-                'of the watch actions, only "delay" takes a delay, and it needs one': (self.watch == 'delay')
-                != bool(self.delay_s),
+                'a watch action takes no status and no other verb': self.status or verbs - {'watch'},
+                'a watch action excludes the effects on requests': is_for_requests,
+                'the watch action "delay" needs a delay': self.watch == 'delay' and not self.delay_s,
+                f'the watch action "{self.watch}" takes no delay': self.delay_s and not waits,
             }
-        problem = next((text for text, found in problems.items() if found), '')
-        if problem:
-            raise ValueError(problem)
+        if self.revision:
+            problems |= {
+                'revision must be positive': self.revision < 0,
+                'revision takes no other effect than a delay': is_for_requests or self.watch,
+                'revision acts on whole lists and their watches, so it takes no verb or name': verbs or self.match.name,
+            }
+        return problems

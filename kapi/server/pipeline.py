@@ -24,7 +24,7 @@ from kapi.flow.deadlines import Deadline
 from kapi.flow.levels import Refused
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
-from kapi.server import audit, browsers, causes
+from kapi.server import audit, browsers, causes, faults
 from kapi.server.accounting import account, count_long_running
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
@@ -201,27 +201,12 @@ def negotiate(ctx: Context) -> None:
         choose_form(ctx)
 
 
-def inject_faults(ctx: Context) -> Awaitable[None] | None:
-    """Apply the fault rules. This stage precedes flow control, so that a delayed request holds no seat."""
-    if ctx.server.on_request is not None:
-        ctx.server.on_request(ctx.request)
-    if ctx.server.faults.rules:
-        return ctx.server.faults.inject(ctx.request, applied=False)
-    return None
-
-
-def lose_reply(ctx: Context) -> Awaitable[None] | None:
-    if ctx.server.faults.rules and isinstance(ctx.reply, Reply):
-        return ctx.server.faults.inject(ctx.request, applied=True)
-    return None
-
-
 PIPELINE: tuple[Stage, ...] = (
     authenticate,
     audit.audit,
     same_origin,
     impersonate,
-    inject_faults,
+    faults.before_request,
     fairness,
     in_flight_limit,
     authorize,
@@ -229,7 +214,7 @@ PIPELINE: tuple[Stage, ...] = (
     negotiate,
     count_long_running,
     dispatch,
-    lose_reply,
+    faults.before_answer,
 )
 
 
@@ -275,6 +260,8 @@ async def serve(ctx: Context) -> Answer:
         causes.forget(ctx)
     account(ctx, reply.status, clock.monotonic() - begun, terminated=terminated)
     audit.answered(ctx, reply, crashed=crashed)
+    if ctx.server.on_answer is not None:
+        ctx.server.on_answer(reply.status, reply.body if isinstance(reply, Reply) else None)
     if not ctx.admitted:
         await _refuse(ctx)
     return await finish(ctx, reply) if isinstance(reply, Reply) else reply

@@ -13,7 +13,8 @@ per resource with its own progress; see docs/divergences.md.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextvars import ContextVar
 from heapq import heapify, heappop, heappush
 
 import structlog
@@ -55,6 +56,8 @@ The revision may belong to a key that the cache does not watch.
 RETRY_S = 0.1
 LOAD_PAGE_KEYS = 5_000
 """The page size, in keys, with which the cache is loaded. It bounds one reply, not the total."""
+BEFORE_WRITE: ContextVar[Callable[[str], Awaitable[None]] | None] = ContextVar('before write', default=None)
+"""The hook of fault rules. It gets each key that the current task is about to change, and may raise."""
 
 
 def resource_prefix(key: str) -> str:
@@ -94,6 +97,8 @@ class Cache:
         """The size of the histories of all resources together."""
         self.revision = 0
         """The cache reflects the store at this revision."""
+        self.written = 0
+        """The revision of this server's latest write, which the cache may not have reached."""
         self.notified = 0
         """How often a watcher was notified of a change."""
         self.closing = False
@@ -290,14 +295,15 @@ class Cache:
         return Page([e.versioned for e in taken], now, remaining=len(entries) - len(taken))
 
     def under(self, prefix: str) -> Iterable[ResourceCache]:
-        caches = self._resources.values()
-        return sorted(
-            (c for c in caches if c.prefix.startswith(prefix) or prefix.startswith(c.prefix)), key=lambda c: c.prefix
-        )
+        related = (c for c in self._resources.values() if c.prefix.startswith(prefix) or prefix.startswith(c.prefix))
+        return sorted(related, key=lambda c: c.prefix)
 
     # — writing —
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
+        hook = BEFORE_WRITE.get()
+        if hook is not None and self.peek(key) is None:
+            await hook(key)
         expected = self._expected(key)
         try:
             expected.add(key)
@@ -307,14 +313,15 @@ class Cache:
             expected.discard(key)
 
     async def update(self, key: str, change: Change, *, ttl_s: int = 0, origin: Versioned | None = None) -> Versioned:
-        if origin is None:
-            entry = self.peek(key)
-            origin = entry.versioned if entry is not None else None
+        origin = origin or _versioned(self.peek(key))
         tried: list[Versioned] = []
         expected = self._expected(key)
 
         async def attempt(current: Versioned) -> bytes:
             value = await change(current)
+            hook = BEFORE_WRITE.get()
+            if hook is not None and value != current.value:
+                await hook(key)
             expected.add(key)
             if not tried:
                 await self.batches.join(key)
@@ -328,9 +335,10 @@ class Cache:
         return stored if stored.rv == tried[0].rv else self._wrote(stored, tried[0].value)
 
     async def delete(self, key: str, *, check: Check | None = None, origin: Versioned | None = None) -> Versioned:
-        if origin is None:
-            entry = self.peek(key)
-            origin = entry.versioned if entry is not None else None
+        hook = BEFORE_WRITE.get()
+        if hook is not None:
+            await hook(key)
+        origin = origin or _versioned(self.peek(key))
         expected = self._expected(key)
         try:
             expected.add(key)
@@ -343,6 +351,7 @@ class Cache:
         return self.resource(resource_prefix(key)).hub.expected
 
     def _wrote(self, stored: Versioned, replaced: bytes | None = None) -> Versioned:
+        self.written = stored.rv
         for observer in self.observers:
             observer.wrote(stored, replaced)
         return stored
@@ -375,6 +384,10 @@ class Cache:
                     yield Batch(events[-1].rv, events)
         finally:
             self.unsubscribe(own, prefix, watcher)
+
+
+def _versioned(entry: Entry | None) -> Versioned | None:
+    return None if entry is None else entry.versioned
 
 
 def _as_event(change: CacheEvent) -> Event:

@@ -51,6 +51,14 @@ class Call:
     request: Request = field(repr=False)
     created: bool = field(default=False, repr=False)
     """A patch or an update that created its object, which needs the right to create."""
+    status: int = field(default=0, repr=False, compare=False)
+    """The HTTP status of the answer. It is 0 until the answer is complete."""
+    message: str = field(default='', repr=False, compare=False)
+    """The text of the error, if the request failed."""
+
+    @property
+    def user(self) -> str:
+        return self.request.user
 
     @staticmethod
     def of(time: datetime, request: Request) -> Call:

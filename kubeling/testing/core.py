@@ -116,7 +116,11 @@ class Cluster(Access):
         self._origin = snapshot
         self.seed = SEEDS.draw() if seed is None else seed
         self._ledger = Ledger([allow_unmatched] if isinstance(allow_unmatched, str) else allow_unmatched)
-        self.faults = ApiFaults(lambda: self._parts.api.server, lambda m: self._names.requests(m, only_slips=True))
+        self.faults = ApiFaults(
+            lambda: self._parts.api.server,
+            lambda m: self._names.requests(m, only_slips=True),
+            lambda error: self.clock.fail(error),  # noqa: PLW0108 — the clock is made later
+        )
         self._namespace = snapshot.namespace if snapshot else 'default'
         self._programs = dict(snapshot.programs) if snapshot else {}
         self._cleanup = AsyncExitStack()
@@ -228,6 +232,7 @@ class Cluster(Access):
         if saved:
             self._journal.seen.update(saved.seen)
         server.on_request = self._journal.note_request
+        server.on_answer = self._journal.note_answer
         server.faults.exempt.append(lambda request: request.user == TESTER)
 
     async def _take_identity(self) -> None:

@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
 from datetime import datetime
+from http import HTTPStatus
 from typing import NamedTuple
 
 import orjson
 
 from kapi.catchup.messages import KEY as CATCH_UP_LEASE
 from kapi.faults.rule import Request
-from kapi.history.records import NOTES
-from kapi.storage.base import Event
+from kapi.history.notes import OWN_WRITE, REQUEST
+from kapi.history.records import NOTES, Note
+from kapi.storage.base import Event, Versioned
 from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache, Observer, resource_prefix
+from kcore.contracts.causes import Cause
 from kcore.contracts.users import NODE_USER
+from kcore.meta.objects import Obj
 from kubeling.testing.calls import Call
 from kubeling.testing.clock import Clock
 from kubeling.testing.seen import Seen
@@ -24,11 +31,19 @@ CHATTER = frozenset({'events', 'leases.coordination.k8s.io'})
 """Resources whose writes are no sign that the cluster is changing."""
 OWN_USERS = ('system:kube-', NODE_USER, 'kubeling:')
 RECENT_CALLS = 100
+_CALL: ContextVar[Call | None] = ContextVar('call', default=None)
+"""The request that the current task serves."""
 
 
-class Write(NamedTuple):
-    """One stored change of an object."""
+@dataclass(slots=True)
+class _Origin:
+    """The request behind a revision. The write and its event reach the journal in either order, so both share this."""
 
+    call: Call | None = None
+    note: Note = OWN_WRITE
+
+
+class _WriteFields(NamedTuple):
     time: datetime
     verb: str
     """create, update or delete."""
@@ -37,6 +52,38 @@ class Write(NamedTuple):
     namespace: str
     name: str
     resource_version: int
+
+
+class Write(_WriteFields):
+    """One stored change of an object. Its author and content are not among the tuple's fields."""
+
+    _origin = _Origin()
+    _before: bytes | None = None
+    _after: bytes | None = None
+
+    @property
+    def call(self) -> Call | None:
+        """The request that asked for this change. The server's own writes and side effects have none."""
+        return self._origin.call
+
+    @property
+    def user(self) -> str:
+        return self._origin.note.user
+
+    @property
+    def cause(self) -> Cause:
+        """The reason that a built-in controller gives for its write."""
+        return Cause.parse(self._origin.note.cause)
+
+    @property
+    def before(self) -> Obj | None:
+        """The stored object before the change, without its resourceVersion. It is None for a create."""
+        return orjson.loads(self._before) if self._before else None
+
+    @property
+    def after(self) -> Obj | None:
+        """The stored object after the change, without its resourceVersion. It is None for a delete."""
+        return orjson.loads(self._after) if self._after else None
 
     @property
     def object(self) -> str:
@@ -57,9 +104,11 @@ class Journal(Observer):
         self.writes: list[Write] = []
         self.calls: list[Call] = []
         self.seen = Seen()
+        self._origins: dict[int, _Origin] = {}
 
     def observe(self, cache: Cache) -> None:
         self._cache = cache
+        self._origins.clear()
         cache.observers.append(self)
 
     def reloaded(self) -> None:
@@ -79,6 +128,19 @@ class Journal(Observer):
             elif event.prev is None and event.key.startswith(NODE_LEASES):
                 self.note_object(event.key, event.value)
 
+    def wrote(self, stored: Versioned, replaced: bytes | None) -> None:
+        if stored.key.startswith(HEARTBEATS):
+            return
+        origin = self._origin_of(stored.rv)
+        origin.note = REQUEST.get()
+        call = _CALL.get()
+        if call and origin.note.verb and resource_prefix(stored.key).endswith(f'/{call.request.info.plural}/'):
+            origin.call = call
+
+    def _origin_of(self, revision: int) -> _Origin:
+        """The origin of a revision. It is forgotten at the second call."""
+        return self._origins.pop(revision, None) or self._origins.setdefault(revision, _Origin())
+
     def note_object(self, key: str, value: bytes) -> None:
         self.seen.note(*parse_key(key), orjson.loads(value))
 
@@ -90,6 +152,9 @@ class Journal(Observer):
         else:
             verb = 'update'
         write = Write(self._clock.now(), verb, *parse_key(event.key), event.rv)
+        write._origin = self._origin_of(event.rv)
+        write._before = event.value if event.deleted else event.prev
+        write._after = None if event.deleted else event.value
         self.writes.append(write)
         self.note_object(event.key, event.value)
         if write.resource not in CHATTER:
@@ -101,5 +166,18 @@ class Journal(Observer):
 
     def note_request(self, request: Request) -> None:
         self.seen.callers.add((request.user, request.user_agent))
+        call = Call.of(self._clock.now(), request)
+        _CALL.set(call)
         if request.info.is_resource and not request.user.startswith(OWN_USERS):
-            self.calls.append(Call.of(self._clock.now(), request))
+            self.calls.append(call)
+
+    def note_answer(self, status: int, body: object) -> None:
+        call = _CALL.get()
+        if call is None:  # the request was not authenticated
+            return
+        _CALL.set(None)
+        call.status = status
+        if status >= HTTPStatus.BAD_REQUEST and isinstance(body, bytes):
+            call.message = body.decode(errors='replace')
+            with suppress(ValueError, LookupError, TypeError):  # not every error is a Status
+                call.message = orjson.loads(body)['message']

@@ -16,6 +16,8 @@ async def create(ctx: Context, kind: Kind) -> Reply:
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     obj = await read_object(ctx, kind, options)
     ctx.new_name = name_of(obj)
+    if ctx.server.faults.rules:
+        await ctx.server.faults.before_create(ctx.request, ctx.new_name)
     write = ctx.write(options)
     rules = stored_kind(kind)
     namespace = ctx.info.namespace if kind.resource.namespaced else ''

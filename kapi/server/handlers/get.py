@@ -7,6 +7,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects, settle
 from kapi.registry.options import ListOptions, text
 from kapi.server.context import Context, Reply
+from kapi.server.faults import in_the_past
 from kapi.server.handlers.kubectl import read_options
 from kapi.server.lists import list_reply
 from kapi.server.respond import entry_reply
@@ -29,5 +30,7 @@ async def get(ctx: Context, kind: Kind) -> Reply:
 
 async def list_(ctx: Context, kind: Kind) -> Reply:
     options = read_options(ctx)
+    if ctx.server.faults.rules:
+        options = in_the_past(ctx, kind, options)
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), options)
     return await list_reply(ctx, kind, listed)
