@@ -10,9 +10,9 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from kcore.ip import IPV4, IPV6, family_of
+from knode.node.linux import sockaddr
 from knode.node.linux.loopback import Endpoint
 from knode.runtime.shim import seccomp
-from knode.runtime.shim.tracer.inet import sockaddr
 from knode.runtime.shim.tracer.inet.interfaces import IFREQ, IOCTLS, SIOCGIFCONF, Interfaces
 from knode.runtime.shim.tracer.inet.sockets import (
     INT,

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from kcore.ip import IPV4
-from knode.runtime.shim.tracer.inet import sockaddr
+from knode.node.linux import sockaddr
 from knode.runtime.shim.tracer.inet.view import ANY, LOCALHOST
 
 SIOCGIFNAME = 0x8910

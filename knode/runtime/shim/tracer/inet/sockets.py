@@ -13,8 +13,8 @@ from collections.abc import Generator
 from typing import Any, TypeVar
 
 from kcore.ip import IPV4, IPV6, Family
+from knode.node.linux import sockaddr
 from knode.node.linux.loopback import Endpoint
-from knode.runtime.shim.tracer.inet import sockaddr
 from knode.runtime.shim.tracer.inet.view import error
 from knode.runtime.shim.tracer.threads import Thread
 
