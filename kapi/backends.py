@@ -12,7 +12,7 @@ import posixpath
 import random
 import socket
 import ssl
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
@@ -35,6 +35,7 @@ TLS_CONTEXTS_MAX = 256
 """The most cached TLS contexts, one per CA bundle. The least recently used is evicted first."""
 SUCCESS = range(200, 207)
 """Status codes of a webhook that count as an answer. Source: client-go rest/request.go."""
+_X509_V_FLAG_NO_CHECK_TIME = 0x200000
 _SERVICES = '/registry/services/'
 _ENDPOINTS = '/registry/endpoints/'
 _SLICES = '/registry/discovery.k8s.io/endpointslices/'
@@ -186,6 +187,11 @@ class Transport:
         self._pool = http.Pool(env, CONNECTIONS_MAX)
         self._pods = http.Pool(replace(env, net=pods), CONNECTIONS_MAX)
         self._context = lru_cache(TLS_CONTEXTS_MAX)(_context)
+        self.detours: list[Callable[[str, Endpoint], tuple[str, int] | None]] = []
+        """Functions of a test cluster. For a namespace and an endpoint, they give the address that serves in its place.
+
+        Such a server may make its certificate in virtual time, so certificates' dates are not checked meanwhile.
+        """
 
     def url(self, backend: Backend, path: str) -> str:
         """The URL of `path` at the backend, with a Service resolved to an endpoint. Raises EndpointUnknown."""
@@ -195,6 +201,10 @@ class Transport:
         if backend.url:
             return self._pool_for(urlsplit(backend.url).hostname or ''), backend.url
         host, port, pod = self._resolver.address(backend.namespace, backend.service, backend.port)
+        for detour in self.detours:
+            address = detour(backend.namespace, Endpoint(host, port, pod))
+            if address:
+                return self._pool, f'https://{join_address(*address)}'
         if pod and (host in self._private or not is_served(port)):
             return self._pods, f'https://{pod}.{backend.namespace}:{port}'
         return self._pool_for(host), f'https://{join_address(host, port)}'
@@ -215,15 +225,18 @@ class Transport:
         if self._client_cert is not None and not backend.anonymous:
             certificate, key = (self._disk.read(Path(file)) for file in self._client_cert)  # they rotate
             pair = certificate, key
-        return self._context(backend.ca_bundle, backend.insecure, pair)
+        return self._context(backend.ca_bundle, backend.insecure, pair, any_time=bool(self.detours))
 
     async def close(self) -> None:
         await self._pods.close()
         await self._pool.close()
 
 
-def _context(ca_bundle: str, insecure: bool, pair: tuple[bytes, bytes] | None) -> ssl.SSLContext:
+def _context(ca_bundle: str, insecure: bool, pair: tuple[bytes, bytes] | None, *, any_time: bool) -> ssl.SSLContext:
     try:
-        return foreign_client(base64.b64decode(ca_bundle).decode(), pair=pair, insecure=insecure)
+        context = foreign_client(base64.b64decode(ca_bundle).decode(), pair=pair, insecure=insecure)
     except ValueError as e:
         raise ssl.SSLError(f'the CA bundle cannot be read: {e}') from None
+    if any_time:
+        context.verify_flags |= _X509_V_FLAG_NO_CHECK_TIME
+    return context

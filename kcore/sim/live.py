@@ -33,6 +33,10 @@ CREEP_S = 0.5
 """Time advances by CREEP_S every CREEP_TURNS even in a loop that is never idle, so that timeouts end a hot loop."""
 STUCK_S = 10.0
 """Real time after which a frozen clock without any work counts as a deadlock."""
+SHORT_NAPS = 3
+SHORT_NAP_S = 0.0002
+LONG_NAP_S = 0.01
+"""The pauses between two looks at a follower that works. The first are shorter than a selector can wait."""
 
 Mode = Literal['real', 'frozen', 'unfrozen', 'forced']
 """How the loop's clock moves.
@@ -59,6 +63,7 @@ class LiveLoop(SimLoop):
         self._idlers: list[asyncio.Future[None]] = []
         self._busy_turns = 0
         self._stuck_s = 0.0
+        self._naps = 0
         self._real_zero: float | None = None
         """In real time, the machine's time at which the loop's was 0."""
         self.observers: list[Callable[[], None]] = []
@@ -165,6 +170,12 @@ class LiveLoop(SimLoop):
 
     def _pass_time(self, next_s: float) -> None:
         outside = self.outside
+        if outside.followers and not self.modes['real']:
+            if self._wait_for_followers():
+                return
+            next_s = self._take_due()
+            if self._ready:
+                return
         if not self.modes['real'] and outside.stops_time():
             self._poll(REACTION_S)
             return
@@ -186,6 +197,18 @@ class LiveLoop(SimLoop):
             self.leap(min(next_s, _on_grid(min(time.monotonic() - began, most_s))))
         else:
             self.leap(next_s)
+
+    def _wait_for_followers(self) -> bool:
+        """Wait a moment if a follower works. Returns False if all rest, and all that they have sent was read."""
+        if not any(follower.works() for follower in self.outside.followers):
+            self._naps = 0
+            return self._poll(0)
+        self._naps += 1
+        if self._naps <= SHORT_NAPS:
+            time.sleep(SHORT_NAP_S)
+        elif self._poll(min(self._naps * SHORT_NAP_S, LONG_NAP_S)):
+            self._naps = 0
+        return True
 
     def _wake_idlers(self) -> None:
         for idler in self._idlers:

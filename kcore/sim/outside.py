@@ -10,7 +10,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, Protocol
 
 ANSWER_S = 5.0
 """Time stands still this long at most for sent bytes to arrive, or for a server outside the loop to answer."""
@@ -24,6 +24,16 @@ _BREAKPOINTS = {('pdb', 'interaction'), ('pydevd', 'do_wait_suspend')}
 Ends = tuple[Any, Any]
 
 
+class Follower(Protocol):
+    """A program that reads the loop's clock, and whose timers are timers of the loop."""
+
+    ports: set[int]
+    """The ports of its sockets. No guess is needed about what it will send from them."""
+
+    def works(self) -> bool:
+        """Whether time must wait for it. The call may set timers."""
+
+
 class Outside:
     """Tracks the real sockets, threads and programs for which virtual time must wait."""
 
@@ -32,6 +42,21 @@ class Outside:
         self.sockets: dict[Ends, CountedSocket] = {}
         self._jobs: dict[object, tuple[float, Callable[[], bool]]] = {}
         self.news_at = 0.0
+        self.followers: list[Follower] = []
+
+    @contextlib.contextmanager
+    def following(self, follower: Follower) -> Iterator[None]:
+        self.followers.append(follower)
+        try:
+            yield
+        finally:
+            for one in self.sockets.values():
+                one.paired = not self._is_foreign(one)
+            self.followers.remove(follower)
+
+    def _is_foreign(self, one: CountedSocket) -> bool:
+        """Whether the other end of a socket belongs neither to the loop nor to a follower."""
+        return not (one.paired or any(one.ends[1][1] in follower.ports for follower in self.followers))
 
     def note_news(self) -> None:
         """Note that the next data on open streams may make an outside client react. Other data count as keep-alives."""
@@ -70,14 +95,14 @@ class Outside:
     def may_react(self) -> bool:
         """Whether a client outside the loop may be about to send."""
         now = time.monotonic()
-        clients = (s for s in self.sockets.values() if s.accepted and not s.paired)
+        clients = (s for s in self.sockets.values() if s.accepted and self._is_foreign(s))
         return any(now < max(s.prompted_at + REACTION_S, s.opened_at + JOB_S) for s in clients)
 
     def _under_way(self, one: CountedSocket) -> bool:
         other = self.sockets.get(one.ends[::-1])
         if other is not None:
             return one.sent > other.received
-        return one.sent_last and not (one.accepted or one.paired)
+        return one.sent_last and not one.accepted and self._is_foreign(one)
 
     def _anyio_works(self) -> bool:
         """Whether one of anyio's own worker threads is busy. Source: anyio/_backends/_asyncio.py, WorkerThread."""

@@ -59,8 +59,8 @@ class SimulatedMachine:
         self._env = env
         self._programs = programs
         self._checkpoints = _Checkpoints(env, config.data_dir, saved.checkpoints)
-        self._driver = SimulatedDriver(env, programs)
-        self._driver.load(saved.pods, self._checkpoints.root)
+        self.driver = SimulatedDriver(env, programs)
+        self.driver.load(saved.pods, self._checkpoints.root)
         self._boots = saved.boots
         self.disk_full = False
 
@@ -69,10 +69,10 @@ class SimulatedMachine:
         kept = {
             uid: replace(c, pod={**c.pod, 'status': stored_status(c.pod)}) for uid, c in self._checkpoints.kept.items()
         }
-        return Saved(kept, self._driver.save(), self._boots)
+        return Saved(kept, self.driver.save(), self._boots)
 
     def power_off(self) -> None:
-        self._driver.kill_all()
+        self.driver.kill_all()
         self._boots += 1
 
     def platform(self) -> Platform:
@@ -80,7 +80,7 @@ class SimulatedMachine:
         machine = simulated_machine(config.name, config.cpu, config.memory, config.pods, self._boots)
         return Platform(
             machine,
-            dict.fromkeys((DEFAULT, self._driver.name), self._driver),
+            dict.fromkeys((DEFAULT, self.driver.name), self.driver),
             _Images(self._env, config.data_dir / 'images', self._programs),
             self._checkpoints,
             _idle_host,

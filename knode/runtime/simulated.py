@@ -129,6 +129,11 @@ class SimulatedDriver:
         pod = self._pods.get(uid)
         return pod.attempts if pod else {}
 
+    def running(self, uid: str, name: str) -> ContainerSpec | None:
+        """The description of a pod's container, if that runs."""
+        states = (attempt.state for attempt in self._attempts(uid).values())
+        return next((state.spec for state in states if state.spec.name == name and state.record.running), None)
+
     def observe(self, handle: Handle) -> tuple[Record, ...]:
         return tuple(sorted((a.state.record for a in self._attempts(handle.uid).values()), key=lambda r: r.attempt))
 

@@ -7,6 +7,7 @@ from kubeling.testing.errors import ClusterFailed, CommandFailed, UsageError
 from kubeling.testing.journal import Write
 from kubeling.testing.local import LocalCluster, local_cluster
 from kubeling.testing.parts import Snapshot
+from kubeling.testing.processes.process import LogLine, Process
 from kubeling.testing.runner import run
 from kubeling.testing.synchronous import SyncCluster
 
@@ -18,6 +19,8 @@ __all__ = [
     'CommandFailed',
     'Container',
     'LocalCluster',
+    'LogLine',
+    'Process',
     'Snapshot',
     'SyncCluster',
     'UsageError',

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
@@ -125,14 +126,37 @@ class Access(Assertions):
 
     @entered
     @asynccontextmanager
-    async def run(self, operator: Any, /, *, service_account: str = '', **options: Any) -> AsyncIterator[None]:
+    async def run(self, operator: Any, /, *, service_account: str = '', **options: Any) -> AsyncIterator[Any]:
         """Run a coroutine, a function, a kopf module or a command during the block. Its error fails the test.
 
         A function gets the parameters that it declares, of `client`, `cluster`, `kubeconfig` and `stop`.
 
         service_account:  `NAME` or `NAMESPACE/NAME`; the operator has only the rights of this account.
         options:          for the function, for `kopf.operator`, or for `subprocess.Popen`.
+
+        With the option `as_pod` or `time`, a command follows the cluster's clock, and the block gets its `Process`.
         """
+        is_command = isinstance(operator, list | tuple) and operator
+        if is_command and options.keys() & {'as_pod', 'time'}:
+            from kubeling.testing.processes import launch  # noqa: PLC0415 — few tests need it
+
+            name = f'process-{next(self._serials)}'
+            argv = [os.fspath(word) for word in operator]
+            parsed = launch.parse(options, service_account)
+            block = launch.Launch(self, self._world, self._token_of, name, argv, parsed, service_account).running()
+        elif 'as_pod' in options:
+            raise UsageError(f"as_pod needs a command as a list, such as ['bin/manager'], not {operator!r}")
+        else:
+            block = self._run_beside(operator, service_account, options)
+        self._operators += 1
+        try:
+            async with block as process:
+                yield process
+        finally:
+            self._operators -= 1
+
+    @asynccontextmanager
+    async def _run_beside(self, operator: Any, service_account: str, options: Mapping[str, Any]) -> AsyncIterator[Any]:
         site = self._world.site
         token = site.token(ADMIN)
         kubeconfig = self.kubeconfig
@@ -140,15 +164,18 @@ class Access(Assertions):
             namespace, _, name = service_account.rpartition('/')
             token = await self._token_of(namespace or self._namespace, name)
             kubeconfig = site.write_kubeconfig(f'kubeconfig-{next(self._serials)}', namespace or self._namespace, token)
-        self._operators += 1
-        try:
-            with pointing_at(kubeconfig):
-                async with self._connect(token, 'operator') as client:
-                    offers = {'client': client, 'cluster': self, 'kubeconfig': kubeconfig}
-                    async with operators.running(operators.main_of(operator, offers, options), self.clock):
-                        yield
-        finally:
-            self._operators -= 1
+        with pointing_at(kubeconfig):
+            async with self._connect(token, 'operator') as client:
+                offers = {'client': client, 'cluster': self, 'kubeconfig': kubeconfig}
+                async with operators.running(operators.main_of(operator, offers, options), self.clock):
+                    yield None
+
+    @awaited
+    async def issue_certificates(self) -> None:
+        """Define cert-manager's kinds. While a `Process` runs, Certificates get their Secrets, and webhooks the CA."""
+        from kubeling.testing.processes import certificates  # noqa: PLC0415 — few tests need it
+
+        await certificates.install(self)
 
     async def _token_of(self, namespace: str, name: str) -> str:
         request = {

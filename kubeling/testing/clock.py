@@ -87,6 +87,10 @@ class Clock:
 
     now = wall
 
+    def offset(self) -> float:
+        """The wall time in seconds since 1970, minus the time of the event loop."""
+        return self._start.timestamp() - self._zero
+
     @property
     def virtual(self) -> bool:
         return self._live is not None and not self._live.modes['real']
@@ -178,6 +182,10 @@ class Clock:
             with suppress(TimeoutError):
                 async with asyncio.timeout(POLL_S + (self.monotonic() - began) / 100):
                     await changed.wait()
+
+    def next_change(self) -> asyncio.Event:
+        """An event that the next change in the cluster sets."""
+        return self._changed
 
     def note_change(self) -> None:
         self.activity.note_change()

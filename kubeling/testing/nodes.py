@@ -17,6 +17,7 @@ from kcore.meta.objects import Obj, key_of, status_of, uid_of
 from knode.agent import simulated_machine
 from knode.agent.main import Agent
 from knode.pods.metrics import KubeletMetrics
+from knode.runtime.driver import ContainerSpec
 from kubeling.testing.errors import ClusterFailed
 from kubeling.testing.machine import Machine
 from kubeling.testing.world import World
@@ -40,6 +41,10 @@ class Node(Machine):
     def save(self, cache: Cache) -> SavedNode:
         return SavedNode()
 
+    def _container(self, uid: str, name: str) -> ContainerSpec | None:
+        """The description of a simulated pod's container, if that runs here."""
+        return None
+
 
 class SimulatedNode(Node):
     def __init__(self, world: World, name: str, saved: SavedNode) -> None:
@@ -61,6 +66,9 @@ class SimulatedNode(Node):
             with tarfile.open(fileobj=files, mode='w') as archive:
                 archive.add(self._config.data_dir, '.', filter=self._relocatable)
         return SavedNode(self._machine.save(stored_status), files.getvalue())
+
+    def _container(self, uid: str, name: str) -> ContainerSpec | None:
+        return self._machine.driver.running(uid, name)
 
     def _relocatable(self, member: tarfile.TarInfo) -> tarfile.TarInfo:
         if member.issym() and member.linkname.startswith(f'{self._config.data_dir}/'):

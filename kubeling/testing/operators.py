@@ -24,9 +24,7 @@ from kubeling.testing.clock import Clock
 from kubeling.testing.errors import CommandFailed, UsageError
 from kubeling.testing.machine import cancel, end_tasks
 from kubeling.testing.portal import FromThread, Portal
-
-STOP_S = 10.0
-"""The time that a program or a blocking function has to end."""
+from kubeling.testing.processes.process import STOP_S
 
 
 def main_of(operator: Any, offers: Mapping[str, Any], options: Mapping[str, Any]) -> Coroutine[Any, Any, object]:

@@ -15,9 +15,10 @@ from kubeling.testing.faults import ApiFaults
 from kubeling.testing.machine import Machine
 from kubeling.testing.mistakes import Block
 from kubeling.testing.parts import Machines
+from kubeling.testing.processes.process import Process
 
 T = TypeVar('T')
-_REMOTE = (Clock, ApiFaults, Machine, AbstractContextManager, AbstractAsyncContextManager)
+_REMOTE = (Clock, ApiFaults, Machine, Process, AbstractContextManager, AbstractAsyncContextManager)
 
 
 class Runs(Protocol):

@@ -6,10 +6,8 @@ import base64
 import hmac
 import secrets
 import socket
-from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -22,7 +20,7 @@ from kcore.config import Config, explain
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
 from kcore.contracts.simulation import USER as SIMULATOR
 from kcore.contracts.users import NODE_USER, NODES_GROUP
-from kcore.env import Env, RealClock
+from kcore.env import Env
 from kcore.env.net import BACKLOG
 from kcore.ip import join_address
 from knode.agent import simulated_machine
@@ -30,12 +28,11 @@ from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
 from knode.node.config import NodeConfig
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kubeling.cluster.settings.model import PRIVATE
 from kubeling.cluster.settings.overrides import override
 from kubeling.testing import deadlock
+from kubeling.testing.authority import key_files
 from kubeling.testing.errors import UsageError
 from kubeling.testing.shape import Shape
 
@@ -50,27 +47,16 @@ SCHEDULER = 'system:kube-scheduler'
 _RANGES = {'api': ('service_cidr',), 'manager': ('cluster_cidr', 'cluster_dns', 'load_balancer_cidr')}
 
 
-@cache
-def _keys() -> Mapping[str, bytes]:
-    """The keys that all clusters of a process share, so that a snapshot fits each. They are valid in real time."""
-    env = replace(Env.sim(0), clock=RealClock())
-    folder = Path('/')
-    authority = Authority(folder, env)
-    authority.ensure(Leaf('api-1', 'kube-apiserver', serves=('localhost', LOCALHOST)))
-    authority.signing_key('sa')
-    return {name: env.disk.read(folder / name) for name in env.disk.listdir(folder)}
-
-
 class Site:
     def __init__(self, shape: Shape, cleanup: ExitStack) -> None:
         self._shape = shape
         self._secret = secrets.token_bytes()
         self.folder = temporary_directory()
         cleanup.callback(remove_tree, self.folder)
-        self.authority = _keys()['ca.crt']
+        self.authority = key_files()['ca.crt']
         self._pki = self.folder / 'pki'
         self._pki.mkdir()
-        for name, content in {**_keys(), 'tokens': self._token_file()}.items():
+        for name, content in {**key_files(), 'tokens': self._token_file()}.items():
             (self._pki / name).write_bytes(content)
         self._port = 0
         self._settings = self._of_processes(cleanup) if shape.pods == 'process' else self._of_simulation()

@@ -109,6 +109,7 @@ class SyncCluster:
     allow_unmatched = _same(Access.allow_unmatched)
 
     run = _with(Access.run)
+    issue_certificates = _blocking(Access.issue_certificates)
     isolated = _with(Access.isolated)
     image = _same(Access.image)  # type: ignore[arg-type]  # `**script` could have the key `self`
     snapshot = _same(Access.snapshot)

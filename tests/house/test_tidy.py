@@ -61,6 +61,7 @@ AMBIENT_EXCEPTIONS: Mapping[str, str] = {
     'kstore.member.access': 'what proves a peer must be secret',
     'kapi.ui.files': 'reads its own package data, and a nonce must be unpredictable',
     'kctl.verbs.lib.gateway': 'its token must be secret',
+    'kubeling.lockstep': 'the monitor of a command starts in milliseconds: it has no Env',
     'kubeling.testing': 'it makes the Env of each component',
     'kubeling.seeds': 'it draws the seeds and the start time, from which each Env is made',
     'kclient.blocking.jointokens': 'a join token must be secret, so no seed may bring it back',

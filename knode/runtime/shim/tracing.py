@@ -90,6 +90,10 @@ class Tracee(Registers):
         self.replace_call(-1)
         self.store()
 
+    def interrupt(self) -> None:
+        """Make it leave the call in which it waits, and stop. Nothing happens if it has been killed."""
+        ptrace(_INTERRUPT, self.tid, None, None)
+
     def stay_stopped(self) -> None:
         kernel.trace(_LISTEN, self.tid)
 

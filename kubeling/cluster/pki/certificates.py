@@ -145,18 +145,22 @@ class Authority:
         )
         return builder.sign(signer, hashes.SHA256())
 
+    def _validity(self, lifetime: timedelta) -> tuple[datetime, datetime]:
+        now = self._env.clock.wall()
+        return now - BACKDATE, now + lifetime
+
     def _builder(
         self, subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, lifetime: timedelta
     ) -> x509.CertificateBuilder:
-        now = self._env.clock.wall()
+        start, end = self._validity(lifetime)
         return (
             x509.CertificateBuilder()
             .subject_name(subject)
             .issuer_name(issuer)
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(now - BACKDATE)
-            .not_valid_after(now + lifetime)
+            .not_valid_before(start)
+            .not_valid_after(end)
         )
 
     def ensure(self, leaf: Leaf, *, anew: bool = False) -> tuple[Path, Path]:

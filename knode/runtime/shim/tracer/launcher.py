@@ -99,13 +99,14 @@ f00300aa          done: mov x16, x0
 """
 
 
-def _code(listing: str) -> bytes:
+def machine_code(listing: str) -> bytes:
+    """The bytes in the first column of an assembler's listing."""
     return b''.join(bytes.fromhex(line.split()[0]) for line in listing.strip().splitlines())
 
 
 _HEADERS_BYTES = 256
-_LOAD = _code(ARM_LOAD if AARCH64 else X86_LOAD)
-_RESTORE = b'' if AARCH64 else _code(X86_RESTORE)
+_LOAD = machine_code(ARM_LOAD if AARCH64 else X86_LOAD)
+_RESTORE = b'' if AARCH64 else machine_code(X86_RESTORE)
 _ENTRY = CODE + _HEADERS_BYTES
 FREE_CALL = _ENTRY + _LOAD.index(b'\x01\0\0\xd4' if AARCH64 else b'\x0f\x05')
 """The address of an instruction whose calls the filter does not stop."""

@@ -1,0 +1,5 @@
+"""The monitor: a small process that runs one command on a test cluster's clock, with the files and ports of a pod.
+
+`contract` is what it shares with `kubeling.testing.processes`, and `engine` is its loop. It starts with each command,
+so it imports little. See docs/decisions/0020-virtual-time-in-other-processes.md.
+"""

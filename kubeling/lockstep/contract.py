@@ -1,0 +1,65 @@
+"""What a test and a monitor exchange: a plan at the start, the monitor's reports, and a clock in shared memory."""
+
+from __future__ import annotations
+
+import mmap
+import signal
+from collections.abc import Callable
+from typing import Literal, NamedTuple
+
+NS = 10**9
+API_HOST = '127.255.0.1'
+"""The address under which a pod knows the API server."""
+WAKE = signal.SIGUSR1
+"""The signal by which the test tells the monitor that a deadline has come."""
+
+NOW = 0
+"""The cluster's monotonic time. The test writes it."""
+LAST_READING = 1
+"""The latest monotonic time that the command has read. Each reading is READING_NS after the one before, or later."""
+WALL_OFFSET = 2
+"""The wall time minus the monotonic time. The test writes it."""
+DEADLINE = 3
+"""The earliest time at which a wait of the command ends, or NEVER. The monitor writes it."""
+NEVER = 1 << 62
+READING_NS = 1_000
+SLOT_BYTES = 8192
+"""The shared memory has slots of this size. The first holds the clock, and each other the arguments of one thread."""
+MEMORY_BYTES = 16_384 * SLOT_BYTES
+
+Topic = Literal['started', 'failed', 'untraced', 'limit', 'thread', 'gone', 'bound', 'dialled', 'refused', 'exited']
+"""The first item of a report, which is a JSON list on one line."""
+Report = Callable[[Topic, object], None]
+
+
+class Plan(NamedTuple):
+    """What a monitor runs."""
+
+    argv: list[str]
+    env: dict[str, str]
+    traced_env: dict[str, str]
+    """Further variables, which are true only if the command can be traced."""
+    virtual: bool
+    hostname: str
+    """The pod's host name. Without one, the command has the machine's name, files and network."""
+    paths: dict[str, str]
+    """The machine's path for each path in the pod. The longest match counts."""
+    api_port: int
+
+
+class Memory:
+    """The memory that the test, the monitor and the command share."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.descriptor = descriptor
+        self.bytes = mmap.mmap(descriptor, MEMORY_BYTES)
+        self.clock = memoryview(self.bytes).cast('q')
+        """Times in nanoseconds, at the indexes NOW, LAST_READING, WALL_OFFSET and DEADLINE."""
+
+    def time(self) -> int:
+        """The command's monotonic time."""
+        return max(self.clock[NOW], self.clock[LAST_READING])
+
+    def close(self) -> None:
+        self.clock.release()
+        self.bytes.close()

@@ -1,0 +1,46 @@
+"""The calls that take a path. An absolute path below one of the pod's mounts is led to the volume."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+
+from kubeling.lockstep.threads import Answer, Handler, Thread
+
+_CALLS = {
+    (0,): 'open creat stat lstat statfs access readlink chdir mkdir rmdir unlink chmod chown lchown truncate utime '
+    'utimes mknod getxattr lgetxattr setxattr lsetxattr listxattr llistxattr execve',
+    (1,): 'openat openat2 newfstatat statx faccessat faccessat2 readlinkat mkdirat unlinkat fchmodat fchownat '
+    'utimensat mknodat inotify_add_watch symlink execveat',
+    (2,): 'symlinkat',
+    (0, 1): 'rename link',
+    (1, 3): 'renameat renameat2 linkat',
+}
+_PLACES = {call: places for places, calls in _CALLS.items() for call in calls.split()}
+"""The arguments of each call that are paths."""
+
+
+class Files:
+    """The pod's view of the machine's files."""
+
+    def __init__(self, paths: Mapping[str, str]) -> None:
+        longest_first = sorted(paths, key=len, reverse=True)
+        self._sources = {os.fsencode(path + '/'): os.fsencode(paths[path]) for path in longest_first}
+        self._targets = tuple(self._sources)
+        self.calls: dict[str, Handler] = dict.fromkeys(_PLACES, self._redirect)
+
+    def _redirect(self, t: Thread) -> Answer:
+        changes = {}
+        for place in _PLACES[t.call]:
+            path = t.read_path(t.arguments[place]) if t.arguments[place] else b''
+            real = self._real(path)
+            if real != path:
+                changes[place] = t.put(real + b'\0')
+        return t.changed(changes) if changes else None
+
+    def _real(self, path: bytes) -> bytes:
+        folder = os.path.normpath(path) + b'/'
+        if not folder.startswith(self._targets):
+            return path
+        target = next(filter(folder.startswith, self._targets))
+        return self._sources[target] + folder[len(target) - 1 : -1]

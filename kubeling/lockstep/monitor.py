@@ -1,0 +1,118 @@
+"""The monitor's process. It starts the command, reports on it, and ends it when the test has gone."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+import select
+import signal
+import sys
+from typing import TYPE_CHECKING, NoReturn
+
+from kubeling.lockstep.contract import WAKE, Memory, Plan, Topic
+
+if TYPE_CHECKING:
+    from kubeling.lockstep.engine import Engine
+
+_SIGNALS = (signal.SIGCHLD, signal.SIGIO, WAKE)
+_NOT_STARTED = 127
+
+
+class Monitor:
+    """The parent of one command."""
+
+    def __init__(self, channel: int, shared: int) -> None:
+        """channel: a socket to the test. shared: the shared memory, with the plan at the file's position."""
+        self._channel = channel
+        for descriptor in (channel, shared):
+            os.set_inheritable(descriptor, False)
+        with open(shared, 'rb', closefd=False) as file:
+            self._plan = Plan(*json.load(file))
+        self._engine: Engine | None = None
+        refusal = _refusal()
+        if refusal:
+            self._report('untraced', refusal)
+        else:
+            from kubeling.lockstep import engine  # noqa: PLC0415 — Linux only
+
+            self._engine = engine.Engine(self._plan, Memory(shared), self._report)
+
+    def run(self) -> None:
+        signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS drops ignored signals, even if they are blocked
+        signal.signal(signal.SIGIO, lambda *_: None)
+        signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+        fcntl.fcntl(self._channel, fcntl.F_SETOWN, os.getpid())
+        fcntl.fcntl(self._channel, fcntl.F_SETFL, os.O_ASYNC)
+        waiting, start = os.pipe()
+        pid = os.fork()
+        if pid == 0:
+            os.close(start)
+            self._become(waiting)
+        os.setpgid(pid, pid)
+        try:
+            if self._engine:
+                self._engine.admit(pid)
+            self._report('started', pid)
+            os.write(start, b'.')
+            self._follow(pid)
+        finally:
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(pid, signal.SIGKILL)  # the kernel also kills all traced processes with their tracer
+
+    def _become(self, waiting: int) -> NoReturn:
+        plan = self._plan
+        try:
+            if os.read(waiting, 1):
+                for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
+                    signal.signal(number, signal.SIG_DFL)
+                signal.pthread_sigmask(signal.SIG_SETMASK, ())
+                if self._engine:
+                    self._engine.filter_calls()
+                os.execvpe(plan.argv[0], plan.argv, plan.traced_env | plan.env if self._engine else plan.env)  # noqa: S606
+        except OSError as e:
+            self._report('failed', e.errno)
+        finally:
+            os._exit(_NOT_STARTED)
+
+    def _follow(self, pid: int) -> None:
+        engine = self._engine
+        while True:
+            tid, status = os.waitpid(-1, os.WNOHANG)
+            if tid == pid and not os.WIFSTOPPED(status):
+                self._report('exited', os.waitstatus_to_exitcode(status))
+                return
+            if engine and tid:
+                engine.changed(tid, status)
+                continue
+            if engine:
+                engine.waits.expire()
+            if signal.sigwait(_SIGNALS) == signal.SIGIO and self._is_abandoned():
+                return
+
+    def _is_abandoned(self) -> bool:
+        """Whether the test has closed the channel, into which it never writes."""
+        poller = select.poll()
+        poller.register(self._channel, select.POLLIN)
+        return bool(poller.poll(0))
+
+    def _report(self, topic: Topic, value: object) -> None:
+        os.write(self._channel, json.dumps([topic, value]).encode() + b'\n')
+
+
+def _refusal() -> str:
+    """Why no command can be traced here; empty if one can."""
+    if sys.platform != 'linux':
+        return 'tracing needs Linux'
+    from knode.runtime.shim.tracer import probe  # noqa: PLC0415 — Linux only
+
+    if not os.path.exists('/proc/self/personality'):  # gVisor orders its stops differently, and counts CPU in ticks
+        return 'this kernel only imitates Linux'
+    return probe.refusal()
+
+
+def main() -> NoReturn:
+    with contextlib.suppress(ConnectionError):  # the test has gone
+        Monitor(int(sys.argv[1]), int(sys.argv[2])).run()
+    os._exit(0)

@@ -1,0 +1,125 @@
+"""The calls that carry a socket address, and the pod's host name.
+
+A pod listens at free ports of the loopback address in place of those that it asks for. It reaches only localhost, and
+no name server. This keeps accidents on the machine; it is no isolation.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+import struct
+
+from kcore.ip import IPV6, Family, join_address
+from knode.node.linux import sockaddr
+from knode.node.linux.loopback import Endpoint
+from knode.runtime.shim import seccomp
+from kubeling.lockstep.contract import API_HOST, Plan, Report
+from kubeling.lockstep.threads import Answer, Handler, Steps, Thread
+
+_LOCALHOST = '127.0.0.1'
+_LOCAL = (_LOCALHOST, '::1', '0.0.0.0', '::')  # noqa: S104 — as a destination it means localhost
+_DNS_PORT = 53
+_RESOLVERS = (b'/run/nscd/', b'/run/systemd/resolve/', b'/run/avahi-daemon/')
+"""Where the sockets of the daemons are that look up names for the C library."""
+_ADDRESS_BYTES_MAX = 128
+_UTS_FIELD_BYTES = 65
+_INT = struct.Struct('i')
+_MESSAGE_NAME = struct.Struct('Qi')
+
+
+class Network:
+    """The command's sockets. Without a pod they are only reported."""
+
+    def __init__(self, plan: Plan, report: Report) -> None:
+        self._plan = plan
+        self._report = report
+        self._bound: dict[int, Endpoint] = {}
+        """The real endpoint of each port that the pod has bound."""
+        self.calls: dict[str, Handler] = {'connect': self._connect}
+        if plan.hostname:
+            self.calls |= {'bind': self._bind, 'uname': self._uname}
+            self.calls |= dict.fromkeys(('sendto', 'sendmsg', 'sendmmsg'), self._send)
+
+    def rules(self) -> list[bytes]:
+        """Seccomp rules that decide some of the `calls` by their arguments."""
+        return [seccomp.answer_if_given('sendto', 4, seccomp.TRACE)] if 'sendto' in self.calls else []
+
+    def _uname(self, t: Thread) -> Steps:
+        result = yield from t.changed({})
+        t.write(t.arguments[0] + _UTS_FIELD_BYTES, self._plan.hostname.encode()[: _UTS_FIELD_BYTES - 1] + b'\0')
+        return result
+
+    def _bind(self, t: Thread) -> Answer:
+        data = _address(t, *t.arguments[1:3])
+        family = sockaddr.family_in(data)
+        return self._bind_free_port(t, family, *sockaddr.decode(family, data)) if family else None
+
+    def _bind_free_port(self, t: Thread, family: Family, host: str, port: int) -> Steps:
+        result = yield from _with_address(t, family, (host if host == '::1' else _LOCALHOST, 0))
+        if result == -errno.EINVAL and family is IPV6:  # the socket is for IPv6 only
+            data = sockaddr.encode(family, ('::1', 0))
+            result = yield from t.also('bind', t.arguments[0], t.put(data), len(data))
+        if result == 0 and port:
+            real = sockaddr.decode(family, t.read((yield from _adopt(t)), sockaddr.BYTES_MAX))
+            if real[0] == _LOCALHOST or port not in self._bound:
+                self._bound[port] = real
+                self._report('bound', (port, *real))
+        return result
+
+    def _connect(self, t: Thread) -> Answer:
+        data = _address(t, *t.arguments[1:3])
+        family = sockaddr.family_in(data)
+        if family is None:
+            is_lookup = self._plan.hostname and any(folder in data for folder in _RESOLVERS)
+            return -errno.ENOENT if is_lookup else None
+        endpoint = sockaddr.decode(family, data)
+        if not self._plan.hostname:
+            return self._dial(t, family, t.changed({}))
+        real = self._destination(*endpoint)
+        return self._dial(t, family, _with_address(t, family, real)) if real else -errno.ECONNREFUSED
+
+    def _dial(self, t: Thread, family: Family, connecting: Steps) -> Steps:
+        result = yield from connecting
+        if result in {0, -errno.EINPROGRESS}:
+            self._report('dialled', sockaddr.decode(family, t.read((yield from _adopt(t)), sockaddr.BYTES_MAX))[1])
+        return result
+
+    def _send(self, t: Thread) -> Answer:
+        if t.call == 'sendto':
+            data = _address(t, *t.arguments[4:6])
+        else:
+            data = _address(t, *_MESSAGE_NAME.unpack(t.read(t.arguments[1], _MESSAGE_NAME.size)))
+        family = sockaddr.family_in(data)
+        return -errno.ECONNREFUSED if family and not self._destination(*sockaddr.decode(family, data)) else None
+
+    def _destination(self, host: str, port: int) -> Endpoint | None:
+        """The real endpoint for one that the pod dials; None if it is refused."""
+        if host == API_HOST:
+            return _LOCALHOST, self._plan.api_port
+        if host in _LOCAL and port != _DNS_PORT:
+            return self._bound.get(port, (host, port))
+        self._report('refused', join_address('' if port == _DNS_PORT else host, port))
+        return None
+
+
+def _address(t: Thread, pointer: int, size: int) -> bytes:
+    size = min(size & 0xFFFFFFFF, _ADDRESS_BYTES_MAX)
+    return t.read(pointer, size) if pointer and size else b''
+
+
+def _with_address(t: Thread, family: Family, endpoint: Endpoint) -> Steps:
+    data = sockaddr.encode(family, endpoint)
+    return t.changed({1: t.put(data), 2: len(data)})
+
+
+def _adopt(t: Thread) -> Steps:
+    """Return a pointer to the own address of the call's socket, and turn off Nagle's algorithm.
+
+    That algorithm would hold back data for some real time, while the command seems to wait.
+    """
+    descriptor = t.arguments[0]
+    yield from t.also('setsockopt', descriptor, socket.IPPROTO_TCP, socket.TCP_NODELAY, t.put(_INT.pack(1)), _INT.size)
+    name = t.put(bytes(sockaddr.BYTES_MAX))
+    yield from t.also('getsockname', descriptor, name, t.put(_INT.pack(sockaddr.BYTES_MAX)))
+    return name

@@ -1,0 +1,191 @@
+"""Runs a `Process` during a block: finds its pod, and leads that pod's Services to it."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, fields
+from pathlib import Path
+from typing import Any
+
+from kapi.backends import Endpoint, EndpointUnknown
+from kcore.meta.objects import Obj, annotations_of, is_pod_ready, labels_of, name_of, spec_of, uid_of
+from kcore.meta.selectors import LabelSelector, from_label_selector, from_labels
+from knode.runtime.driver import ContainerSpec
+from kubeling.cluster.access.environment import variables
+from kubeling.lockstep.contract import Plan
+from kubeling.testing.assertions import Assertions
+from kubeling.testing.errors import UsageError
+from kubeling.testing.processes import certificates, identity
+from kubeling.testing.processes.process import Options, Process, Start
+from kubeling.testing.site import ADMIN
+from kubeling.testing.world import World
+
+POD_START_S = 300.0
+POD_READY_S = 60.0
+_DEFAULT_CONTAINER = 'kubectl.kubernetes.io/default-container'
+
+
+def parse(given: Mapping[str, Any], service_account: str) -> Options:
+    """Check the options of `cluster.run`. Raises UsageError."""
+    known = [field.name for field in fields(Options)]
+    for name in given.keys() - known:
+        raise UsageError(f'run() with as_pod or time has no option {name!r}; it has {", ".join(known)}')
+    options = Options(**given)
+    if options.time not in {'virtual', 'real'}:
+        raise UsageError(f"time must be 'virtual' or 'real', not {options.time!r}")
+    if options.as_pod and service_account:
+        raise UsageError('run() takes as_pod or service_account, because a pod has its own account')
+    if (options.container or options.pod_args) and not options.as_pod:
+        raise UsageError('container and pod_args need as_pod')
+    return options
+
+
+class _Pods:
+    """The pods that `as_pod` names."""
+
+    def __init__(self, cluster: Assertions, owner: Obj, options: Options) -> None:
+        self._cluster = cluster
+        self._options = options
+        self._cache = cluster._parts.api.server.cache
+        self._name = name_of(owner) if owner['kind'] == 'Pod' else ''
+        if not (self._name or {'selector', 'template'} <= spec_of(owner).keys()):
+            raise UsageError(f'as_pod takes a pod, or a workload such as a Deployment, not {options.as_pod!r}')
+        self._selector = LabelSelector() if self._name else from_label_selector(owner['spec']['selector'])
+        self.namespace: str = owner['metadata']['namespace']
+
+    def _stored(self, resource: str) -> list[Obj]:
+        prefix = f'/registry/{resource}/'
+        return [entry.obj for entry in self._cache.resource(prefix).select(f'{prefix}{self.namespace}/')]
+
+    def all(self) -> list[Obj]:
+        selected = (pod for pod in self._stored('pods') if self._selector.matches(labels_of(pod)))
+        return [pod for pod in selected if self._name in {'', name_of(pod)}]
+
+    def container(self, pod: Obj) -> Obj:
+        containers: dict[str, Obj] = {container['name']: container for container in pod['spec']['containers']}
+        wanted = self._options.container
+        if wanted and wanted not in containers:
+            raise UsageError(f'{self._options.as_pod} has no container {wanted!r}; it has {", ".join(containers)}')
+        names = (wanted, annotations_of(pod).get(_DEFAULT_CONTAINER, ''), 'manager', *containers)
+        return next(containers[name] for name in names if name in containers)
+
+    def _running(self) -> tuple[Obj, ContainerSpec] | None:
+        for pod in sorted(self.all(), key=lambda pod: pod['metadata']['creationTimestamp'], reverse=True):
+            name = self.container(pod)['name']
+            node = self._cluster._parts.nodes.get(pod['spec'].get('nodeName', ''))
+            spec = node._container(uid_of(pod), name) if node else None
+            if spec and not pod['metadata'].get('deletionTimestamp'):
+                return pod, spec
+        return None
+
+    def _can_serve(self) -> bool:
+        """Whether a pod is ready, if a Service selects them."""
+        selectors = filter(None, (spec_of(service).get('selector') for service in self._stored('services')))
+        served = [pod for labels in selectors for pod in self.all() if from_labels(labels).matches(labels_of(pod))]
+        return not served or any(map(is_pod_ready, served))
+
+    async def started(self, *, first: bool) -> tuple[Obj, ContainerSpec]:
+        """Wait for the newest pod whose container runs."""
+        clock = self._cluster.clock
+        await self._cluster._parts.catch_up()  # a fork's nodes write their volumes anew
+        with clock.thawed():
+            await clock.wait(clock.poll(self._running), POD_START_S)
+            if first:  # a pod that stays unready is for the test to find
+                await clock.wait(clock.poll(self._can_serve), POD_READY_S)
+        found = self._running()
+        if found is None:
+            cause = await self._cluster._diagnose()
+            raise UsageError(f'{self._options.as_pod} has no running pod after {POD_START_S:g}s{cause}')
+        return found
+
+
+@dataclass(slots=True)
+class Launch:
+    """A call of `cluster.run` with `as_pod` or `time`."""
+
+    cluster: Assertions
+    world: World
+    token_of: Callable[[str, str], Awaitable[str]]
+    """Returns a token for a namespace and the name of an account."""
+    name: str
+    """A name that is unique in the cluster."""
+    argv: list[str]
+    options: Options
+    service_account: str
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[Process]:
+        cluster = self.cluster
+        pods = await self._pods()
+
+        async def prepare() -> Start:
+            start = await (self._as_pod(pods, process.starts) if pods else self._as_user())
+            start.plan.env.update({name: os.fspath(value) for name, value in (self.options.env or {}).items()})
+            return start
+
+        def detour(namespace: str, endpoint: Endpoint) -> tuple[str, int] | None:
+            if not (pods and namespace == pods.namespace and endpoint.pod in map(name_of, pods.all())):
+                return None
+            address = process.address(endpoint.port)
+            if address is None:
+                raise EndpointUnknown(f'connection refused: {self.argv[0]} does not listen at port {endpoint.port}')
+            return address
+
+        process = Process(prepare, self.options, cluster.clock, cluster._ledger)
+        detours = cluster._parts.api.server.transport.detours
+        detours.append(detour)
+        try:
+            async with certificates.issuing(cluster):
+                await process.restart()
+                yield process
+        finally:
+            detours.remove(detour)
+            await process.stop()
+            cluster.clock.raise_failure()
+
+    async def _pods(self) -> _Pods | None:
+        options = self.options
+        if not options.as_pod:
+            return None
+        if self.world.shape.pods != 'simulated':
+            raise UsageError('as_pod needs simulated pods; a process pod runs its own command')
+        return _Pods(self.cluster, await self.cluster.get(options.as_pod, namespace=options.namespace), options)
+
+    def _plan(self, namespace: str, token: str) -> Plan:
+        site = self.world.site
+        kubeconfig = site.write_kubeconfig(f'kubeconfig-{self.name}', namespace, token)
+        return Plan(
+            argv=list(self.argv),
+            env={'PYTHONUNBUFFERED': '1'} | variables(kubeconfig),  # so that the log has the right times
+            traced_env={},
+            virtual=self.options.time == 'virtual' and self.cluster.clock.virtual,
+            hostname='',
+            paths={},
+            api_port=site.socket.getsockname()[1],
+        )
+
+    async def _as_user(self) -> Start:
+        namespace, _, account = self.service_account.rpartition('/')
+        namespace = namespace or self.options.namespace or self.cluster._namespace
+        if not account:
+            return Start(self._plan(namespace, self.world.site.token(ADMIN)), ADMIN)
+        return Start(self._plan(namespace, await self.token_of(namespace, account)), _user(namespace, account))
+
+    async def _as_pod(self, pods: _Pods, starts: int) -> Start:
+        site = self.world.site
+        pod, spec = await pods.started(first=not starts)
+        account = pod['spec'].get('serviceAccountName') or 'default'
+        token = await self.token_of(pods.namespace, account)
+        files = {'token': token.encode(), 'namespace': pods.namespace.encode(), 'ca.crt': site.authority}
+        needed = (os.fspath(self.options.cwd or Path.cwd()), *(self.options.env or {}).values())
+        folder = site.folder / f'{self.name}-{starts}'
+        plan = identity.in_pod(self._plan(pods.namespace, token), spec, folder, files, needed)
+        if self.options.pod_args:
+            plan.argv.extend(identity.arguments(pods.container(pod), spec))
+        return Start(plan, _user(pods.namespace, account), pod)
+
+
+def _user(namespace: str, account: str) -> str:
+    return f'system:serviceaccount:{namespace}:{account}'
