@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import base64
+import ssl
+
+import httpx
 import pytest
+import yaml
 
 from kclient.errors import ApiError, Conflict
 from kcore.meta.gvk import CONFIGMAPS, SERVICES
@@ -113,6 +118,24 @@ async def test_held_events_wait_for_the_end_of_their_rule(shared_cluster, action
         await cluster.clock.advance('5s')
         await create(cluster, name)
     assert await timed(cluster, events) == expected
+
+
+async def test_an_answer_over_http2_does_not_wait_for_its_held_event(shared_cluster):
+    cluster = shared_cluster
+    config = yaml.safe_load(cluster.kubeconfig.read_text())
+    server = config['clusters'][0]['cluster']
+    tls = ssl.create_default_context(cadata=base64.b64decode(server['certificate-authority-data']).decode())
+    headers = {'Authorization': f'Bearer {config["users"][0]["user"]["token"]}'}
+    url = server['server'] + CONFIGMAPS.path(cluster.namespace)
+    fault = cluster.faults.add(user_agent='httpx', watch='hold')
+    async with (
+        httpx.AsyncClient(http2=True, verify=tls, headers=headers, trust_env=False) as client,
+        client.stream('GET', f'{url}?watch=true&resourceVersion={cluster.faults.revision}') as watch,
+    ):
+        answer = await client.post(url, json=obj('ConfigMap', 'a'))
+        assert (answer.http_version, answer.status_code, fault.injected) == ('HTTP/2', 201, 1)
+        fault.remove()
+        assert '"name":"a"' in await anext(watch.aiter_lines())
 
 
 async def test_the_past_reaches_only_lists_that_accept_any_version_and_their_watches(cluster):

@@ -116,3 +116,23 @@ async def test_the_number_of_rules_is_limited(cluster, monkeypatch):
     await activate(cluster, status=500)
     with pytest.raises(Forbidden, match='at most 1 fault rules'):
         await cluster.apply(rule('b', status=500))
+
+
+async def test_a_fault_rule_can_hold_the_answer_to_one_write(cluster):
+    await activate(cluster, match={'name': 'second'}, effective=True, applied=True, delay='50s')
+    first, second = ({'metadata': {'name': name, 'namespace': 'default'}} for name in ('first', 'second'))
+    await cluster.client.create(SECRETS, first)
+    creating = asyncio.ensure_future(cluster.client.create(SECRETS, second))
+    assert await status(cluster) == ('Active', 1, 1)
+    assert await cluster.get('secret/second')
+    assert not creating.done()
+    await cluster.delete('faultrule/a')
+    await asyncio.wait_for(creating, 1)
+
+
+async def test_a_fault_rule_serves_the_past_until_its_delay_is_over(cluster):
+    past = cluster.faults.revision
+    await activate(cluster, match={'userAgent': 'kclient'}, revision=past, delay='1s')
+    async with await cluster.client.request('GET', SECRETS.path('default') + '?resourceVersion=0') as response:
+        assert (await response.json())['metadata']['resourceVersion'] == str(past)
+    assert await status(cluster) == ('Exhausted', 1, 1)
