@@ -1,0 +1,46 @@
+"""Shows a running search: in one changing line at a terminal, and in a few lines in a log."""
+
+from __future__ import annotations
+
+import os
+from typing import TextIO
+
+from kcore.meta.times import human_duration
+from kubeling.finder.report.printable import printable
+from kubeling.finder.results import Progress
+from kubeling.text.counts import counted
+
+LOG_INTERVAL_S = 15.0
+_ERASE_LINE = '\r\x1b[K'
+
+
+class Display:
+    """The callback for a search's progress. It also names each finding as soon as it is known."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+        self._is_terminal = stream.isatty() and os.environ.get('TERM') != 'dumb'
+        self._announced: set[str] = set()
+        self._logged: Progress | None = None
+
+    def __call__(self, progress: Progress) -> None:
+        for finding in progress.findings:
+            if finding.id not in self._announced:
+                self._announced.add(finding.id)
+                self._write(printable(f'Found: [{finding.severity}] {finding.title}\n'))
+        line = f'{progress.phase.capitalize()}: {progress.done} of {progress.total}'
+        line += f', {counted(len(progress.findings), "finding")}, {human_duration(progress.elapsed_s)}'
+        last = self._logged
+        if self._is_terminal:
+            self._write(line)
+        elif last is None or last.phase != progress.phase or progress.elapsed_s >= last.elapsed_s + LOG_INTERVAL_S:
+            self._logged = progress
+            self._write(f'{line}\n')
+
+    def close(self) -> None:
+        """Erase the changing line, and set the lines that stay apart from what follows."""
+        self._write('\n' if self._announced or self._logged else '')
+
+    def _write(self, text: str) -> None:
+        self._stream.write(_ERASE_LINE + text if self._is_terminal else text)
+        self._stream.flush()

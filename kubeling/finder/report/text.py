@@ -1,0 +1,73 @@
+"""The report as plain text. The verdict comes last, where a terminal or a CI log ends."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterator, Sequence
+
+from kubeling.finder.report.printable import printable
+from kubeling.finder.report.summary import Report, described
+from kubeling.finder.results import Entry, Finding
+from kubeling.text.columns import aligned
+
+ITEMS_MAX = 4
+"""The most items of a list that the text shows. The web page has all, and has whole lines."""
+LOG_LINES_MAX = 12
+LINE_CHARS_MAX = 300
+_INDENT = ' ' * 15
+
+
+def render(report: Report) -> str:
+    return printable('\n\n'.join(filter(None, _paragraphs(report))))
+
+
+def _paragraphs(report: Report) -> Iterator[str]:
+    result = report.result
+    for number, finding in enumerate(result.findings if report.is_replay else report.failing, 1):
+        yield f'{number}. {evidence(report, finding)}'
+    if not report.is_replay:
+        yield '\n'.join(f'{report.heading(finding)} ({finding.id})' for finding in report.tolerated)
+    if result.trials and not report.is_replay:
+        header, *rows = report.coverage()
+        yield aligned([[name.upper() for name in header], *rows]).rstrip()
+    for outcome, title in (('error', 'Runs that broke off'), ('unconfirmed', 'Alarms that a second run did not show')):
+        lines = _first([f'{described(trial)}: {trial.detail}' for trial in report.with_outcome(outcome)])
+        if lines:
+            yield '\n  '.join([f'{title}:', *lines])
+    yield '\n'.join(report.remarks)
+    yield f'{report.headline} {report.effort}\n{result.reason}'.rstrip()
+
+
+def evidence(report: Report, finding: Finding) -> str:
+    """One finding, with what is needed to understand and repeat it."""
+    sections = {
+        'Fault': [described(trial) for trial in finding.trials[:1]],
+        'Effects': _first(finding.effects),
+        'Difference': [_shortened(finding.first_difference)],
+        'Causes': [_shortened(_line(entry)) for entry in finding.causes],
+        'Log': [f'| {_shortened(line)}' for line in finding.log[-LOG_LINES_MAX:]],
+        'Also after': _first([described(trial) for trial in finding.trials[1:]]),
+        'Replay': [report.replay_command(finding)],
+    }
+    lines = [report.heading(finding)]
+    for label, items in sections.items():
+        body = textwrap.indent('\n'.join(items), _INDENT).removeprefix(_INDENT)
+        if body:
+            lines.append(f'   {label}:'.ljust(len(_INDENT)) + body)
+    return '\n'.join(lines)
+
+
+def _line(entry: Entry) -> str:
+    detail = f' ({entry.detail})' if entry.detail else ''
+    return f'{entry.time_s:.1f}s'.ljust(7) + f' {entry.actor:8} {entry.text}{detail}'
+
+
+def _first(items: Sequence[str]) -> list[str]:
+    shown = [_shortened(item) for item in items[:ITEMS_MAX]]
+    if len(items) > ITEMS_MAX:
+        shown.append(f'and {len(items) - ITEMS_MAX} more')
+    return shown
+
+
+def _shortened(line: str) -> str:
+    return line if len(line) <= LINE_CHARS_MAX else f'{line[:LINE_CHARS_MAX]}…'
