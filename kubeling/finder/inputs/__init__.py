@@ -1,0 +1,1 @@
+"""Reads what a search is given: the manifests, the samples and the scenario."""

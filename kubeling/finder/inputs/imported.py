@@ -1,0 +1,119 @@
+"""Reads the apply and delete steps of kuttl and chainsaw tests.
+
+Their assertions and scripts are left out, because they usually need the real application.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from kcore.meta.objects import Obj, labels_of, namespace_of
+from kubeling.finder.inputs.manifests import read_documents
+from kubeling.finder.model import Action, Step, group_of, short, target_of
+from kubeling.testing.clock import seconds
+from kubeling.testing.errors import UsageError
+from kubeling.testing.objects import read_source
+
+CHAINSAW_GROUP = 'chainsaw.kyverno.io'
+CHAINSAW_FILES = ('chainsaw-test.yaml', 'chainsaw-test.yml')
+_KUTTL_GROUPS = ('kuttl.dev', 'kudo.dev')
+_KUTTL_FILE = re.compile(r'(\d+)-([^.]+)\.ya?ml')
+_EXPRESSION = re.compile(r"""['"]\([^"]*?\$\w""")
+
+
+def title_of(actions: Sequence[Action]) -> str:
+    first = actions[0]
+    if first.verb == 'wait':
+        return f'wait {first.body:g}s'
+    verb = 'apply' if first.verb == 'merge' else first.verb
+    more = f' and {len(actions) - 1} more' if len(actions) > 1 else ''
+    return f'{verb} {short(first.target)}{more}'
+
+
+def objects_in(folder: Path, name: str) -> list[Obj]:
+    return [manifest.obj for manifest in read_source(str(folder / name))]
+
+
+def kuttl_steps(folder: Path, remarks: list[str]) -> list[Step]:
+    """One step for each number with which files begin. As in kuttl, its deletions come first."""
+    numbered: dict[int, list[Action]] = {}
+    for file in sorted(folder.iterdir()):
+        match = _KUTTL_FILE.fullmatch(file.name)
+        if match and not match[2].startswith(('assert', 'errors')):
+            numbered.setdefault(int(match[1]), []).extend(_kuttl_actions(file, remarks))
+    steps = []
+    for number, actions in sorted(numbered.items()):
+        actions.sort(key=lambda action: action.verb != 'delete')
+        if actions:
+            steps.append(Step(f'{number:02}: {title_of(actions)}', tuple(actions)))
+    return steps
+
+
+def _kuttl_actions(file: Path, remarks: list[str]) -> Iterator[Action]:
+    for obj in objects_in(file.parent, file.name) if read_documents(file) else ():
+        if group_of(obj) not in _KUTTL_GROUPS:
+            yield _merge(obj)
+            continue
+        yield from (_delete(_referred(reference)) for reference in obj.get('delete') or ())
+        for name in obj.get('apply') or ():
+            yield from map(_merge, objects_in(file.parent, name))
+        if obj.get('commands'):
+            remarks.append(f'Left out the commands of {file}.')
+
+
+def chainsaw_steps(test: Obj, file: Path, remarks: list[str]) -> list[Step]:
+    """The steps of a chainsaw test. An assertion within a step ends one of ours, because the test waits there."""
+    steps = []
+    for number, step in enumerate(test['spec']['steps'], 1):
+        name = step.get('name') or f'step {number}'
+        folder = file.parent
+        operations = step.get('try') or ()
+        if 'use' in step:
+            template = folder / step['use']['template']
+            folder = template.parent
+            operations = read_documents(template)[0]['spec']['try']
+        parts: list[list[Action]] = [[]]
+        for operation in operations:
+            if operation.keys() & {'assert', 'error', 'wait'}:
+                parts.append([])
+            if operation.keys() & {'script', 'command'}:
+                remarks.append(f'Left out a command of {name} in {file}.')
+            parts[-1] += _chainsaw_actions(operation, folder)
+        if _EXPRESSION.search(str(parts)):
+            raise UsageError(f'{file}: {name} has bindings, which are not evaluated; write their values instead')
+        steps += [Step(f'{name}: {title_of(part)}', tuple(part)) for part in parts if part]
+    return steps
+
+
+def _chainsaw_actions(operation: Obj, folder: Path) -> Iterator[Action]:
+    for verb, given in operation.items():
+        if verb == 'sleep':
+            yield Action('wait', body=seconds(given['duration']))
+        if verb not in {'apply', 'create', 'patch', 'update', 'delete'} or given.get('dryRun') or given.get('expect'):
+            continue  # an operation with expectations is mostly meant to be refused
+        if 'file' in given:
+            objects = objects_in(folder, given['file'])
+        else:
+            objects = [_referred(given['ref']) if verb == 'delete' else given['resource']]
+        yield from map(_delete if verb == 'delete' else _merge, objects)
+
+
+def _referred(reference: Obj) -> Obj:
+    return {'apiVersion': reference['apiVersion'], 'kind': reference['kind'], 'metadata': reference}
+
+
+def _namespace(obj: Obj) -> str:
+    return '' if namespace_of(obj) == '($namespace)' else namespace_of(obj)
+
+
+def _merge(obj: Obj) -> Action:
+    metadata = {key: value for key, value in obj['metadata'].items() if key != 'namespace'}
+    return Action('merge', target_of(obj), _namespace(obj), obj | {'metadata': metadata})
+
+
+def _delete(obj: Obj) -> Action:
+    target = target_of(obj)
+    selector = '' if '/' in target else ','.join(f'{key}={value}' for key, value in labels_of(obj).items())
+    return Action('delete', target, _namespace(obj), selector=selector)

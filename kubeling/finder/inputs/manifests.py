@@ -1,0 +1,158 @@
+"""Sorts a project's manifests into the operator's installation and its samples."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from kclient.blocking.errors import CommandError
+from kclient.blocking.manifests import SUFFIXES, Manifest
+from kcore import goyaml
+from kcore.meta.objects import Obj, get_path, name_of, namespace_of
+from kubeling import files
+from kubeling.finder.model import Installation, group_of
+from kubeling.finder.options import Options
+from kubeling.testing.errors import UsageError, as_usage
+from kubeling.testing.objects import KUSTOMIZATIONS, read_source
+
+SAMPLE_FOLDERS = ('samples', 'examples')
+WORKLOADS = ('Deployment', 'StatefulSet')
+ADD_ONS = ('cert-manager.io', 'monitoring.coreos.com')
+"""The groups of other projects that installations commonly use."""
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """What the manifests contain."""
+
+    installation: Installation
+    samples: tuple[Obj, ...]
+    namespace: str
+    """The namespace of samples that name none."""
+    remarks: tuple[str, ...]
+
+
+def read_project(options: Options) -> Project:
+    """Read the manifests of a search. Raises UsageError."""
+    remarks: list[str] = []
+    with as_usage():
+        found = _distinct([m for source in options.manifests for m in _read(Path(source), remarks)])
+    samples = _samples(found)
+    others = [manifest for manifest in found if manifest.obj not in samples]
+    workload = _workload([m.obj for m in others if not _lies_with_samples(m)], options.deployment)
+    objects = [manifest.obj for manifest in others]
+    home = namespace_of(workload or {}) or options.namespace or _bound_namespace(objects, workload)
+    namespace = options.namespace or _sample_namespace(objects, workload, home)
+    for manifest in filter(_lies_with_samples, others):
+        manifest.obj['metadata'].setdefault('namespace', namespace)
+    if workload is None:
+        remarks.append("The manifests have no Deployment, so the operator ran with an administrator's rights.")
+    return Project(Installation(tuple(objects), home, workload), tuple(samples), namespace, tuple(remarks))
+
+
+def read_documents(path: Path) -> list[Any]:
+    """The YAML documents of a file, which need not be objects. Raises CommandError and UsageError."""
+    try:
+        return [document for document in goyaml.load_all(files.read(path)) if document is not None]
+    except goyaml.ERRORS as e:
+        raise UsageError(goyaml.complaint(e, path)) from None
+
+
+def containers_of(workload: Obj | None) -> list[Obj]:
+    return get_path(workload or {}, 'spec.template.spec.containers') or []
+
+
+def _read(path: Path, remarks: list[str]) -> Iterator[Manifest]:
+    if not path.is_dir():
+        yield from read_source(str(path))
+        return
+    if (path / 'Chart.yaml').exists():
+        raise UsageError(f'{path} is a Helm chart; pass the output of `helm template --include-crds {path}`')
+    roots = [] if path.name in SAMPLE_FOLDERS else _kustomize_roots(path)
+    for root in roots:
+        yield from read_source(str(root))
+    plain = [path / name for name in SAMPLE_FOLDERS] if roots else [path]
+    for file in sorted(file for folder in plain for file in folder.rglob('*')):
+        if file.suffix in SUFFIXES and file.name not in KUSTOMIZATIONS and file.is_file():
+            read_documents(file)  # broken YAML is an error, while a file of another purpose is not
+            try:
+                yield from read_source(str(file))
+            except CommandError as e:
+                remarks.append(f'Left out {e}.')
+
+
+def _kustomize_roots(path: Path) -> list[Path]:
+    """The kustomizations to build: the folder's own, kubebuilder's `default`, or those that no other one uses."""
+    found = {file.parent: file for name in KUSTOMIZATIONS for file in path.rglob(name)}
+    for folder in (path, path / 'default'):
+        if folder in found:
+            return [folder]
+    users: dict[Path, list[Path]] = {}
+    for folder, file in sorted(found.items()):
+        for part in _parts(file):
+            users.setdefault((folder / part).resolve(), []).append(folder)
+    roots = sorted(folder for folder in found if folder.resolve() not in users and folder.name not in SAMPLE_FOLDERS)
+    for folders in users.values():
+        overlays = [str(folder) for folder in folders if folder in roots]
+        if len(overlays) > 1:
+            raise UsageError(f'{path} has several overlays; pass one of {", ".join(overlays)}, and the samples')
+    return roots
+
+
+def _parts(kustomization: Path) -> Iterator[str]:
+    for document in read_documents(kustomization):
+        for key in ('resources', 'bases', 'components') if isinstance(document, dict) else ():
+            yield from map(str, document.get(key) or ())
+
+
+def _distinct(found: Sequence[Manifest]) -> list[Manifest]:
+    """The last manifest of each object. Projects often have a bundle beside its parts."""
+    return list({(group_of(m.obj), m.obj['kind'], namespace_of(m.obj), m.name): m for m in found}.values())
+
+
+def _lies_with_samples(manifest: Manifest) -> bool:
+    return Path(manifest.source).parent.name in SAMPLE_FOLDERS
+
+
+def _samples(found: Sequence[Manifest]) -> list[Obj]:
+    """The objects of the project's own kinds. An operator may also install its CRDs itself, or have none."""
+    objects = [manifest.obj for manifest in found]
+    crds = [obj for obj in objects if obj['kind'] == 'CustomResourceDefinition']
+    defined = [(get_path(crd, 'spec.group'), get_path(crd, 'spec.names.kind')) for crd in crds]
+    return (
+        [obj for obj in objects if (group_of(obj), obj['kind']) in defined]
+        or [obj for obj in objects if '.' in group_of(obj) and not group_of(obj).endswith(('.k8s.io', *ADD_ONS))]
+        or [manifest.obj for manifest in found if _lies_with_samples(manifest)]
+    )
+
+
+def _workload(objects: Sequence[Obj], wanted: str) -> Obj | None:
+    workloads = {name_of(obj): obj for obj in objects if obj['kind'] in WORKLOADS}
+    names = ', '.join(workloads) or 'none'
+    if wanted:
+        if wanted not in workloads:
+            raise UsageError(f'the manifests have no Deployment {wanted!r}; they have {names}')
+        return workloads[wanted]
+    likely = [name for name in workloads if name.endswith(('operator', 'manager', 'controller'))] or list(workloads)
+    if len(likely) > 1:
+        raise UsageError(f"the manifests have several Deployments; name the operator's with --deployment: {names}")
+    return workloads[likely[0]] if likely else None
+
+
+def _bound_namespace(objects: Sequence[Obj], workload: Obj | None) -> str:
+    """The namespace in which the role bindings expect the operator's account."""
+    account = get_path(workload or {}, 'spec.template.spec.serviceAccountName')
+    subjects = (subject for obj in objects for subject in obj.get('subjects') or ())
+    return next((s['namespace'] for s in subjects if s.get('name') == account and s.get('namespace')), 'default')
+
+
+def _sample_namespace(objects: Sequence[Obj], workload: Obj | None, home: str) -> str:
+    """The namespace that the operator watches; `default` if it has rights everywhere and names none."""
+    for container in containers_of(workload):
+        for variable in container.get('env') or ():
+            if variable.get('name') in {'WATCH_NAMESPACE', 'WATCH_NAMESPACES'}:
+                return str(variable.get('value') or home).partition(',')[0]
+    kinds = {obj['kind'] for obj in objects}
+    return 'default' if {'Namespace', 'ClusterRoleBinding'} <= kinds else home

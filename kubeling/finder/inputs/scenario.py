@@ -1,0 +1,122 @@
+"""Reads a scenario: a file in our own format, or a kuttl or chainsaw test."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import orjson
+from pydantic import BaseModel, Field, ValidationError
+
+from kclient.blocking import manifests
+from kcore.meta.objects import namespace_of
+from kubeling.finder.inputs import imported
+from kubeling.finder.inputs.manifests import read_documents
+from kubeling.finder.model import NODES, Action, Assertion, Scripts, Step, target_of
+from kubeling.testing.clock import seconds
+from kubeling.testing.errors import UsageError, as_usage
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """What a scenario says. If it has no steps, they are derived from the samples."""
+
+    steps: tuple[Step, ...] = ()
+    pods: Scripts = field(default_factory=dict)
+    nodes: int = NODES
+    remarks: tuple[str, ...] = ()
+
+
+class _StepEntry(BaseModel, extra='forbid'):
+    name: str = ''
+    namespace: str = ''
+    apply: str | dict[str, Any] = ''
+    patch: str = ''
+    body: dict[str, Any] | list[Any] | None = Field(None, alias='with')
+    delete: str = ''
+    wait: str | float = ''
+    expect: dict[str, str | list[str]] = {}
+
+
+class _ScenarioFile(BaseModel, extra='forbid'):
+    nodes: int = NODES
+    pods: list[dict[str, str | bool | int | float]] = []
+    steps: list[_StepEntry] = []
+
+
+def read_scenario(path: Path) -> Scenario:
+    """Read a file, or the folder of one kuttl or chainsaw test. Raises UsageError."""
+    path = next((path / name for name in imported.CHAINSAW_FILES if (path / name).is_file()), path)
+    with as_usage():
+        if path.is_dir():
+            return _imported(path, [])
+        documents = read_documents(path)
+        if not documents or not isinstance(documents[0], dict):
+            raise UsageError(f'{path}: a mapping with `steps` is expected')
+        if str(documents[0].get('apiVersion')).startswith(imported.CHAINSAW_GROUP):
+            return _imported(path, documents)
+        if len(documents) > 1 or 'kind' in documents[0]:
+            raise UsageError(f'{path}: one mapping with `steps` is expected; for a kuttl test, pass its folder')
+        return _own(path, documents[0])
+
+
+def _imported(path: Path, chainsaw_tests: list[Any]) -> Scenario:
+    remarks: list[str] = []
+    try:
+        if chainsaw_tests:
+            steps = [step for test in chainsaw_tests for step in imported.chainsaw_steps(test, path, remarks)]
+        else:
+            steps = imported.kuttl_steps(path, remarks)
+    except KeyError as e:
+        raise UsageError(f'{path}: the field {e} is missing') from None
+    except (TypeError, AttributeError) as e:
+        raise UsageError(f'{path}: a field has the wrong type: {e}') from None
+    if not steps:
+        raise UsageError(f'{path} has no step that applies or deletes an object; pass one kuttl or chainsaw test')
+    return Scenario(tuple(steps), remarks=tuple(remarks))
+
+
+def _own(path: Path, document: object) -> Scenario:
+    try:
+        file = _ScenarioFile.model_validate(document)
+    except ValidationError as e:
+        error = e.errors()[0]
+        problem = {'extra_forbidden': 'unknown field', 'model_type': 'a mapping is expected'}.get(error['type'])
+        raise UsageError(f'{path}: {".".join(map(str, error["loc"][:3]))}: {problem or error["msg"]}') from None
+    pods = {
+        str(entry.get('image', '*')): {key: str(value) for key, value in entry.items() if key != 'image'}
+        for entry in file.pods
+    }
+    return Scenario(tuple(_step(entry, path, number) for number, entry in enumerate(file.steps, 1)), pods, file.nodes)
+
+
+def _step(entry: _StepEntry, path: Path, number: int) -> Step:
+    where = f'{path}: step {number}'
+    if len([verb for verb in (entry.apply, entry.patch, entry.delete, entry.wait) if verb]) != 1:
+        raise UsageError(f'{where} needs exactly one of apply, patch, delete and wait')
+    if bool(entry.patch) != (entry.body is not None):
+        raise UsageError(f'{where}: `patch` and `with` belong together')
+    actions = _actions(entry, path.parent, where)
+    if not actions:
+        raise UsageError(f'{where} has no objects')
+    assertions = tuple(
+        Assertion(target, condition, entry.namespace)
+        for target, conditions in entry.expect.items()
+        for condition in ([conditions] if isinstance(conditions, str) else conditions)
+    )
+    return Step(entry.name or f'{number}: {imported.title_of(actions)}', tuple(actions), assertions)
+
+
+def _actions(entry: _StepEntry, folder: Path, where: str) -> list[Action]:
+    if entry.wait:
+        return [Action('wait', body=seconds(entry.wait))]
+    if entry.patch:
+        return [Action('patch', entry.patch, entry.namespace, entry.body)]
+    if entry.delete:
+        return [Action('delete', entry.delete, entry.namespace)]
+    if isinstance(entry.apply, str):
+        objects = imported.objects_in(folder, entry.apply)
+    else:
+        objects = [manifest.obj for manifest in manifests.parse(orjson.dumps(entry.apply), where)]
+    return [Action('apply', target_of(obj), namespace_of(obj) or entry.namespace, obj) for obj in objects]

@@ -1,0 +1,1 @@
+"""Plans faults, and judges recorded runs. Pure."""

@@ -1,0 +1,195 @@
+"""Compares a run with its controls, which are undisturbed runs of the same steps.
+
+Whatever differs among the controls is masked. So is a difference that the run had before it began.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from kubeling.finder.judging.names import Names
+from kubeling.finder.judging.records import Effect, Item, Key, Record, State
+from kubeling.finder.options import FaultKind
+from kubeling.finder.results import Severity
+from kubeling.text.counts import counted
+
+DATA = frozenset({'persistentvolumeclaims', 'persistentvolumes', 'namespaces'})
+"""The resources whose deletion loses data. That of a Secret does so only if its content does not come back."""
+_PROSE = re.compile(r'^status\b.*(message|reason|error|history|duration|elapsed|retries|attempts)', re.IGNORECASE)
+_ZERO = frozenset({'', '0', 'false'})
+_Values = frozenset[str]
+
+
+class _View:
+    """A record by the general names of its objects."""
+
+    def __init__(self, record: Record, names: Names) -> None:
+        self.before = _grouped(record.before, names)
+        self.after = _grouped(record.after, names)
+        self.restless = {(names.general(key), path) for key, path in record.restless}
+        self.touched: dict[Key, None] = {}
+        self.written: set[Key] = set()
+        """The objects that the operator wrote to."""
+        self.created: Counter[Key] = Counter()
+        self.ended: Counter[Key] = Counter()
+        """The deletions of objects that existed when the run began."""
+        for event in record.events:
+            if not event.change:
+                continue
+            key = names.general(event.key)
+            self.touched[key] = None
+            if event.actor == 'operator':
+                self.written.add(key)
+            if event.change == 'create':
+                self.created[key] += 1
+            elif event.change == 'delete' and event.uid in record.before:
+                self.ended[key] += 1
+
+    def count(self, key: Key) -> int:
+        return len(self.after.get(key, ()))
+
+    def paths(self, key: Key) -> set[str]:
+        return {path for item in self.after.get(key, ()) for path in item.fields}
+
+    def values(self, key: Key, path: str) -> _Values:
+        return _values(self.after.get(key, ()), path)
+
+    def keeps(self, key: Key, path: str) -> bool:
+        return key in self.before and _values(self.before[key], path) == self.values(key, path)
+
+
+def _grouped(state: State, names: Names) -> dict[Key, list[Item]]:
+    found: dict[Key, list[Item]] = {}
+    for item in state.values():
+        found.setdefault(names.general(item.key), []).append(item)
+    return found
+
+
+def _values(items: Sequence[Item], path: str) -> _Values:
+    return frozenset(item.fields[path] for item in items if path in item.fields)
+
+
+def compare(run: Record, controls: Sequence[Record], names: Names, kind: FaultKind | None = None) -> list[Effect]:
+    """The effects that only this run has, worst first. Among equals, a cause comes before its consequences."""
+    usual = {problem.id for control in controls for problem in problems_of(control, names)}
+    effects = [problem for problem in problems_of(run, names) if problem.id not in usual]
+    forbidden = sorted(set(run.forbidden).difference(*(control.forbidden for control in controls)))
+    effects += [Effect(Severity.NOTE, 'forbidden', f'the operator may not {request}') for request in forbidden]
+    view = _View(run, names)
+    others = [_View(control, names) for control in controls if not control.is_cut]
+    if others and not run.is_cut:
+        written = view.written.union(*(other.written for other in others))
+        for key in sorted(others[0].touched | view.touched, key=lambda key: key not in written):
+            effects += _existence(key, view, others)
+            effects += _lifecycle(key, view, others, kind)
+            effects += _content(key, view, others)
+    return sorted(effects, key=lambda effect: effect.severity.rank)
+
+
+def problems_of(record: Record, names: Names) -> list[Effect]:
+    """What is wrong with a run in itself, worst first."""
+    found = {}
+    for problem in record.problems:
+        general = Effect(problem.severity, problem.kind, problem.text, names.general(problem.key), problem.mark)
+        found[general.id] = general
+    return sorted(found.values(), key=lambda effect: effect.severity.rank)
+
+
+def is_alarming(effects: Sequence[Effect]) -> bool:
+    return any(effect.severity is not Severity.NOTE for effect in effects)
+
+
+def may_heal(effects: Sequence[Effect]) -> bool:
+    """Whether the worst effect is a state, which the operator might still correct."""
+    return bool(effects) and effects[0].severity in {Severity.STUCK, Severity.WRONG_STATE, Severity.LEAK}
+
+
+def unsteady(controls: Sequence[Record], names: Names) -> list[Key]:
+    """The objects that exist after some of these runs and not after others."""
+    views = [_View(control, names) for control in controls]
+    keys = {key for view in views for key in view.touched}
+    return sorted(key for key in keys if len({view.count(key) for view in views}) > 1)
+
+
+def _existence(key: Key, run: _View, controls: Sequence[_View]) -> Iterator[Effect]:
+    if key not in run.touched and any(key not in control.touched for control in controls):
+        return
+    count = run.count(key)
+    least = min(control.count(key) for control in controls)
+    most = max(control.count(key) for control in controls)
+    if count < least:
+        text = f'{key} exists {counted(count, "time")} instead of {least}' if count else f'{key} is missing'
+        is_lost = key.resource == 'secrets' and key in run.before
+        yield Effect(Severity.LOST_DATA if is_lost else Severity.STUCK, 'missing', text, key)
+    elif count > most and key.resource in DATA and key not in run.before:
+        yield Effect(Severity.LEAK, 'extra', f'{key} is created needlessly, and stays', key)
+    elif count > most:
+        text = f'{key} exists {count} times instead of {most}' if most else f'{key} is left behind'
+        yield Effect(Severity.LEAK, 'leaked', text, key)
+
+
+def _lifecycle(key: Key, run: _View, controls: Sequence[_View], kind: FaultKind | None) -> Iterator[Effect]:
+    severity = Severity.CHURN if key in run.written else Severity.NOTE
+    most = max(control.created[key] for control in controls)
+    if run.ended[key] > max(control.ended[key] for control in controls):
+        text = f'{key} is deleted while it is still wanted'
+        yield Effect(Severity.LOST_DATA if key.resource in DATA else severity, 'deleted', text, key)
+    elif run.created[key] > most and run.count(key) <= max(control.count(key) for control in controls):
+        # An operator with a stale cache cannot know that a child is no longer wanted.
+        is_stale = kind in {FaultKind.PAST, FaultKind.LAG, FaultKind.MISSED_STATE} and not most
+        text = f'{key} is created {counted(run.created[key], "time")} instead of {most}'
+        yield Effect(Severity.NOTE if is_stale else severity, 'recreated', text, key)
+
+
+def _content(key: Key, run: _View, all_controls: Sequence[_View]) -> Iterator[Effect]:
+    controls = [control for control in all_controls if control.count(key)]
+    if not controls or not run.count(key):
+        return
+    known = [control.paths(key) for control in controls]
+    steady = set.intersection(*known)
+    varying = {_shape(path) for path in set.union(*known) - steady}
+    for path in sorted(steady | run.paths(key), key=_telling_first):
+        if any((key, path) in view.restless for view in (run, *controls)):
+            continue
+        if path not in steady and _shape(path) in varying:
+            continue
+        effect = _field(key, path, run, controls)
+        if effect:
+            yield effect
+
+
+def _shape(path: str) -> str:
+    """A path without the keys of its lists and maps, which may be random."""
+    return re.sub(r'\[.*?\]', '[]', path)
+
+
+def _telling_first(path: str) -> tuple[bool, bool, int, str]:
+    is_summary = path.lower().endswith(('phase', 'state', 'status'))
+    return path.startswith('metadata'), not is_summary, path.count('.'), path
+
+
+def _field(key: Key, path: str, run: _View, controls: Sequence[_View]) -> Effect | None:
+    found = run.values(key, path)
+    expected = {control.values(key, path) for control in controls}
+    if found in expected:
+        return None
+    kept = [control.keeps(key, path) for control in controls]
+    if run.keeps(key, path) and any(kept):
+        return None
+    wanted = controls[0].values(key, path)
+    if key.resource == 'secrets' and path.startswith('data') and wanted and all(kept):
+        return Effect(Severity.LOST_DATA, 'overwritten', f'{path} of {key} is replaced', key)
+    if (found and len(expected) > 1) or (not (found and wanted) and found | wanted <= _ZERO):
+        return None
+    text = f'{path} of {key} is {_shown(found)} instead of {_shown(wanted)}'
+    is_passing_condition = 'conditions[' in path and not (wanted and path.endswith('.status'))
+    if is_passing_condition or _PROSE.search(path) or path.startswith('metadata.annotations'):
+        return Effect(Severity.NOTE, 'trace', text, key)
+    word = _shown(found) if path.startswith('status') and _shown(found).isalpha() else ''
+    return Effect(Severity.WRONG_STATE, 'wrong', text, key, f'{path}={word}')
+
+
+def _shown(values: _Values) -> str:
+    return ' and '.join(value or 'empty' for value in sorted(values)) or 'unset'

@@ -1,0 +1,140 @@
+"""Groups alarms by their worst effect, and gathers the evidence for each group."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from kubeling.finder.judging.names import Names
+from kubeling.finder.judging.records import Effect, Event, Record
+from kubeling.finder.model import Play
+from kubeling.finder.results import Entry, Finding, Severity, Trial
+
+CAUSES_MAX = 6
+EFFECTS_MAX = 12
+LOG_LINES_MAX = 40
+LOG_LINES_AFTER = 4
+TIMELINE_MAX = 400
+
+
+@dataclass(frozen=True, slots=True)
+class Alarm:
+    """A run that went wrong."""
+
+    play: Play
+    trial: Trial
+    run: Record
+    controls: tuple[Record, ...]
+    """Empty if the run is wrong in itself, without a fault."""
+    effects: tuple[Effect, ...]
+
+
+def grouped(alarms: Iterable[Alarm]) -> list[list[Alarm]]:
+    """The alarms by their worst effect, worst first."""
+    groups: dict[str, list[Alarm]] = {}
+    for alarm in alarms:
+        groups.setdefault(alarm.effects[0].id, []).append(alarm)
+    return sorted(groups.values(), key=lambda group: group[0].effects[0].severity.rank)
+
+
+def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
+    alarm = group[0]
+    worst = alarm.effects[0]
+    events = alarm.run.events
+    control = alarm.controls[0].events if alarm.controls else ()
+    extra = _unmatched(events, [other.events for other in alarm.controls], names) if alarm.controls else []
+    lacking = _unmatched(control, [events], names)
+    fault = next((index for index, event in enumerate(events) if event.actor == 'fault'), 0)
+    done = [index for index in extra if index >= fault]
+    sentence, place = _first_difference(alarm, done, [control[index] for index in lacking], names)
+    faulted = _timeline(events, extra)
+    further = list(dict.fromkeys(effect.text for effect in alarm.effects[1:]))
+    if len(further) > EFFECTS_MAX:
+        further[EFFECTS_MAX:] = [f'and {len(further) - EFFECTS_MAX} more']
+    around_s = None if place is None or worst.severity is Severity.EXIT else events[place].time_s
+    return Finding(
+        id=worst.id,
+        severity=worst.severity,
+        title=worst.text,
+        effects=tuple(further),
+        trials=tuple(member.trial for member in group),
+        first_difference=sentence,
+        causes=tuple(faulted[index] for index in _causes(events, place)),
+        log=_log(alarm.run, around_s),
+        undisturbed=_timeline(control, lacking)[:TIMELINE_MAX],
+        faulted=faulted[:TIMELINE_MAX],
+    )
+
+
+def _unmatched(events: Sequence[Event], others: Sequence[Sequence[Event]], names: Names) -> list[int]:
+    """The positions of the writes that none of the other runs has. Their order does not count."""
+
+    def content(event: Event) -> object:
+        return event.actor, event.change, names.general(event.key), frozenset(event.paths)
+
+    available: Counter[object] = Counter()
+    for other in others:
+        available |= Counter(map(content, other))
+    found = []
+    for index, event in enumerate(events):
+        available[content(event)] -= 1
+        is_telling = event.change in {'create', 'delete'} or (event.request and not event.is_routine)
+        if is_telling and available[content(event)] < 0:
+            found.append(index)
+    return found
+
+
+def _first_difference(
+    alarm: Alarm, extra: Sequence[int], lacking: Sequence[Event], names: Names
+) -> tuple[str, int | None]:
+    """A sentence about the operator's first differing write, and its position if the faulted run has it.
+
+    Writes to the affected field or object come first, because others often differ only by how they are batched.
+    """
+    events = alarm.run.events
+    worst = alarm.effects[0]
+    path = worst.mark.rpartition('=')[0]
+
+    def distance(event: Event) -> tuple[bool, bool, bool]:
+        return names.general(event.key) != worst.key, path not in event.paths, event.change == 'update'
+
+    candidates: list[tuple[Event, int | None]] = [(events[index], index) for index in extra]
+    candidates += [(event, None) for event in lacking]
+    candidates = [candidate for candidate in candidates if candidate[0].actor == 'operator']
+    if not candidates:
+        return '', None
+    event, place = min(candidates, key=lambda candidate: distance(candidate[0]))
+    write = f'{event.text} ({event.detail})' if event.detail else event.text
+    return f'Only the {"undisturbed" if place is None else "faulted"} run has: {write}', place
+
+
+def _causes(events: Sequence[Event], place: int | None) -> list[int]:
+    """The positions of the step, the fault, and the events just before the fault and the differing write."""
+    before = events[:place]
+    found = [index for index, event in enumerate(before) if event.actor in {'scenario', 'fault'}][:CAUSES_MAX]
+    fault = next((index for index in found if events[index].actor == 'fault'), len(before))
+    own = [index for index, event in enumerate(before) if event.actor == 'operator' and not event.is_routine]
+    found += [index for index in own if index < fault][-1:]
+    found += [index for index in own if index > fault and not events[index].change][-1:]
+    if place is not None:
+        found += own[-1:]
+        found += [index for index, event in enumerate(before) if event.key == events[place].key][-1:]
+    return sorted(set(found))
+
+
+def _timeline(events: Sequence[Event], differing: Sequence[int]) -> tuple[Entry, ...]:
+    zero_s = next((event.time_s for event in events if event.actor == 'scenario'), events[0].time_s if events else 0)
+    return tuple(
+        Entry(round(event.time_s - zero_s, 3), event.actor, event.text, event.detail, index in differing)
+        for index, event in enumerate(events)
+    )
+
+
+def _log(run: Record, around_s: float | None) -> tuple[str, ...]:
+    """The operator's output until shortly after a time, or its end. A line that repeats is shown once."""
+    lines = [text for _, text in run.log]
+    if around_s is not None:
+        earlier = len([time_s for time_s, _ in run.log if time_s <= around_s])
+        del lines[earlier + LOG_LINES_AFTER :]
+    return tuple(dict.fromkeys(lines))[-LOG_LINES_MAX:]

@@ -1,0 +1,62 @@
+"""Learns from undisturbed runs which parts of the objects' names are random."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from kubeling.finder.judging.records import Key, Record
+
+RANDOM_CHARS_MIN = 4
+"""A shorter part that differs is an ordinal."""
+
+
+@dataclass(frozen=True, slots=True)
+class Names:
+    """The patterns of random names."""
+
+    patterns: tuple[Key, ...] = ()
+    stable: frozenset[Key] = frozenset()
+    """The names that several runs had."""
+
+    def general(self, key: Key) -> Key:
+        """The name that this object has in every run."""
+        if key in self.stable:
+            return key
+        return next((pattern for pattern in self.patterns if _common(key, pattern) == pattern), key)
+
+
+def learn_names(runs: Sequence[Record]) -> Names:
+    """Pair each name that only one run has with the most similar such name of another run."""
+    keys = [{e.key for e in run.events if e.change} | {item.key for item in run.before.values()} for run in runs]
+    counts = Counter(itertools.chain(*keys))
+    stable = frozenset(key for key, count in counts.items() if count > 1)
+    patterns = set()
+    for own, others in itertools.permutations(keys, 2):
+        for key in own - stable:
+            candidates = list(filter(None, (_common(key, other) for other in others - stable)))
+            if candidates:
+                patterns.add(min(candidates, key=_vagueness))
+    return Names(tuple(sorted(patterns, key=_vagueness)), stable)
+
+
+def _vagueness(pattern: Key) -> tuple[int, Key]:
+    return pattern.name.count('*'), pattern
+
+
+def _common(one: Key, other: Key) -> Key | None:
+    """The pattern of two names that differ only in parts that may be random."""
+    if one.resource != other.resource:
+        return None
+    ours, theirs = (re.split(r'([-./])', f'{key.namespace}/{key.name}') for key in (one, other))
+    if len(ours) != len(theirs):
+        return None
+    parts = []
+    for our, their in zip(ours, theirs, strict=True):
+        if our != their and len(our) < RANDOM_CHARS_MIN:
+            return None
+        parts.append(our if our == their else '*')
+    return Key(one.resource, *''.join(parts).split('/', 1))

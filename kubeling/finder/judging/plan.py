@@ -1,0 +1,143 @@
+"""Plans the faults, in the order in which they are likely to find something new."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from fnmatch import fnmatchcase
+from http import HTTPStatus
+from typing import NamedTuple
+
+from kubeling.finder.judging.baseline import Baseline
+from kubeling.finder.judging.names import Names
+from kubeling.finder.judging.records import Event, Record
+from kubeling.finder.model import Fault, Moment, Play, WriteName, short
+from kubeling.finder.options import FaultKind
+
+LAG_S = 20.0
+OUTAGE_S = 30.0
+ALIKE_MAX = 2
+"""How many writes of one step get faults if they change the same fields of the same object."""
+TIMINGS = {
+    'pods that start and stop at once': {'start-delay': '0', 'stop-for': '0'},
+    'pods that take 40s to start and 25s to stop': {'start-delay': '40', 'stop-for': '25'},
+}
+
+
+class _Candidate(NamedTuple):
+    rank: int
+    """Lower ranks are tried first."""
+    play: Play
+
+
+def plan_faults(baseline: Baseline, watched: Collection[str], kinds: Collection[FaultKind]) -> list[Play]:
+    """All faults of these kinds. Within a rank the steps take turns, and a repeated fault comes late."""
+    ordered = []
+    repeats: Counter[str] = Counter()
+    for step, record in enumerate(baseline.runs[0]):
+        turns: Counter[int] = Counter()
+        for rank, play in (*_of_writes(step, record, baseline.names), *_of_step(step, baseline, watched)):
+            assert play.fault is not None
+            final = rank + min(repeats[play.fault.text], 2) * 2
+            ordered.append(((final, turns[final]), play))
+            repeats[play.fault.text] += 1
+            turns[final] += 1
+    return [play for _, play in sorted(ordered, key=lambda entry: entry[0]) if play.kind in kinds]
+
+
+def plan_undisturbed(baseline: Baseline, count: int) -> list[Play]:
+    steps = (number % len(baseline.steps) for number in range(count))
+    return [Play(step, (step,)) for step in steps]
+
+
+def named_writes(record: Record, names: Names) -> Iterator[tuple[WriteName, Event]]:
+    """The operator's writes, each with the name by which a fault rule finds it."""
+    earlier: list[Event] = []
+    for event in record.events:
+        if event.request is None:
+            continue
+        earlier.append(event)
+        key = names.general(event.key)
+        alike = [e.key for e in earlier if e.request == event.request]
+        count = len([k for k in alike if fnmatchcase(k.name, key.name) and fnmatchcase(k.namespace, key.namespace)])
+        if not event.is_routine:
+            yield WriteName(*event.request, key.namespace, key.name, count), event
+
+
+def revision_of(moment: Moment, records: Sequence[Record], names: Names) -> int:
+    """The store's revision at a moment of a run; 0 if the run has no such moment."""
+    record = records[moment.step]
+    if isinstance(moment.place, WriteName):
+        return next((event.revision - 1 for name, event in named_writes(record, names) if name == moment.place), 0)
+    return max((e.revision for e in record.events if moment.place == 'settled' or e.actor == 'scenario'), default=0)
+
+
+def _of_writes(step: int, record: Record, names: Names) -> Iterator[_Candidate]:
+    alike: Counter[object] = Counter()
+    moves_until_s = max((event.time_s for event in record.events if event.actor == 'cluster'), default=0.0)
+    for number, (write, event) in enumerate(named_writes(record, names)):
+        content = write.verb, write.resource, write.name, event.paths
+        alike[content] += 1
+        is_last = event is record.writes[-1]
+        if alike[content] > ALIKE_MAX and not is_last:
+            continue
+        faults = [
+            (0, Fault(FaultKind.CRASH, f'a crash after {write}', write)),
+            (2, Fault(FaultKind.LOST_ANSWER, f'a lost answer to {write}', write, HTTPStatus.GATEWAY_TIMEOUT)),
+            (2, Fault(FaultKind.REFUSAL, f'an error 500 instead of {write}', write, HTTPStatus.INTERNAL_SERVER_ERROR)),
+        ]
+        if moves_until_s > event.time_s + 1:
+            text = f'a crash after {write}, with a restart {OUTAGE_S:g}s later'
+            faults.append((2, Fault(FaultKind.CRASH, text, write, down_s=OUTAGE_S)))
+        if write.verb == 'update':
+            faults.append((3, Fault(FaultKind.REFUSAL, f'a conflict at {write}', write, HTTPStatus.CONFLICT)))
+        if not number:  # a client treats all 429s alike
+            text = f'an error 429 instead of {write}'
+            faults.append((3, Fault(FaultKind.REFUSAL, text, write, HTTPStatus.TOO_MANY_REQUESTS)))
+        delay = min(write.occurrence, 2) if event.change == 'update' else 0
+        for rank, fault in faults:
+            yield _Candidate(rank + delay, Play(step, (step,), fault))
+
+
+def _of_step(step: int, baseline: Baseline, watched: Collection[str]) -> Iterator[_Candidate]:
+    record = baseline.runs[0][step]
+    following = (step + 1,) if step + 1 < len(baseline.steps) else ()
+    yield _Candidate(0, Play(step + 1, following, Fault(FaultKind.REST, 'a restart at rest')))
+    for rank, moment, text in _moments(step, baseline):
+        fault = Fault(FaultKind.PAST, f'a restart with a stale view from {text}', moment=moment)
+        yield _Candidate(rank, Play(step + 1, (), fault))
+    changed = dict.fromkeys(short(event.key.resource) for event in record.events if event.change)
+    for resource in changed:
+        if resource in watched:
+            fault = Fault(FaultKind.LAG, f'events of {resource} that come {LAG_S:g}s late', resource=resource)
+            yield _Candidate(1, Play(step, (step,), fault))
+    for text, script in TIMINGS.items() if 'pods' in changed else ():
+        yield _Candidate(1, Play(step, (step,), Fault(FaultKind.POD_TIMING, text, pods=script)))
+    if following and _is_overtaken(step, baseline):
+        fault = Fault(FaultKind.MISSED_STATE, f'watches that miss "{baseline.steps[step].title}"')
+        yield _Candidate(1, Play(step, (step, *following), fault))
+
+
+def _moments(step: int, baseline: Baseline) -> Iterator[tuple[int, Moment, str]]:
+    """The stale views that an operator may get after a step. The worst are those in which it deleted something."""
+    if not step:
+        return
+    earlier = step - 1
+    title = baseline.steps[earlier].title
+    writes = named_writes(baseline.runs[0][earlier], baseline.names)
+    deletions = {name.resource: name for name, event in writes if event.change == 'delete'}
+    yield 0 if deletions else 2, Moment(earlier, 'begun'), f'the beginning of "{title}"'
+    for name in deletions.values():
+        yield 0, Moment(earlier, name), f'before {name} in "{title}"'
+    yield 1, Moment(earlier, 'settled'), f'the end of "{title}"'
+
+
+def _is_overtaken(step: int, baseline: Baseline) -> bool:
+    """Whether the next step changes the same object, and needs neither this step nor the operator for that."""
+    first, second = baseline.runs[0][step : step + 2]
+    ours, theirs = ({e.key: e for e in record.events if e.actor == 'scenario'} for record in (first, second))
+    finalized = {write.key for write in first.writes if write.uid not in first.after}
+    created = {key for key, event in ours.items() if event.change == 'create'}
+    is_partial = any(action.verb in {'patch', 'merge'} for action in baseline.steps[step + 1].actions)
+    shared = ours.keys() & theirs.keys()
+    return bool(shared) and not shared & finalized and not (is_partial and shared & created)

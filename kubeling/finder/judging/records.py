@@ -1,0 +1,131 @@
+"""The record of a run: the objects before and after it, and what happened in between."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Literal, NamedTuple
+
+from kubeling.finder.judging.fields import Fields, digest
+from kubeling.finder.model import short
+from kubeling.finder.results import Severity
+
+Actor = Literal['operator', 'scenario', 'cluster', 'fault']
+
+
+class Key(NamedTuple):
+    """The name of an object, with `*` for its generated parts. Several objects may share one."""
+
+    resource: str = ''
+    namespace: str = ''
+    name: str = ''
+
+    def __str__(self) -> str:
+        return f'{short(self.resource)}/{self.name}'.rstrip('/')
+
+
+NO_KEY = Key()
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """One object, with only those fields that the operator or the scenario wrote."""
+
+    key: Key
+    creator: Actor
+    fields: Fields
+    owners: tuple[str, ...] = ()
+    """The uids of its owners."""
+    held_by: tuple[str, ...] = ()
+    """Its finalizers, if it is being deleted."""
+
+
+State = dict[str, Item]
+"""The objects by their uids."""
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """A stored change, a refused write of the operator, or a fault."""
+
+    time_s: float
+    """The cluster's time, in seconds since the epoch."""
+    actor: Actor
+    text: str
+    detail: str = ''
+    key: Key = NO_KEY
+    change: Literal['create', 'update', 'delete', ''] = ''
+    """What happened to the object. `delete` is the beginning of its deletion, and all that follows is an update."""
+    uid: str = ''
+    request: tuple[str, str] | None = None
+    """The verb and the RBAC resource, on the first change of each request of the operator."""
+    paths: tuple[str, ...] = ()
+    revision: int = 0
+    is_routine: bool = False
+    """Whether the write only repeats itself, as a heartbeat does."""
+
+
+@dataclass(frozen=True, slots=True)
+class Effect:
+    """One way in which a run went wrong."""
+
+    severity: Severity
+    kind: str
+    text: str
+    key: Key = NO_KEY
+    mark: str = ''
+    """What tells it from other effects of this kind on the same object."""
+
+    @property
+    def id(self) -> str:
+        """The name of its group. Numbered objects share a group, and so do all notes of one kind."""
+        if self.severity is Severity.NOTE:
+            return f'note-{self.kind}'
+        name = re.sub(r'\b\d+\b', '0', self.key.name)
+        parts = self.kind, short(self.key.resource), digest(f'{self.key.resource}/{name}/{self.mark}')
+        return '-'.join(filter(None, parts))
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """What was seen of one or several steps."""
+
+    before: State
+    after: State
+    events: tuple[Event, ...] = ()
+    problems: tuple[Effect, ...] = ()
+    """What is wrong without any comparison, such as an exit of the operator."""
+    restless: tuple[tuple[Key, str], ...] = ()
+    """The fields that still changed at the end."""
+    log: tuple[tuple[float, str], ...] = ()
+    dials: tuple[str, ...] = ()
+    """The operator's attempts to reach a pod or a Service."""
+    forbidden: tuple[str, ...] = ()
+    """Its requests that RBAC refused, such as `create secrets`."""
+    is_cut: bool = False
+    """Whether the run was ended before it settled."""
+
+    @property
+    def writes(self) -> list[Event]:
+        """The operator's writes that changed something."""
+        return [event for event in self.events if event.request and not event.is_routine]
+
+    @property
+    def has_reaction(self) -> bool:
+        """Whether the operator wrote to any object but those that the step wrote to."""
+        given = {event.uid for event in self.events if event.actor == 'scenario'}
+        return any(write.uid not in given for write in self.writes)
+
+
+def joined(records: Sequence[Record]) -> Record:
+    """The records of consecutive steps as one."""
+    return replace(
+        records[-1],
+        before=records[0].before,
+        events=tuple(event for record in records for event in record.events),
+        problems=tuple(problem for record in records for problem in record.problems),
+        log=tuple(line for record in records for line in record.log),
+        dials=tuple(dial for record in records for dial in record.dials),
+        forbidden=tuple(request for record in records for request in record.forbidden),
+    )

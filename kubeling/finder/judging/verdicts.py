@@ -1,0 +1,74 @@
+"""Decides whether an operator was really tested."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from kubeling.finder.judging.records import Record, joined
+from kubeling.finder.model import Step
+from kubeling.finder.results import Finding, Severity, Trial, Verdict
+from kubeling.text.counts import counted
+
+INSISTS = 3
+"""An operator that tries something this often needs it. A single attempt may be a probe for an optional feature."""
+LINES_SHOWN = 12
+
+
+class Obstacle(NamedTuple):
+    """Why an operator cannot pass."""
+
+    verdict: Verdict
+    reason: str
+
+
+def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record]) -> Obstacle | None:
+    """What held the operator back in an undisturbed run."""
+    whole = joined([start, *records])
+    has_progress = any(record.writes for record in records)
+    refusals = Counter(request for request in whole.forbidden if not request.split()[1].startswith('events'))
+    needed = [
+        request
+        for request, count in refusals.items()
+        if count >= INSISTS or not has_progress or not request.startswith(('get', 'list'))
+    ]
+    if needed:
+        return Obstacle(Verdict.LACKS_RIGHT, f'Its account may not {", ".join(needed)}. Add that to its role.')
+    exits = [problem for problem in start.problems if problem.severity is Severity.EXIT]
+    if exits and start.is_cut:
+        return Obstacle(Verdict.DOES_NOT_RUN, f'Before the first step, {exits[0].text}.{last_output(start)}')
+    if len(whole.dials) >= INSISTS:
+        silent = [f'"{step.title}"' for step, record in zip(steps, records, strict=True) if not record.has_reaction]
+        reason = f'It tried {len(whole.dials)} times to reach {whole.dials[0]}, but simulated pods run no program.'
+        if silent:
+            reason += f' It changed no other object in {", ".join(silent)}.'
+        return Obstacle(Verdict.STUCK_ON_APPLICATION, reason)
+    if any(problem.kind == 'unsettled' for problem in whole.problems):
+        busiest = Counter(event.text for event in whole.events if event.change).most_common(1)
+        example = ''.join(f', such as "{text}"' for text, _ in busiest)
+        advice = 'Runs can be compared only at rest. If a sample has a schedule, make it a rare one.'
+        return Obstacle(Verdict.INCOMPLETE, f'Writes never end{example}. {advice}')
+    if not has_progress and not whole.is_cut:
+        hint = 'Check that it watches the namespace of the samples, and that they have all that they refer to.'
+        return Obstacle(Verdict.NO_PROGRESS, f'It wrote nothing in any step. {hint}{last_output(whole)}')
+    return None
+
+
+def last_output(record: Record) -> str:
+    lines = list(dict.fromkeys(text for _, text in record.log))[-LINES_SHOWN:]
+    return '\n  '.join([' Its last output:', *lines]) if lines else ' It printed nothing.'
+
+
+def verdict_of(findings: Sequence[Finding], trials: Sequence[Trial], *, interrupted: bool) -> tuple[Verdict, str]:
+    """The verdict on an operator that nothing held back, with its reason."""
+    errors = [trial for trial in trials if trial.outcome == 'error']
+    if interrupted:
+        return Verdict.INCOMPLETE, 'The search was interrupted.'
+    if errors:
+        return Verdict.INCOMPLETE, f'{counted(len(errors), "run")} failed. The first: {errors[0].detail}'
+    if any(finding.severity is not Severity.NOTE for finding in findings):
+        return Verdict.FINDINGS, ''
+    if all(trial.outcome in {'not reached', 'not tried'} for trial in trials):
+        return Verdict.INCOMPLETE, 'No fault was injected. Allow more time, or more kinds of faults.'
+    return Verdict.PASSED, ''

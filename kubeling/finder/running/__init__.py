@@ -1,0 +1,1 @@
+"""Runs the operator in test clusters, injects the faults, and records what happens."""

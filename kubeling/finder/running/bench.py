@@ -1,0 +1,78 @@
+"""The test cluster of a search, and the installation of an operator's manifests in it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from kapi.faults.rule import Request
+from kclient.errors import ApiError
+from kcore.meta.objects import Obj, namespace_of
+from kubeling.finder.inputs.manifests import containers_of
+from kubeling.finder.model import Setup, group_of, short, target_of
+from kubeling.testing import Call, Cluster, UsageError, Write
+from kubeling.testing.objects import FIRST
+
+POD_DEFAULTS = {'start-delay': '2', 'stop-for': '2'}
+"""Real pods never start or stop in no time."""
+
+
+class Bench(Cluster):
+    """A cluster that shows its journal as it grows."""
+
+    def writes_from(self, first: int) -> list[Write]:
+        return self._journal.writes[first:]
+
+    def follow_calls(self, observer: Callable[[Call], None]) -> None:
+        """Call a function when a request of the code under test arrives."""
+        journal = self._journal
+
+        def note(request: Request) -> None:
+            known = len(journal.calls)
+            journal.note_request(request)
+            if len(journal.calls) > known:
+                observer(journal.calls[-1])
+
+        self._parts.api.server.on_request = note
+
+    async def serves(self, obj: Obj) -> bool:
+        return (await self._catalog()).find_kind(obj['apiVersion'], obj['kind']) is not None
+
+    def script_pods(self, setup: Setup, timing: Mapping[str, str]) -> None:
+        """Give the new containers their scripts."""
+        common = POD_DEFAULTS | setup.pods.get('*', {})
+        for image, script in ({'*': {}} | setup.pods).items():
+            self.image(image, None, **{**common, **script, **timing})
+
+    async def install(self, setup: Setup) -> list[str]:
+        """Apply the manifests, and let the operator's pod start. Returns remarks. Raises UsageError."""
+        installation = setup.installation
+        objects = sorted(installation.objects, key=lambda obj: obj['kind'] not in FIRST)
+        for container in containers_of(installation.workload):
+            self.image(container.get('image', ''))  # the scripts are not for the operator's own pod
+        if any(group_of(obj) == 'cert-manager.io' for obj in objects):
+            await self.issue_certificates()
+        for name in sorted({installation.namespace, setup.namespace, *map(namespace_of, objects)} - {''}):
+            await self.provide_namespace(name)
+        hooks = [obj for obj in objects if obj['kind'].endswith('WebhookConfiguration')]
+        remarks = await self._install([obj for obj in objects if obj not in hooks], installation.namespace)
+        await self.clock.advance(1)  # a webhook for pods would refuse the operator's own
+        remarks += await self._install(hooks, installation.namespace)
+        self.namespace = setup.namespace
+        return remarks
+
+    async def provide_namespace(self, name: str) -> None:
+        if not await self.list(f'namespace/{name}'):
+            await self.apply({'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': name}})
+
+    async def _install(self, objects: list[Obj], namespace: str) -> list[str]:
+        remarks = []
+        for obj in objects:
+            name = short(target_of(obj))
+            if obj['kind'] not in FIRST and not await self.serves(obj):
+                remarks.append(f'Left out {name}, because the cluster does not serve {obj["apiVersion"]}.')
+                continue
+            try:
+                await self.apply(obj, namespace=namespace)
+            except (ApiError, UsageError, AssertionError) as e:
+                raise UsageError(f'{name} cannot be installed: {e}') from None
+        return remarks

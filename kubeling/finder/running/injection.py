@@ -1,0 +1,102 @@
+"""Injects the fault of one run."""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+from http import HTTPStatus
+
+from kubeling.finder.judging.plan import LAG_S
+from kubeling.finder.model import Fault, WriteName
+from kubeling.finder.options import FaultKind
+from kubeling.finder.running.bench import Bench
+from kubeling.finder.running.stage import Stage
+from kubeling.testing import faults
+
+PAST_S = 12.0
+"""How long an operator that has started keeps its stale view."""
+
+
+class Injection:
+    """A fault on its way. A run calls the public methods in their order."""
+
+    def __init__(self, fault: Fault | None, cluster: Bench, user: str) -> None:
+        self._fault = fault
+        self._kind = fault.kind if fault else None
+        self._cluster = cluster
+        self._user = user
+        self._rule: faults.Fault | None = None
+        self._until_s = math.inf
+        self._is_noted = False
+        self._began = cluster.clock.now().timestamp(), cluster.faults.revision
+
+    @property
+    def is_reached(self) -> bool:
+        if self._rule is None:
+            return self._kind in {None, FaultKind.REST, FaultKind.POD_TIMING}
+        return self._rule.injected > 0
+
+    def before_start(self, past_revision: int) -> None:
+        if past_revision:
+            self._rule = self._cluster.faults.add(user=self._user, revision=past_revision)
+
+    def after_start(self, stage: Stage) -> None:
+        stage.is_disturbed = partial(self._lasts, stage)
+        if self._fault and self._kind is FaultKind.REST:
+            stage.recorder.note_fault(self._fault.text, *self._began)
+
+    async def before_steps(self, stage: Stage) -> None:
+        fault = self._fault
+        if fault is None:
+            return
+        if fault.write:
+            self._rule = self._at_write(fault, fault.write, stage)
+        elif fault.kind is FaultKind.LAG:
+            self._rule = self._cluster.faults.add(user=self._user, resource=fault.resource, watch='hold')
+        elif fault.kind is FaultKind.MISSED_STATE:
+            self._rule = self._cluster.faults.add(user=self._user, watch='miss')
+        elif fault.kind is FaultKind.POD_TIMING:
+            await stage.retime_pods(fault.pods)
+            stage.recorder.note_fault(fault.text)
+
+    def after_steps(self, stage: Stage) -> None:
+        if self._kind is FaultKind.MISSED_STATE:
+            self._until_s = stage.recorder.now_s + 1
+
+    def _at_write(self, fault: Fault, write: WriteName, stage: Stage) -> faults.Fault:
+        add = partial(
+            self._cluster.faults.add,
+            user=self._user,
+            verb=write.verb,
+            resource=write.resource,
+            namespace=write.namespace,
+            name=write.name,
+            effective=True,
+            skip=write.occurrence - 1,
+            count=1,
+        )
+        if fault.kind is FaultKind.CRASH:
+            return add(applied=True, then=partial(stage.crash, fault.down_s))
+        if fault.status == HTTPStatus.CONFLICT:
+            return add(conflict=True)
+        return add(applied=fault.kind is FaultKind.LOST_ANSWER, status=fault.status)
+
+    def _lasts(self, stage: Stage) -> bool:
+        """Note the fault when it has struck, and end it when its time is over. Returns whether that is pending."""
+        rule = self._rule
+        recorder = stage.recorder
+        if rule is None or rule.time is None or self._fault is None or not self._until_s:
+            return False
+        if not self._is_noted:
+            self._is_noted = True
+            recorder.note_fault(self._fault.text, rule.time.timestamp(), rule.revision)
+            recorder.note_news()
+        if self._kind is FaultKind.LAG:
+            self._until_s = rule.time.timestamp() + LAG_S
+        elif self._kind is FaultKind.PAST and stage.is_up:
+            self._until_s = min(self._until_s, recorder.now_s + PAST_S)
+        if recorder.now_s >= self._until_s:
+            self._until_s = 0.0
+            rule.remove()
+            recorder.note_fault('the watches catch up')
+        return self._until_s < math.inf

@@ -1,0 +1,121 @@
+"""Follows the objects of a cluster through its writes, and turns those into a record's events."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from typing import Literal
+
+from kapi.history.fields import summary
+from kcore.meta.objects import Obj, annotations_of, deleting, finalizers_of, is_pod_ready, labels_of, status_of, uid_of
+from kubeling.finder.judging.fields import Fields, changed_paths, flatten
+from kubeling.finder.judging.records import Actor, Event, Item, Key, State
+from kubeling.finder.model import short
+from kubeling.testing import Write
+from kubeling.testing.journal import CHATTER
+
+FOLLOWED = frozenset({'pods', 'persistentvolumeclaims', 'jobs.batch'})
+"""The resources that count even if a built-in controller created the object."""
+RESTLESS_CHANGES = 8
+"""Further changes of one field within a step no longer delay the step's end."""
+_LEADER = 'control-plane.alpha.kubernetes.io/leader'
+
+
+def is_election(write: Write) -> bool:
+    """Whether a write takes or renews leadership. Old clients keep that in an annotation."""
+    if write.resource in {'configmaps', 'endpoints'}:
+        return _LEADER in annotations_of(write.after or {})
+    return write.resource == 'leases.coordination.k8s.io'
+
+
+class Tracker:
+    """The present state of the objects."""
+
+    def __init__(self, state: State) -> None:
+        self.state = dict(state)
+        self.changes: Counter[tuple[str, str]] = Counter()
+        """How often the operator has changed each field of each uid."""
+        self._requests: set[int] = set()
+
+    def follow(self, write: Write, actor: Actor) -> Event | None:
+        """Apply a write to the state. Returns its event, unless it is of no interest."""
+        if write.resource in CHATTER or is_election(write):
+            return None
+        before = write.before
+        after = write.after
+        obj = after or before or {}
+        uid = uid_of(obj)
+        if actor == 'cluster' and uid not in self.state and write.resource not in FOLLOWED:
+            return None
+        item = self.state.get(uid) or Item(_key(write, obj), 'cluster' if before else actor, {})
+        old, new = (_visible(version, actor) if after else {} for version in (before, after))
+        paths = changed_paths(old, new)
+        if after is None:
+            self.state.pop(uid, None)
+        else:
+            self.state[uid] = _updated(item, after, {} if actor == 'cluster' else {p: new.get(p) for p in paths})
+        change = _change(before, after)
+        is_edit = change == 'update' and after is not None
+        if is_edit and not paths and actor != 'operator':
+            return None
+        edited = tuple(paths) if is_edit else ()
+        self.changes.update((uid, path) for path in edited)
+        verb = 'remove' if change == 'update' and after is None else change
+        return Event(
+            write.time.timestamp(),
+            actor,
+            f'{verb} {short(write.resource)}/{write.name}',
+            summary([{'path': path, 'old': old.get(path), 'new': new.get(path)} for path in edited]),
+            item.key,
+            change,
+            uid,
+            self._request(write) if actor == 'operator' else None,
+            edited,
+            write.resource_version,
+            is_routine=is_edit and all(self.changes[uid, path] > RESTLESS_CHANGES for path in edited),
+        )
+
+    def _request(self, write: Write) -> tuple[str, str] | None:
+        call = write.call
+        if call is None or id(call) in self._requests:
+            return None
+        self._requests.add(id(call))
+        return call.verb, call.resource
+
+
+def _key(write: Write, obj: Obj) -> Key:
+    name = write.name
+    prefix = obj['metadata'].get('generateName')
+    if prefix and name[:-5] == prefix[:58]:  # the server shortens the prefix, and appends five characters
+        name = f'{name[:-5]}*'
+    template = labels_of(obj).get('pod-template-hash')
+    if template and prefix:
+        name = f'{prefix.replace(template, "*")}*'
+    return Key(write.resource, write.namespace, name)
+
+
+def _visible(obj: Obj | None, actor: Actor) -> Fields:
+    """The fields that an event shows. Of the cluster's own updates, only the progress of pods is of interest."""
+    if actor != 'cluster':
+        return flatten(obj)
+    if obj is None or obj.get('kind') != 'Pod':
+        return {}
+    return {'status.phase': status_of(obj).get('phase', ''), 'ready': str(is_pod_ready(obj)).lower()}
+
+
+def _change(before: Obj | None, after: Obj | None) -> Literal['create', 'update', 'delete']:
+    if before is None:
+        return 'create'
+    return 'delete' if not deleting(before) and (after is None or deleting(after)) else 'update'
+
+
+def _updated(item: Item, obj: Obj, written: dict[str, str | None]) -> Item:
+    fields = item.fields
+    if written:
+        fields = {path: value for path, value in {**fields, **written}.items() if value is not None}
+    return replace(
+        item,
+        fields=fields,
+        owners=tuple(owner['uid'] for owner in obj['metadata'].get('ownerReferences') or ()),
+        held_by=tuple(finalizers_of(obj)) if deleting(obj) else (),
+    )

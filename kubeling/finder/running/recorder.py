@@ -1,0 +1,217 @@
+"""Records a run, and notices when the operator is quiet and when it loops."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import Counter, deque
+from collections.abc import Iterator
+from http import HTTPStatus
+
+from kcore.meta.objects import Obj, annotations_of, status_of
+from kubeling.finder.judging.records import Actor, Effect, Event, Key, Record, State
+from kubeling.finder.results import Severity
+from kubeling.finder.running.bench import Bench
+from kubeling.finder.running.objects import Tracker, is_election
+from kubeling.testing import Call, Process, Write
+from kubeling.testing.site import TESTER
+
+LOOP_WINDOW_S = 30.0
+LOOP_REQUESTS = {'update': 150, 'patch': 150, 'delete': 150, 'create': 400}
+LOOP_READS = 1_000
+"""So many equal requests within the window are a hot loop. Creates count as equal whatever their names."""
+LOOP_CREATIONS = 50
+"""So many objects of one name within a step are a loop at any speed."""
+LOOK_GAP_S = 2.0
+"""Requests that are further apart belong to different reconciles."""
+AFTERMATH_S = 600.0
+"""Later changes by the cluster, such as the jobs of a CronJob, no longer follow from the last write."""
+LOG_LINES_MAX = 2_000
+LOG_CHARS_MAX = 500
+_READS = frozenset({'get', 'list', 'watch'})
+_INTO_PODS = frozenset({'pods/exec', 'pods/portforward', 'pods/proxy', 'services/proxy'})
+
+
+class Recorder:
+    """Collects the record of the present step."""
+
+    def __init__(self, cluster: Bench, state: State) -> None:
+        self._cluster = cluster
+        self._tracker = Tracker(state)
+        self._before = state
+        self._writes_read = len(cluster.writes)
+        self._first_line = 0
+        self._first_dial = 0
+        self._events: list[Event] = []
+        self._calls: list[tuple[Call, int]] = []
+        """The operator's requests, each with the store's revision at its arrival."""
+        self._arrivals: dict[tuple[str, Key], deque[float]] = {}
+        self._creations: Counter[str] = Counter()
+        self._users: set[str] = set()
+        self._last_call_s = 0.0
+        self._last_write_s = self.now_s
+        self.problems: list[Effect] = []
+        self.is_cut = asyncio.Event()
+        """Set when the run must end before it has settled."""
+        self.news_s = self.now_s
+        """The time of the last change."""
+        self.looks = 0
+        """How many times the operator has woken up since the last change."""
+        self.signs: set[str] = set()
+        """What shows that the operator has started: `watch` and `lead`."""
+        self.watched: set[str] = set()
+        self.batch_pods: dict[tuple[str, str], Obj] = {}
+        """The running pods that are meant to finish, and have no annotation that says when."""
+        cluster.follow_calls(self._note_call)
+
+    @property
+    def now_s(self) -> float:
+        return self._cluster.clock.now().timestamp()
+
+    @property
+    def state(self) -> State:
+        return self._tracker.state
+
+    def note_news(self) -> None:
+        self.news_s = self.now_s
+        self.looks = 0
+
+    def note_fault(self, text: str, time_s: float = 0.0, revision: int = 0) -> None:
+        revision = revision or self._cluster.faults.revision
+        self._events.append(Event(time_s or self.now_s, 'fault', text, revision=revision))
+
+    def cut(self, problem: Effect) -> None:
+        if not self.is_cut.is_set():
+            self.problems.append(problem)
+            self.is_cut.set()
+
+    def read(self) -> None:
+        """Take in the writes since the last call."""
+        for write in self._cluster.writes_from(self._writes_read):
+            self._writes_read += 1
+            actor = self._actor(write)
+            if actor == 'operator' and is_election(write):
+                self.signs.add('lead')
+            if write.resource == 'pods':
+                self._note_pod(write)
+            event = self._tracker.follow(write, actor)
+            if event:
+                self._note_event(event, write)
+
+    def record(self, process: Process) -> Record:
+        """The record of the step so far."""
+        self.read()
+        events = sorted([*self._events, *self._refusals()], key=lambda e: (e.revision, not e.change, e.time_s))
+        late = [e for e in events if e.request and e.is_routine and e.time_s > self.news_s + LOOK_GAP_S]
+        restless = tuple(dict.fromkeys((event.key, path) for event in late for path in event.paths))
+        lines = process.log[self._first_line :]
+        if len(lines) > LOG_LINES_MAX:
+            del lines[LOG_LINES_MAX // 2 : -LOG_LINES_MAX // 2]
+        calls = [call for call, _ in self._calls]
+        dials = [address for address in process.refused[self._first_dial :] if self._is_in_cluster(address)]
+        dials += [f'{call.name} by {call.resource}' for call in calls if call.resource in _INTO_PODS]
+        lasting = () if self.is_cut.is_set() else (*_held(self.state), *(_endless(*field) for field in restless))
+        return Record(
+            self._before,
+            dict(self.state),
+            tuple(events),
+            (*self.problems, *lasting),
+            restless,
+            tuple((line.time.timestamp(), line.text[:LOG_CHARS_MAX]) for line in lines),
+            tuple(dials),
+            tuple(f'{call.verb} {call.resource}' for call in calls if _lacks_right(call)),
+            self.is_cut.is_set(),
+        )
+
+    def begin_anew(self, process: Process) -> None:
+        self.read()
+        self._before = dict(self.state)
+        self._first_line = len(process.log)
+        self._first_dial = len(process.refused)
+        for collected in (self._events, self._calls, self.problems, self._creations, self._tracker.changes):
+            collected.clear()
+
+    def _actor(self, write: Write) -> Actor:
+        if write.call is None:
+            return 'cluster'
+        if write.user == TESTER:
+            return 'scenario'
+        return 'operator' if write.user in self._users else 'cluster'
+
+    def _note_event(self, event: Event, write: Write) -> None:
+        self._events.append(event)
+        if event.is_routine:
+            return
+        if event.actor != 'cluster':
+            self._last_write_s = event.time_s
+        if event.time_s < self._last_write_s + AFTERMATH_S:
+            self.note_news()
+        if event.change == 'create':
+            self._creations[write.object] += 1
+            if self._creations[write.object] >= LOOP_CREATIONS:
+                self.cut(Effect(Severity.HOT_LOOP, 'loop', f'{event.key} is created again and again', event.key))
+
+    def _note_pod(self, write: Write) -> None:
+        self.batch_pods.pop((write.namespace, write.name), None)
+        pod = write.after
+        if pod is None or status_of(pod).get('phase') != 'Running' or pod['spec'].get('restartPolicy') == 'Always':
+            return
+        if not any('/run-for' in key for key in annotations_of(pod)):
+            self.batch_pods[write.namespace, write.name] = pod
+
+    def _note_call(self, call: Call) -> None:
+        self._users.add(call.user)
+        self._calls.append((call, self._cluster.faults.revision))
+        time_s = call.time.timestamp()
+        if call.verb == 'watch':
+            self.signs.add('watch')
+            self.watched.add(call.resource)
+        elif call.resource != 'leases':
+            if time_s > self._last_call_s + LOOK_GAP_S:
+                self.looks += 1
+            self._last_call_s = time_s
+        key = Key(call.resource.partition('/')[0], call.namespace, call.name)
+        most = LOOP_REQUESTS.get(call.verb, LOOP_READS)
+        arrivals = self._arrivals.setdefault((call.verb, key), deque(maxlen=most))
+        arrivals.append(time_s)
+        if len(arrivals) == most and time_s - arrivals[0] < LOOP_WINDOW_S:
+            self.cut(Effect(Severity.HOT_LOOP, 'loop', f'the operator repeats {call.verb} {key} without a pause', key))
+
+    def _refusals(self) -> Iterator[Event]:
+        """The operator's writes that failed. Each is shown once."""
+        seen = set()
+        for call, revision in self._calls:
+            if call.verb in _READS or call.status < HTTPStatus.BAD_REQUEST or call.status == HTTPStatus.NOT_FOUND:
+                continue
+            key = Key(call.resource.partition('/')[0], call.namespace, call.name)
+            text = f'{call.verb} {key} fails with {call.status}'
+            if (text, call.message) not in seen:
+                seen.add((text, call.message))
+                yield Event(call.time.timestamp(), 'operator', text, call.message[:LOG_CHARS_MAX], revision=revision)
+
+    def _is_in_cluster(self, address: str) -> bool:
+        """Whether `HOST:PORT` means a pod or a Service, and not the Internet."""
+        host, _, port = address.rpartition(':')
+        if re.fullmatch(r'[\d.]+', host):
+            return port != '53' and host.startswith('127.') and not host.startswith('127.0.0.')
+        items = (*self._before.values(), *self.state.values())
+        names = {item.key.name for item in items if item.key.resource in {'pods', 'services'}}
+        return host.partition('.')[0] in names
+
+
+def _lacks_right(call: Call) -> bool:
+    """Whether RBAC refused a request. Admission answers with 403 too."""
+    words = (f'cannot {call.verb} resource', 'attempting to grant')
+    return call.status == HTTPStatus.FORBIDDEN and any(word in call.message for word in words)
+
+
+def _held(state: State) -> Iterator[Effect]:
+    for item in state.values():
+        own = [name for name in item.held_by if not name.startswith(('kubernetes.io/', 'foregroundDeletion'))]
+        if own:
+            yield Effect(Severity.STUCK, 'held', f'{item.key} is deleted, but the finalizer {own[0]} stays', item.key)
+
+
+def _endless(key: Key, path: str) -> Effect:
+    severity = Severity.NOTE if path.startswith(('status', 'metadata.annotations')) else Severity.CHURN
+    return Effect(severity, 'restless', f'{path} of {key} never stops changing', key)

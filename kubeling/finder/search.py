@@ -1,0 +1,224 @@
+"""A search for an operator's bugs, from the manifests to the result."""
+
+from __future__ import annotations
+
+import math
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from kubeling.finder import cases
+from kubeling.finder.inputs.manifests import read_project
+from kubeling.finder.inputs.scenario import Scenario, read_scenario
+from kubeling.finder.judging.baseline import Baseline
+from kubeling.finder.judging.comparison import problems_of, unsteady
+from kubeling.finder.judging.findings import Alarm, finding_of, grouped
+from kubeling.finder.judging.names import Names, learn_names
+from kubeling.finder.judging.plan import plan_faults, plan_undisturbed
+from kubeling.finder.judging.records import joined
+from kubeling.finder.judging.verdicts import Obstacle, last_output, obstacle_of, verdict_of
+from kubeling.finder.model import Play, Setup, Step
+from kubeling.finder.options import Options
+from kubeling.finder.results import Finding, Progress, Result, Verdict
+from kubeling.finder.running.forks import run_again
+from kubeling.finder.running.lead import Lead, run_lead
+from kubeling.finder.running.trials import make_trial, planned
+from kubeling.finder.running.workers import Failure, Workers, cores
+from kubeling.finder.signals import interruptible
+from kubeling.finder.tally import Tally
+from kubeling.testing import UsageError, run
+from kubeling.text.counts import counted
+
+UNDISTURBED_RUNS = 3
+OnProgress = Callable[[Progress], None]
+
+
+def find(options: Options, on_progress: OnProgress | None = None) -> Result:
+    """Search for the bugs of an operator. Raises UsageError.
+
+    It blocks, and forks its workers. At Ctrl-C it returns what it has found so far.
+    """
+    search = _Search(options, on_progress)
+    try:
+        with interruptible():
+            search.run()
+    except KeyboardInterrupt:
+        return search.finish(interrupted=True)
+    return search.finish(interrupted=False)
+
+
+def require_program(command: Sequence[str]) -> None:
+    if isinstance(command, str) or not command:
+        raise UsageError("the command must be a list of the operator's program and its arguments")
+    if not shutil.which(command[0]):
+        raise UsageError(f'{command[0]} is no program that can be run; build the operator first')
+
+
+class _Search:
+    def __init__(self, options: Options, on_progress: OnProgress | None) -> None:
+        self._options = options
+        self._on_progress = on_progress
+        self._clock = Env.real().clock
+        self._began_s = self._clock.monotonic()
+        self._workers = options.workers or cores()
+        self._remarks: list[str] = []
+        self._lead: Lead | None = None
+        self._obstacle: Obstacle | None = None
+        self._tally = Tally(Baseline((), (), Names()), ())
+        self._faultless: list[Alarm] = []
+        """The alarms of the undisturbed runs."""
+        self._runs = 0
+
+    def run(self) -> None:
+        options = self._options
+        lead = self._lead = self._first_run(*self._read())
+        has_progress = any(record.writes for record in lead.records)
+        if lead.is_cut or not has_progress:
+            self._tally = Tally(Baseline(tuple(lead.steps), (tuple(lead.records),), Names()), ())
+            self._faultless = [] if self._obstacle else list(_faultless_alarms(lead, self._tally.baseline))
+            return
+        baseline = self._baseline(lead)
+        self._remarks += _gaps(baseline)
+        self._faultless = [] if self._obstacle else list(_faultless_alarms(lead, baseline))
+        if options.undisturbed:
+            self._tally = Tally(baseline, plan_undisturbed(baseline, options.undisturbed))
+        else:
+            self._tally = Tally(baseline, plan_faults(baseline, lead.watched, options.faults))
+        self._report()
+        with Workers(partial(make_trial, lead, baseline), self._workers) as workers:
+            for order, outcome in workers.results(self._tally.orders(), self._is_over):
+                self._tally.add(order, outcome)
+                self._report()
+
+    def finish(self, *, interrupted: bool) -> Result:
+        """Store the findings for their replays, and return the result."""
+        lead = self._lead
+        tally = self._tally
+        findings = self._findings()
+        verdict, reason = self._obstacle or verdict_of(findings, tally.trials, interrupted=interrupted)
+        remarks = self._remarks
+        if lead:
+            remarks = [*lead.remarks, *lead.refusals, *remarks]
+            for group in grouped([*self._faultless, *tally.alarms]):
+                remarks += cases.store(self._options.directory, lead.setup, tally.baseline, group)
+        untried = [trial for trial in tally.trials if trial.outcome == 'not tried']
+        if untried and not interrupted:
+            remarks.append(f'The time ran out before {counted(len(untried), "fault")} could be tried.')
+        return Result(
+            verdict=verdict,
+            reason=reason,
+            findings=findings,
+            trials=(*(alarm.trial for alarm in self._faultless), *tally.trials),
+            steps=tuple(step.title for step in lead.steps) if lead else (),
+            remarks=tuple(dict.fromkeys(remarks)),
+            interrupted=interrupted,
+            runs=self._runs + tally.runs,
+            elapsed_s=self._elapsed_s(),
+        )
+
+    def _read(self) -> tuple[Setup, Sequence[Step], Sequence[Obj]]:
+        options = self._options
+        require_program(options.command)
+        project = read_project(options)
+        scenario = read_scenario(Path(options.scenario)) if options.scenario else Scenario()
+        if not scenario.steps and not project.samples:
+            raise UsageError('the manifests have no sample of a custom resource; add one with -f, or pass --scenario')
+        self._remarks += [*project.remarks, *scenario.remarks]
+        pods = scenario.pods | {'*': {**scenario.pods.get('*', {}), **options.pods}}
+        setup = Setup(
+            command=tuple(options.command),
+            installation=project.installation,
+            namespace=project.namespace,
+            pods={image: {k.replace('_', '-'): str(v) for k, v in script.items()} for image, script in pods.items()},
+            nodes=scenario.nodes,
+            kubernetes=options.kubernetes,
+            controllers=tuple(options.controllers),
+            seed=options.seed,
+        )
+        return setup, scenario.steps, project.samples
+
+    def _first_run(self, setup: Setup, steps: Sequence[Step], samples: Sequence[Obj]) -> Lead:
+        """Make the first run. If the operator waits for its application, see whether unready pods get it further."""
+        self._report()
+        lead = run(run_lead(setup, steps, samples, self._report))
+        obstacle = obstacle_of(lead.start, lead.steps, lead.records)
+        is_stuck = obstacle is not None and obstacle.verdict is Verdict.STUCK_ON_APPLICATION
+        has_cause = any(record.problems for record in lead.records)
+        is_held_back = obstacle is not None and obstacle.verdict is not Verdict.NO_PROGRESS
+        if lead.refusals and (steps or not lead.steps) and not (is_held_back or has_cause):
+            output = f'\nThe operator ran.{last_output(lead.start)}' if 'calling webhook' in lead.refusals[0] else ''
+            raise UsageError(lead.refusals[0] + output)
+        self._obstacle = obstacle
+        if obstacle and is_stuck and not any('ready' in script for script in setup.pods.values()):
+            unready = replace(setup, pods=setup.pods | {'*': setup.pods['*'] | {'ready': 'false'}})
+            other = run(run_lead(unready, steps, samples, self._report))
+            if obstacle_of(other.start, other.steps, other.records) is None:
+                lead = other
+                advice = 'The search went on with pods that never become Ready. Pass --pods ready=false to accept that.'
+                self._obstacle = obstacle._replace(reason=f'{obstacle.reason}\n{advice}')
+        self._runs += 1
+        return lead
+
+    def _baseline(self, lead: Lead) -> Baseline:
+        runs = [tuple(lead.records)]
+        self._report()
+        with Workers(lambda number: run(run_again(lead, number)), self._workers) as workers:
+            for _, records in workers.results(range(1, UNDISTURBED_RUNS), self._is_over):
+                if isinstance(records, Failure):
+                    self._obstacle = Obstacle(Verdict.INCOMPLETE, f'An undisturbed run failed: {records.text}')
+                elif records:
+                    runs.append(records)
+                self._runs += 1
+                self._report()
+        return Baseline(tuple(lead.steps), tuple(runs), learn_names([joined(records) for records in runs]))
+
+    def _findings(self) -> tuple[Finding, ...]:
+        groups = grouped([*self._faultless, *self._tally.alarms])
+        return tuple(finding_of(group, self._tally.baseline.names) for group in groups)
+
+    def _report(self) -> None:
+        if self._on_progress is None:
+            return
+        trials = self._tally.trials
+        if trials:
+            done = len([trial for trial in trials if trial.outcome != 'not tried'])
+            self._on_progress(Progress('faults', done, len(trials), self._findings(), self._elapsed_s()))
+        else:
+            self._on_progress(Progress('undisturbed runs', self._runs, UNDISTURBED_RUNS, (), self._elapsed_s()))
+
+    def _elapsed_s(self) -> float:
+        return self._clock.monotonic() - self._began_s
+
+    def _is_over(self) -> bool:
+        budget_s = self._options.budget_s
+        return self._elapsed_s() > (math.inf if budget_s is None else budget_s)
+
+
+def _faultless_alarms(lead: Lead, baseline: Baseline) -> Iterator[Alarm]:
+    """An alarm for each problem of the undisturbed runs. Some operators exit on purpose once they have certificates."""
+    plays = [(Play(0, ()), lead.start)] if lead.start.is_cut else []
+    plays += [(Play(step, (step,)), record) for records in baseline.runs for step, record in enumerate(records)]
+    seen = set()
+    for play, record in plays:
+        for problem in problems_of(record, baseline.names):
+            if problem.id not in seen:
+                seen.add(problem.id)
+                trial = replace(planned(play, baseline.steps), outcome='alarm', finding=problem.id)
+                yield Alarm(play, trial, record, (), (problem,))
+
+
+def _gaps(baseline: Baseline) -> Iterator[str]:
+    """Remarks about what the steps leave untested."""
+    for index, (step, record) in enumerate(zip(baseline.steps, baseline.runs[0], strict=True)):
+        if not any(event.actor == 'scenario' for event in record.events) and step.actions[0].verb != 'wait':
+            yield f'"{step.title}" changed no object.'
+        elif not record.writes:
+            yield f'The operator wrote nothing in "{step.title}".'
+        for request in record.forbidden:
+            yield f'The operator may not {request}.'
+        for key in unsteady(baseline.controls(Play(index, (index,))), baseline.names):
+            yield f'{key} exists after "{step.title}" in only some undisturbed runs, so the operator may have a race.'
