@@ -9,3 +9,5 @@ FOLDER = 'registry'
 """The image registry's directory within the nodes' image directory."""
 PULL_PREFIX = '/v2/'
 """The paths at which the agent of the registry's machine serves the images to the nodes of other machines."""
+NAMES_FOLDER = '.registries'
+"""The folder beside the data directories of kind clusters that has the names of `kctl docker`'s registries."""

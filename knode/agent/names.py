@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -30,6 +31,7 @@ from knode.network.proxy.proxier import SERVICE_INDEX
 from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.config import NodeConfig
 from knode.node.errors import NetworkError
+from knode.node.registry_names import address_of
 from knode.pods.volumes import etc
 
 Tasks = dict[str, Callable[[], Awaitable[object]]]
@@ -78,6 +80,7 @@ class NameService:
         zone = Zone(sources, DOMAIN, address, ClusterSetZone(services.store, slices.store, sources, address))
         forwarder = Forwarder(self._servers_of_machine, self._connect)
         self._server = DnsServer(self._env, zone, forwarder, registry, split_address(config.listen)[0])
+        self._server.names.registry_address = partial(address_of, self._env.disk, config.registry_names)
         self._changed = asyncio.Event()
         services.on_change(self._on_service)
         settings = Settings(config, client, self._server.names, nodes)

@@ -2,22 +2,32 @@
 
 from __future__ import annotations
 
-import os
-from pathlib import Path
+from functools import partial
 
 from kcore.env import Env
+from knode.images.registry.dockerconfig import user_directory
+from knode.images.registry.hostfiles import FOLDER, NodeHosts
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.store import ImageStore
 from knode.network.netns.node import NodeNetwork
 from knode.node.config import NodeConfig
 from knode.node.machine import architecture
+from knode.node.registry_names import address_of
 
 
 def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None) -> ImageStore:
     shared = config.layer_store
-    hosts = Hosts.of(config.registry_mirrors, config.insecure_registries)
-    docker_config = Path(os.environ.get('DOCKER_CONFIG') or os.path.expanduser('~/.docker'))
+    given = Hosts.of(config.registry_mirrors, config.insecure_registries)
+    hosts = NodeHosts(
+        given.mirrors,
+        given.insecure,
+        given.networks,
+        disk=env.disk,
+        folder=config.data_dir / FOLDER,
+        address_of=partial(address_of, env.disk, config.registry_names),
+    )
+    docker_config = user_directory()
     hosted = None
     remote = None
     if config.registry_agent:

@@ -158,6 +158,9 @@ class NodeConfig(Config):
     insecure_registries: tuple[str, ...] = Field(
         (), description='HOST[:PORT] or CIDR of registries with any certificate or no TLS. Local HTTP needs no entry.'
     )
+    registry_names: Path | None = Field(
+        None, description='A directory with a file for each registry of this machine: its name, holding its address.'
+    )
     registry_agent: str = Field(
         '', description="HOST:PORT of the agent on the machine of the cluster's own registry, if that is another."
     )

@@ -13,6 +13,7 @@ from urllib.parse import urlencode, urlsplit
 
 from kcore.contracts import simulation
 from kcore.contracts.private import api_address
+from kcore.contracts.registry import NAMES_FOLDER
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.ip import IPV4, join_address
@@ -396,6 +397,7 @@ class Plan:
             'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),
             **({'registry-port': str(lay.address('registry', 1)[1])} if lay.settings.registry else {}),
+            **({'registry-names': str(lay.data.parent / NAMES_FOLDER)} if lay.settings.node_names else {}),
             'volume-dir': str(lay.volumes),
         }
 

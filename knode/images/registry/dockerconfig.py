@@ -16,6 +16,7 @@ import orjson
 import structlog
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from knode.images.children import run
 from knode.images.reference import DOCKER_HUB
 from knode.images.registry.certificates import config_home
@@ -32,6 +33,23 @@ HUB_SERVER = 'https://index.docker.io/v1/'
 HUB_NAMES = (DOCKER_HUB, HUB_ADDRESS)
 """Other names of Docker Hub, which are stored as HUB_KEY so that they do not hide the pods' logins for it."""
 NOT_FOUND = 'credentials not found in native keychain'
+
+
+def user_directory() -> Path:
+    """The directory of the user's config.json."""
+    return Path(os.environ.get('DOCKER_CONFIG') or os.path.expanduser('~/.docker'))
+
+
+def server_of(host: str) -> str:
+    """The key under which Docker stores the login of a registry."""
+    return HUB_SERVER if host == DOCKER_HUB else host
+
+
+def helper_of(config: Obj, host: str) -> str:
+    """The program that keeps the login of a registry; empty if the file itself does."""
+    helpers = section(config, 'credHelpers')
+    name = helpers.get(server_of(host), helpers.get(host, config.get('credsStore')))
+    return f'docker-credential-{name}' if name else ''
 
 
 async def docker_logins(env: Env, directory: Path, hosts: Sequence[str]) -> Keyring:
@@ -65,11 +83,9 @@ async def _of_file(env: Env, file: Path, hosts: Sequence[str]) -> Keyring:
         log.warning('docker configuration ignored', file=str(file), err=str(e))
         return Keyring()
     entries = []
-    helpers = section(config, 'credHelpers')
     for host in hosts:
-        server = HUB_SERVER if host == DOCKER_HUB else host
-        helper = helpers.get(server, helpers.get(host, config.get('credsStore')))
-        login = await _ask(env, f'docker-credential-{helper}', server) if helper else None
+        helper = helper_of(config, host)
+        login = await _ask(env, helper, server_of(host)) if helper else None
         if login:
             entries.append((host, login))
     return Keyring(tuple(entries)) + of_config(config.get('auths'))

@@ -43,6 +43,8 @@ def scopes(challenge: Challenge, repository: str, *, pushing: bool) -> list[str]
     """The scopes to ask a token service for. A push asks for both rights at once: Harbor gives no second challenge."""
     own = f'repository:{repository}:'
     asked = challenge.scope.split()
+    if not repository:  # a login is checked
+        return asked
     if pushing:
         return [f'{own}pull,push', *(scope for scope in asked if not scope.startswith(own))]
     return asked or [f'{own}pull']

@@ -5,7 +5,7 @@ The order is that of CoreDNS's plugins. Unlike there, every block answers the na
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from kcore.ip import IPV4, IPV6, family_of, ip_address
@@ -24,6 +24,8 @@ class Names:
         self._zone = zone
         self._machine = machine
         self.blocks: Mapping[str, Block] = parse({})
+        self.registry_address: Callable[[str], str] = lambda _name: ''
+        """Returns the address of a registry of this machine; nothing for any other name."""
         self._fixed = Block()
         self.set_nodes({})
 
@@ -72,7 +74,11 @@ class Names:
             hosts = table.pointers.get(name)
             if hosts:
                 return Answer(records=tuple(Record(name, kind, f'{h}.') for h in hosts)) if kind == 'PTR' else NO_DATA
-        return self._zone.zone_for(name).answer(name, kind)
+        found = self._zone.zone_for(name).answer(name, kind)
+        registry = self.registry_address(name) if found is None else ''
+        if registry:
+            return Answer(records=(Record(name, kind, registry),)) if kind == 'A' else NO_DATA
+        return found
 
 
 def renamed(records: Iterable[Record], old: str, new: str) -> tuple[Record, ...]:

@@ -11,7 +11,7 @@ import os
 import re
 import socket
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, cast
 
@@ -27,7 +27,7 @@ log = structlog.get_logger('kctl.registry')
 LOCALHOST = ('127.0.0.1', '::1')
 STRANGER_S = 1.0
 """How long another user's connection may stay open to get its refusal."""
-_HOST = re.compile(r'(localhost|127\.0\.0\.1|\[::1\])(:\d+)?', re.IGNORECASE)
+_NAMES = ('localhost', '127.0.0.1', '[::1]')
 _QUERY = struct.Struct('=BBxxI2s2s16s16s4xq')
 _ANSWER = struct.Struct('=xB62xII')
 _ALL_STATES = 0xFFFFFFFF
@@ -57,9 +57,14 @@ def socket_of(local: Endpoint, remote: Endpoint) -> tuple[int, int] | None:
 
 
 def client_user(client: Endpoint | None, server: Endpoint) -> int | None:
-    """The user at the other end of a connection; None if it is unknown, or if an agent relays for someone else."""
+    """The user at the other end of a connection; None if it is unknown, or if an agent relays it to localhost.
+
+    Any other address of the registry is meant for pods. They count as the user of their agent.
+    """
+    if not client or (server[0] in LOCALHOST and client[0] not in LOCALHOST):
+        return None
     try:
-        found = socket_of(client, server) if client and client[0] in LOCALHOST else None
+        found = socket_of(client, server)
     except OSError as e:
         log.warning('the user of a connection is unknown', err=str(e))
         return None
@@ -95,9 +100,10 @@ class Guard(asyncio.Protocol):
             self._transport.close()
 
 
-def refuse_pages(headers: Mapping[str, str]) -> None:
+def refuse_pages(headers: Mapping[str, str], names: Sequence[str] = ()) -> None:
     """Raise Refusal for a request that a web page has made in the owner's browser, also by DNS rebinding."""
     if 'Origin' in headers or headers.get('Sec-Fetch-Site', 'none') != 'none':
         raise Refusal(403, 'DENIED', 'this registry does not serve web pages')
-    if not _HOST.fullmatch(headers.get('Host', '')):
-        raise Refusal(403, 'DENIED', 'this registry answers only to the names localhost, 127.0.0.1 and [::1]')
+    allowed = (*names, *_NAMES)
+    if re.sub(r':\d+\Z', '', headers.get('Host', '')).lower() not in allowed:
+        raise Refusal(403, 'DENIED', f'this registry answers only to the names {", ".join(allowed)}')

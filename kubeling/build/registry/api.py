@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 import orjson
@@ -35,7 +35,9 @@ Handler = Callable[[web.Request, str, str], Awaitable[web.StreamResponse]]
 class Api:
     """Answers the requests to the cluster's image registry."""
 
-    def __init__(self, storage: Storage, uploads: Uploads) -> None:
+    def __init__(self, storage: Storage, uploads: Uploads, names: Sequence[str] = ()) -> None:
+        """names: those that the registry has besides localhost."""
+        self._names = names
         self._storage = storage
         self._uploads = uploads
         self._routes: Mapping[str, Mapping[str, Handler]] = {
@@ -54,7 +56,7 @@ class Api:
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         try:
-            refuse_pages(request.headers)
+            refuse_pages(request.headers, self._names)
             response = await self._route(request)
         except Refusal as e:
             response = _refused(e)

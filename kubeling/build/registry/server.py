@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from functools import partial
 from pathlib import Path
@@ -17,7 +17,7 @@ from pydantic_settings import SettingsConfigDict
 from kcore.config import Config
 from kcore.contracts.registry import FOLDER
 from kcore.env import Env
-from kcore.ip import IPV6
+from kcore.ip import IPV6, split_address
 from kcore.process import Ready
 from kcore.tasks import BadSetting
 from kubeling.build.registry.access import LOCALHOST, Guard, socket_of
@@ -39,12 +39,16 @@ class RegistryConfig(Config):
 
     port: int = Field(ge=1, le=65535, description='Port on 127.0.0.1 and ::1.')
     image_dir: Path = Field(description="The nodes' --image-dir.")
+    name: str = Field('', description='A host name of the registry besides localhost.')
+    listen_for_pods: str = Field('', description="A loopback HOST:PORT at which the user's pods may push and pull.")
 
 
 async def run(config: RegistryConfig, env: Env, ready: Ready) -> None:
     storage = Storage(env, config.image_dir / FOLDER)
     uploads = Uploads(env, storage.files.root / 'uploads')
-    async with serving(env, Api(storage, uploads), config.port):
+    for_pods = [split_address(config.listen_for_pods)] if config.listen_for_pods else []
+    names = [*config.name.lower().split(), *(host for host, _ in for_pods)]
+    async with serving(env, Api(storage, uploads, names), config.port, for_pods):
         log.info('serving', port=config.port)
         ready()
         while True:
@@ -59,7 +63,7 @@ async def run(config: RegistryConfig, env: Env, ready: Ready) -> None:
 
 
 @asynccontextmanager
-async def serving(env: Env, api: Api, port: int) -> AsyncIterator[None]:
+async def serving(env: Env, api: Api, port: int, for_pods: Sequence[tuple[str, int]] = ()) -> AsyncIterator[None]:
     """Listen at both addresses of `localhost`: another user who took one of them would get the owner's pushes.
 
     Raises BadSetting.
@@ -71,9 +75,10 @@ async def serving(env: Env, api: Api, port: int) -> AsyncIterator[None]:
     assert runner.server is not None
     async with AsyncExitStack() as stack:
         stack.push_async_callback(runner.cleanup)
-        for host in LOCALHOST if _has_ipv6() else LOCALHOST[:1]:
+        local = [(host, port) for host in (LOCALHOST if _has_ipv6() else LOCALHOST[:1])]
+        for address in (*local, *for_pods):
             try:
-                stack.enter_context(closing(await env.net.listen(partial(Guard, runner.server), host, port)))
+                stack.enter_context(closing(await env.net.listen(partial(Guard, runner.server), *address)))
             except OSError as e:
                 raise BadSetting(f'--port: {e.strerror}') from e
         if not _knows_users(port):
