@@ -27,6 +27,7 @@ SECTIONS = {
     'Clusters on this machine': {
         'cluster': 'kctl.verbs.cluster:command',
         'kind': 'kctl.verbs.kind:command',
+        'docker': 'kctl.verbs.docker:command',
         'envtest': 'kctl.verbs.envtest:command',
         'image': 'kctl.verbs.image:command',
         'shell': 'kctl.verbs.shell:command',

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 
 import click
@@ -27,21 +28,26 @@ class ImageCommands(Commands):
     """Imports the builder only for its own commands."""
 
     BUILDER = ('build', 'prune')
+    LOCAL = ('inspect', 'login', 'logout', 'push', 'save', 'tag')
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return sorted((*self.commands, *self.BUILDER))
+        return sorted((*self.commands, *self.BUILDER, *self.LOCAL))
+
+    def sections(self, ctx: click.Context) -> Mapping[str, Iterable[str]]:
+        return {'Local images': sorted((*self.BUILDER, *self.LOCAL)), 'Images on the nodes': sorted(self.commands)}
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in self.BUILDER:
+        if cmd_name not in (*self.BUILDER, *self.LOCAL):
             return super().get_command(ctx, cmd_name)
         with imports.quickly():
-            from kctl.verbs import image_build  # noqa: PLC0415 — the other commands start faster without it
-        return image_build.build if cmd_name == 'build' else image_build.prune
+            module = import_module('kctl.verbs.image_build' if cmd_name in self.BUILDER else 'kctl.verbs.image_local')
+        found: click.Command = getattr(module, cmd_name)
+        return found
 
 
 @click.group('image', cls=ImageCommands)
 def command() -> None:
-    """Build, load, list, pull and remove the images on the nodes of a Kubeling cluster."""
+    """Build, tag and push images, and manage those on the nodes of a Kubeling cluster."""
 
 
 @command.command(cls=Verb)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from functools import wraps
+from dataclasses import dataclass, replace
+from functools import partial, wraps
 from typing import Any
 
 import click
@@ -14,6 +14,7 @@ from kclient.blocking.errors import CommandError
 from kcore.env import Env
 from kctl.verbs.image_delivery import Delivery
 from kctl.verbs.image_forwarding import forward_unless_linux
+from kctl.verbs.image_local import AS_DOCKER, PLATFORM_VARIABLE, configured_registries
 from kctl.verbs.image_nodes import NODES
 from kctl.verbs.lib.flags import FALSE, listed, together
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
@@ -114,6 +115,8 @@ def build(session: Session, directory: str, flags: Flags) -> int:
 
     With - as DIRECTORY, standard input is a tar archive of the files, or a Dockerfile that needs none.
     """
+    if AS_DOCKER in click.get_current_context().meta:  # Docker's --load means its own store, and no cluster
+        flags = replace(flags, load=False, platform=flags.platform or os.environ.get(PLATFORM_VARIABLE, ''))
     command = _Command(session, flags, Env.real())
     try:
         with at(0):
@@ -148,7 +151,7 @@ class _Command:
         arguments = build_flags.arguments(self.flags, self.env)
         request = None if directory == STANDARD_INPUT else self._read(directory, self.flags.file, arguments)
         wanted = [outputs.parse(text) for text in self.flags.output]
-        options = build_flags.options(self.flags, wanted, arguments)
+        options = build_flags.options(self.flags, wanted, arguments, partial(configured_registries, self.session))
         progress = self._progress(list(options.around.secrets.values()))
         for flag in click.get_current_context().meta.get(_IGNORED, ()):
             progress.warn(f'{flag} has no effect.')

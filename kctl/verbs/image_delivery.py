@@ -6,13 +6,12 @@ import asyncio
 import json
 import os
 import shutil
-import stat
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO
 
 from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.errors import ConfigError
 from kcore.contracts import registry
 from kcore.env import Env
 from kctl.verbs.image_nodes import Node, load_images, nodes_of
@@ -28,6 +27,7 @@ from kubeling.build.flags import Flags
 from kubeling.build.images import Image
 from kubeling.build.outputs import Output
 from kubeling.build.progress import Progress
+from kubeling.cluster.archives.destinations import destination
 
 
 class Delivery:
@@ -50,10 +50,10 @@ class Delivery:
         self._nodes: list[Node] = []
         if not self.names or load is False or (load is None and (push or wanted)):
             return
-        if flags.load or flags.nodes or session.flags.files() or 'KUBERNETES_SERVICE_HOST' in os.environ:
+        if flags.load or flags.nodes or _names_a_cluster(session):
             self._find_nodes(session)
         else:
-            progress.say('There is no kubeconfig, so the image will be only in the cache of the builder.')
+            progress.say('No kubeconfig names a cluster, so the image will be only in the cache of the builder.')
 
     def _check(self, *, needs_name: bool) -> None:
         if any(name.digest for name in self.names):
@@ -91,10 +91,12 @@ class Delivery:
             cache.verify(digests)
         for name in self.names:
             images.keep(cache, image, name)
+        if not self.names and not written:
+            images.keep(cache, image, None)
         pushed_as = ''
         for name in self._pushed:
             with self._progress.step(f'pushing {name}'):
-                pushed_as = asyncio.run(builder.inputs.remote.push(image, name))
+                pushed_as = digest_of(asyncio.run(builder.inputs.remote.push(image, name)))
                 self._progress.say(f'  pushed {name.name}@{pushed_as}')
         for output in written:
             with _naming(output.path):
@@ -115,9 +117,9 @@ class Delivery:
         elif output.kind == outputs.LAYOUT:
             self._write_layout(cache, image, output.path)
         else:
-            with _opened(output.path, cache.env) as out:
+            with destination(output.path, cache.env) as out:
                 if output.kind == outputs.ARCHIVE:
-                    images.write_archive(cache, image, self.names, out)
+                    images.write_archive(cache, {image: self.names}, out)
                 else:
                     builder.export_archive(image, out)
 
@@ -126,10 +128,10 @@ class Delivery:
         os.makedirs(os.path.join(directory, os.path.dirname(images.blob_path(image.id))), exist_ok=True)
         for layer in image.layers:
             path = os.path.join(directory, images.blob_path(layer.digest))
-            with cache.blob(layer.digest).open('rb') as blob, _opened(path, cache.env) as out:
+            with cache.blob(layer.digest).open('rb') as blob, destination(path, cache.env) as out:
                 shutil.copyfileobj(blob, out)
-        for name, data in images.documents(cache, image, self.names).items():
-            with _opened(os.path.join(directory, name), cache.env) as out:
+        for name, data in images.documents(cache, {image: self.names}).items():
+            with destination(os.path.join(directory, name), cache.env) as out:
                 out.write(data)
 
     def _report(self, cache: Cache, image: Image, pushed_as: str) -> None:
@@ -145,7 +147,7 @@ class Delivery:
             }
             texts[self._flags.metadata_file] = json.dumps(metadata, indent=2)
         for path, text in texts.items():
-            with _naming(path), _opened(path, cache.env) as out:
+            with _naming(path), destination(path, cache.env) as out:
                 out.write(text.encode())
 
 
@@ -164,33 +166,19 @@ def _naming(path: str) -> Iterator[None]:
         raise CommandError(f'{path} cannot be written: {e}') from e
 
 
-@contextmanager
-def _opened(path: str, env: Env) -> Iterator[IO[bytes]]:
-    """A stream to a destination. A file replaces an earlier one only when it is finished, and keeps its mode."""
-    from kubeling.cluster.archives.backup.file import new_file  # noqa: PLC0415 — a build that writes no file needs none of its imports
+def _names_a_cluster(session: Session) -> bool:
+    """Whether there is a cluster to load into. `kind delete cluster` leaves a kubeconfig without one."""
+    if session.flags.kubeconfig or session.flags.context:
+        return True
+    files = [file for file in session.flags.files() if file.exists()]
+    if not files:
+        return 'KUBERNETES_SERVICE_HOST' in os.environ
+    from kclient.kubefile import KubeFiles  # noqa: PLC0415 — a build without a cluster reads no YAML
 
-    if path == outputs.STANDARD_OUTPUT:
-        with os.fdopen(os.dup(1), 'wb') as out:
-            yield out
-    elif os.path.abspath(path).startswith(('/dev/std', '/dev/fd/', '/proc/')) or _is_special(path):
-        with Path(path).open('wb') as out:
-            yield out
-    else:
-        with new_file(Path(os.path.realpath(path)), env, lambda _written: None) as draft:
-            os.fchmod(draft.fileno(), _mode_for(path))
-            yield draft
-
-
-def _is_special(path: str) -> bool:
-    return os.path.exists(path) and not os.path.isfile(path)
-
-
-def _mode_for(path: str) -> int:
-    if os.path.exists(path):
-        return stat.S_IMODE(os.stat(path).st_mode)
-    umask = os.umask(0o077)
-    os.umask(umask)
-    return 0o666 & ~umask
+    try:
+        return bool(KubeFiles(files, Env.real()).current_context)
+    except ConfigError as e:
+        raise CommandError(str(e)) from None
 
 
 def _own_registry(session: Session) -> str:

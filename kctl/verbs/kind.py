@@ -26,7 +26,7 @@ from kctl.verbs.lib.settings import settings_options, user_defaults
 from kctl.verbs.lib.suggestions import Commands
 from knode.node.errors import ImageError
 from kubeling import files
-from kubeling.cluster.compat import launchers, nearest
+from kubeling.cluster.compat import launchers, nearest, shell
 from kubeling.cluster.compat.kind import clusters, images, kubeconfig
 from kubeling.cluster.container import placement
 from kubeling.cluster.container.request import StartRequest
@@ -136,6 +136,15 @@ def install(directory: Path) -> None:
     """Write a program named kind into a directory. It never replaces another program."""
     launchers.write(directory, {'kind': launchers.module('kctl', 'kind')}, Env.real())
     say(str(directory.absolute() / 'kind'))
+
+
+@command.command('env')
+@click.option('--shadow-docker', is_flag=True, help="Use Kubeling's docker even if a real one works.")
+def environment(*, shadow_docker: bool) -> None:
+    """Print the command that gives this shell `kind` and `docker`: `eval "$(kctl kind env)"`."""
+    say(shell.setup(Env.real(), _remark, shadow_docker=shadow_docker))
+    if sys.stdout.isatty():
+        _remark('# To apply this, run: eval "$(kctl kind env)"')
 
 
 @command.command()

@@ -31,9 +31,10 @@ from kubeling.build.copying import copy_into
 from kubeling.build.errors import BuildError, DamagedCache, at
 from kubeling.build.forks import isolated
 from kubeling.build.images import Image, Layer
-from kubeling.build.inputs import Inputs, Registries
+from kubeling.build.inputs import Inputs
 from kubeling.build.layers import Trees
 from kubeling.build.progress import Progress
+from kubeling.build.registries import Registries
 from kubeling.build.running import Surroundings
 from kubeling.build.sandbox import BuildSandbox, available_ids, choose
 from kubeling.build.sources import OpenDirectory, Pick, Source

@@ -3,6 +3,7 @@
     v1/lock                          shared by the builds that run; trimming needs it alone
     v1/blobs/<digest>                a packed layer or a download
     v1/records/<key>                 a small fact: the result of a step, an image, the digests of a context's files
+    v1/names/<key>                   the name of the image in that record, so that images can be listed
     v1/trees-<ids>/<chain>/fs        an unpacked layer
     v1/mounts-<ids>/<key>/fs         the content of a cache mount
     v1/drafts/<build>/               work in progress
@@ -67,7 +68,7 @@ def opened(env: Env) -> Iterator[Cache]:
     root.chmod(0o700)  # layers have set-uid programs, and must not inherit a set-gid bit
     with (root / 'lock').open('ab') as lock:
         fcntl.flock(lock, fcntl.LOCK_SH)
-        for name in ('blobs', 'records', 'drafts'):
+        for name in ('blobs', 'records', 'names', 'drafts'):
             env.disk.mkdir(root / name)
         yield Cache(env, root, lock.fileno())
 
@@ -78,6 +79,7 @@ class Cache:
     def __init__(self, env: Env, root: Path, lock: int) -> None:
         self.env = env
         self.root = root
+        self.names = root / 'names'
         self._lock = lock
         self.drafts = root / 'drafts' / env.new_uid()[:8]
         """This build's own directory. It is made by the first `draft`."""
@@ -131,6 +133,10 @@ class Cache:
 
     def record(self, key: str, fact: dict[str, Any]) -> None:
         self.write(self.root / 'records' / key, fact)
+
+    def forget(self, key: str) -> None:
+        (self.root / 'records' / key).unlink(missing_ok=True)
+        (self.names / key).unlink(missing_ok=True)
 
     def read(self, path: Path) -> dict[str, Any]:
         try:

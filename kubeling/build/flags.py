@@ -7,22 +7,23 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from kcore.env import Env
 from kcore.ip import ip_address
-from knode.images.reference import DOCKER_HUB, parse
+from knode.images.reference import parse
 from knode.images.registry import manifests
 from knode.node.errors import ImageError
 from kubeling.build import contexts
 from kubeling.build.actions import fields
 from kubeling.build.build import Options
 from kubeling.build.errors import BuildError
-from kubeling.build.inputs import Registries
 from kubeling.build.outputs import Output
 from kubeling.build.plan import ARCHIVE, EPOCH, Request
+from kubeling.build.platforms import Platform
+from kubeling.build.registries import Registries
 from kubeling.build.running import Surroundings
 from kubeling.build.steps import Context
 
@@ -97,7 +98,7 @@ def request(flags: Flags, context: Context, given: dict[str, str]) -> Request:
     sources = _pairs('build-context', flags.build_context)
     return Request(
         context,
-        manifests.architecture_of(os.uname().machine),
+        Platform.own().architecture,
         platform=flags.platform,
         target=flags.target,
         arguments=given,
@@ -107,12 +108,13 @@ def request(flags: Flags, context: Context, given: dict[str, str]) -> Request:
     )
 
 
-def options(flags: Flags, outputs: Sequence[Output], given: dict[str, str]) -> Options:
+def options(
+    flags: Flags,
+    outputs: Sequence[Output],
+    given: dict[str, str],
+    configured: Callable[[], Sequence[Registries]] = tuple,
+) -> Options:
     """Make the builder's options from the flags. given: the build arguments. Raises BuildError, ImageError, OSError."""
-    mirrors: dict[str, str] = {}
-    for mirror in flags.registry_mirror:
-        host, _, url = mirror.rpartition('=')
-        mirrors[host or DOCKER_HUB] = f'{mirrors.get(host or DOCKER_HUB, "")} {url}'
     insecure = [parse(name).host for output in outputs if output.insecure for name in (*output.names, *flags.tags)]
     proxies: dict[str, str] = {}
     for name, value in given.items():
@@ -125,7 +127,7 @@ def options(flags: Flags, outputs: Sequence[Output], given: dict[str, str]) -> O
         offline=flags.network == 'none',
     )
     return Options(
-        Registries(mirrors, (*flags.insecure_registry, *insecure), flags.pull),
+        Registries(flags.registry_mirror, (*flags.insecure_registry, *insecure), flags.pull, configured),
         around,
         no_cache=flags.no_cache,
         no_cache_stages=[name.lower() for name in flags.no_cache_filter],

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import tarfile
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from io import BytesIO
@@ -42,7 +42,7 @@ class Image:
     config_text: bytes
     layers: tuple[Layer, ...]
     pulled_as: str = ''
-    """The digest that the image's name had at its registry; empty if it was not pulled."""
+    """The digest that the image's name had at its registry; empty if it was neither pulled nor pushed."""
 
     @property
     def id(self) -> str:
@@ -53,21 +53,62 @@ class Image:
         return manifests.decode(self.config_text, 'configuration')
 
 
-def keep(cache: Cache, image: Image, name: Reference, pulled_for: Platform | None = None) -> None:
-    """Record an image under a name. pulled_for: the platform that a registry was asked for."""
-    fact = {'config': image.config_text.decode(), 'layers': image.layers, 'pulled_as': image.pulled_as}
-    cache.record(_key(name, pulled_for), fact)
+class Entry(NamedTuple):
+    """An image under one of its names, or without a name."""
+
+    name: Reference | None
+    image: Image
+
+    @property
+    def pinned(self) -> str:
+        """The repository with the image's digest there; empty if it was neither pulled nor pushed."""
+        return f'{self.name.name}@{self.image.pulled_as}' if self.name and self.image.pulled_as else ''
 
 
-def _key(name: Reference, pulled_for: Platform | None) -> str:
-    return key_of('image', name.key, str(pulled_for).removeprefix('linux/') if pulled_for else '')
+def keep(cache: Cache, image: Image, name: Reference | None, pulled_for: Platform | None = None) -> None:
+    """Record an image under a name, or by its id.
+
+    pulled_for: the platform for which a build has pulled it as a base. Such an image is not among the `entries`.
+    """
+    key = _key(name.key if name else image.id, pulled_for)
+    cache.record(key, {'config': image.config_text.decode(), 'layers': image.layers, 'pulled_as': image.pulled_as})
+    if pulled_for is None:
+        cache.write(cache.names / key, {'name': name.key if name else ''})
+
+
+def forget(cache: Cache, entry: Entry) -> None:
+    cache.forget(_key(entry.image.id))
+    if entry.name:
+        cache.forget(_key(entry.name.key))
+
+
+def entries(cache: Cache) -> list[Entry]:
+    """The user's images, sorted by name."""
+    found = []
+    for path in cache.names.iterdir():
+        name = cache.read(path).get('name')
+        image = _recall(cache, path.name)
+        if image and name is not None:
+            found.append(Entry(parse(name) if name else None, image))
+    named = {image.id for name, image in found if name}
+    shown = [entry for entry in found if entry.name or entry.image.id not in named]
+    return sorted(shown, key=lambda entry: str(entry.name))
+
+
+def _key(name: str, pulled_for: Platform | None = None) -> str:
+    return key_of('image', name, str(pulled_for).removeprefix('linux/') if pulled_for else '')
 
 
 def find(cache: Cache, name: Reference, pulled_for: Platform | None = None) -> Image | None:
     """The image that `keep` has recorded, if the cache still has all of it."""
-    found = cache.recall(_key(name, pulled_for))
+    return _recall(cache, _key(name.key, pulled_for))
+
+
+def _recall(cache: Cache, key: str) -> Image | None:
+    found = cache.recall(key)
     if not found:
         return None
+    cache.use(cache.names / key)
     layers = tuple(Layer(*layer) for layer in found['layers'])
     image = Image(found['config'].encode(), layers, found.get('pulled_as', ''))
     return image if all(cache.has_blob(layer.digest, layer.size) for layer in image.layers) else None
@@ -82,7 +123,7 @@ def built(name: str) -> Iterator[ArchivedImage | None]:
         return
     with opened(Env.real()) as cache, ExitStack() as stack:
         image = find(cache, reference)
-        yield stack.enter_context(as_archived(cache, image, [reference])) if image else None
+        yield stack.enter_context(as_archived(cache, image, [reference], image.pulled_as)) if image else None
 
 
 @contextmanager
@@ -98,10 +139,15 @@ def as_archived(cache: Cache, image: Image, names: Sequence[Reference], digest: 
 def from_archive(cache: Cache, path: Path, platform: Platform) -> Image:
     """Copy the image of an OCI layout or of `docker save` into the cache. Raises ImageError, OSError."""
     with open_archive(path) as found:
-        image = found[0] if len(found) == 1 else _best(found, platform)
-        manifests.check_runnable(image.config, len(image.layers))
-        pairs = zip(image.layers, image.config.diff_ids, strict=True)
-        return Image(image.config_text, tuple(Layer(*store(cache, blob.chunks()), diff_id) for blob, diff_id in pairs))
+        return copied(cache, found, platform)
+
+
+def copied(cache: Cache, found: Sequence[ArchivedImage], platform: Platform) -> Image:
+    """Copy the image that fits a platform best into the cache. Raises ImageError, OSError."""
+    image = found[0] if len(found) == 1 else _best(found, platform)
+    manifests.check_runnable(image.config, len(image.layers))
+    pairs = zip(image.layers, image.config.diff_ids, strict=True)
+    return Image(image.config_text, tuple(Layer(*store(cache, blob.chunks()), diff_id) for blob, diff_id in pairs))
 
 
 def _best(found: Sequence[ArchivedImage], platform: Platform) -> ArchivedImage:
@@ -133,28 +179,33 @@ def manifest(cache: Cache, image: Image) -> bytes:
     return encode({'schemaVersion': 2, 'mediaType': manifests.MANIFESTS[0], 'config': config, 'layers': layers})
 
 
-def documents(cache: Cache, image: Image, names: Sequence[Reference]) -> dict[str, bytes]:
-    """The JSON files of an image's archive, by path. They make it an OCI layout that `docker load` also reads.
+def documents(cache: Cache, named: Mapping[Image, Sequence[Reference]]) -> dict[str, bytes]:
+    """The JSON files of an archive of images, by path. They make it an OCI layout that `docker load` also reads.
 
     Each comes after those that it names.
     """
-    text = manifest(cache, image)
-    entry = _descriptor(manifests.MANIFESTS[0], manifests.digest_of(text), len(text))
-    named = [
-        entry | {'annotations': {'io.containerd.image.name': str(name), 'org.opencontainers.image.ref.name': name.tag}}
-        for name in names
-    ]
-    paths = [blob_path(layer.digest) for layer in image.layers]
-    return {
-        blob_path(image.id): image.config_text,
-        blob_path(entry['digest']): text,
+    blobs = {}
+    index = []
+    for_docker = []
+    for image, names in named.items():
+        text = manifest(cache, image)
+        entry = _descriptor(manifests.MANIFESTS[0], manifests.digest_of(text), len(text))
+        blobs |= {blob_path(image.id): image.config_text, blob_path(entry['digest']): text}
+        index += [entry | {'annotations': _annotations(name)} for name in names] or [entry]
+        paths = [blob_path(layer.digest) for layer in image.layers]
+        for_docker.append({'Config': blob_path(image.id), 'RepoTags': list(map(str, names)), 'Layers': paths})
+    return blobs | {
         'oci-layout': encode({'imageLayoutVersion': '1.0.0'}),
-        'manifest.json': encode([{'Config': blob_path(image.id), 'RepoTags': list(map(str, names)), 'Layers': paths}]),
-        'index.json': encode({'schemaVersion': 2, 'mediaType': manifests.INDEXES[0], 'manifests': named or [entry]}),
+        'manifest.json': encode(for_docker),
+        'index.json': encode({'schemaVersion': 2, 'mediaType': manifests.INDEXES[0], 'manifests': index}),
     }
 
 
-def write_archive(cache: Cache, image: Image, names: Sequence[Reference], out: IO[bytes]) -> None:
+def _annotations(name: Reference) -> dict[str, str]:
+    return {'io.containerd.image.name': str(name), 'org.opencontainers.image.ref.name': name.tag}
+
+
+def write_archive(cache: Cache, named: Mapping[Image, Sequence[Reference]], out: IO[bytes]) -> None:
     """Write an archive that is both an OCI layout and what `docker load` reads."""
     with tarfile.open(fileobj=out, mode='w|', bufsize=1 << 18) as archive:
 
@@ -163,9 +214,9 @@ def write_archive(cache: Cache, image: Image, names: Sequence[Reference], out: I
             member.size = size
             archive.addfile(member, content)
 
-        for name, data in documents(cache, image, names).items():
+        for name, data in documents(cache, named).items():
             add(name, len(data), BytesIO(data))
-        for layer in dict.fromkeys(image.layers):
+        for layer in dict.fromkeys(layer for image in named for layer in image.layers):
             with cache.blob(layer.digest).open('rb') as file:
                 add(blob_path(layer.digest), layer.size, file)
 

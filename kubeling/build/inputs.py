@@ -6,9 +6,8 @@ import asyncio
 import os
 import posixpath
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -24,6 +23,7 @@ from kubeling.build.images import Image, Layer
 from kubeling.build.layers import Trees
 from kubeling.build.platforms import Platform
 from kubeling.build.progress import Progress
+from kubeling.build.registries import Registries
 from kubeling.build.sandbox import BuildSandbox
 from kubeling.build.sources import Digests, OpenDirectory, Pick, Source
 from kubeling.build.steps import Context, Download, Files, Inline, Stage
@@ -39,16 +39,6 @@ class Input(NamedTuple):
     """A hash of the files' names, modes, owners and contents."""
     picks: Callable[[], list[Pick]]
     """A function that returns the files. Call it only in a child process of `forks.isolated`."""
-
-
-@dataclass(frozen=True, slots=True)
-class Registries:
-    """A build's settings for image registries."""
-
-    mirrors: Mapping[str, str] = field(default_factory=dict)
-    """The URLs of the mirrors of each registry, separated by blanks."""
-    insecure: Sequence[str] = ()
-    always_pull: bool = False
 
 
 class Inputs:
@@ -70,10 +60,7 @@ class Inputs:
 
     @cached_property
     def remote(self) -> Remote:
-        from knode.images.registry.hosts import Hosts  # noqa: PLC0415
-        from kubeling.build.remote import Remote  # noqa: PLC0415 — its imports take longer than most rebuilds
-
-        return Remote(self._cache, Hosts.of(self._registries.mirrors, self._registries.insecure), self._progress)
+        return self._registries.client(self._cache, self._progress)
 
     def image(self, source: str | Path, platform: Platform) -> Image:
         """The image of an archive, or one that was built with this name, or else that of the registry."""

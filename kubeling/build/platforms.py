@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable
 from typing import NamedTuple, TypeVar
@@ -36,6 +37,11 @@ class Platform(NamedTuple):
         if architecture == 'arm':
             return cls(architecture, variant or _IMPLIED['arm'])
         return cls(architecture, '' if variant == _IMPLIED.get(architecture) else variant)
+
+    @classmethod
+    def own(cls) -> Platform:
+        """The platform of this machine."""
+        return cls.of(os.uname().machine)
 
     @classmethod
     def parse(cls, text: str, own: Platform) -> Platform:

@@ -7,14 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import os
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from email.utils import parsedate_to_datetime
 from functools import partial
-from pathlib import Path
 from typing import Any, TypeVar
 
 import aiohttp
@@ -26,9 +24,10 @@ from kcore.tasks import causes, start
 from knode.images.reference import Reference
 from knode.images.registry import manifests
 from knode.images.registry.client import CONNECT_S, PULL_DENIED, SILENCE_S, USER_AGENT, RegistrySession, Repository
-from knode.images.registry.dockerconfig import docker_logins
+from knode.images.registry.dockerconfig import docker_logins, user_directory
 from knode.images.registry.download import CHUNK_BYTES, download
 from knode.images.registry.hosts import Endpoint, Hosts
+from knode.images.registry.keyring import Keyring, Login
 from knode.images.registry.manifests import Descriptor
 from knode.images.registry.proxies import SOCKS, proxy_of
 from knode.images.registry.puller import DOWNLOADS_MAX
@@ -75,8 +74,7 @@ class Remote:
         self, web: RegistrySession, endpoint: Endpoint, name: Reference, *, pushing: bool = False
     ) -> list[Repository]:
         """The repository at an endpoint, once for each login that may fit."""
-        directory = Path(os.environ.get('DOCKER_CONFIG') or Path.home() / '.docker')
-        keyring = await docker_logins(web.env, directory, [endpoint.host])
+        keyring = await docker_logins(web.env, user_directory(), [endpoint.host])
         logins = keyring.logins(f'{endpoint.host}/{name.repository}') or (None,)
         return [Repository(web, endpoint, name.repository, login, keyring, pushing=pushing) for login in logins]
 
@@ -145,9 +143,24 @@ class Remote:
         layers = tuple(Layer(blob.digest, blob.size, diff_id) for blob, diff_id in pairs)
         return Image(resolved.config_text, layers, resolved.digest)
 
-    async def push(self, image: Image, name: Reference) -> str:
-        """Push an image, and return the digest of its manifest."""
-        image = replace(image, layers=tuple(map(self._compressed, image.layers)))
+    async def manifest(self, name: Reference) -> bytes:
+        """The manifest or the index that a name has at its registry."""
+        path = f'manifests/{name.target}'
+        return await self._from_first(name, lambda found: found.document(path), f'no such manifest: {name}: ')
+
+    async def check_login(self, host: str, login: Login) -> None:
+        """Raise BuildError unless a registry accepts the login."""
+        async with self._web() as web:
+            root = Repository(web, self._endpoints(Reference(host, ''))[-1], '', login, Keyring())
+            try:
+                (await root.request('GET', '', {})).release()
+            except (RegistryRefused, RegistryUnreachable) as e:
+                why = str(e).replace(PULL_DENIED, 'unauthorized')
+                raise BuildError(f'the login to {host} failed: {why}') from e
+
+    async def push(self, local: Image, name: Reference) -> bytes:
+        """Push an image, record its digest with its name, and return its manifest."""
+        image = replace(local, layers=tuple(map(self._compressed, local.layers)))
         self.cache.verify(layer.digest for layer in image.layers)
         blobs = [(layer.digest, layer.size) for layer in image.layers] + [images.store(self.cache, [image.config_text])]
         text = images.manifest(self.cache, image)
@@ -165,7 +178,8 @@ class Remote:
                     why = str(e)
                     break
                 else:
-                    return manifests.digest_of(text)
+                    images.keep(self.cache, replace(local, pulled_as=manifests.digest_of(text)), name)
+                    return text
         raise BuildError(f'{name} cannot be pushed: {why}')
 
     async def _push(self, repository: Repository, blobs: list[tuple[str, int]], tag: str, manifest: bytes) -> None:

@@ -41,9 +41,14 @@ def identity(pid: int) -> bytes:
 
 
 def running(layout: Layout, component: str, env: Env) -> psutil.Process | None:
+    """The live process of a component."""
+    return named_in(layout.pid_file(component), env)
+
+
+def named_in(pid_file: Path, env: Env) -> psutil.Process | None:
     """The live process that a pid file names."""
     try:
-        known = orjson.loads(env.disk.read(layout.pid_file(component)))
+        known = orjson.loads(env.disk.read(pid_file))
         found = psutil.Process(known['pid'])
         return found if _is(found, known) else None
     except (FileNotFoundError, ValueError, KeyError, TypeError, psutil.Error):

@@ -12,6 +12,7 @@ import shutil
 import stat
 from pathlib import Path
 
+from kcore.contracts.registry import NAMES_FOLDER
 from kcore.env import Env
 from kubeling.cluster.container import record
 from kubeling.cluster.directory import hints, removal, supervisors
@@ -26,6 +27,11 @@ NAME = re.compile(r'[a-z0-9]([-.a-z0-9]{0,47}[a-z0-9])?')
 
 def _home() -> Path:
     return (user_folder('XDG_DATA_HOME', '.local/share') / 'kind').resolve()
+
+
+def registry_names() -> Path:
+    """The folder in which the nodes of all clusters look up registries."""
+    return _home() / NAMES_FOLDER
 
 
 def data_of(name: str) -> Path:

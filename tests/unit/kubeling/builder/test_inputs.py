@@ -11,9 +11,10 @@ from knode.node.linux.userns import Ids
 from kubeling.build import cache, images
 from kubeling.build.errors import BuildError
 from kubeling.build.forms import PlainForm
-from kubeling.build.inputs import Inputs, Registries
+from kubeling.build.inputs import Inputs
 from kubeling.build.platforms import Platform
 from kubeling.build.progress import Progress
+from kubeling.build.registries import Registries
 from kubeling.build.runners import OneIdRunner
 from kubeling.build.sandbox import BuildSandbox
 from kubeling.build.steps import Download

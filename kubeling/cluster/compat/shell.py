@@ -1,0 +1,47 @@
+"""`kctl kind env`: puts `kind` and `docker` on the PATH of one shell."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shlex
+import shutil
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from kcore.env import Env
+from kubeling.cluster.compat import launchers
+from kubeling.cluster.container.engine import Engine
+from kubeling.cluster.errors import ClusterError
+from kubeling.files import user_folder
+
+
+def setup(env: Env, remark: Callable[[str], None], *, shadow_docker: bool) -> str:
+    """Write the programs, and return the shell's command. Raises ClusterError, CommandError, OSError.
+
+    Each program of each installation has its own folder, so that a call changes nothing for another shell.
+    """
+    home = user_folder('XDG_DATA_HOME', '.local/share') / 'programs'
+    if os.pathsep in str(home):
+        raise ClusterError(f'{home} cannot be on the PATH; set XDG_DATA_HOME to a directory without a colon.')
+    others = os.pathsep.join(folder for folder in os.get_exec_path() if not Path(folder).is_relative_to(home))
+    names = ['kind']
+    real = shutil.which('docker', path=others)
+    if real and not shadow_docker and _works(real):
+        remark(f'{real} works and stays in use. For a script that reaches nodes through it, add --shadow-docker.')
+    else:
+        names.append('docker')
+    installation = home / hashlib.sha256(os.fsencode(sys.executable)).hexdigest()[:12]
+    for name in names:
+        launchers.write(installation / name, {name: launchers.module('kctl', name)}, env)
+    path = os.pathsep.join((*(str(installation / name) for name in names), others))
+    return f'export PATH={shlex.quote(path)}'
+
+
+def _works(program: str) -> bool:
+    try:
+        Engine(program).require_running()
+    except (ClusterError, OSError):
+        return False
+    return True
