@@ -52,6 +52,10 @@ class Endpoint(NamedTuple):
     """The name of the endpoint's pod, in the namespace of the Service; empty if the endpoint is not a pod."""
 
 
+Detour = Callable[[str, Endpoint], tuple[str, int] | None]
+"""A function of a test cluster. For a namespace and an endpoint, it may give the address that serves in its place."""
+
+
 def pod_name(endpoint: Obj) -> str:
     """The name of the pod behind an endpoint of an EndpointSlice, or behind an address of Endpoints."""
     reference = endpoint.get('targetRef') or {}
@@ -173,7 +177,14 @@ class Transport:
     """Sends requests to webhooks and aggregated servers. The connection pools open at the first use."""
 
     def __init__(
-        self, cache: Cache, env: Env, pods: Network, private: PrivateRanges, client_cert: tuple[str, str] | None = None
+        self,
+        cache: Cache,
+        env: Env,
+        pods: Network,
+        private: PrivateRanges,
+        client_cert: tuple[str, str] | None = None,
+        *,
+        detours: list[Detour] | None = None,
     ) -> None:
         """Set up the transport to webhooks and aggregated servers.
 
@@ -187,11 +198,8 @@ class Transport:
         self._pool = http.Pool(env, CONNECTIONS_MAX)
         self._pods = http.Pool(replace(env, net=pods), CONNECTIONS_MAX)
         self._context = lru_cache(TLS_CONTEXTS_MAX)(_context)
-        self.detours: list[Callable[[str, Endpoint], tuple[str, int] | None]] = []
-        """Functions of a test cluster. For a namespace and an endpoint, they give the address that serves in its place.
-
-        Such a server may make its certificate in virtual time, so certificates' dates are not checked meanwhile.
-        """
+        self.detours = [] if detours is None else detours
+        """While there is one, the dates of certificates are not checked: its server may live in virtual time."""
 
     def url(self, backend: Backend, path: str) -> str:
         """The URL of `path` at the backend, with a Service resolved to an endpoint. Raises EndpointUnknown."""

@@ -107,7 +107,7 @@ class ApiServer(Services):
         self.kubelets = Kubelets(config, env)
         self.pods = pods = NamedPods(env.net, self.cache, self.kubelets, PrivateRanges(config.private_ranges))
         self.transport = Transport(self.cache, env, pods, pods.private, config.proxy_client_pair)
-        self.webhooks = WebhookClient(Transport(self.cache, env, pods, pods.private))
+        self.webhooks = WebhookClient(Transport(self.cache, env, pods, pods.private, detours=self.transport.detours))
         self.manifests = manifests.load(config, env, self.catalog, self.schemas)
         self.admission = self._admission_chain()
         self.registry = Registry(self.cache, env, self.admission, self.schemas.node, self.catalog)

@@ -45,6 +45,7 @@ class Plan(NamedTuple):
     paths: dict[str, str]
     """The machine's path for each path in the pod. The longest match counts."""
     api_port: int
+    dns_port: int = 0
 
 
 class Memory:

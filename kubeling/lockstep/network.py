@@ -1,7 +1,7 @@
 """The calls that carry a socket address, and the pod's host name.
 
 A pod listens at free ports of the loopback address in place of those that it asks for. It reaches only localhost, and
-no name server. This keeps accidents on the machine; it is no isolation.
+the test's name server. This keeps accidents on the machine; it is no isolation.
 """
 
 from __future__ import annotations
@@ -91,15 +91,23 @@ class Network:
         else:
             data = _address(t, *_MESSAGE_NAME.unpack(t.read(t.arguments[1], _MESSAGE_NAME.size)))
         family = sockaddr.family_in(data)
-        return -errno.ECONNREFUSED if family and not self._destination(*sockaddr.decode(family, data)) else None
+        if family is None:
+            return None
+        host, port = sockaddr.decode(family, data)
+        if host in _LOCAL and port != _DNS_PORT:
+            return None
+        self._report('refused', join_address(host, port))
+        return -errno.ECONNREFUSED
 
     def _destination(self, host: str, port: int) -> Endpoint | None:
         """The real endpoint for one that the pod dials; None if it is refused."""
         if host == API_HOST:
             return _LOCALHOST, self._plan.api_port
-        if host in _LOCAL and port != _DNS_PORT:
+        if port == _DNS_PORT:
+            return _LOCALHOST, self._plan.dns_port
+        if host in _LOCAL:
             return self._bound.get(port, (host, port))
-        self._report('refused', join_address('' if port == _DNS_PORT else host, port))
+        self._report('refused', join_address(host, port))
         return None
 
 

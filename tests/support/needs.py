@@ -130,6 +130,7 @@ NEEDS: dict[str, Need] = {
     'loop-devices': Need(lambda: os.access('/dev/loop-control', os.W_OK), 'run as root where /dev/loop-control exists'),
     'mariadb': debian('mariadb-server', 'mariadbd'),
     'nginx': debian('nginx-light', 'nginx'),
+    'node': debian('nodejs', 'node'),
     'postgres': debian('postgresql-15', '/usr/lib/postgresql/15/bin/postgres'),
     'prometheus': debian('prometheus', 'prometheus'),
     'proot': debian('proot', 'proot'),

@@ -15,14 +15,14 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-import kubeling
 from kcore import linux
 from kcore.sim.live import LiveLoop
 from kubeling.lockstep.contract import MEMORY_BYTES, WAKE, Memory, Plan
 from kubeling.testing.clock import Clock
+from kubeling.testing.processes.lookups import name_server
 from kubeling.testing.processes.pacing import Pacer
 
-_ROOT = str(Path(kubeling.__file__).parent.parent)
+_ROOT = str(Path(__file__).parents[3])
 _MONITOR = f'import sys; sys.path.append({_ROOT!r}); from kubeling.lockstep.monitor import main; main()'
 _READ_BYTES = 1 << 16
 """The size of a pipe. A longer line is cut into several."""
@@ -92,6 +92,8 @@ class Execution:
         self._listeners = listeners
         self._pacer: Pacer | None = None
         with ExitStack() as cleanup, ExitStack() as passed:
+            if plan.hostname:
+                plan = plan._replace(dns_port=cleanup.enter_context(name_server(listeners.refused)))
             shared = _shared_file(plan, passed)
             if plan.virtual and sys.platform == 'linux':
                 memory = cleanup.enter_context(closing(Memory(shared)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import sys
 from collections.abc import Iterable, Iterator, Mapping
@@ -32,7 +33,7 @@ def in_pod(plan: Plan, spec: ContainerSpec, folder: Path, account: Mapping[str, 
 
     folder:   a new directory in that of the cluster, for the files of this start.
     account:  the files of the pod's service account.
-    needed:   further words that may be paths of the machine, which no mount must hide.
+    needed:   further texts that may hold paths of the machine, which no mount must hide.
     """
     paths = {os.path.normpath(mount.target): str(Path(mount.source, mount.sub_path)) for mount in spec.mounts}
     for source in paths.values():
@@ -41,10 +42,13 @@ def in_pod(plan: Plan, spec: ContainerSpec, folder: Path, account: Mapping[str, 
     if ACCOUNT in paths:  # the node would not renew its own token while the cluster is idle
         paths[ACCOUNT] = paths[ACCOUNT.removeprefix('/var')] = str(_write(folder / 'account', account))
     hosts = f'127.0.0.1 localhost {spec.hostname}\n::1 localhost\n{API_HOST} {" ".join(API_NAMES)}\n'
-    paths.setdefault('/etc/hosts', str(_write(folder, {'hosts': hosts.encode()}) / 'hosts'))
+    for file in _write(folder / 'etc', {'hosts': hosts.encode(), 'resolv.conf': b'nameserver 127.0.0.1\n'}).iterdir():
+        paths.setdefault(f'/etc/{file.name}', str(file))
     root = _linked_tree(folder / 'root', paths)
-    words = (*plan.argv, *needed, shutil.which(plan.argv[0]) or '', sys.prefix, str(folder))
-    kept = {path: path for path in _hidden(words, paths)}
+    paths.setdefault(_TMP, f'{root}{_TMP}')
+    program = os.path.realpath(shutil.which(plan.argv[0]) or plan.argv[0])
+    texts = (*plan.argv, *plan.env.values(), *needed, program, sys.prefix, sys.base_prefix, str(folder.resolve()))
+    kept = {path: path for path in _hidden(texts, paths)}
     missing = {path: f'{root}{path}' for path in _missing_parents(paths)}
 
     own = {name: value for name, value in spec.env.items() if not name.startswith('KUBELING_')}
@@ -88,10 +92,10 @@ def _missing_parents(paths: Mapping[str, str]) -> Iterator[str]:
                 yield str(parent)
 
 
-def _hidden(words: Iterable[str], paths: Mapping[str, str]) -> Iterator[str]:
-    """The entries of the machine's directories at mount points that lead to the paths among these words."""
-    for path in (Path(os.path.abspath(word)) for word in words if os.path.exists(word)):
-        for entry in (path, *path.parents):
-            source = paths.get(str(entry.parent))
-            if source and not os.path.exists(Path(source, entry.name)):
-                yield str(entry)
+def _hidden(texts: Iterable[str], paths: Mapping[str, str]) -> Iterator[str]:
+    """The entries of the machine's directories at mount points that these texts name, and that the volume lacks."""
+    text = '\n'.join(map(os.fspath, texts))
+    for target, source in paths.items():
+        for name in re.findall(rf'(?<![\w/]){re.escape(target)}/([^/:,\'"\n]+)', text):
+            if os.path.exists(f'{target}/{name}') and not os.path.exists(f'{source}/{name}'):
+                yield f'{target}/{name}'

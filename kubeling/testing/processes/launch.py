@@ -6,12 +6,12 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, fields
-from pathlib import Path
 from typing import Any
 
 from kapi.backends import Endpoint, EndpointUnknown
 from kcore.meta.objects import Obj, annotations_of, is_pod_ready, labels_of, name_of, spec_of, uid_of
 from kcore.meta.selectors import LabelSelector, from_label_selector, from_labels
+from kcore.meta.times import parse_time
 from knode.runtime.driver import ContainerSpec
 from kubeling.cluster.access.environment import variables
 from kubeling.lockstep.contract import Plan
@@ -23,7 +23,6 @@ from kubeling.testing.site import ADMIN
 from kubeling.testing.world import World
 
 POD_START_S = 300.0
-POD_READY_S = 60.0
 _DEFAULT_CONTAINER = 'kubectl.kubernetes.io/default-container'
 
 
@@ -81,19 +80,22 @@ class _Pods:
         return None
 
     def _can_serve(self) -> bool:
-        """Whether a pod is ready, if a Service selects them."""
+        """Whether the running pod is ready, or has had its time for that, or no Service selects it."""
+        found = self._running()
+        if found is None:
+            return False
+        pod = found[0]
         selectors = filter(None, (spec_of(service).get('selector') for service in self._stored('services')))
-        served = [pod for labels in selectors for pod in self.all() if from_labels(labels).matches(labels_of(pod))]
-        return not served or any(map(is_pod_ready, served))
+        is_selected = any(from_labels(labels).matches(labels_of(pod)) for labels in selectors)
+        age = self._cluster.clock.now() - parse_time(pod['metadata']['creationTimestamp'])
+        return is_pod_ready(pod) or not is_selected or age.total_seconds() > POD_START_S
 
-    async def started(self, *, first: bool) -> tuple[Obj, ContainerSpec]:
+    async def started(self) -> tuple[Obj, ContainerSpec]:
         """Wait for the newest pod whose container runs."""
         clock = self._cluster.clock
         await self._cluster._parts.catch_up()  # a fork's nodes write their volumes anew
         with clock.thawed():
-            await clock.wait(clock.poll(self._running), POD_START_S)
-            if first:  # a pod that stays unready is for the test to find
-                await clock.wait(clock.poll(self._can_serve), POD_READY_S)
+            await clock.wait(clock.poll(self._can_serve), POD_START_S)
         found = self._running()
         if found is None:
             cause = await self._cluster._diagnose()
@@ -175,11 +177,11 @@ class Launch:
 
     async def _as_pod(self, pods: _Pods, starts: int) -> Start:
         site = self.world.site
-        pod, spec = await pods.started(first=not starts)
+        pod, spec = await pods.started()
         account = pod['spec'].get('serviceAccountName') or 'default'
         token = await self.token_of(pods.namespace, account)
         files = {'token': token.encode(), 'namespace': pods.namespace.encode(), 'ca.crt': site.authority}
-        needed = (os.fspath(self.options.cwd or Path.cwd()), *(self.options.env or {}).values())
+        needed = (os.getcwd(), os.fspath(self.options.cwd or ''), *(self.options.env or {}).values())
         folder = site.folder / f'{self.name}-{starts}'
         plan = identity.in_pod(self._plan(pods.namespace, token), spec, folder, files, needed)
         if self.options.pod_args:

@@ -66,7 +66,7 @@ class Process:
         self.limits: list[str] = []
         """Sentences on what it asked for and did not get, such as virtual time."""
         self.refused: list[str] = []
-        """The addresses outside localhost that it has dialled as a pod. `:53` stands for the lookup of a name."""
+        """`HOST:PORT` for each of its attempts as a pod to leave localhost. `NAME:53` is the lookup of a name."""
         self.on_exit: list[Callable[[int], object]] = []
         """Functions that get the code of each exit that the test has not caused."""
         self.starts = 0
@@ -142,7 +142,7 @@ class Process:
             await self._end()
         if self._options.time == 'virtual' and not self._start.plan.virtual:
             self._note_limit('It runs in real time, because the cluster does.')
-        listeners = Listeners(self._note_line, self._note_limit, self._note_refusal, self._note_exit)
+        listeners = Listeners(self._note_line, self._note_limit, self.refused.append, self._note_exit)
         cwd = os.fspath(self._options.cwd) if self._options.cwd else None
         self._execution = Execution(self._start.plan, cwd, self._clock, self._slack_s, listeners)
         self._is_ending = False
@@ -183,10 +183,6 @@ class Process:
         if sentence not in self.limits:
             self.limits.append(sentence)
             self._echo(f'kubeling: {self._start.plan.argv[0]}: {sentence}')
-
-    def _note_refusal(self, address: str) -> None:
-        if address not in self.refused:
-            self.refused.append(address)
 
     def _note_exit(self, code: int) -> None:
         if self._execution.error:

@@ -1,0 +1,188 @@
+"""A command of `cluster.run` with the identity of a pod."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from kubeling.client import ApiError
+from kubeling.testing import Cluster, UsageError
+from tests.support.testing import webhook
+from tests.support.testing.commands import lines, python
+
+pytestmark = pytest.mark.needs('linux')
+
+AS_POD = {'as_pod': 'deployment/manager', 'namespace': 'system'}
+MANAGER = """
+{apiVersion: v1, kind: Namespace, metadata: {name: system}}
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: robot}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {COLOUR: red}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: manager}
+spec:
+  selector: {matchLabels: {app: manager}}
+  template:
+    metadata: {labels: {app: manager}}
+    spec:
+      serviceAccountName: robot
+      containers:
+        - {name: proxy, image: proxy}
+        - name: manager
+          image: manager
+          command: [/manager, --elect]
+          args: ["--colour=$(COLOUR)"]
+          env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
+          envFrom: [{configMapRef: {name: settings}}]
+          readinessProbe: {tcpSocket: {port: 8081}, initialDelaySeconds: 5}
+          volumeMounts:
+            - {name: settings, mountPath: /absent/settings}
+            - {name: settings, mountPath: /colour.txt, subPath: COLOUR}
+            - {name: tls, mountPath: /tmp/k8s-webhook-server/serving-certs}
+      volumes: [{name: settings, configMap: {name: settings}}, {name: tls, secret: {secretName: tls}}]
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {name: serving}
+spec: {secretName: tls, dnsNames: [hooks.system.svc], issuerRef: {name: any}}
+"""
+WEBHOOKS = """
+apiVersion: v1
+kind: Service
+metadata: {name: hooks}
+spec: {selector: {app: manager}, ports: [{port: 443, targetPort: 9443}]}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: sites.example.com, annotations: {cert-manager.io/inject-ca-from: system/serving}}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Site, plural: sites}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: &any {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+    - {name: v2, served: true, storage: false, schema: *any}
+  conversion:
+    strategy: Webhook
+    webhook: {conversionReviewVersions: [v1], clientConfig: {service: {namespace: system, name: hooks, path: /convert}}}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata: {name: sites, annotations: {cert-manager.io/inject-ca-from: system/serving}}
+webhooks:
+  - name: sites.example.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    clientConfig: {service: {namespace: system, name: hooks}}
+    rules: [{apiGroups: [example.com], apiVersions: [v1], resources: [sites], operations: [CREATE]}]
+"""
+
+
+async def install(cluster, *more):
+    await cluster.issue_certificates()
+    await cluster.apply(MANAGER, *more, namespace='system')
+
+
+async def admitter(cluster, name):
+    (site,) = await cluster.apply({'apiVersion': 'example.com/v1', 'kind': 'Site', 'metadata': {'name': name}})
+    return site['admittedBy']
+
+
+async def test_it_has_the_name_variables_arguments_and_current_mounts_of_its_pod(cluster):
+    script = """
+        uname -n; echo $POD; echo $COLOUR $*
+        echo $(cat /colour.txt) $(ls /absent)
+        sleep 200; cat /absent/settings/COLOUR
+    """
+    await install(cluster)
+    async with cluster.run(['sh', '-c', script, 'sh'], pod_args=True, **AS_POD) as process:
+        await cluster.patch('configmap/settings', {'data': {'COLOUR': 'blue'}}, namespace='system')
+        await process.wait()
+    name = process.pod['metadata']['name']
+    assert lines(process) == [name, name, 'red --elect --colour=red', 'red settings', 'blue']
+
+
+async def test_its_tmp_is_private_but_for_what_the_command_names(cluster, tmp_path):
+    await install(cluster)
+    command = ['sh', '-c', 'echo own > /tmp/own-$$; cp /tmp/own-$$ "$0"', tmp_path / 'copy']
+    async with cluster.run(command, **AS_POD) as process:
+        await process.wait()
+    assert (tmp_path / 'copy').read_text() == 'own\n'
+    assert not Path(f'/tmp/own-{process.pid}').exists()
+
+
+async def test_its_account_reaches_the_api_years_later(cluster):
+    source = """
+        import http.client, ssl
+        os.chdir('/var/run/secrets/kubernetes.io/serviceaccount')
+        time.sleep(60)
+        trust = ssl.create_default_context(cafile='ca.crt')
+        for host in ('kubernetes.default.svc', os.path.expandvars('$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT')):
+            api = http.client.HTTPSConnection(host, context=trust, timeout=1)
+            path = f'/api/v1/namespaces/{open("namespace").read()}/pods'
+            api.request('GET', path, headers={'Authorization': f'Bearer {open("token").read()}'})
+            print(api.getresponse().status)
+    """
+    await install(cluster)
+    async with cluster.run(python(source), **AS_POD) as process:
+        cluster.clock.set(cluster.clock.now().replace(year=2033))
+        await process.wait()
+    assert lines(process) == ['403', '403']
+    assert process.user == 'system:serviceaccount:system:robot'
+    assert [(call.user, call.namespace) for call in cluster.calls] == [(process.user, 'system')] * 2
+
+
+async def test_it_reaches_its_own_ports_but_no_other_address_or_name(cluster):
+    source = """
+        own = socket.create_server(('127.0.0.1', 80))
+        print(socket.create_connection(('localhost', 80)).getpeername()[1])
+        print(os.strerror(socket.socket().connect_ex(('127.64.0.9', 3306))))
+        try:
+            socket.socket(type=socket.SOCK_DGRAM).sendto(b'', ('127.0.0.1', 53))
+        except OSError as e:
+            print(e.strerror)
+        assert open('/etc/resolv.conf').read().split() == ['nameserver', '127.0.0.1']
+        try:
+            socket.gethostbyname('db.invalid')
+        except OSError as e:
+            print(e.errno == socket.EAI_NONAME)
+        signal.pause()
+    """
+    await install(cluster)
+    async with cluster.run(python(source), **AS_POD) as process:
+        assert lines(process) == [str(process.address(80)[1]), 'Connection refused', 'Connection refused', 'True']
+        assert process.refused == ['127.64.0.9:3306', '127.0.0.1:53', 'db.invalid:53']
+
+
+@pytest.mark.parametrize('network', ['loopback', 'private'])
+async def test_webhooks_lead_to_the_process_of_each_cluster(network):
+    command = [sys.executable, '-IS', webhook.__file__]
+    async with Cluster(pod_network=network) as cluster:
+        await install(cluster, WEBHOOKS)
+        async with cluster.run(command, **AS_POD) as process:
+            async with cluster.fork() as fork, fork.run(command, **AS_POD) as other:
+                assert await admitter(fork, 'a') == other.pid
+                assert await admitter(cluster, 'a') == process.pid
+            assert (await cluster.get('sites.v2.example.com/a'))['converted']
+            process.kill()
+            with pytest.raises(ApiError, match='does not listen at port 9443'):
+                await admitter(cluster, 'b')
+            await cluster.delete(f'pod/{process.pod["metadata"]["name"]}', namespace='system')
+            await process.restart()
+            assert await admitter(cluster, 'b') == process.pid
+
+
+async def test_a_pod_that_cannot_start_is_explained(cluster):
+    await install(cluster)
+    await cluster.delete('certificate/serving', namespace='system')
+    with pytest.raises(UsageError, match=r'(?s)has no running pod.*secret "tls" not found'):
+        async with cluster.run(['true'], **AS_POD):
+            pytest.fail('the block ran')
