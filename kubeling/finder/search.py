@@ -218,6 +218,8 @@ def _gaps(baseline: Baseline) -> Iterator[str]:
             yield f'"{step.title}" changed no object.'
         elif not record.writes:
             yield f'The operator wrote nothing in "{step.title}".'
+        for _, address in record.dials[:1]:
+            yield f'The operator could not reach {address}, because simulated pods run no program.'
         for request in record.forbidden:
             yield f'The operator may not {request}.'
         for key in unsteady(baseline.controls(Play(index, (index,))), baseline.names):

@@ -11,6 +11,8 @@ from kubeling.finder.judging.fields import Fields, digest
 from kubeling.finder.model import short
 from kubeling.finder.results import Severity
 
+RETRY_S = 2.0
+"""What the operator does this long after the last change is a retry, and no reaction."""
 Actor = Literal['operator', 'scenario', 'cluster', 'fault']
 
 
@@ -99,8 +101,8 @@ class Record:
     restless: tuple[tuple[Key, str], ...] = ()
     """The fields that still changed at the end."""
     log: tuple[tuple[float, str], ...] = ()
-    dials: tuple[str, ...] = ()
-    """The operator's attempts to reach a pod or a Service."""
+    dials: tuple[tuple[float, str], ...] = ()
+    """The operator's attempts to reach a pod or a Service, with their times."""
     forbidden: tuple[str, ...] = ()
     """Its requests that RBAC refused, such as `create secrets`."""
     is_cut: bool = False
@@ -110,6 +112,12 @@ class Record:
     def writes(self) -> list[Event]:
         """The operator's writes that changed something."""
         return [event for event in self.events if event.request and not event.is_routine]
+
+    @property
+    def awaited(self) -> str:
+        """The pod or Service that the operator still tried to reach when nothing changed any more."""
+        changed_s = max((event.time_s for event in self.events if event.change and not event.is_routine), default=0.0)
+        return next((address for time_s, address in self.dials if time_s > changed_s + RETRY_S), '')
 
     @property
     def has_reaction(self) -> bool:

@@ -38,9 +38,10 @@ def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record])
     exits = [problem for problem in start.problems if problem.severity is Severity.EXIT]
     if exits and start.is_cut:
         return Obstacle(Verdict.DOES_NOT_RUN, f'Before the first step, {exits[0].text}.{last_output(start)}')
-    if len(whole.dials) >= INSISTS:
+    awaited = [record.awaited for record in records if record.awaited]
+    if awaited:
         silent = [f'"{step.title}"' for step, record in zip(steps, records, strict=True) if not record.has_reaction]
-        reason = f'It tried {len(whole.dials)} times to reach {whole.dials[0]}, but simulated pods run no program.'
+        reason = f'It keeps trying to reach {awaited[0]}, but simulated pods run no program.'
         if silent:
             reason += f' It changed no other object in {", ".join(silent)}.'
         return Obstacle(Verdict.STUCK_ON_APPLICATION, reason)
@@ -69,6 +70,9 @@ def verdict_of(findings: Sequence[Finding], trials: Sequence[Trial], *, interrup
         return Verdict.INCOMPLETE, f'{counted(len(errors), "run")} failed. The first: {errors[0].detail}'
     if any(finding.severity is not Severity.NOTE for finding in findings):
         return Verdict.FINDINGS, ''
-    if all(trial.outcome in {'not reached', 'not tried'} for trial in trials):
-        return Verdict.INCOMPLETE, 'No fault was injected. Allow more time, or more kinds of faults.'
+    outcomes = Counter(trial.outcome for trial in trials)
+    if outcomes['not tried'] > len(trials) / 2:
+        return Verdict.INCOMPLETE, 'Most faults were not tried. Allow more time, or choose fewer kinds.'
+    if outcomes.keys() <= {'not reached', 'not tried'}:
+        return Verdict.INCOMPLETE, 'No fault was reached.'
     return Verdict.PASSED, ''

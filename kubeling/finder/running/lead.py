@@ -59,6 +59,7 @@ async def run_lead(
         seed=setup.seed,
         kubernetes=setup.kubernetes,
         controllers=setup.controllers,
+        settings={'api': {'history_retention_s': 0}},  # the records take its place
         allow_unmatched=['*'],
     )
     async with cluster:
@@ -144,7 +145,8 @@ class _Director:
                 continue
             undone = await self._play(back, [])
             is_acted_on = record.has_reaction if has_children else bool(record.writes)
-            if is_acted_on or undone is None or record.problems or undone.problems or record.dials or record.forbidden:
+            has_trouble = undone is None or undone.problems or record.problems or record.awaited or record.forbidden
+            if is_acted_on or has_trouble:
                 return
             del lead.steps[first:], lead.records[first:], lead.checkpoints[first:]
         if candidates and not self._stage.is_cut:

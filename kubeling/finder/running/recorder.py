@@ -41,7 +41,8 @@ class Recorder:
         self._before = state
         self._writes_read = len(cluster.writes)
         self._first_line = 0
-        self._first_dial = 0
+        self._dials_read = 0
+        self._dials: list[tuple[float, str]] = []
         self._events: list[Event] = []
         self._calls: list[tuple[Call, int]] = []
         """The operator's requests, each with the store's revision at its arrival."""
@@ -98,6 +99,11 @@ class Recorder:
             if event:
                 self._note_event(event, write)
 
+    def read_dials(self, process: Process) -> None:
+        addresses = dict.fromkeys(process.refused[self._dials_read :])
+        self._dials_read = len(process.refused)
+        self._dials += [(self.now_s, address.removesuffix(':53')) for address in filter(self._is_in_cluster, addresses)]
+
     def record(self, process: Process) -> Record:
         """The record of the step so far."""
         self.read()
@@ -108,8 +114,6 @@ class Recorder:
         if len(lines) > LOG_LINES_MAX:
             del lines[LOG_LINES_MAX // 2 : -LOG_LINES_MAX // 2]
         calls = [call for call, _ in self._calls]
-        dials = [address for address in process.refused[self._first_dial :] if self._is_in_cluster(address)]
-        dials += [f'{call.name} by {call.resource}' for call in calls if call.resource in _INTO_PODS]
         lasting = () if self.is_cut.is_set() else (*_held(self.state), *(_endless(*field) for field in restless))
         return Record(
             self._before,
@@ -118,7 +122,7 @@ class Recorder:
             (*self.problems, *lasting),
             restless,
             tuple((line.time.timestamp(), line.text[:LOG_CHARS_MAX]) for line in lines),
-            tuple(dials),
+            tuple(self._dials),
             tuple(f'{call.verb} {call.resource}' for call in calls if _lacks_right(call)),
             self.is_cut.is_set(),
         )
@@ -127,8 +131,8 @@ class Recorder:
         self.read()
         self._before = dict(self.state)
         self._first_line = len(process.log)
-        self._first_dial = len(process.refused)
-        for collected in (self._events, self._calls, self.problems, self._creations, self._tracker.changes):
+        self._tracker.changes.clear()
+        for collected in (self._events, self._calls, self.problems, self._creations, self._dials):
             collected.clear()
 
     def _actor(self, write: Write) -> Actor:
@@ -163,6 +167,8 @@ class Recorder:
         self._users.add(call.user)
         self._calls.append((call, self._cluster.faults.revision))
         time_s = call.time.timestamp()
+        if call.resource in _INTO_PODS:
+            self._dials.append((time_s, f'{call.name} by {call.resource}'))
         if call.verb == 'watch':
             self.signs.add('watch')
             self.watched.add(call.resource)

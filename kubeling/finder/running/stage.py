@@ -149,6 +149,7 @@ class Stage:
         quiet_s = recorder.now_s - recorder.news_s
         await self.cluster.clock.wait(recorder.is_cut.wait(), min(1 + quiet_s // 10, BATCH_S))
         recorder.read()
+        recorder.read_dials(self.process)
         if self.is_cut:
             return
         if not self.process.running:

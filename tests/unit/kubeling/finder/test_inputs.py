@@ -1,0 +1,120 @@
+"""The finder reads manifests as projects have them, and scenarios in three formats."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from kcore.meta.objects import Obj, name_of
+from kubeling.finder import Options
+from kubeling.finder.inputs import derived
+from kubeling.finder.inputs.manifests import Project, read_project
+from kubeling.finder.inputs.scenario import read_scenario
+from kubeling.finder.model import Action, Assertion
+from kubeling.testing import UsageError
+from tests.support.finder import CRD, SITE, deployment, write_tree
+
+TARGET = 'site.v1.example.com/web'
+
+
+def project(folder: Path, tree: dict[str, object], wanted: str = '') -> Project:
+    return read_project(Options(command=['true'], manifests=[write_tree(folder, tree)], deployment=wanted))
+
+
+def test_a_plain_folder_may_have_a_bundle_beside_its_parts_and_files_of_other_purposes(tmp_path: Path) -> None:
+    bundle = f'{json.dumps(CRD)}\n---\n{json.dumps(deployment("sites"))}'
+    found = project(tmp_path, {'bundle.yaml': bundle, 'crd.yaml': CRD, 'cr.yaml': SITE, 'values.yaml': 'a: 1'})
+    assert [obj['kind'] for obj in found.installation.objects] == ['CustomResourceDefinition', 'Deployment']
+    assert found.samples == (SITE,)
+    assert found.remarks == (f'Left out {tmp_path}/values.yaml: an object without apiVersion.',)
+
+
+@pytest.mark.parametrize(
+    ('tree', 'message'),
+    [
+        ({'a.yaml': deployment('a'), 'b.yaml': deployment('b')}, '--deployment: a, b'),
+        ({'Chart.yaml': 'name: a'}, 'helm template'),
+        ({'a.yaml': 'a: ['}, 'a.yaml'),
+        ({f'{name}/kustomization.yaml': 'resources: [../base]' for name in 'ab'}, 'several overlays'),
+    ],
+)
+def test_manifests_that_leave_a_doubt_are_refused(tmp_path: Path, tree: dict[str, object], message: str) -> None:
+    with pytest.raises(UsageError, match=message):
+        project(tmp_path, tree)
+
+
+@pytest.mark.parametrize(('wanted', 'chosen'), [('', 'site-operator'), ('cache', 'cache')])
+def test_the_operators_deployment_is_told_by_its_name(tmp_path: Path, wanted: str, chosen: str) -> None:
+    found = project(tmp_path, {'a.yaml': deployment('cache'), 'b.yaml': deployment('site-operator')}, wanted)
+    assert name_of(found.installation.workload or {}) == chosen
+
+
+def test_a_size_that_is_in_use_is_the_first_number_to_change() -> None:
+    sample = SITE | {'spec': {'port': 80, 'proxy': {'enabled': False, 'size': 2}, 'sets': [{'size': 3}]}}
+    change, back = derived.changes(sample, int)[0]
+    assert change.actions[0].body == [{'op': 'add', 'path': '/spec/sets/0/size', 'value': 4}]
+    assert back.title == 'set spec.sets.0.size of site/web back to 3'
+    assert [step.title for step, _ in derived.changes(sample, bool)] == ['set spec.proxy.enabled of site/web to true']
+
+
+def test_a_scenario_file_has_steps_with_assertions_and_scripts(tmp_path: Path) -> None:
+    text = """
+    pods: [{image: db, ready: false}]
+    steps:
+    - {apply: site.yaml, expect: {site/web: Ready}}
+    - {patch: site/web, with: {spec: {replicas: 3}}}
+    - {wait: 1h}
+    - {delete: site/web, name: the end}
+    """
+    scenario = read_scenario(write_tree(tmp_path, {'site.yaml': SITE, 's.yaml': text}) / 's.yaml')
+    assert [s.title for s in scenario.steps] == ['1: apply site/web', '2: patch site/web', '3: wait 3600s', 'the end']
+    assert scenario.steps[0].assertions == (Assertion('site/web', 'Ready'),)
+    assert scenario.pods == {'db': {'ready': 'False'}}
+
+
+@pytest.mark.parametrize(
+    ('text', 'message'),
+    [
+        ('', 'a mapping with `steps`'),
+        ('steps: [{aply: a}]', 'steps.0.aply: unknown field'),
+        ('steps: [a]', 'steps.0: a mapping is expected'),
+        ('steps: [{delete: a/b, wait: 1}]', 'step 1 needs exactly one'),
+        ('steps: [{patch: a/b}]', 'belong together'),
+        ('steps: [{apply: absent.yaml}]', 'does not exist'),
+        ('{apiVersion: chainsaw.kyverno.io/v1alpha1}', "the field 'spec' is missing"),
+    ],
+)
+def test_a_wrong_scenario_is_refused_with_its_place(tmp_path: Path, text: str, message: str) -> None:
+    with pytest.raises(UsageError, match=re.escape(message)):
+        read_scenario(write_tree(tmp_path, {'s.yaml': text}) / 's.yaml')
+
+
+def test_a_kuttl_test_gives_its_steps_by_number_with_deletions_first(tmp_path: Path) -> None:
+    pods = {'apiVersion': 'v1', 'kind': 'Pod', 'labels': {'a': 'b'}}
+    step = {'apiVersion': 'kuttl.dev/v1beta1', 'kind': 'TestStep', 'delete': [pods], 'commands': [{'command': 'x'}]}
+    tree = {'2-install.yaml': SITE, '2-assert.yaml': CRD, '10-a.yaml': SITE, '10-b.yaml': step, 'notes.yaml': CRD}
+    scenario = read_scenario(write_tree(tmp_path, tree))
+    merge = Action('merge', TARGET, body=SITE)
+    assert [s.actions for s in scenario.steps] == [(merge,), (Action('delete', 'pod', selector='a=b'), merge)]
+    assert scenario.remarks == (f'Left out the commands of {tmp_path}/10-b.yaml.',)
+
+
+def chainsaw(*operations: Obj) -> dict[str, object]:
+    test = {'apiVersion': 'chainsaw.kyverno.io/v1alpha1', 'kind': 'Test', 'spec': {'steps': [{'try': operations}]}}
+    return {'chainsaw-test.yaml': test, 'site.yaml': SITE}
+
+
+def test_a_chainsaw_step_is_split_where_it_waits(tmp_path: Path) -> None:
+    reference = {'apiVersion': 'example.com/v1', 'kind': 'Site', 'name': 'web', 'namespace': '($namespace)'}
+    tree = chainsaw({'apply': {'file': 'site.yaml'}}, {'assert': {'file': 'x'}}, {'delete': {'ref': reference}})
+    steps = read_scenario(write_tree(tmp_path, tree)).steps
+    assert [step.actions for step in steps] == [(Action('merge', TARGET, body=SITE),), (Action('delete', TARGET),)]
+
+
+def test_a_chainsaw_binding_is_not_applied_as_text(tmp_path: Path) -> None:
+    tree = chainsaw({'apply': {'resource': SITE | {'spec': {'image': '($image)'}}}})
+    with pytest.raises(UsageError, match='has bindings'):
+        read_scenario(write_tree(tmp_path, tree))

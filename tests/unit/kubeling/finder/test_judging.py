@@ -1,0 +1,181 @@
+"""The finder's judgement of recorded runs: what is an alarm, what is masked, and which faults are planned."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from kcore.meta.objects import Obj
+from kubeling.finder import FaultKind, Severity, Trial, Verdict
+from kubeling.finder.judging.baseline import Baseline
+from kubeling.finder.judging.comparison import compare
+from kubeling.finder.judging.fields import flatten
+from kubeling.finder.judging.findings import finding_of, grouped
+from kubeling.finder.judging.names import Names, learn_names
+from kubeling.finder.judging.plan import named_writes, plan_faults
+from kubeling.finder.judging.records import Event, Item, Key, Record
+from kubeling.finder.judging.verdicts import obstacle_of, verdict_of
+from kubeling.finder.model import Step
+from kubeling.finder.running.trials import Outcome
+from kubeling.finder.tally import Tally
+
+EMPTY = Record({}, {})
+STEP = Step('create', ())
+CLAIM = 'persistentvolumeclaims/data-0'
+
+
+def run(*writes: str | tuple[str, Obj], after: Record = EMPTY) -> Record:
+    """The record of an operator's writes. Each is `RESOURCE/NAME` with its content, or `-RESOURCE/NAME`."""
+    state = dict(after.after)
+    events = []
+    for number, write in enumerate(writes):
+        target, content = (write, {}) if isinstance(write, str) else write
+        resource, name = target.lstrip('-').split('/')
+        key = Key(resource, 'default', name)
+        known = next((uid for uid, item in state.items() if item.key == key), '')
+        event = Event(number, 'operator', '', key=key, change='update', uid=known)
+        if not known:
+            event = replace(event, change='create', uid=f'{len(after.events)}-{number}')
+        state[event.uid] = Item(key, 'operator', flatten({'metadata': {}, **content}))
+        if target.startswith('-'):
+            event = replace(event, change='delete')
+            del state[known]
+        events.append(replace(event, text=f'{event.change} {key}', request=(event.change, resource)))
+    return Record(after.after, state, tuple(events))
+
+
+def effects(faulted: Record, *controls: Record, kind: FaultKind = FaultKind.CRASH) -> list[str]:
+    return [f'{e.severity}: {e.text}' for e in compare(faulted, controls, learn_names(controls), kind)]
+
+
+def site(**status: object) -> tuple[str, Obj]:
+    return 'sites/web', {'status': status}
+
+
+def secret(password: str) -> tuple[str, Obj]:
+    return 'secrets/db', {'kind': 'Secret', 'data': {'password': password}}
+
+
+def test_differences_of_the_state_come_worst_first() -> None:
+    assert effects(run('services/b', site(phase='New')), run('services/a', site(phase='Ready'))) == [
+        'stuck: services/a is missing',
+        'wrong state: status.phase of sites/web is New instead of Ready',
+        'leak: services/b is left behind',
+    ]
+
+
+def test_a_claim_that_is_replaced_is_lost_data_although_the_state_is_equal() -> None:
+    before = run(CLAIM)
+    found = effects(run(f'-{CLAIM}', CLAIM, after=before), run(after=before))
+    assert found == [f'lost data: {CLAIM} is deleted while it is still wanted']
+
+
+def test_a_random_password_is_masked_when_it_is_made_but_not_when_it_is_replaced() -> None:
+    made = [run(secret(password)) for password in ('first', 'second')]
+    assert effects(run(secret('third')), *made) == []
+    replaced = run(secret('third'), after=made[0])
+    kept = [run(after=record) for record in made]
+    assert effects(replaced, *kept) == ['lost data: data.password of secrets/db is replaced']
+    assert 'third' not in repr(replaced)
+
+
+def test_a_random_field_must_still_be_set() -> None:
+    found = effects(run(site()), run(site(token='a')), run(site(token='b')))
+    assert found == ['wrong state: status.token of sites/web is unset instead of a']
+
+
+@pytest.mark.parametrize(
+    ('one', 'other'),
+    [
+        ({'at': 'since 2026-01-01T00:00:00Z'}, {'at': 'since 2026-01-02T10:00:00.5Z'}),
+        ({'host': '127.64.0.9 on node-1'}, {'host': '127.64.1.2 on node-3'}),
+        ({'observedGeneration': 1}, {'observedGeneration': 4}),
+        ({'members': [{'name': 'a'}, {'name': 'b'}]}, {'members': [{'name': 'b'}, {'name': 'a'}]}),
+        ({'ready': 0}, {}),
+    ],
+)
+def test_accidents_are_no_difference(one: Obj, other: Obj) -> None:
+    assert effects(run(site(**one)), run(site(**other))) == []
+
+
+def test_a_past_error_among_the_conditions_is_a_note_but_a_false_condition_is_not() -> None:
+    ready = {'type': 'Ready', 'status': 'True'}
+    control = run(site(conditions=[ready]))
+    history = run(site(conditions=[ready, {'type': 'Error', 'status': 'True'}, ready]))
+    assert {text.partition(':')[0] for text in effects(history, control)} == {'note'}
+    found = effects(run(site(conditions=[ready | {'status': 'False'}])), control)
+    assert found == ['wrong state: status.conditions[Ready].status of sites/web is False instead of True']
+
+
+def test_random_names_are_learned_and_their_objects_counted() -> None:
+    controls = [run('pods/web-proxy', f'pods/web-{suffix}') for suffix in ('1f3a9', 'c07be')]
+    assert effects(run('pods/web-proxy', 'pods/web-77d21'), *controls) == []
+    twice = run('pods/web-proxy', 'pods/web-77d21', 'pods/web-90aa1')
+    assert effects(twice, *controls) == ['leak: pods/web-* exists 2 times instead of 1']
+    names = [str(name) for name, _ in named_writes(controls[0], learn_names(controls))]
+    assert names == ['create pods/web-proxy', 'create pods/web-* (no. 2)']  # the rule's pattern matches both
+
+
+def test_a_difference_from_before_the_run_is_not_due_to_its_fault() -> None:
+    ours = run(site(color='red', size=2), after=run(site(color='red')))
+    assert effects(ours, run(site(color='blue', size=2), after=run(site(color='blue')))) == []
+
+
+@pytest.mark.parametrize(('kind', 'severity'), [(FaultKind.PAST, 'note'), (FaultKind.CRASH, 'churn')])
+def test_a_stale_cache_excuses_a_passing_child(kind: FaultKind, severity: str) -> None:
+    found = effects(run('services/a', '-services/a'), EMPTY, kind=kind)
+    assert found == [f'{severity}: services/a is created 1 time instead of 0']
+
+
+def test_the_plan_begins_with_a_crash_in_each_step_and_puts_repeats_off() -> None:
+    created = run('services/a', 'services/b')
+    baseline = Baseline((STEP,) * 3, ((created, run('-services/a', after=created), run('services/a')),), Names())
+    assert [(play.start, play.fault and play.fault.text) for play in plan_faults(baseline, (), [FaultKind.CRASH])] == [
+        (0, 'a crash after create services/a'),
+        (1, 'a crash after delete services/a'),
+        (0, 'a crash after create services/b'),
+        (2, 'a crash after create services/a'),
+    ]
+
+
+def test_alarms_share_a_finding_until_a_run_without_the_fault_shows_their_effect() -> None:
+    control = run('services/a', 'services/b', 'services/c')
+    baseline = Baseline((STEP,), ((control,),), Names())
+    tally = Tally(baseline, plan_faults(baseline, (), [FaultKind.CRASH]))
+    *orders, last = tally.orders()
+    faulted = run('services/a', 'services/b')
+    ids = frozenset(effect.id for effect in compare(faulted, [control], Names()))
+    for order in orders:
+        tally.add(order, Outcome(tally.trials[order.number], faulted, confirmed=ids))
+    (finding,) = (finding_of(group, Names()) for group in grouped(tally.alarms))
+    assert finding.id == 'missing-services-549f16'  # files of accepted findings keep it
+    assert (finding.severity, len(finding.trials)) == (Severity.STUCK, 2)
+    assert finding.first_difference == 'Only the undisturbed run has: create services/c'
+    tally.add(last, Outcome(tally.trials[last.number], controls=[faulted]))
+    assert tally.alarms == []
+
+
+@pytest.mark.parametrize(
+    ('record', 'verdict'),
+    [
+        (EMPTY, Verdict.NO_PROGRESS),
+        (replace(run('services/a'), forbidden=('create secrets',)), Verdict.LACKS_RIGHT),
+        (replace(run('services/a'), forbidden=('get nodes', 'create events')), None),
+        (replace(run('services/a'), dials=((1, 'a'), (20, 'a'))), Verdict.STUCK_ON_APPLICATION),
+        (replace(run('services/a'), dials=((1, 'a'),)), None),
+    ],
+)
+def test_an_operator_that_is_held_back_gets_its_verdict(record: Record, verdict: Verdict | None) -> None:
+    obstacle = obstacle_of(EMPTY, [STEP], [record])
+    assert (obstacle.verdict if obstacle else None) == verdict
+
+
+def test_a_search_that_tested_little_does_not_pass() -> None:
+    passed = Trial(FaultKind.CRASH, '', '', 'passed')
+    untried = replace(passed, outcome='not tried')
+    assert verdict_of((), [passed, untried], interrupted=False)[0] == Verdict.PASSED
+    assert verdict_of((), [passed], interrupted=True)[0] == Verdict.INCOMPLETE
+    failed = replace(passed, outcome='error')
+    for trials in ([], [replace(passed, outcome='not reached')], [passed, failed], [passed, untried, untried]):
+        assert verdict_of((), trials, interrupted=False)[0] == Verdict.INCOMPLETE
