@@ -11,7 +11,7 @@ from pydantic_settings import SettingsConfigDict
 from kapi import addons as manifests
 from kcore.config import Address, Config, Networks
 from kcore.contracts.programs import MachinePrograms
-from kcore.ip import ip_range
+from kcore.ip import ip_ranges, join_ranges
 
 OIDC_ALGORITHMS = ('RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512')
 
@@ -40,7 +40,9 @@ class ApiConfig(Config):
     )
     proxy_client_key_file: Path | None = Field(None, description='Key of --proxy-client-cert-file.')
     kubelet_ca: Path | None = Field(None, description='CA of the node agents; default: --client-ca.')
-    service_cidr: str = Field('127.96.0.0/16', description='Addresses for Services; the first is the API itself.')
+    service_cidr: str = Field(
+        '127.96.0.0/16', description='Addresses for Services; the first is the API itself. Dual stack: two ranges.'
+    )
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     node_port_min: int = Field(30000, ge=1, le=65535, description='First port for NodePort Services.')
     node_port_max: int = Field(32767, ge=1, le=65535, description='Last port for NodePort Services.')
@@ -137,10 +139,10 @@ class ApiConfig(Config):
     @field_validator('service_cidr')
     @classmethod
     def _network(cls, value: str) -> str:
-        network = ip_range(value, strict=False)
-        if network.num_addresses < 16:
+        networks = ip_ranges(value, strict=False)
+        if any(network.num_addresses < 16 for network in networks):
             raise ValueError('must hold at least 16 addresses')
-        return str(network)
+        return join_ranges(networks)
 
     @property
     def proxy_client_pair(self) -> tuple[str, str] | None:

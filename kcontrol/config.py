@@ -12,7 +12,8 @@ from pydantic_settings import SettingsConfigDict
 from kclient.election import Timing
 from kcontrol import aliases
 from kcore.config import Address, Config, IpAddress, Networks
-from kcore.ip import IPV4
+from kcore.contracts.private import NODE_PREFIX, node_capacity
+from kcore.ip import IPV4, family_of, ip_ranges, join_ranges
 
 
 def _identity(value: str) -> str:
@@ -29,6 +30,17 @@ def _cidr(value: str) -> str:
     if network.prefixlen > 24:
         raise ValueError('must hold at least one /24')
     return value
+
+
+def _pod_ranges(value: str) -> str:
+    try:
+        networks = ip_ranges(value)
+    except ValueError as e:
+        raise ValueError(f'must be a network such as 127.64.0.0/16, or one of each IP family: {e}') from None
+    for network in networks:
+        if not node_capacity(network):
+            raise ValueError(f'must hold at least one /{NODE_PREFIX[family_of(network)]}')
+    return join_ranges(networks)
 
 
 def _our_controllers(asked: tuple[str, ...]) -> tuple[str, ...]:
@@ -50,7 +62,9 @@ class ControlConfig(Config):
     scheduler_kubeconfig: Path | None = Field(None, description='Kubeconfig of the scheduler; default: --kubeconfig.')
     identity: Annotated[str, AfterValidator(_identity)] = Field(description='Unique name in leader election.')
     http: Address | None = Field(None, description='HOST:PORT for /healthz, /metrics and /debug.')
-    cluster_cidr: Annotated[str, AfterValidator(_cidr)] = Field('127.64.0.0/16', description='Address range for pods.')
+    cluster_cidr: Annotated[str, AfterValidator(_pod_ranges)] = Field(
+        '127.64.0.0/16', description='Address range for pods. Dual stack: two ranges.'
+    )
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     cluster_dns: IpAddress = Field('', description='Address of the Service kube-system/kube-dns; empty: there is none.')
     load_balancer_cidr: Annotated[str, AfterValidator(_cidr)] = Field(

@@ -17,7 +17,7 @@ from typing import Annotated, Any, ClassVar, Self, TypeVar, get_origin
 from pydantic import AfterValidator, Field, ValidationError, ValidationInfo, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
-from kcore.ip import IPV4
+from kcore.ip import ip_address, ip_range
 from kcore.ip import split_address as split_address  # noqa: PLC0414 — a released name
 from kcore.log import Level
 
@@ -41,22 +41,22 @@ Address = Annotated[str, AfterValidator(_address)]
 
 
 def _network(value: str) -> str:
-    return str(IPV4.range(value))
+    return str(ip_range(value))
 
 
 Networks = tuple[Annotated[str, AfterValidator(_network)], ...]
-"""IPv4 networks in CIDR notation."""
+"""IP networks in CIDR notation."""
 
 
 def _ip(value: str) -> str:
     try:
-        return str(IPV4.address(value)) if value else ''
+        return str(ip_address(value)) if value else ''
     except ValueError:
-        raise ValueError(f'must be an IPv4 address, not {value!r}') from None
+        raise ValueError(f'must be an IP address, not {value!r}') from None
 
 
 IpAddress = Annotated[str, AfterValidator(_ip)]
-"""An IPv4 address, or nothing."""
+"""An IP address, or nothing."""
 
 
 class Config(BaseSettings):

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import ipaddress
 import socket
+from collections.abc import Iterable
 from functools import lru_cache
 
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
@@ -26,6 +27,10 @@ class Family:
         """The family as Kubernetes spells it."""
         self.domain = domain
         """The first argument of socket(2)."""
+        self.bits = address(0).max_prefixlen
+        self.size = self.bits // 8
+        """The length of an address in bytes."""
+        self.wildcard = str(address(0))
         self._address = address
         self._range = block
 
@@ -55,15 +60,30 @@ class Family:
 
 IPV4 = Family('IPv4', socket.AF_INET, ipaddress.IPv4Address, ipaddress.IPv4Network)
 IPV6 = Family('IPv6', socket.AF_INET6, ipaddress.IPv6Address, ipaddress.IPv6Network)
+FAMILIES = (IPV4, IPV6)
 IPV4_LOOPBACK = IPV4.range('127.0.0.0/8')
 """The range that holds the addresses of a loopback cluster. IPv6 has no such range."""
 IPV4_LOOPBACK_PREFIX = '127.'
 """The start of the text of each address in `IPV4_LOOPBACK`, for tests that must not parse."""
 
 
-def family_of(text: str) -> Family:
-    """The family of an address or a range. The text is not validated, and a host name counts as IPv4."""
-    return IPV6 if ':' in text else IPV4
+def family_of(value: str | IPAddress | IPRange) -> Family:
+    """The family of an address or a range. A text is not validated, and a host name counts as IPv4."""
+    is_ipv6 = ':' in value if isinstance(value, str) else value.version == 6
+    return IPV6 if is_ipv6 else IPV4
+
+
+def families_of(ranges: str) -> tuple[Family, ...]:
+    """The families of ranges that are separated by commas. The text is not validated."""
+    return tuple(map(family_of, ranges.split(',')))
+
+
+def of_family(family: Family, texts: Iterable[str]) -> str:
+    """The first address or range of a family; empty if there is none."""
+    for text in texts:
+        if family_of(text) is family:
+            return text
+    return ''
 
 
 def ip_address(value: str | bytes) -> IPAddress:
@@ -77,6 +97,19 @@ def ip_range(text: str, *, strict: bool = True) -> IPRange:
     strict: refuse an address with bits beyond the prefix, instead of clearing them.
     """
     return ipaddress.ip_network(text, strict)
+
+
+def ip_ranges(text: str, *, strict: bool = True) -> tuple[IPRange, ...]:
+    """Read one range, or one of each family with a comma between them. The first is primary. Raises ValueError."""
+    ranges = tuple(ip_range(part.strip(), strict=strict) for part in text.split(','))
+    if len({*map(family_of, ranges)}) < len(ranges):
+        raise ValueError(f'{text} has more than one range of an IP family')
+    return ranges
+
+
+def join_ranges(ranges: Iterable[IPRange]) -> str:
+    """Write ranges as `ip_ranges` reads them."""
+    return ','.join(map(str, ranges))
 
 
 _cached_address = lru_cache(maxsize=4096)(ipaddress.ip_address)
@@ -101,6 +134,17 @@ def parse_cidr(text: str) -> IPRange | None:
         return ip_range(text, strict=False)
     except ValueError:
         return None
+
+
+def canonical(address: str) -> str:
+    """The one spelling of an IPv6 address that sockets report. Any other text is returned as it is."""
+    return str(parse_ip(address) or address) if ':' in address else address
+
+
+def within(host: str, ranges: Iterable[IPRange]) -> bool:
+    """Whether one of the ranges has this address. False for a name."""
+    address = parse_ip(host)
+    return address is not None and any(address in one for one in ranges)
 
 
 def unmapped(address: IPAddress) -> IPAddress:

@@ -66,7 +66,7 @@ class Defaults:
         for name in NAMESPACES:
             await own.ensure(namespace.KIND, {'metadata': {'name': name}})
         await _ensure_service(own, self._addresses.first_ip)
-        await _attempt(_ensure_range(own, str(self._addresses.network)))
+        await _attempt(_ensure_range(own, [*map(str, self._addresses.networks)]))
         tracking = {'metadata': {'namespace': 'kube-system', 'name': TRACKING}, 'data': {SINCE: day(own.clock.wall())}}
         await _attempt(
             own.ensure(configmap.KIND, tracking), *(own.ensure(priorityclass.KIND, o) for o in PRIORITY_CLASSES)
@@ -113,10 +113,12 @@ async def _ensure_schema(own: OwnWrites, wanted: Obj) -> None:
         await own.delete(flowschema.KIND, wanted)
 
 
-async def _ensure_range(own: OwnWrites, cidr: str) -> None:
-    wanted: Obj = {'metadata': {'name': OWN_RANGE}, 'spec': {'cidrs': [cidr]}}
+async def _ensure_range(own: OwnWrites, cidrs: list[str]) -> None:
+    wanted: Obj = {'metadata': {'name': OWN_RANGE}, 'spec': {'cidrs': cidrs}}
     stored = own.cached(servicecidr.KIND, wanted)
-    if stored is not None and cidr not in stored['spec']['cidrs']:  # the server's setting has changed
+    if stored is not None and stored['spec']['cidrs'] == cidrs[:-1]:  # the server has gained a second family
+        await own.change(servicecidr.KIND, stored, lambda obj: obj['spec'].update(cidrs=cidrs))
+    elif stored is not None and not set(cidrs) <= set(stored['spec']['cidrs']):  # the server's setting has changed
         await own.delete(servicecidr.KIND, stored)
         await own.change(servicecidr.KIND, stored, lambda obj: obj['metadata'].pop('finalizers', None))
     await own.ensure(servicecidr.KIND, wanted)

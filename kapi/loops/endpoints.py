@@ -12,14 +12,16 @@ import orjson
 import structlog
 
 from kapi.errors import ApiError
-from kapi.kinds.core import endpoints
+from kapi.kinds.core import endpoints, service
 from kapi.kinds.discovery import endpointslice
 from kapi.loops.triggers import every
 from kapi.registry.catalog import key_prefix
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import KeyExists, KeyMissing, StorageError, Versioned
 from kapi.storage.cache import MASTER_LEASES
-from kcore.ip import split_address
+from kcore.contracts.nat64 import in_family
+from kcore.ip import family_of, split_address
+from kcore.meta.addresses import service_families
 from kcore.meta.objects import Obj, labels_of, name_of
 
 log = structlog.get_logger('kapi.bootstrap')
@@ -71,9 +73,10 @@ async def _publish(own: OwnWrites) -> None:
     addresses = [split_address(k.removeprefix(MASTER_LEASES)) for k in own.cache.resource(MASTER_LEASES).keys]
     if not addresses:
         return
+    family = service_families(own.cached(service.KIND, {'metadata': SERVICE}) or {})[0]
     subsets: list[Obj] = [
         {
-            'addresses': [{'ip': h} for h, p in addresses if p == port],
+            'addresses': [{'ip': in_family(family, h)} for h, p in addresses if p == port],
             'ports': [{'name': 'https', 'port': port, 'protocol': 'TCP'}],
         }
         for port in sorted({p for _, p in addresses})
@@ -91,7 +94,7 @@ async def _publish_slices(own: OwnWrites, subsets: list[Obj]) -> None:
     for name, subset in wanted.items():
         obj = {
             'metadata': {**SERVICE, 'name': name, 'labels': labels},
-            'addressType': 'IPv4',
+            'addressType': family_of(subset['addresses'][0]['ip']).name,
             'endpoints': [{'addresses': [a['ip']], 'conditions': ready} for a in subset['addresses']],
             'ports': subset['ports'],
         }

@@ -129,7 +129,7 @@ class AddressRepair:
         is_ip = key.startswith(IPS)
         subject, noun = ('ClusterIP', 'Cluster IP') if is_ip else ('Port', 'Node port')
         stamp = format_time(self._own.clock.wall())
-        name = f'{meta["name"]}.{meta["uid"][:8]}.{address}.{reason}'.lower()
+        name = f'{meta["name"]}.{meta["uid"][:8]}.{address}.{reason}'.lower().replace(':', '-').replace('-.', '-0.')
         event = {
             'metadata': {'namespace': meta['namespace'], 'name': name},
             'involvedObject': {

@@ -15,6 +15,7 @@ from typing import Any
 import orjson
 
 from kapi.errors import InternalError, InvalidObject
+from kapi.registry import families
 from kapi.registry.broken import invalid
 from kapi.registry.catalog import key_prefix
 from kapi.storage.base import KeyExists, KeyMissing
@@ -22,7 +23,8 @@ from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
 from kcore.contracts.serviceranges import OWN_RANGE, networks_of, why_unusable
 from kcore.env import Env
-from kcore.ip import IPRange, family_of, ip_address, ip_range
+from kcore.ip import Family, IPRange, family_of, ip_address, ip_ranges
+from kcore.meta.addresses import cluster_ips, service_families
 from kcore.meta.gvk import SERVICECIDRS, Resource
 from kcore.meta.objects import Obj, condition_is, deleting, key_of, labels_of, name_of, namespace_of, spec_of
 from kcore.meta.times import format_time
@@ -35,7 +37,6 @@ SHOWN_IPS = key_prefix(IP_ADDRESSES)
 CIDRS = key_prefix(SERVICECIDRS)
 MANAGED_BY = 'ipaddress.kubernetes.io/managed-by'
 ALLOCATOR = 'ipallocator.k8s.io'
-_SINGLE_STACK = 'this cluster is not configured for dual-stack services'
 PICKS_MAX = 64
 """How many random addresses or ports are tried before the range is searched from its start."""
 
@@ -46,19 +47,17 @@ class ServiceAddresses:
     def __init__(self, cache: Cache, env: Env, cidr: str, ports: range) -> None:
         self._cache = cache
         self._env = env
-        self.network = ip_range(cidr)
+        self.networks = ip_ranges(cidr)
+        """The configured range of each IP family, the primary one first."""
         self._ports = ports
 
     @property
     def first_ip(self) -> str:
-        return str(self.network[1])
+        return str(self.networks[0][1])
 
     def held(self, obj: Obj) -> list[str]:
         spec = spec_of(obj)
-        found = []
-        ip = spec.get('clusterIP')
-        if ip and ip != 'None' and spec.get('type') != 'ExternalName':
-            found.append(IPS + ip)
+        found = [IPS + ip for ip in cluster_ips(obj) if spec.get('type') != 'ExternalName']
         numbers = {p['nodePort'] for p in spec.get('ports') or () if p.get('nodePort')}
         numbers |= {n for n in (spec.get('healthCheckNodePort'),) if n}
         return found + [f'{PORTS}{n}' for n in sorted(numbers)]
@@ -69,8 +68,6 @@ class ServiceAddresses:
         Raises InvalidObject, InternalError.
         """
         spec = new.setdefault('spec', {})
-        if spec.get('type') != 'ExternalName':
-            self._families(new, spec_of(old or {}))
         before = set(self.held(old)) if old else set()
         claimed: list[str] = []
         try:
@@ -78,11 +75,8 @@ class ServiceAddresses:
                 if key not in before:
                     await self._take(key, new, claimed, dry_run=dry_run)
             kind = spec.get('type') or 'ClusterIP'
-            if kind != 'ExternalName' and not spec.get('clusterIP'):
-                key = await self._pick(IPS, self._some_ips(), new, claimed, dry_run=dry_run)
-                spec['clusterIP'] = key.removeprefix(IPS)
-            if kind != 'ExternalName':
-                spec['clusterIPs'] = [spec['clusterIP']]
+            if kind != 'ExternalName' and spec.get('clusterIP') != 'None':
+                await self._cluster_ips(new, claimed, dry_run=dry_run)
             if kind in {'NodePort', 'LoadBalancer'}:
                 await self._node_ports(new, claimed, dry_run=dry_run)
             local = kind == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
@@ -93,43 +87,21 @@ class ServiceAddresses:
             raise
         return claimed
 
-    def _families(self, new: Obj, before: Obj) -> None:
-        """Fill in the IP families, and refuse a new request for one that the cluster lacks. Raises InvalidObject.
-
-        Source: pkg/registry/core/service/storage/alloc.go, initIPFamilies.
-        """
-        spec = new['spec']
-        own = f'IPv{self.network.version}'
-        addresses = spec.get('clusterIPs') or []
-        named = len(spec.get('ipFamilies') or ())
-        families = spec.setdefault('ipFamilies', [own])
-        manual = _is_manual(spec)
-        policy = spec.setdefault('ipFamilyPolicy', 'RequireDualStack' if manual else 'SingleStack')
-        for i, address in enumerate(addresses):
-            if i < named or address == 'None':
-                continue
-            family = family_of(address).name
-            if family != own:
-                raise _refusal(new, f'spec.clusterIPs[{i}]', addresses, f'{family} is not configured on this cluster')
-        if (families, policy, manual) == (before.get('ipFamilies'), before.get('ipFamilyPolicy'), _is_manual(before)):
-            return
-        if policy == 'SingleStack' and families == before.get('ipFamilies'):
-            spec['ipFamilies'] = families = families[:1]
-        if policy == 'SingleStack' and len(families) > 1:
-            why = "must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified"
-            raise _refusal(new, 'spec.ipFamilyPolicy', policy, why)
-        if manual:
-            if policy != 'SingleStack' and len(families) < len(before.get('ipFamilies') or ()):
-                why = "must be 'SingleStack' to release the secondary IP family"
-                raise _refusal(new, 'spec.ipFamilyPolicy', policy, why)
-            if policy != 'SingleStack':
-                spec['ipFamilies'] = [*dict.fromkeys([*families, 'IPv4', 'IPv6'])]
-            return
-        errors = [invalid('spec.ipFamilyPolicy', policy, _SINGLE_STACK)] if policy == 'RequireDualStack' else []
-        lacking = ((i, family) for i, family in enumerate(families) if family != own)
-        errors += (invalid(f'spec.ipFamilies[{i}]', family, 'not configured on this cluster') for i, family in lacking)
+    def complete(self, new: Obj, old: Obj | None) -> None:
+        """Fill in the IP families of a Service. Raises InvalidObject."""
+        configured = [family_of(network).name for network in self.networks]
+        errors = families.complete(new.setdefault('spec', {}), spec_of(old or {}), configured)
         if errors:
             raise InvalidObject('Service', '', name_of(new), errors)
+
+    async def _cluster_ips(self, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
+        """Allocate an address for each IP family of a Service that has none."""
+        addresses = [*(new['spec'].get('clusterIPs') or ())]
+        for family in service_families(new)[len(addresses) :]:
+            if family in map(family_of, self.networks):  # an earlier release stored families that it did not give
+                key = await self._pick(IPS, self._some_ips(family), new, claimed, dry_run=dry_run)
+                addresses.append(key.removeprefix(IPS))
+        new['spec'] |= {'clusterIP': addresses[0], 'clusterIPs': addresses}
 
     async def _node_ports(self, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
         """Allocate the missing node ports of a Service.
@@ -152,17 +124,17 @@ class ServiceAddresses:
         key = await self._pick(PORTS, self._some_ports(), new, claimed, dry_run=dry_run)
         return int(key.removeprefix(PORTS))
 
-    def _some_ips(self) -> Iterator[str]:
-        for network in self._networks(ready=True):
-            first = 2 if network is self.network else 1
+    def _some_ips(self, family: Family) -> Iterator[str]:
+        for network in self._networks(family, ready=True):
+            first = 2 if network is self.networks[0] else 1
             end = network.num_addresses - 1
             for _ in range(PICKS_MAX if first < end else 0):
                 yield str(network[self._env.rng.randrange(first, end)])
             for i in range(first, end):
                 yield str(network[i])
 
-    def _networks(self, *, ready: bool) -> list[IPRange]:
-        """The Service ranges of the cluster's IP family, the configured one first.
+    def _networks(self, family: Family, *, ready: bool) -> list[IPRange]:
+        """The Service ranges of an IP family, the configured one first.
 
         With `ready`, only those that give out addresses.
         As upstream, a range without the condition Ready counts as ready, since the controller may not be running.
@@ -171,8 +143,8 @@ class ServiceAddresses:
         closed = {name for name, one in stored.items() if ready and _is_closed(one)}
         added = (stored[name] for name in sorted(stored.keys() - closed - {OWN_RANGE}))
         others = (network for one in added if not why_unusable(one) for network in networks_of(one))
-        own = [] if OWN_RANGE in closed else [self.network]
-        return own + [network for network in others if network.version == self.network.version]
+        own = () if OWN_RANGE in closed else self.networks
+        return [network for network in (*own, *others) if family_of(network) is family]
 
     def _some_ports(self) -> Iterator[str]:
         for _ in range(PICKS_MAX):
@@ -197,10 +169,12 @@ class ServiceAddresses:
             return
         address = key.rpartition('/')[2]
         if key.startswith(IPS):
-            valid = ', '.join(map(str, self._networks(ready=True))) or 'empty'
+            valid = ', '.join(map(str, self._networks(family_of(address), ready=True))) or 'empty'
             outside = f'the provided IP ({address}) is not in the valid range. The range of valid IPs is {valid}'
             why = 'provided IP is already allocated' if in_range else outside
-            raise _refusal(new, 'spec.clusterIPs', [address], f'failed to allocate IP {address}: {why}')
+            named = new['spec']['clusterIPs']
+            missing = [''] * (len(service_families(new)) - len(named))
+            raise _refusal(new, 'spec.clusterIPs', named + missing, f'failed to allocate IP {address}: {why}')
         number = int(address)
         ports = enumerate(new['spec'].get('ports') or ())
         field = next((f'ports[{i}].nodePort' for i, p in ports if p.get('nodePort') == number), 'healthCheckNodePort')
@@ -222,7 +196,7 @@ class ServiceAddresses:
 
     async def show(self, key: str, service: Obj) -> None:
         """Create the IPAddress object of a claim, unless it exists."""
-        labels = {'ipaddress.kubernetes.io/ip-family': f'IPv{self.network.version}', MANAGED_BY: ALLOCATOR}
+        labels = {'ipaddress.kubernetes.io/ip-family': family_of(key).name, MANAGED_BY: ALLOCATOR}
         metadata = {
             'name': key.removeprefix(IPS),
             'uid': self._env.new_uid(),
@@ -252,9 +226,9 @@ class ServiceAddresses:
             ip = ip_address(address)
         except ValueError:
             return False
-        if ip == self.network[1] or (not ready and ip in self.network):
+        if ip == self.networks[0][1] or (not ready and any(ip in network for network in self.networks)):
             return True
-        return any(ip in network for network in self._networks(ready=ready))
+        return any(ip in network for network in self._networks(family_of(ip), ready=ready))
 
     async def release(self, keys: list[str]) -> None:
         for key in keys:
@@ -269,11 +243,6 @@ def _is_closed(service_cidr: Obj) -> bool:
 
 def _shown_key(claim: str) -> str:
     return SHOWN_IPS + claim.removeprefix(IPS)
-
-
-def _is_manual(spec: Obj) -> bool:
-    """Whether the Service is headless and has no selector. Such a one may have endpoints of any IP family."""
-    return spec.get('clusterIP') == 'None' and not spec.get('selector')
 
 
 def _refusal(service: Obj, field: str, value: Any, why: str) -> InvalidObject:

@@ -51,6 +51,9 @@ DELETE_ATTEMPTS_MAX = 20
 class Hooks(Protocol):
     """The steps that a kind runs against the store around a write, such as allocating a Service's addresses."""
 
+    def complete(self, new: Obj, old: Obj | None) -> None:
+        """Fill in the fields that depend on the server's settings. Raises InvalidObject."""
+
     async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
         """Allocate what the object needs, such as addresses.
 
@@ -159,11 +162,12 @@ class Registry:
         if strategy.generation:
             obj['metadata']['generation'] = 1
         errors = chain(metadata.validate_new(kind, obj), write.in_view(strategy.validate(obj, None), obj, None))
-        _refuse(kind, obj, await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors))
+        broken = await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors)
+        hooks = self.hooks.get(kind.resource.qualified)
+        _complete(hooks, kind, obj, None, broken)
         _refuse(kind, obj, metadata.unsafe_names(obj['metadata']))
         name = obj['metadata']['name']
         key = self.key(kind, namespace, name)
-        hooks = self.hooks.get(kind.resource.qualified)
         claimed = await hooks.claim(obj, None, dry_run=write.options.dry_run) if hooks else []
         try:
             write.warnings.extend(strategy.warnings(obj, None))
@@ -276,9 +280,8 @@ class Registry:
         is_slow = not write.subresource and strategy.is_slow_to_validate(new)
         broken += await self._off_loop(errors) if is_slow else errors
         emptied = dropped(new, write.empties) if write.empties else None
-        if emptied:
-            broken += strategy.note_empty(new, old, emptied)
-        _refuse(kind, new, broken)
+        broken += strategy.note_empty(new, old, emptied) if emptied else ()
+        _complete(None if write.subresource else self.hooks.get(kind.resource.qualified), kind, new, old, broken)
         if differ_only_in_time(new, old):
             new['metadata']['managedFields'] = old['metadata']['managedFields']
         warnings = strategy.status_warnings(new) if write.subresource == 'status' else strategy.warnings(new, old)
@@ -409,6 +412,13 @@ def _attributes(
         request_options=write.options,
         requested=write.asked,
     )
+
+
+def _complete(hooks: Hooks | None, kind: Kind, new: Obj, old: Obj | None, broken: list[Invalid]) -> None:
+    """Let the hooks complete a validated object, or raise InvalidObject. As upstream, their errors come first."""
+    if hooks and not (broken and kind.strategy.validate_for_hooks(new, old)):
+        hooks.complete(new, old)
+    _refuse(kind, new, broken)
 
 
 def _refuse(kind: Kind, obj: Obj, broken: list[Invalid]) -> None:

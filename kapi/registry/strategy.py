@@ -136,6 +136,10 @@ class Strategy:
         """The kind's own 422 rules, after metadata and schema were checked."""
         yield from ()
 
+    def validate_for_hooks(self, new: Obj, old: Obj | None) -> list[Invalid]:
+        """Those errors of `validate` with which the registry's hooks cannot read the object."""
+        return []
+
     def note_empty(self, new: Obj, old: Obj, fields: list[str]) -> Iterable[Invalid]:
         """Count an update as a change, because it has sent an empty list or map in these fields of `tells_empty`."""
         new['metadata']['generation'] = int(old['metadata'].get('generation') or 0) + 1

@@ -22,6 +22,7 @@ from kapi.storage.cache import Cache
 from kcore.contracts.private import MACHINE_ANNOTATION, PrivateRanges
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
 from kcore.ip import IPAddress, ip_address, ip_range
+from kcore.meta.addresses import pod_cidrs
 from kcore.meta.objects import Obj, annotations_of, condition_is, spec_of
 from kcore.network import upgrade
 from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
@@ -97,7 +98,7 @@ class NamedPods(RealNetwork):
         """The node whose podCIDR has the address, and for the address of a Service any that is ready."""
         nodes = (entry.obj for entry in self._cache.resource(_NODES).select(_NODES))
         private = [node for node in nodes if MACHINE_ANNOTATION in annotations_of(node) and 'podCIDR' in spec_of(node)]
-        own = [node for node in private if address in ip_range(node['spec']['podCIDR'], strict=False)]
+        own = [node for node in private if any(address in ip_range(cidr, strict=False) for cidr in pod_cidrs(node))]
         for node in own or (node for node in private if condition_is(node, 'Ready')):
             return node
         raise OSError('no node is ready')

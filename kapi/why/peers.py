@@ -8,7 +8,7 @@ from kapi.history.changes import Ref
 from kapi.why.findings import listed
 from kapi.why.inquiry import Inquiry
 from kapi.why.ports import number_of
-from kcore.contracts.peers import NAMESPACE, Group, built_in, protocol_of, rules_of
+from kcore.contracts.peers import ANYWHERE, NAMESPACE, Group, built_in, protocol_of, rules_of
 from kcore.ip import ip_address, ip_range
 from kcore.meta.gvk import NAMESPACES, PODS
 from kcore.meta.names import NAME_LABEL
@@ -44,7 +44,7 @@ async def include(reader: Inquiry, peers: Iterable[Peer], part: Obj) -> bool:
     for policy, peer in peers:
         block = peer.get('ipBlock')
         if block:
-            if _in_block(block, status_of(part)['podIP']):
+            if peer is ANYWHERE or _in_block(block, status_of(part)['podIP']):
                 return True
             continue
         group = Group.of(peer, namespace_of(policy))

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from kcore.ip import IPV4, IPRange, ip_range
+from kcore.contracts.private import RESERVED_IPV6
+from kcore.ip import IPV4, IPRange, ip_range, ip_ranges
 from kcore.meta.objects import Obj, name_of, spec_of
 
 OWN_RANGE = 'kubernetes'
@@ -17,10 +18,10 @@ def networks_of(service_cidr: Obj) -> list[IPRange]:
     return [ip_range(text, strict=False) for text in spec_of(service_cidr).get('cidrs') or ()]
 
 
-def why_unusable(service_cidr: Obj, *taken: str) -> str:
+def why_unusable(service_cidr: Obj, pods: str = '') -> str:
     """Why no Service may get an address of a ServiceCIDR that a user has added; empty if one may."""
     for network in networks_of(service_cidr) if name_of(service_cidr) != OWN_RANGE else ():
-        for other in (*_RESERVED, *map(ip_range, taken)):
+        for other in (*_RESERVED, *RESERVED_IPV6, *(ip_ranges(pods) if pods else ())):
             if network.version == other.version and network.overlaps(other):
                 return f'{network} overlaps {other}, whose addresses are not for Services'
     return ''

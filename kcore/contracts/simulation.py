@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from kcore.ip import IPV4, IPV6, Family
 from kcore.meta.objects import Obj, name_of, spec_of
 
 PREFIX = 'simulated.kubeling.dev/'
@@ -22,6 +23,8 @@ NODES_MAX = 20_000
 _NAME = re.compile(r'simulated-([1-9][0-9]{0,4})')
 _NETWORK = '250.'
 """The addresses of simulated nodes, in the reserved 240.0.0.0/4 (RFC 1112). 127.0.0.0/8 is too small for thousands."""
+_NETWORK_IPV6 = 'fa00:'
+"""Their IPv6 addresses, in the reserved f800::/6 (RFC 4291)."""
 
 
 def node_name(number: int) -> str:
@@ -54,14 +57,16 @@ def simulator_of_pod(pod: Obj) -> str:
     return str(simulator_of(node_number(spec_of(pod).get('nodeName') or '')))
 
 
-def address(number: int, host: int) -> str:
-    """An address in the /24 of a simulated node. Host 1 is the node itself."""
+def address(number: int, host: int, family: Family = IPV4) -> str:
+    """An address in the podCIDR of a simulated node. Host 1 is the node itself."""
+    if family is IPV6:
+        return str(IPV6.address(f'{_NETWORK_IPV6}0:0:{number:x}::{host:x}'))
     return f'{_NETWORK}{number >> 8}.{number & 255}.{host}'
 
 
 def is_simulated_address(ip: str) -> bool:
     """Whether an address belongs to a simulated node or its pods. No component connects to such an address."""
-    return ip.startswith(_NETWORK)
+    return ip.startswith((_NETWORK, _NETWORK_IPV6))
 
 
 def scripted(annotations: Mapping[str, str], key: str, container: str) -> str:

@@ -26,7 +26,7 @@ from kcore.contracts import catchup
 from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
 from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.env import Env
-from kcore.ip import ip_range
+from kcore.ip import families_of, ip_range, ip_ranges
 from kcore.meta.gvk import PODS
 from kcore.process import Ready, Run
 from kcore.tasks import BadSetting, first, start, start_detached, start_essential, start_restarting, stop
@@ -144,6 +144,12 @@ async def serve(
     await Agent(config, env, client, metrics or KubeletMetrics(), handover, why_traced=why_traced).serve(ready)
 
 
+def _address_pool(config: NodeConfig) -> AddressPool:
+    if config.pod_network == 'private':
+        return AddressPool(*ip_ranges(config.cluster_cidr))
+    return AddressPool(families=families_of(config.cluster_cidr))
+
+
 def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPool) -> AnyNetworks | None:
     """The pod networks, shared by a machine's agents with the same API servers; None without a proxy to lead out."""
     if config.proxy_mode == 'none':
@@ -151,8 +157,8 @@ def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPoo
     if config.is_traced:
         return TracedNetwork(config, pool)
     private = None
-    if pool.private is not None:
-        private = Private(config.name, lambda: pool.node, pool.private, ip_range(config.service_cidr))
+    if pool.private:
+        private = Private(config.name, lambda: pool.node, pool.private[0], ip_range(config.service_cidr))
     return PodNetworks(env, short_hash(min(client.config.servers)), userns.in_use(), private)
 
 
@@ -213,7 +219,7 @@ class AgentParts:
         self._events = events = EventRecorder(
             client, env, 'kubelet', config.name, pace=Pace(config.event_qps, config.event_burst)
         )
-        self._pool = pool = AddressPool(ip_range(config.cluster_cidr) if config.pod_network == 'private' else None)
+        self._pool = pool = _address_pool(config)
         networks = _pod_networks(config, env, client, pool)
         platform = platform or _this_machine(config, env, networks)
         self._drivers = platform.drivers

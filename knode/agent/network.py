@@ -318,5 +318,5 @@ class ServiceNetwork:
             private=self._pool.node,
             agent_ports=(self._keeper.port, *read_only),
             published=self._published,
-            api_address=api_address(self._pool.private) if self._pool.private else '',
+            api_address=api_address(self._pool.private[0]) if self._pool.private else '',
         )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any, Self
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, Field, model_validator
 from pydantic_settings import SettingsConfigDict
@@ -34,6 +34,9 @@ class FleetConfig(Config):
     devices: tuple[str | dict[str, Any], ...] = Field(
         (),
         description='Devices of each node: NAME=COUNT or a YAML file, with commas; see `kctl help devices`.',
+    )
+    ip_families: tuple[Literal['IPv4', 'IPv6'], ...] = Field(
+        ('IPv4',), min_length=1, description='IP families of new nodes, the primary one first.'
     )
     zones: int = Field(3, ge=1, description='Number of zones that the nodes are spread over.')
     lease_duration_s: int = Field(600, ge=40, description='Duration of node leases. They are renewed four times in it.')

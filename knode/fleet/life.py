@@ -39,7 +39,7 @@ class Site:
 
     env: Env
     statuses: Statuses
-    host_ip: str
+    host_ips: tuple[str, ...]
     addresses: AddressPool
     gates: Gates = DEFAULT
     """The cluster's gates. The simulator restarts when they change."""
@@ -165,7 +165,7 @@ class Life:
         match action:
             case OpenSandbox():
                 on_host = view.spec.get('hostNetwork')
-                self._address = site.host_ip if on_host else site.addresses.take(uid_of(self.pod))
+                self._address = site.host_ips[0] if on_host else site.addresses.take(uid_of(self.pod))
                 self._sandbox = SANDBOX
             case CloseSandbox():
                 site.addresses.release(uid_of(self.pod))
@@ -184,7 +184,8 @@ class Life:
         return True
 
     def _place(self) -> Place:
-        return Place(self._address, self._site.host_ip, self._start_time, {}, self._reported, self._site.gates)
+        addresses = self._site.addresses.addresses_of(self._address)
+        return Place(addresses, self._site.host_ips, self._start_time, {}, self._reported, self._site.gates)
 
     def _report(self, view: View, *, done: bool) -> None:
         now = status(view, self._place())

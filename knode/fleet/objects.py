@@ -5,9 +5,12 @@ from __future__ import annotations
 from datetime import datetime
 
 from kcore.contracts import localvolumes
+from kcore.contracts.private import NODE_PREFIX
 from kcore.contracts.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
 from kcore.features.declared import WEBSOCKETS
 from kcore.features.gates import Gates
+from kcore.ip import IPV4, IPV6, family_of
+from kcore.meta.addresses import pod_cidrs
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
 from knode.fleet.config import FleetConfig
 from knode.node.status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine
@@ -24,9 +27,15 @@ def state_of(node: Obj) -> str:
 
 def new_node(name: str, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
     """Build a complete Node, so that one write registers it and no controller has anything to add."""
-    node: Obj = {'metadata': {'name': name, 'labels': _labels(name, config)}}
-    spec = {'podCIDR': f'{address(node_number(name), 0)}/24', 'taints': [TAINT] if config.taint else []}
-    return node | {'spec': spec, 'status': _status(node, config, gates, now)}
+    families = (IPV6 if family == IPV6.name else IPV4 for family in config.ip_families)
+    cidrs = [f'{address(node_number(name), 0, family)}/{NODE_PREFIX[family]}' for family in families]
+    spec = {'podCIDR': cidrs[0], 'podCIDRs': cidrs, 'taints': [TAINT] if config.taint else []}
+    node: Obj = {'metadata': {'name': name, 'labels': _labels(name, config)}, 'spec': spec}
+    return node | {'status': _status(node, config, gates, now)}
+
+
+def host_ips(node: Obj) -> tuple[str, ...]:
+    return tuple(address(node_number(name_of(node)), 1, family_of(cidr)) for cidr in pod_cidrs(node))
 
 
 def settings_patch(node: Obj, config: FleetConfig) -> Obj | None:
@@ -45,6 +54,7 @@ def settings_patch(node: Obj, config: FleetConfig) -> Obj | None:
 def status_patch(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj | None:
     """A strategic merge patch, which keeps the resources and conditions of other writers; None if nothing differs."""
     wanted = _status(node, config, gates, now)
+    wanted['addresses'].append({'$patch': 'replace'})  # a merge by type would leave one InternalIP
     return None if _facts(wanted) <= _facts(status_of(node)) else {'status': wanted}
 
 
@@ -75,7 +85,7 @@ def _status(node: Obj, config: FleetConfig, gates: Gates, now: datetime) -> Obj:
     problem = f'the annotation {STATE} is NotReady' if state == 'NotReady' else ''
     if state not in STATES:
         problem = f'the annotation {STATE} must be one of {", ".join(STATES)}, not {state[:63]!r}'
-    status = node_status(_machine(name, config), address(node_number(name), 1), 0, gates)
+    status = node_status(_machine(name, config), host_ips(node), 0, gates)
     features = status.get('declaredFeatures')
     if features:
         features[:] = (name for name in features if name != WEBSOCKETS)  # it serves no streams

@@ -6,12 +6,14 @@ An unreachable node forgets its pods. When it returns, they continue from their 
 from __future__ import annotations
 
 from kclient.informer import Informer
-from kcore.contracts.simulation import address, is_simulated, node_number
+from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
 from kcore.features.gates import Gates
+from kcore.ip import FAMILIES
+from kcore.meta.addresses import pod_cidrs
 from kcore.meta.objects import Obj, deleting, is_pod_finished, name_of, status_of, uid_of
 from knode.fleet.life import Life, Site
-from knode.fleet.objects import UNREACHABLE, state_of
+from knode.fleet.objects import UNREACHABLE, host_ips, state_of
 from knode.node.addresses import AddressPool
 from knode.pods.admission import judge
 from knode.pods.statuses import Statuses
@@ -22,9 +24,8 @@ BY_NODE = 'node'
 class _Node:
     def __init__(self, obj: Obj, env: Env, statuses: Statuses, gates: Gates) -> None:
         self.obj = obj
-        number = node_number(name_of(obj))
-        self._site = Site(env, statuses, address(number, 1), AddressPool(), gates)
-        self._site.addresses.set_cidr(f'{address(number, 0)}/24')
+        self._site = Site(env, statuses, host_ips(obj), AddressPool(families=FAMILIES), gates)
+        self._site.addresses.set_cidr(','.join(pod_cidrs(obj)))
         self._lives: dict[str, Life] = {}
 
     def put(self, pod: Obj) -> None:

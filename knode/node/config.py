@@ -13,6 +13,7 @@ from kcore.config import Address, Config, IpAddress
 from kcore.contracts import nodemounts
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
 from kcore.contracts.programs import MachinePrograms
+from kcore.ip import IPV6, families_of
 from kcore.meta import quantity
 from knode.node.thresholds import thresholds
 
@@ -90,8 +91,8 @@ class NodeConfig(Config):
         description='Whether pods get a network of their own; auto: not with host:, py:// or venv: images; '
         'private: the node gets one too.',
     )
-    cluster_cidr: str = Field(CLUSTER_CIDR, description='Address range of all pods, with --pod-network private.')
-    service_cidr: str = Field(SERVICE_CIDR, description='Address range of Services, with --pod-network private.')
+    cluster_cidr: str = Field(CLUSTER_CIDR, description='Address ranges of all pods, with --pod-network private.')
+    service_cidr: str = Field(SERVICE_CIDR, description='Address ranges of Services, with --pod-network private.')
     publish: tuple[str, ...] = Field(
         (), description='Ports of the machine that lead to a port of this node or a load balancer: [IP:]8080:80[/udp].'
     )
@@ -237,6 +238,8 @@ class NodeConfig(Config):
             Published.parse(text)
         if self.pod_network == 'private':
             check_ranges(self.cluster_cidr, self.service_cidr)
+        elif IPV6 in families_of(self.cluster_cidr) and self.proxy_mode != 'none':
+            raise ValueError('IPv6 needs pod_network private')
         if self.proxy_mode == 'none' and (self.publish or self.pod_network == 'private'):
             raise ValueError('publish and pod_network private need proxy_mode userspace')
         return self

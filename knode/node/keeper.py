@@ -23,6 +23,7 @@ from kcore.backoff import Backoff
 from kcore.contracts.machines import taint_of
 from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.env import Env
+from kcore.meta.addresses import pod_cidrs
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import Obj, owner_ref, status_of
 from kcore.meta.times import format_micro
@@ -136,11 +137,10 @@ class NodeKeeper:
             log.warning('node object was deleted; restart the agent to register it again')
             self._sent = None
         elif new['spec'].get('podCIDR'):
-            cidr = new['spec']['podCIDR']
-            if cidr != self._pool.cidr:
+            cidr = ','.join(pod_cidrs(new))
+            if cidr != self._saved_cidr:
                 log.info('pod addresses given', cidr=cidr)
                 self._pool.set_cidr(cidr)
-            if cidr != self._saved_cidr:
                 self._saved_cidr = cidr
                 write_state(self._env.disk, self._config.data_dir / CIDR_FILE, {'cidr': cidr})
             self.addressed.set()
@@ -243,8 +243,9 @@ class NodeKeeper:
 
     def _status(self, before: Obj) -> dict[str, Any]:
         """The node's new status, given the API's. Extended resources stay allocatable while its capacity lists them."""
-        own = self._pool.node if self._pool.private else None
-        status = node_status(self._machine, self.address, self.port, self._release.gates, own) | self._details()
+        internal = self._pool.host_ips(self.address)
+        external = self.address if self._pool.private else ''
+        status = node_status(self._machine, internal, self.port, self._release.gates, external) | self._details()
         status['allocatable'] |= dict.fromkeys(extended(before.get('allocatable'))) | extended(before.get('capacity'))
         if 'declaredFeatures' in before:  # None removes what a closed gate has left
             status.setdefault('declaredFeatures', None)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
@@ -97,17 +97,15 @@ def extended(listed: Mapping[str, str] | None) -> dict[str, str]:
     return {name: amount for name, amount in (listed or {}).items() if is_extended(name)}
 
 
-def node_status(machine: Machine, address: str, port: int, gates: Gates, own: str | None = None) -> dict[str, Any]:
-    """The status fields that describe the machine and the agent's address.
-
-    own: the address of the node's own network; empty while it is unknown, and None if the node has no such network.
-    """
-    addresses = {'InternalIP': address} if own is None else {'InternalIP': own, 'ExternalIP': address}
-    addresses['Hostname'] = machine.hostname
+def node_status(
+    machine: Machine, internal: Sequence[str], port: int, gates: Gates, external: str = ''
+) -> dict[str, Any]:
+    """The status fields that describe the machine and the node's addresses."""
+    addresses = [*(('InternalIP', ip) for ip in internal), ('ExternalIP', external), ('Hostname', machine.hostname)]
     status: dict[str, Any] = {
         'capacity': resources(machine),
         'allocatable': resources(machine),
-        'addresses': [{'type': kind, 'address': value} for kind, value in addresses.items() if value],
+        'addresses': [{'type': kind, 'address': value} for kind, value in addresses if value],
         'daemonEndpoints': {'kubeletEndpoint': {'Port': port}},
         'nodeInfo': {
             'architecture': machine.architecture,

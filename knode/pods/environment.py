@@ -28,8 +28,8 @@ _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['(.*)'\]")
 class Downward:
     """The facts of the downward API that are not in the pod's own object."""
 
-    pod_ip: str
-    host_ip: str
+    pod_ips: tuple[str, ...]
+    host_ips: tuple[str, ...]
     node_name: str
     allocatable: Mapping[str, str] = field(default_factory=dict)
 
@@ -187,10 +187,10 @@ def field_value(pod: Obj, path: str, facts: Downward) -> str:
         'metadata.uid': meta.get('uid'),
         'spec.nodeName': spec.get('nodeName') or facts.node_name,
         'spec.serviceAccountName': spec.get('serviceAccountName') or 'default',
-        'status.hostIP': facts.host_ip,
-        'status.hostIPs': facts.host_ip,
-        'status.podIP': facts.pod_ip,
-        'status.podIPs': facts.pod_ip,
+        'status.hostIP': next(iter(facts.host_ips), ''),
+        'status.hostIPs': ','.join(facts.host_ips),
+        'status.podIP': next(iter(facts.pod_ips), ''),
+        'status.podIPs': ','.join(facts.pod_ips),
     }
     simple['spec.host'] = simple['spec.nodeName']
     if path not in simple:

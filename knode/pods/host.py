@@ -156,16 +156,21 @@ class Host:
         return driver
 
     @property
-    def host_ip(self) -> str:
-        """The node's InternalIP. A private node has none before its podCIDR."""
-        return self.addresses.node if self.addresses.private else self.machine_ip
+    def host_ips(self) -> tuple[str, ...]:
+        """The node's InternalIPs. A private node has none before its podCIDR."""
+        return self.addresses.host_ips(self.machine_ip)
+
+    def pod_ips(self, address: str) -> tuple[str, ...]:
+        """All addresses of the pod with this primary one."""
+        own = self.host_ips
+        return own if address in own else self.addresses.addresses_of(address)
 
     @property
     def default_driver(self) -> RuntimeDriver:
         return self.drivers[DEFAULT]
 
     def downward(self, pod_ip: str) -> Downward:
-        return Downward(pod_ip, self.host_ip, self.node_name, self.allocatable)
+        return Downward(self.pod_ips(pod_ip), self.host_ips, self.node_name, self.allocatable)
 
     async def sources(
         self, pod: Obj, config_maps: Iterable[str], secrets: Iterable[str], *, own_network: bool

@@ -79,7 +79,7 @@ class Reporter:
         start_time = self._state.checkpoint.start_time or format_time(self._env.clock.wall())
         host = self._host
         state = self._state
-        return Place(state.address, host.host_ip, start_time, self._messages, state.reported, host.gates)
+        return Place(host.pod_ips(state.address), host.host_ips, start_time, self._messages, state.reported, host.gates)
 
     def _collect_messages(self, view: View) -> None:
         containers = {c['name']: c for c, _ in containers_of(view.spec)}

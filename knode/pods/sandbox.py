@@ -60,7 +60,7 @@ class Sandboxes:
         host = self._host
         state = self._state
         spec = state.pod['spec']
-        address = host.host_ip if spec.get('hostNetwork') else host.addresses.take(state.uid)
+        address = next(iter(host.host_ips), '') if spec.get('hostNetwork') else host.addresses.take(state.uid)
         if not address:
             raise NoAddress(host.addresses.trouble)
         start_time = state.checkpoint.start_time or format_time(host.env.clock.wall())

@@ -37,8 +37,8 @@ NOT_FOUND = {
 class Place:
     """The pod's addresses and start time, and what else its status needs beside the view."""
 
-    pod_ip: str
-    host_ip: str
+    pod_ips: tuple[str, ...]
+    host_ips: tuple[str, ...]
     start_time: str
     messages: Mapping[str, str]
     """Termination messages by container id."""
@@ -58,16 +58,16 @@ def status(view: View, place: Place) -> dict[str, Any]:
     result: dict[str, Any] = {
         'phase': now,
         'conditions': _conditions(view, place, now, lists),
-        'hostIP': place.host_ip,
-        'hostIPs': [{'ip': place.host_ip}],
+        'hostIP': next(iter(place.host_ips), ''),
+        'hostIPs': [{'ip': ip} for ip in place.host_ips],
         'startTime': old.get('startTime') or place.start_time,
         'containerStatuses': lists['main'],
         'qosClass': old.get('qosClass') or qos_class(view.spec),
         'reason': view.verdict.reason if view.verdict and now == 'Failed' else None,
         'message': view.verdict.message if view.verdict and now == 'Failed' else None,
     }
-    if place.pod_ip:
-        result |= {'podIP': place.pod_ip, 'podIPs': [{'ip': place.pod_ip}]}
+    if place.pod_ips:
+        result |= {'podIP': place.pod_ips[0], 'podIPs': [{'ip': ip} for ip in place.pod_ips]}
     generation = _generation(view, place)
     if generation:
         result['observedGeneration'] = generation

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlencode, urlsplit
 
 from kcore.contracts import simulation
-from kcore.contracts.private import api_address
+from kcore.contracts.private import api_address, node_capacity, pod_address
 from kcore.contracts.registry import NAMES_FOLDER
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
-from kcore.ip import IPV4, join_address
+from kcore.ip import ip_ranges, join_address
 from kcore.network.tls import Identity
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
@@ -41,6 +41,8 @@ TOKEN_KEY = 'sa'  # noqa: S105 — a name
 SECRET_KEYS = 'encryption.keys'  # noqa: S105 — a name
 """Name of the file of keys that seal Secrets at rest."""
 STORE_CLIENT = Leaf('kube-apiserver-store-client', 'kube-apiserver-store-client')
+CERTIFIED_NODES = 256
+"""The most podCIDRs of a family that a node's certificate covers."""
 SHUTDOWN_GRACE_S = 5.0
 """The grace period of a stopped machine's pods. With the agent's final reports it is less than the supervisor's."""
 
@@ -98,7 +100,7 @@ def _devices_flag(settings: ClusterSettings) -> dict[str, str]:
 def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
     host, port = layout.address('api', n)
     private = layout.settings.is_private and host == LOCALHOST
-    return {'advertise': join_address(api_address(IPV4.range(layout.cluster_cidr)), port)} if private else {}
+    return {'advertise': join_address(api_address(ip_ranges(layout.cluster_cidr)[0]), port)} if private else {}
 
 
 def _private_flag(layout: Layout) -> dict[str, str]:
@@ -125,6 +127,7 @@ def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
         'kubeconfig': str(lay.pki / f'{SIMULATOR.name}.kubeconfig'),
         'nodes': str(lay.settings.simulated_nodes),
         'number': str(n),
+        'ip-families': ','.join(family.name for family in lay.settings.families),
         **({'taint': ''} if lay.settings.nodes else {}),
         **_devices_flag(lay.settings),
     }
@@ -133,8 +136,11 @@ def _simulator_flags(lay: Layout, n: int) -> dict[str, str]:
 def _node_leaf(lay: Layout, n: int) -> Leaf:
     """The certificate of a node. A private one is certified for the first address of every possible podCIDR."""
     name = lay.node_name(n)
-    subnets = IPV4.range(lay.cluster_cidr).subnets(new_prefix=24) if lay.settings.is_private else ()
-    inside = [str(subnet[1]) for subnet in subnets]
+    inside = [
+        pod_address(pods, node, 1)
+        for pods in (ip_ranges(lay.cluster_cidr) if lay.settings.is_private else ())
+        for node in range(min(node_capacity(pods), CERTIFIED_NODES))
+    ]
     return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
 
 
@@ -408,7 +414,7 @@ class Plan:
         names = ('localhost', LOCALHOST, 'kubernetes', 'kubernetes.default', 'kubernetes.default.svc')
         lay = self._layout
         cluster = ('kubernetes.default.svc.cluster.local', lay.kubernetes_service_ip)
-        inside = [api_address(IPV4.range(lay.settings.pod_range))] if lay.settings.is_private else []
+        inside = [api_address(ip_ranges(lay.cluster_cidr)[0])] if lay.settings.is_private else []
         return Leaf(name_of('api', n), 'kube-apiserver', serves=(*names, *cluster, *inside))
 
     def _store(self, n: int) -> Leaf:

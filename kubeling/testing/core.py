@@ -72,6 +72,7 @@ class Cluster(Access):
         patch_time: bool = False,
         allow_unmatched: Sequence[str] = (),
         pod_network: Literal['loopback', 'private'] | None = None,
+        ip_family: Literal['ipv4', 'ipv6', 'dual'] = 'ipv4',
         kubernetes: str = '',
         devices: str | Sequence[str | Mapping[str, Any]] = (),
         from_file: str | os.PathLike[str] | None = None,
@@ -87,6 +88,7 @@ class Cluster(Access):
         patch_time: let `time.time()` and `datetime.now()` of this process follow the cluster's clock.
         allow_unmatched:  see the method of this name.
         pod_network:  `private` gives pods and Services private addresses, and each node of process pods a network.
+        ip_family:  the addresses of pods and Services. `ipv6` and `dual` imply the private network.
         kubernetes: the release to serve, such as `'1.35'`; by default the newest. With a snapshot it is an upgrade.
         devices:    the devices of each node for ResourceClaims, such as `'gpu=2'`.
         from_file:  start from a file of `kctl cluster save`. Its nodes, network, devices and release are the defaults.
@@ -102,9 +104,10 @@ class Cluster(Access):
             skip_idle,
             settings or {},
             patch_time,
-            pod_network or 'loopback',
+            pod_network or ('loopback' if ip_family == 'ipv4' else 'private'),
             kubernetes,
             devices,
+            ip_family=ip_family,
         )
         if from_file is not None:
             from kubeling.testing.saved import shaped  # noqa: PLC0415 — most tests have no file

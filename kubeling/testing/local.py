@@ -17,7 +17,7 @@ from pathlib import Path
 from kcore.features.gates import DEFAULT
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
-from kubeling.cluster.settings.model import LOOPBACK
+from kubeling.cluster.settings.model import LOOPBACK, PRIVATE
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import CommandFailed
 
@@ -73,6 +73,7 @@ def local_cluster(
     nodes: int | None = None,
     stores: int = 1,
     pod_network: str | None = None,
+    ip_family: str | None = None,
     flags: Sequence[str] = (),
     kubernetes: str = '',
     from_file: str | os.PathLike[str] | None = None,
@@ -82,6 +83,7 @@ def local_cluster(
 
     nodes:       1 by default.
     pod_network: as the option of `kctl cluster up`. The user's own default does not apply to tests.
+    ip_family:   `ipv4`, `ipv6` or `dual`. The last two imply the private network.
     kubernetes:  the release to serve; by default the newest.
     from_file:   a file of `kctl cluster save`, whose settings are then the defaults. trust: as `--trust`.
     flags:       further ones of `kctl cluster up`.
@@ -91,7 +93,15 @@ def local_cluster(
     folder = temporary_directory()
     made = LocalCluster(folder / 'cluster')
     where = ('--data-dir', str(made.data))
-    given = {'nodes': nodes, 'stores': stores, 'pod-network': pod_network, 'kubernetes-version': kubernetes or None}
+    if ip_family not in {None, 'ipv4'}:
+        pod_network = pod_network or PRIVATE
+    given = {
+        'ip-family': ip_family,
+        'nodes': nodes,
+        'stores': stores,
+        'pod-network': pod_network,
+        'kubernetes-version': kubernetes or None,
+    }
     usual = {'from': os.fspath(from_file)} if from_file is not None else _USUAL
     options = {**usual, **{name: value for name, value in given.items() if value is not None}}
     shape = [*(f'--{name}={value}' for name, value in options.items()), '--with-parent']

@@ -12,6 +12,7 @@ from kapi.storage.base import Storage
 from kcore.contracts.localvolumes import SIMULATED
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
+from kcore.ip import IPV6, join_ranges
 from knode.localvolumes.store import Store
 from knode.node.errors import os_text
 from knode.node.linux.userns import Ids
@@ -21,6 +22,7 @@ from kubeling.cluster.archives.saved.files import Files, ids_of_new_nodes
 from kubeling.cluster.archives.saved.index import Ranges
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.settings.model import family_option
 from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.shape import Shape, Source
 from kubeling.testing.world import World
@@ -58,11 +60,15 @@ def shaped(
     if shape.pods == 'process':
         for values in defaults.values():
             values['machine_programs'] = own.machine_programs if trust else 'refuse'
+    if IPV6 in index.ranges.families:  # the ranges keep the order of the families
+        defaults['api']['service_cidr'] = join_ranges(index.ranges.services)
+        defaults['manager'] = {'cluster_cidr': join_ranges(index.ranges.pods)}
     settings = {**shape.settings, **{role: {**defaults[role], **shape.settings.get(role, {})} for role in defaults}}
     return replace(
         shape,
         nodes=own.nodes if nodes is None else nodes,
         pod_network=pod_network or own.pod_network,
+        ip_family=family_option(index.ranges.families) if shape.ip_family == 'ipv4' else shape.ip_family,
         kubernetes=choice.release,
         devices=shape.devices or own.devices,
         settings=settings,

@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from kcore.features.choice import Choice, RequestedChoice
 from kubeling.cluster.settings.declaration import Setting
-from kubeling.cluster.settings.model import SETTINGS, ClusterSettings, PodNetwork
+from kubeling.cluster.settings.model import PRIVATE, SETTINGS, ClusterSettings, PodNetwork
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.testing.errors import UsageError, as_usage
 
@@ -42,6 +42,7 @@ class Shape:
     kubernetes: str = ''
     devices: str | Sequence[str | Mapping[str, Any]] = ()
     from_file: Source | None = None
+    ip_family: str = 'ipv4'
 
     def __post_init__(self) -> None:
         for name, value in self.overrides.by_name.items():
@@ -51,6 +52,8 @@ class Shape:
             f'pods must be "simulated" or "process", not {self.pods!r}': self.pods not in {'simulated', 'process'},
             'pods="process" needs real time': self.pods == 'process' and (self.time == 'virtual' or self.start),
             f'kubernetes must be a text such as "1.35", not {self.kubernetes!r}': not isinstance(self.kubernetes, str),
+            f'ip_family="{self.ip_family}" needs pod_network="private"': self.ip_family != 'ipv4'
+            and self.pod_network != PRIVATE,
             'start needs a time zone': self.start and self.start.tzinfo is None,
             'controllers must be a list of names': isinstance(self.controllers, str),
         }
@@ -73,7 +76,7 @@ class Shape:
     @property
     def overrides(self) -> Overrides:
         """The options that are settings of every cluster."""
-        return override(nodes=self.nodes, stores=self.stores, pod_network=self.pod_network)
+        return override(nodes=self.nodes, stores=self.stores, pod_network=self.pod_network, ip_family=self.ip_family)
 
     @property
     def node_names(self) -> list[str]:

@@ -17,20 +17,20 @@ from pydantic import ValidationError
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
 from kcore.config import Config, explain
-from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
+from kcore.contracts.private import CLUSTER_CIDRS, SERVICE_CIDRS, default_ranges
 from kcore.contracts.simulation import USER as SIMULATOR
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.env.net import BACKLOG
-from kcore.ip import join_address
+from kcore.ip import IPV6, families_of, join_address
 from knode.agent import simulated_machine
 from knode.images.layers.removal import remove_tree
 from knode.images.layers.scratch import temporary_directory
 from knode.node.config import NodeConfig
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
-from kubeling.cluster.settings.model import PRIVATE
-from kubeling.cluster.settings.overrides import override
+from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE
+from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.testing import deadlock
 from kubeling.testing.authority import key_files
 from kubeling.testing.errors import UsageError
@@ -123,6 +123,14 @@ class Site:
             raise UsageError(f'settings of {role}: {"; ".join(explain(e))}') from None
         return config
 
+    def _named_ranges(self) -> Overrides:
+        """The ranges in the test's `settings`, which say the IP families and their order to all components."""
+        named = {
+            'pod_range': self._shape.settings.get('manager', {}).get('cluster_cidr'),
+            'service_range': self._shape.settings.get('api', {}).get('service_cidr'),
+        }
+        return Overrides({name: str(text) for name, text in named.items() if text})
+
     def _of_simulation(self) -> dict[str, dict[str, Any]]:
         pki = self._pki
         unused = self.folder / 'kubeconfig'
@@ -142,12 +150,16 @@ class Site:
                 'cluster_signing_key_file': pki / 'ca.key',
             },
         }
-        if self._shape.pod_network == PRIVATE:
-            found['api-1']['service_cidr'] = SERVICE_CIDR
-            found['manager-1']['cluster_cidr'] = CLUSTER_CIDR
+        ranges = self._named_ranges().values
+        named = ranges.pod_range or ranges.service_range
+        families = families_of(named) if named else IP_FAMILIES[self._shape.ip_family]
+        pods = default_ranges(CLUSTER_CIDRS, families)
+        if self._shape.pod_network == PRIVATE or IPV6 in families:
+            found['api-1']['service_cidr'] = default_ranges(SERVICE_CIDRS, families)
+            found['manager-1']['cluster_cidr'] = pods
         for n, name in enumerate(self._shape.node_names, 1):
             own = {'name': name, 'kubeconfig': unused, 'data_dir': self.folder / name, 'listen': f'127.128.0.{n}:10250'}
-            found[name] = {**simulated_machine.SETTINGS, **own}
+            found[name] = {**simulated_machine.SETTINGS, **own, 'cluster_cidr': pods}
         return found
 
     def _of_processes(self, cleanup: ExitStack) -> dict[str, dict[str, Any]]:
@@ -162,6 +174,8 @@ class Site:
         env = Env.real()
         nodes = self._shape.nodes
         given = override(managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)) | self._shape.overrides
+        if self._shape.ip_family != 'ipv4':
+            given |= self._named_ranges()
         layout = Layout(self.folder).changed(given | override(stores=1))  # the store runs in this process
         try:
             layout = network.chosen(layout, given)

@@ -52,6 +52,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add('--requests', type=int, default=2000, help='generated requests for each seed (default: 2000)')
     add('--corpus', type=Path, metavar='DIR', help='a directory with crds.jsonl.gz and manifests.jsonl.gz')
     add('--shrink', type=int, default=20, metavar='N', help='shrink the requests of at most N causes (default: 20)')
+    add('--service-cidr', default=sides.SERVICE_CIDR, metavar='CIDR[,CIDR]', help='the ranges of both API servers')
     add('--write', action='store_true', help='put the figures into docs/evidence/twin.md')
     options = parser.parse_args(arguments)
     unknown = set(options.category) - set(everything)
@@ -123,7 +124,8 @@ def main(arguments: list[str]) -> int:
     options = parse(arguments)
     guard.begin('twin')
     gates = options.feature_gates.split(',')
-    with sides.both(options.bin, options.real, release=options.emulate, gates=gates) as (real, ours):
+    pair = sides.both(options.bin, options.real, release=options.emulate, gates=gates, services=options.service_cidr)
+    with pair as (real, ours):
         catalog = Catalog(real.client())
         version = real.client().send(Request('GET', '/version')).body['gitVersion']
         runner = Runner(real, ours, catalog.resources, shrinks=options.shrink)

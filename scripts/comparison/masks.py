@@ -10,12 +10,12 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from kcore.ip import ip_address, ip_range
+from kcore.ip import ip_ranges, within
 
 _UID = re.compile(r'[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}')
 _TIME = re.compile(r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z')
 _CREDENTIAL = re.compile('^(X509SHA256)=[0-9a-f]{64}$')
-_ADDRESS = re.compile(r'\b\d+\.\d+\.\d+\.\d+\b')
+_ADDRESS = re.compile(r'\b\d+\.\d+\.\d+\.\d+\b|\b[0-9a-f]{4}(?::+[0-9a-f]{1,4})+(?:::)?')
 _NODE_PORT = re.compile(r'(?<=\d:)3\d{4}(?=/)')
 _AGE = re.compile(r'\b(?:\d+m)?\d+s\b|^\d+m$')
 _SUFFIX = '[bcdfghjklmnpqrstvwxz2456789]{5}(?![a-z0-9])'
@@ -34,7 +34,7 @@ class Mask:
 
     def __init__(self, sent: str = '', service_cidr: str = '127.96.0.0/16') -> None:
         self._sent = sent
-        self._services = ip_range(service_cidr)
+        self._services = ip_ranges(service_cidr)
         prefixes = ['kube-api-access-', *(name[:58] for name in _GENERATE_NAME.findall(sent))]
         self._generated = re.compile(f'({"|".join(map(re.escape, prefixes))}){_SUFFIX}')
 
@@ -63,17 +63,16 @@ class Mask:
         text = _UID.sub(lambda found: '<uid>' if found[0][14] == '4' else found[0], text)
         text = _CREDENTIAL.sub(r'\1=<credential>', text)
         text = _TIME.sub(lambda found: '<time>' if _recent(found[0]) else found[0], text)
-        text = _ADDRESS.sub(lambda found: '<address>' if self._service_address(found[0]) else found[0], text)
+        text = _ADDRESS.sub(lambda found: self._address(found[0]), text)
         return self._generated.sub(r'\1<random>', text)
 
     def _allocated(self, text: str) -> bool:
         return text not in self._sent
 
-    def _service_address(self, text: str) -> bool:
-        try:
-            return ip_address(text) in self._services and self._allocated(text)
-        except ValueError:
-            return False
+    def _address(self, text: str) -> str:
+        if not (within(text, self._services) and self._allocated(text)):
+            return text
+        return '<IPv6 address>' if ':' in text else '<address>'
 
 
 def _recent(text: str) -> bool:

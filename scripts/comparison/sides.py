@@ -46,6 +46,7 @@ class Side:
         """The side's certificate authority. Its files are `ca.crt` and `ca.key` in `folder`."""
         self.token_key = self.authority.signing_key('sa')
         self.kubeconfig = self.folder / 'kubeconfig'
+        self.service_cidr = SERVICE_CIDR
         self.gates = DEFAULT
         """The release and the gates that the side serves."""
         self._stack = stack
@@ -164,7 +165,7 @@ def start_api_server(side: Side, etcd_servers: str, *flags: str) -> None:
         *('--service-account-key-file', verifying),
         *('--service-account-signing-key-file', side.token_key),
         *('--service-account-issuer', ISSUER),
-        *('--service-cluster-ip-range', SERVICE_CIDR),
+        *('--service-cluster-ip-range', side.service_cidr),
         *('--authorization-mode', 'Node,RBAC'),
         *('--enable-admission-plugins', 'NodeRestriction'),
         '--allow-privileged',
@@ -194,7 +195,7 @@ def _start_ours(side: Side, service_cidr: str) -> None:
 
 def service_cidr(side: Side) -> str:
     answer = side.client().send(Request('GET', '/apis/networking.k8s.io/v1/servicecidrs/kubernetes'))
-    return str(answer.body['spec']['cidrs'][0])
+    return ','.join(answer.body['spec']['cidrs'])
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
@@ -215,6 +216,7 @@ def both(
     calibrate: bool = False,
     release: str = '',
     gates: Sequence[str] = (),
+    services: str = SERVICE_CIDR,
 ) -> Iterator[tuple[Side, Side]]:
     """Yield the real API server and ours, ready and without controllers.
 
@@ -227,6 +229,7 @@ def both(
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='kubeling-twin-')))
         real = Side('real', folder, stack, programs)
         ours = Side('ours', folder, stack, programs)
+        real.service_cidr = ours.service_cidr = services
         if existing:
             real.kubeconfig = existing
         try:
@@ -238,7 +241,7 @@ def both(
         if calibrate:
             _start_real(ours)
         else:
-            _start_ours(ours, service_cidr(real) if existing else SERVICE_CIDR)
+            _start_ours(ours, service_cidr(real) if existing else services)
         for side in (real, ours):
             side.wait_until_ready()
         yield real, ours

@@ -85,7 +85,10 @@ class ServiceStrategy(PlainStrategy):
             new.setdefault('status', {})['loadBalancer'] = {}
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        return iter(self.found(new, old, check_cluster_ips) or super().validate(new, old))
+        return iter(self.validate_for_hooks(new, old) or super().validate(new, old))
+
+    def validate_for_hooks(self, new: Obj, old: Obj | None) -> list[Invalid]:
+        return self.found(new, old, check_cluster_ips)
 
     def check_name(self, obj: Field) -> None:
         check_names(obj['metadata'], service_name(self.gates))
@@ -108,7 +111,7 @@ class ServiceStrategy(PlainStrategy):
 
 def _keep_allocated(spec: Obj, before: Obj) -> None:
     """Keep the allocated addresses and ports that an update leaves out, as a PUT of the original manifest does."""
-    kept = ['clusterIP', 'clusterIPs', 'ipFamilies', 'ipFamilyPolicy'] if has_cluster_ip(spec) else []
+    kept = ['clusterIP', 'clusterIPs'] if has_cluster_ip(spec) else []
     if has_health_check(spec):
         kept.append('healthCheckNodePort')
     fill_empty(spec, **{key: before[key] for key in kept if key in before})

@@ -155,15 +155,31 @@ def check_service_update(spec: Field) -> None:
         return test(spec.old) and test(spec.value)
 
     if stays(has_cluster_ip):
-        fixed = ('clusterIPs', 'ipFamilies') if stays(lambda s: s.get('clusterIP') != HEADLESS) else ('clusterIPs',)
-        for field in spec.filled(*fixed):
-            first = next(iter(field))
-            if first.old and first.changed:
-                first.holding(field.value).invalid(_SET_ONCE)
+        _check_kept(spec['clusterIPs'])
+        if stays(lambda s: s.get('clusterIP') != HEADLESS):
+            _check_kept_families(spec)
     if stays(is_balancer) and spec['loadBalancerClass'].changed:
         spec['loadBalancerClass'].invalid(_SET_ONCE)
     if stays(has_health_check) and spec['healthCheckNodePort'].changed:
         spec['healthCheckNodePort'].forbidden(IMMUTABLE)
+
+
+def _check_kept(addresses: Field) -> None:
+    """An update may add or release the second cluster IP, but change none."""
+    for address, before in zip(addresses, addresses.old or (), strict=False):
+        if address.value != before:
+            address.holding(addresses.value).invalid(_SET_ONCE)
+
+
+def _check_kept_families(spec: Field) -> None:
+    """An update may change no IP family, whether it names the family or only its address."""
+    addresses = spec.get('clusterIPs') or []
+    named = spec.get('ipFamilies') or []
+    families = named + [family_of(address).name for address in addresses[len(named) :]]
+    stored = spec['ipFamilies'].old or ()
+    if any(family != before for family, before in zip(families, stored, strict=False)):
+        shown = families if len(families) == len(stored) else addresses  # as upstream
+        spec['ipFamilies'].named('ipFamilies[0]').holding(shown).invalid(_SET_ONCE)
 
 
 def check_service_status(status: Field) -> None:

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, NAMESPACE, PORT, SERVICE
+from kcore.contracts.nat64 import in_family
+from kcore.ip import IPV4, Family
 from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of
 
 LABELS = {'k8s-app': 'kube-dns', 'kubernetes.io/cluster-service': 'true', 'kubernetes.io/name': 'CoreDNS'}
@@ -23,14 +25,15 @@ def service(address: str) -> Obj:
     }
 
 
-def subsets(nodes: Iterable[Obj]) -> list[Obj]:
+def subsets(nodes: Iterable[Obj], family: Family = IPV4) -> list[Obj]:
     """One Endpoints subset for each port on which name servers listen. Addresses of unready nodes are not ready."""
     by_port: dict[int, dict[bool, list[Obj]]] = {}
     for node in sorted(nodes, key=name_of):
         host, _, port = annotations_of(node).get(ADDRESS_ANNOTATION, '').rpartition(':')
         if host and port.isdigit() and not deleting(node):
             ready = condition_is(node, 'Ready')
-            by_port.setdefault(int(port), {}).setdefault(ready, []).append({'ip': host, 'nodeName': name_of(node)})
+            address = {'ip': in_family(family, host), 'nodeName': name_of(node)}
+            by_port.setdefault(int(port), {}).setdefault(ready, []).append(address)
     keys = {True: 'addresses', False: 'notReadyAddresses'}
     return [
         {keys[ready]: found for ready, found in sorted(members.items(), reverse=True)}

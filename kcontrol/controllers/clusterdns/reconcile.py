@@ -10,6 +10,7 @@ from kcontrol.controllers.clusterdns.plan import LABELS, service, subsets
 from kcore.contracts.addons import MANAGER
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.contracts.simulation import is_simulated
+from kcore.ip import family_of
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
 from kcore.meta.objects import Obj, spec_of
 
@@ -37,7 +38,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None  # pods have taken the place of the agents' name servers
     nodes = c.list(NODES)
     c.pace(key, len(nodes))
-    wanted = subsets(nodes)
+    wanted = subsets(nodes, family_of(c.config.cluster_dns))
     try:
         if c.get(SERVICES, key) is None and wanted:
             await c.client.create(SERVICES, service(c.config.cluster_dns), field_manager=MANAGER)

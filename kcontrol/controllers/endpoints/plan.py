@@ -9,6 +9,8 @@ import math
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from kcore.ip import Family
+from kcore.meta.addresses import pod_ip, service_families
 from kcore.meta.objects import (
     Obj,
     deleting,
@@ -18,7 +20,6 @@ from kcore.meta.objects import (
     name_of,
     namespace_of,
     spec_of,
-    status_of,
     uid_of,
 )
 from kcore.meta.podresources import long_running
@@ -35,9 +36,8 @@ Port = tuple[str, int, str, str]
 
 
 def eligible(pod: Obj, service: Obj) -> bool:
-    """Whether the pod has an address and may take traffic, now or later."""
-    status = status_of(pod)
-    if not status.get('podIP') or is_pod_finished(pod):
+    """Whether the pod may take traffic, now or later."""
+    if is_pod_finished(pod):
         return False
     return not deleting(pod) or publishes_unready(service)
 
@@ -75,9 +75,9 @@ def _protocol(port: Obj) -> str:
     return str(port.get('protocol') or 'TCP')
 
 
-def address_of(pod: Obj, service: Obj) -> Obj:
+def address_of(pod: Obj, service: Obj, family: Family) -> Obj:
     address: Obj = {
-        'ip': pod['status']['podIP'],
+        'ip': pod_ip(pod, family),
         'nodeName': spec_of(pod).get('nodeName'),
         'targetRef': {'kind': 'Pod', 'namespace': namespace_of(pod), 'name': name_of(pod), 'uid': uid_of(pod)},
     }
@@ -100,8 +100,9 @@ def subsets(service: Obj, pods: Iterable[Obj]) -> tuple[list[Obj], bool]:
 
     Source: pkg/api/v1/endpoints/util.go.
     """
-    fit = [pod for pod in pods if eligible(pod, service)]
-    found = [_subset(service, ports, members) for ports, members in _groups(service, fit) if members]
+    family = service_families(service)[0]
+    fit = [pod for pod in pods if pod_ip(pod, family) and eligible(pod, service)]
+    found = [_subset(service, family, ports, members) for ports, members in _groups(service, fit) if members]
     truncated = _cut(found)
     return [s for s in found if s.keys() & {*_FIELDS}], truncated
 
@@ -124,12 +125,12 @@ def _groups(service: Obj, pods: list[Obj]) -> list[tuple[list[Port], list[Obj]]]
     return [(ports, [pod for n in numbers for pod in groups[n][1]]) for numbers, ports in shared.items()]
 
 
-def _subset(service: Obj, ports: list[Port], pods: list[Obj]) -> Obj:
+def _subset(service: Obj, family: Family, ports: list[Port], pods: list[Obj]) -> Obj:
     subset: Obj = {}
     # Pods of a node's own network share its address: only the uid tells their order.
-    for pod in sorted(pods, key=lambda p: (str(p['status']['podIP']), uid_of(p))):
+    for pod in sorted(pods, key=lambda p: (pod_ip(p, family), uid_of(p))):
         field = 'addresses' if is_pod_ready(pod) or publishes_unready(service) else 'notReadyAddresses'
-        subset.setdefault(field, []).append(address_of(pod, service))
+        subset.setdefault(field, []).append(address_of(pod, service, family))
     return subset | ({'ports': [_port(p) for p in ports]} if ports else {})
 
 

@@ -10,6 +10,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from kcontrol.controllers.endpoints.plan import Port, by_ports, hostname_of, publishes_unready
+from kcore.ip import IPV4, Family
+from kcore.meta.addresses import pod_ip, service_families
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import (
     Obj,
@@ -21,7 +23,6 @@ from kcore.meta.objects import (
     namespace_of,
     owner_ref,
     spec_of,
-    status_of,
     uid_of,
 )
 
@@ -40,11 +41,11 @@ class SlicePlan:
     delete: tuple[Obj, ...]
 
 
-def endpoint(pod: Obj, service: Obj, zone: str) -> Obj:
+def endpoint(pod: Obj, service: Obj, zone: str, family: Family = IPV4) -> Obj:
     ready = is_pod_ready(pod)
     ending = deleting(pod)
     found: Obj = {
-        'addresses': [pod['status']['podIP']],
+        'addresses': [pod_ip(pod, family)],
         'conditions': {
             'ready': publishes_unready(service) or (ready and not ending),
             'serving': ready,
@@ -76,23 +77,41 @@ def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[s
 
     A Service that is being deleted gets no new slices, as in k8s.io/endpointslice (`finalize`).
     """
-    addressed = (pod for pod in sorted(pods, key=name_of) if status_of(pod).get('podIP') and not is_pod_finished(pod))
+    running = [pod for pod in sorted(pods, key=name_of) if not is_pod_finished(pod)]
+    by_type: dict[str, list[Obj]] = {}
+    for piece in sorted(slices, key=name_of):
+        by_type.setdefault(piece.get('addressType', IPV4.name), []).append(piece)
+    parts = [
+        _plan(service, family, running, by_type.pop(family.name, []), zones) for family in service_families(service)
+    ]
+    released = [piece for pieces in by_type.values() for piece in pieces]
+    return SlicePlan(
+        tuple(piece for part in parts for piece in part.create),
+        tuple(change for part in parts for change in part.update),
+        (*released, *(piece for part in parts for piece in part.delete)),
+    )
+
+
+def _plan(service: Obj, family: Family, pods: list[Obj], slices: list[Obj], zones: dict[str, str]) -> SlicePlan:
+    """Plan the slices of one IP family."""
+    addressed = (pod for pod in pods if pod_ip(pod, family))
     wanted = {
         ports: {
-            uid_of(pod): endpoint(pod, service, zones.get(spec_of(pod).get('nodeName') or '', '')) for pod in members
+            uid_of(pod): endpoint(pod, service, zones.get(spec_of(pod).get('nodeName') or '', ''), family)
+            for pod in members
         }
         for ports, members in by_ports(service, addressed).items()
     }
     if not wanted:
         wanted = {(): {}}  # a service without pods still has one, empty, slice
     present: dict[tuple[Port, ...], list[Obj]] = {}
-    for piece in sorted(slices, key=name_of):
+    for piece in slices:
         present.setdefault(_ports(piece), []).append(piece)
     create: list[Obj] = []
     update: list[tuple[Obj, Obj]] = []
     delete = [piece for ports, pieces in present.items() if ports not in wanted for piece in pieces]
     for ports, endpoints in wanted.items():
-        group = _Group(service, ports, endpoints, present.get(ports, []))
+        group = _Group(service, family, ports, endpoints, present.get(ports, []))
         group.arrange()
         create += group.create
         update += group.update
@@ -112,8 +131,11 @@ def change_to(held: Obj, wanted: Obj) -> Obj:
 class _Group:
     """Slices and endpoints that share their ports."""
 
-    def __init__(self, service: Obj, ports: tuple[Port, ...], endpoints: dict[str, Obj], slices: list[Obj]) -> None:
+    def __init__(
+        self, service: Obj, family: Family, ports: tuple[Port, ...], endpoints: dict[str, Obj], slices: list[Obj]
+    ) -> None:
         self._service = service
+        self._family = family
         self._ports = ports
         self._slices = slices
         self._left = dict(endpoints)
@@ -180,7 +202,7 @@ class _Group:
                 'labels': self._labels(),
                 'ownerReferences': [owner_ref(self._service, SERVICES)],
             },
-            'addressType': 'IPv4',
+            'addressType': self._family.name,
             'endpoints': endpoints or None,
             'ports': [_slice_port(p) for p in self._ports] or None,
         }

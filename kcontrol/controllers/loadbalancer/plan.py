@@ -3,6 +3,8 @@
 A Service keeps its address while that is in the pool. A new one gets an unused address. If there is none, it shares an
 address on which its ports are free.
 
+A Service with the family IPv6 also gets each address in its translated form, at which pods reach it.
+
 An address in another load balancer's annotation is only a preference. Manifests are written for other networks, so a
 Service that cannot have it gets another one, and a warning.
 """
@@ -16,7 +18,9 @@ from itertools import chain
 from kcontrol.controllers.loadbalancer import annotations as annotated
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import INGRESS_ANNOTATION, PORT_SHIFT, entries_of
-from kcore.ip import join_address
+from kcore.contracts.nat64 import in_family, is_translated, untranslated
+from kcore.ip import IPV6, join_address
+from kcore.meta.addresses import service_families
 from kcore.meta.objects import Obj, annotations_of, key_of
 
 Port = tuple[int, str]
@@ -63,7 +67,7 @@ def assign(services: Iterable[Obj], settings: Settings) -> dict[str, Assignment]
 
 
 def _demanded(service: Obj) -> str:
-    return str(service['spec'].get('loadBalancerIP') or '')
+    return untranslated(service['spec'].get('loadBalancerIP') or '')
 
 
 class _Book:
@@ -81,7 +85,7 @@ class _Book:
         return [*self._settings.pool] if self._settings.whole else []
 
     def keep(self, service: Obj) -> Assignment | None:
-        held = [str(entry.get('ip')) for entry in entries_of(service)]
+        held = [str(entry.get('ip')) for entry in entries_of(service) if not is_translated(entry.get('ip') or '')]
         preferred = self._preferred(service)
         if held == [preferred]:
             addresses = held
@@ -170,6 +174,8 @@ class _Book:
         ports = [*self._ports(service)]
         for address in addresses:
             self._owners.setdefault(address, {}).update(dict.fromkeys(chain(*ports), key_of(service)))
+        if IPV6 in service_families(service):
+            addresses = [*addresses, *(in_family(IPV6, address) for address in addresses)]
         message = f'Assigned {", ".join(addresses)}'
         more = {}
         moved = dict.fromkeys(f'port {a[0]} at {addresses[0]}:{b[0]}' for a, b in ports if a != b)

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.networkpolicy.plan import address_of, slices
+from kcontrol.controllers.networkpolicy.plan import addresses_of, slices
 from kcontrol.scheduler.terms import IN_NAMESPACE, SelectorIndex
 from kcontrol.selecting import selected, selecting
 from kcore.contracts.peers import (
@@ -66,7 +66,7 @@ def _on_policy(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 def _on_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     if not _groups(c).by_pod or (old and new and _as_peer(old) == _as_peer(new)):
         return
-    for pod in filter(address_of, filter(None, (old, new))):
+    for pod in filter(addresses_of, filter(None, (old, new))):
         namespace = namespace_of(pod)
         labels = labels_of(pod)
         for name, group in _groups(c).by_pod.candidates({**labels, IN_NAMESPACE: namespace}):
@@ -75,7 +75,7 @@ def _on_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _as_peer(pod: Obj) -> object:
-    return address_of(pod), labels_of(pod)
+    return addresses_of(pod), labels_of(pod)
 
 
 def _on_namespace(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:

@@ -15,8 +15,9 @@ from copy import deepcopy
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcore.contracts.serviceranges import networks_of, why_unusable
 from kcore.ip import ip_address
+from kcore.meta.addresses import cluster_ips
 from kcore.meta.gvk import SERVICECIDRS, SERVICES
-from kcore.meta.objects import Obj, deleting, finalizers_of, key_of, set_condition, spec_of, status_of
+from kcore.meta.objects import Obj, deleting, finalizers_of, key_of, set_condition, status_of
 from kcore.meta.times import parse_time
 
 FINALIZER = 'networking.k8s.io/service-cidr-finalizer'
@@ -67,8 +68,7 @@ def _is_needed(c: Ctx, deleted: Obj) -> bool:
     staying = (x for x in c.list(SERVICECIDRS) if not deleting(x) and not why_unusable(x, c.config.cluster_cidr))
     own = networks_of(deleted)
     others = [network for one in staying for network in networks_of(one)]
-    named = (spec_of(service).get('clusterIP') for service in c.list(SERVICES))
-    addresses = (ip_address(text) for text in named if text and text != 'None')
+    addresses = (ip_address(text) for service in c.list(SERVICES) for text in cluster_ips(service))
     return any(any(ip in n for n in own) and not any(ip in n for n in others) for ip in addresses)
 
 

@@ -140,6 +140,15 @@ class Router:
         )
 
 
+def why_no_ipv6() -> str:
+    """Why a router of this machine could not forward IPv6; empty if it could."""
+    if not links.HAS_IPV6:
+        return 'the kernel lacks CONFIG_IPV6, or was started with ipv6.disable=1'
+    if os.statvfs('/proc/sys/net').f_flag & os.ST_RDONLY:
+        return '/proc/sys is read-only, as in a container without --security-opt systempaths=unconfined'
+    return ''
+
+
 def index_of(address: str) -> int:
     """The index of a pod's link in the router: the last three octets of its address, so it needs no storage."""
     index = int.from_bytes(IPV4.pack(address)[1:])

@@ -115,7 +115,7 @@ class Work:
             self._networks.toward(kind, client, ip, then)
             return
         if self.node is not None and ip_address(client) in self.node.pods:
-            client = on_machine(client)
+            client = on_machine(client, [self.node.pods])
         try:
             if self.traced is not None:
                 client = self.traced.map.real(client)

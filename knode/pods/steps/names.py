@@ -47,9 +47,8 @@ class Names:
 
         They are written anew for each container, as upstream does.
         """
-        contents = {
-            'hosts': etc.hosts(state.pod, state.address, self._of_machine('hosts'), own_network=state.own_network)
-        }
+        addresses = self._host.pod_ips(state.address)
+        contents = {'hosts': etc.hosts(state.pod, addresses, self._of_machine('hosts'), own_network=state.own_network)}
         of_machine = self._of_machine('resolv.conf')
         inherited = etc.without_local_servers(of_machine, cluster_dns) if state.own_network else of_machine
         resolver = etc.resolver(state.pod, inherited, cluster_dns) or inherited

@@ -44,7 +44,7 @@ def domain_name(pod: Obj) -> str:
     return f'{name}.{spec["subdomain"]}.{pod["metadata"]["namespace"]}.svc.{DOMAIN}'
 
 
-def hosts(pod: Obj, address: str, of_machine: str, *, own_network: bool = False) -> str:
+def hosts(pod: Obj, addresses: tuple[str, ...], of_machine: str, *, own_network: bool = False) -> str:
     """A pod's /etc/hosts. of_machine: the node's own file, on which that of a hostNetwork pod is based."""
     host_network = pod['spec'].get('hostNetwork')
     header = f'{MANAGED} (host network).' if host_network else f'{MANAGED}.'
@@ -52,7 +52,7 @@ def hosts(pod: Obj, address: str, of_machine: str, *, own_network: bool = False)
         lines = [header, of_machine.rstrip('\n')]
     else:
         names = [n for n in (domain_name(pod), hostname(pod, own_network=own_network)) if n]
-        lines = [header, *LOCAL, '\t'.join([address, *dict.fromkeys(names)])]
+        lines = [header, *LOCAL, *('\t'.join([address, *dict.fromkeys(names)]) for address in addresses)]
     aliases = pod['spec'].get('hostAliases') or ()
     if aliases:
         lines += ['', '# Entries added by HostAliases.']

@@ -13,6 +13,7 @@ from pathlib import Path
 from kcore import goyaml
 from kcore.contracts.clusterdns import DOMAIN
 from kcore.env import Env
+from kcore.ip import join_address
 from knode.network.netns.networks import PodNetworks
 from knode.node.errors import NetworkError
 from knode.node.linux import host, userns
@@ -117,7 +118,7 @@ def _kubeconfig(layout: Layout, env: Env) -> Path:
     entries = user_kubeconfig.entries(layout, env)
     path = layout.data / 'run' / 'shell.kubeconfig'
     for entry in entries['clusters']:
-        entry['cluster'] |= {'server': f'https://{layout.kubernetes_service_ip}', 'extensions': []}
+        entry['cluster'] |= {'server': f'https://{join_address(layout.kubernetes_service_ip, 443)}', 'extensions': []}
     document = {'apiVersion': 'v1', 'kind': 'Config', 'current-context': layout.context, **entries}
     env.disk.replace(path, goyaml.dump(document, sort_keys=False).encode())
     return path

@@ -91,7 +91,7 @@ def _planned(data: Path, request: StartRequest, env: Env) -> Layout:
     if request.source and not is_new:
         raise ClusterError(f'{data} holds a cluster, and --from makes a new one; name another --data-dir.')
     # The container checks these: they depend on its privileges and files, or on the saved cluster.
-    unchecked = given.only('published', 'mounts', *(network.NAMES if request.source else ()))
+    unchecked = given.only('published', 'mounts', *((*network.NAMES, 'ip_family') if request.source else ()))
     cleared = override(mounts=())
     before = Overrides.of(Layout.load_or_default(data, env).settings).only('mounts')
     layout = preparation.layout_for(data, given.without(*unchecked.by_name) | cleared, env).changed(before | unchecked)

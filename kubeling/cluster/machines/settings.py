@@ -11,7 +11,7 @@ import psutil
 
 from kapi.storage.urls import DRIVERS
 from kcore.env import Env
-from kcore.ip import IPV4, ip_address
+from kcore.ip import IPV4, ip_address, ip_ranges, within
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_ports, check_registry_port, has_own_store, holder_of
 from kubeling.cluster.machines.members import new_id
@@ -114,7 +114,7 @@ def check_addresses(layout: MachineLayout) -> None:
         has = ', '.join(own) or 'none'
         raise ClusterError(f'{layout.ip} is not an IPv4 address at which other machines reach this one; it has {has}.')
     for name, cidr in (('pods', layout.cluster_cidr), ('Services', layout.service_cidr)):
-        if layout.settings.is_private and IPV4.address(layout.ip) in IPV4.range(cidr):
+        if layout.settings.is_private and within(layout.ip, ip_ranges(cidr)):
             raise ClusterError(f"{layout.ip} lies in {cidr}, the range of the cluster's {name}; use another --address.")
     network.check(layout)
     check_registry_port(layout)

@@ -37,7 +37,7 @@ import orjson
 from kcore.contracts.machines import NO_PODS_TAINT
 from kcore.contracts.simulation import simulator_of
 from kcore.env import Env
-from kcore.ip import IPV4, join_address
+from kcore.ip import IPV4, ip_ranges, join_address
 from kcore.statefile import seal, unseal
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import stored
@@ -154,7 +154,7 @@ class Layout:
 
     @property
     def kubernetes_service_ip(self) -> str:
-        return str(IPV4.range(self.service_cidr)[1])
+        return str(ip_ranges(self.service_cidr)[0][1])
 
     @property
     def node_cidr(self) -> str:
@@ -163,7 +163,7 @@ class Layout:
     @property
     def cluster_dns(self) -> str:
         """The address of the Service kube-system/kube-dns: the tenth of the range, as is usual."""
-        return str(IPV4.range(self.service_cidr)[10])
+        return str(ip_ranges(self.service_cidr)[0][10])
 
     def node_name(self, n: int) -> str:
         return self.settings.node_names[n - 1] if n <= len(self.settings.node_names) else f'node-{n}'

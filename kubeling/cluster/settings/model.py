@@ -11,6 +11,7 @@ from typing import Final, Literal
 from kcore.contracts import simulation
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
 from kcore.features.gates import DEFAULT
+from kcore.ip import IPV4, IPV6, Family, families_of
 from kubeling.cluster.settings import values
 from kubeling.cluster.settings.declaration import UNLIMITED, Command, declared, setting
 
@@ -20,6 +21,7 @@ PORT_BASE_MAX = 65535 - 100
 STORES_MAX = 9
 NODES_MAX = 200
 API_PROCESSES_MAX = 64
+IP_FAMILIES = {'ipv4': (IPV4,), 'ipv6': (IPV6,), 'dual': (IPV4, IPV6)}
 PodNetwork = Literal['loopback', 'private']
 LOOPBACK: Final = 'loopback'
 PRIVATE: Final = 'private'
@@ -117,7 +119,7 @@ class ClusterSettings:
     )
     pod_range: str = setting(
         '',
-        f'With --pod-network private: the addresses of pods and nodes ({CLUSTER_CIDR}).',
+        f'With --pod-network private: the addresses of pods and nodes ({CLUSTER_CIDR}); or one range of each family.',
         commands=Command.STARTS,
         fixed=True,
         user_default=True,
@@ -126,7 +128,7 @@ class ClusterSettings:
     )
     service_range: str = setting(
         '',
-        f'With --pod-network private: the addresses of Services ({SERVICE_CIDR}).',
+        f'With --pod-network private: the addresses of Services ({SERVICE_CIDR}); or one range of each family.',
         commands=Command.STARTS,
         fixed=True,
         user_default=True,
@@ -305,11 +307,23 @@ class ClusterSettings:
     def is_private(self) -> bool:
         return self.pod_network == PRIVATE
 
+    @property
+    def families(self) -> tuple[Family, ...]:
+        """The IP families of pods and Services, the primary one first."""
+        return families_of(self.pod_range)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StartSettings(ClusterSettings):
     """All settings that a command can give. Those added here are remembered in other places."""
 
+    # The ranges of pods and Services say which families a cluster has.
+    ip_family: str = setting(
+        '',
+        'For a new cluster: the addresses of pods and Services. ipv6 and dual imply --pod-network private.',
+        commands=Command.STARTS,
+        choices=tuple(IP_FAMILIES),
+    )
     # The store keeps the release of Kubernetes; see `kubeling.cluster.release`.
     kubernetes_version: str = setting(
         '',
@@ -386,3 +400,8 @@ SETTINGS = declared(StartSettings)
 """The declarations of all settings, by name."""
 REMEMBERED = declared(ClusterSettings)
 """The declarations of the settings in cluster.json."""
+
+
+def family_option(families: tuple[Family, ...]) -> str:
+    """The value of `--ip-family` for a cluster with these families."""
+    return next(name for name, listed in IP_FAMILIES.items() if set(listed) == set(families))

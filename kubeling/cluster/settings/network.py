@@ -10,60 +10,116 @@ from dataclasses import replace
 from typing import TypeVar
 
 from kcore.contracts import nodemounts
-from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
-from kcore.ip import IPV4, IPRange, covers, join_address
+from kcore.contracts.private import (
+    CLUSTER_CIDR,
+    CLUSTER_CIDRS,
+    NODE_PREFIX,
+    SERVICE_CIDR,
+    SERVICE_CIDRS,
+    Published,
+    check_ranges,
+    node_capacity,
+)
+from kcore.ip import (
+    IPV4,
+    IPV6,
+    Family,
+    IPRange,
+    covers,
+    family_of,
+    ip_address,
+    ip_range,
+    ip_ranges,
+    join_address,
+    join_ranges,
+)
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.settings.model import PRIVATE
+from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, family_option
 from kubeling.cluster.settings.overrides import Overrides, override
 
 L = TypeVar('L', bound=Layout)
 NAMES = ('pod_network', 'pod_range', 'service_range')
 """The settings that `chosen` decides. All machines of a cluster have the same."""
-PRIVATE_RANGES = tuple(map(IPV4.range, ('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10')))
-"""The ranges of RFC 1918 and RFC 6598."""
-USUAL_RANGES = ((CLUSTER_CIDR, SERVICE_CIDR), ('10.42.0.0/16', '10.43.0.0/16'), ('172.28.0.0/16', '172.29.0.0/16'))
+PRIVATE_RANGES = {
+    IPV4: ('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10'),
+    IPV6: ('fc00::/7', '2001:db8::/32'),
+}
+"""The ranges of RFC 1918 and RFC 6598; of RFC 4193 and RFC 3849."""
+USUAL_RANGES = {
+    IPV4: ((CLUSTER_CIDR, SERVICE_CIDR), ('10.42.0.0/16', '10.43.0.0/16'), ('172.28.0.0/16', '172.29.0.0/16')),
+    IPV6: ((CLUSTER_CIDRS[IPV6], SERVICE_CIDRS[IPV6]), ('fd42:10:42::/56', 'fd42:10:43::/112')),
+}
 """The ranges of pods and Services. A new cluster takes the first ones that the machine's own networks leave free."""
 ALLOW_LOW_PORTS = '`sudo sysctl -w net.ipv4.ip_unprivileged_port_start=0`'
-SERVICE_PREFIXES = range(12, 28)
+SERVICE_PREFIXES = {IPV4: range(12, 28), IPV6: range(48, 124)}
 
 
 def chosen(layout: L, given: Overrides) -> L:
     """The layout of a new cluster with the network that the options ask for. Raises ClusterError."""
     asked = given.values
-    if not asked.is_private:
+    given.only('ip_family').validate()
+    needs_private = IPV6 in IP_FAMILIES.get(asked.ip_family, ())
+    if needs_private and 'pod_network' in given and not asked.is_private:
+        raise ClusterError(
+            f'--ip-family {asked.ip_family} needs --pod-network private: IPv6 has only one loopback address.'
+        )
+    if not (asked.is_private or needs_private):
         if 'pod_range' in given or 'service_range' in given:
             raise ClusterError('--cluster-cidr and --service-cidr need --pod-network private.')
         return layout
     taken = machine_networks()
-    pods = _range('--cluster-cidr', asked.pod_range, taken) if 'pod_range' in given else None
-    services = _range('--service-cidr', asked.service_range, taken) if 'service_range' in given else None
-    pods = pods or _first_free((usual for usual, _ in USUAL_RANGES), [*taken, services], '--cluster-cidr')
-    services = services or _first_free((usual for _, usual in USUAL_RANGES), [*taken, pods], '--service-cidr')
+    pods = _ranges('--cluster-cidr', asked.pod_range, taken) if 'pod_range' in given else {}
+    services = _ranges('--service-cidr', asked.service_range, taken) if 'service_range' in given else {}
+    families = _families(asked.ip_family, [*pods], [*services])
+    for family in families:
+        usual_pods, usual_services = zip(*USUAL_RANGES[family], strict=True)
+        if family not in pods:
+            pods[family] = _first_free(usual_pods, [*taken, *services.values()], '--cluster-cidr')
+        if family not in services:
+            services[family] = _first_free(usual_services, [*taken, *pods.values()], '--service-cidr')
+    pod_range = join_ranges(pods[family] for family in families)
+    service_range = join_ranges(services[family] for family in families)
     try:
-        check_ranges(str(pods), str(services))
+        check_ranges(pod_range, service_range)
     except ValueError as e:
         raise ClusterError(f'--cluster-cidr, --service-cidr: {e}.') from None
-    if services.prefixlen not in SERVICE_PREFIXES:
-        raise ClusterError(f'--service-cidr must be a /{SERVICE_PREFIXES[0]} to a /{SERVICE_PREFIXES[-1]}.')
-    return layout.changed(override(pod_network=PRIVATE, pod_range=str(pods), service_range=str(services)))
+    for family, network in services.items():
+        allowed = SERVICE_PREFIXES[family]
+        if network.prefixlen not in allowed:
+            raise ClusterError(f'--service-cidr must be a /{allowed[0]} to a /{allowed[-1]}.')
+    return layout.changed(override(pod_network=PRIVATE, pod_range=pod_range, service_range=service_range))
 
 
-def _range(option: str, text: str, taken: dict[IPRange, str]) -> IPRange:
+def _families(asked: str, pods: list[Family], services: list[Family]) -> Sequence[Family]:
+    """The families of a new cluster, from `--ip-family` and the given ranges. Two ranges decide the order."""
+    if len(pods) == len(services) and pods != services and (len(pods) > 1 or not asked):
+        raise ClusterError('--cluster-cidr and --service-cidr need the same IP families in the same order.')
+    longer = max(pods, services, key=len)
+    if not asked:
+        return longer or (IPV4,)
+    for option, named in (('--cluster-cidr', pods), ('--service-cidr', services)):
+        for family in set(named).difference(IP_FAMILIES[asked]):
+            raise ClusterError(f'{option} has an {family} range, and --ip-family is {asked}.')
+    return longer if len(longer) > 1 else IP_FAMILIES[asked]
+
+
+def _ranges(option: str, text: str, taken: dict[IPRange, str]) -> dict[Family, IPRange]:
     try:
-        network = IPV4.range(text)
+        networks = {family_of(network): network for network in ip_ranges(text)}
     except ValueError as e:
-        raise ClusterError(f'{option} needs an IPv4 network such as 10.42.0.0/16: {e}.') from None
-    if not any(covers(private, network) for private in PRIVATE_RANGES):
-        raise ClusterError(f'{option}: {network} is not within {", ".join(map(str, PRIVATE_RANGES))}.')
-    for other in filter(network.overlaps, taken):
-        raise ClusterError(f'{option}: {network} overlaps {other} of the interface {taken[other]}; choose another.')
-    return network
+        raise ClusterError(f'{option} needs a network such as 10.42.0.0/16, or one of each IP family: {e}.') from None
+    for family, network in networks.items():
+        if not any(covers(ip_range(private), network) for private in PRIVATE_RANGES[family]):
+            raise ClusterError(f'{option}: {network} is not within {", ".join(PRIVATE_RANGES[family])}.')
+        for other in filter(network.overlaps, taken):
+            raise ClusterError(f'{option}: {network} overlaps {other} of the interface {taken[other]}; choose another.')
+    return networks
 
 
-def _first_free(candidates: Iterable[str], taken: Sequence[IPRange | None], option: str) -> IPRange:
-    for network in map(IPV4.range, candidates):
-        if not any(other and network.overlaps(other) for other in taken):
+def _first_free(candidates: Iterable[str], taken: Sequence[IPRange], option: str) -> IPRange:
+    for network in map(ip_range, candidates):
+        if not any(map(network.overlaps, taken)):
             return network
     raise ClusterError(f"this machine's networks overlap the usual private ranges; name a free one with {option}.")
 
@@ -73,17 +129,36 @@ def machine_networks() -> dict[IPRange, str]:
     import psutil  # noqa: PLC0415 — a command that only shows its options does not need it
 
     return {
-        IPV4.range(f'{one.address}/{one.netmask or 32}', strict=False): name
+        _network_of(one.address, one.netmask): name
         for name, addresses in psutil.net_if_addrs().items()
         for one in addresses
-        if one.family == IPV4.domain
+        if one.family in {IPV4.domain, IPV6.domain}
     }
+
+
+def _network_of(address: str, netmask: str | None) -> IPRange:
+    length = int(ip_address(netmask)).bit_count() if netmask else family_of(address).bits
+    return ip_range(f'{address.partition("%")[0]}/{length}', strict=False)
 
 
 def conflict(layout: Layout, given: Overrides) -> str:
     """The network option of an existing cluster, with its value, that differs from the given one; else empty."""
+    families = family_option(layout.settings.families)
+    if given.values.ip_family not in {'', families}:
+        return f'--ip-family {families}'
+    for name in ('pod_range', 'service_range'):
+        if _repeats(getattr(given.values, name), getattr(layout.settings, name)):
+            given = given.without(name)
     in_use = replace(layout.settings, pod_range=layout.cluster_cidr, service_range=layout.service_cidr)
     return next((f'{option} {present}' for option, present, _ in given.only(*NAMES).conflicts(in_use)), '')
+
+
+def _repeats(given: str, present: str) -> bool:
+    """Whether an option names the present ranges in any spelling, or one of them as a first start may have."""
+    try:
+        return join_ranges(ip_ranges(given)) in {present, *present.split(',')}
+    except ValueError:
+        return False
 
 
 def require_same(layout: Layout, given: Overrides) -> None:
@@ -98,9 +173,11 @@ def require_same(layout: Layout, given: Overrides) -> None:
 
 def check(layout: Layout) -> None:
     """Raise ClusterError if the layout's nodes cannot have what it asks for."""
-    most = IPV4.range(layout.cluster_cidr).num_addresses // 256
-    if layout.settings.is_private and layout.settings.nodes > most:
-        raise ClusterError(f'each node needs a /24, so {layout.settings.pod_range} is too small for more than {most}.')
+    for pods in ip_ranges(layout.cluster_cidr) if layout.settings.is_private else ():
+        most = node_capacity(pods)
+        if layout.settings.nodes > most:
+            prefix = NODE_PREFIX[family_of(pods)]
+            raise ClusterError(f'each node needs a /{prefix}, so {pods} is too small for more than {most}.')
     if layout.settings.mounts and not layout.settings.is_private:
         raise ClusterError("--mount needs --pod-network private; without it a hostPath is the machine's own path.")
     for mount in map(nodemounts.parse, layout.settings.mounts):
@@ -123,8 +200,10 @@ def require_namespaces(layout: Layout) -> None:
     settings = layout.settings
     if not settings.nodes or not (settings.is_private or settings.sandbox == 'tracing'):
         return
-    from kubeling.cluster.settings.sandbox import has_sandbox  # noqa: PLC0415 — Linux only
+    from kubeling.cluster.settings.sandbox import has_sandbox, require_ipv6  # noqa: PLC0415 — Linux only
 
+    if IPV6 in settings.families:
+        require_ipv6(layout)
     if not has_sandbox(settings):
         raise ClusterError(
             '--pod-network private needs user namespaces, which this machine refuses; `kctl help install` shows how to '

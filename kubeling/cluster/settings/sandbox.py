@@ -9,7 +9,7 @@ from knode.node.linux import userns
 from knode.runtime.choice import SandboxKind, SandboxSetting, choose, choose_for_node
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.model import ClusterSettings, family_option
 
 
 def has_sandbox(settings: ClusterSettings) -> bool:
@@ -28,3 +28,18 @@ def is_traced(layout: Layout) -> bool:
     store = layout.data if 'registry' in settings.image_sources else None
     choice = choose_for_node(cast('SandboxSetting', settings.sandbox), store, settings.machine_programs)
     return choice.kind is SandboxKind.TRACING
+
+
+def require_ipv6(layout: Layout) -> None:
+    """Raise ClusterError if pods cannot have IPv6 on this machine. The agents check the kernel's packet rules."""
+    from knode.network.netns.router import why_no_ipv6  # noqa: PLC0415 — few clusters have IPv6
+
+    if userns.available() is None:
+        why = 'this machine refuses the namespaces for it, and `kctl help install` shows how to allow them'
+    elif layout.settings.sandbox == SandboxKind.TRACING or is_traced(layout):
+        why = 'traced pods have no network namespace, and --sandbox namespaces gives them one'
+    else:
+        why = why_no_ipv6()
+    if why:
+        option = f'--ip-family {family_option(layout.settings.families)}'
+        raise ClusterError(f'{option}: pods cannot have IPv6: {why}. Simulated nodes have it on every machine.')

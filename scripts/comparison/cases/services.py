@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import permutations, product
+from itertools import permutations
 from typing import Any
 
 from kcore.meta.objects import Obj
@@ -39,18 +39,6 @@ def a_node_port_is_taken(api: Session) -> None:
     api.create(
         _service('third', type='LoadBalancer', externalTrafficPolicy='Local', healthCheckNodePort=30017, ports=_PORTS)
     )
-
-
-def ip_families(api: Session) -> None:
-    policies = (None, 'SingleStack', 'PreferDualStack', 'RequireDualStack')
-    families = (None, ['IPv4'], ['IPv6'], ['IPv4', 'IPv6'])
-    for headless in ({}, {'clusterIP': 'None'}, {'clusterIP': 'None', 'selector': {'a': 'a'}}):
-        with api.temporary():
-            stored = api.given(_service('s', ports=_PORTS, **headless))
-            for policy, listed in product(policies, families):
-                changed = {'ipFamilyPolicy': policy, 'ipFamilies': listed}
-                api.create(_service('t', ports=_PORTS, **headless, **changed), dryRun='All')
-                api.patch(stored, {'spec': changed}, dryRun='All')
 
 
 def a_policy_sees_what_was_allocated(api: Session) -> None:

@@ -39,7 +39,7 @@ def test_nodes_with_a_name_server_are_endpoints_and_unready_nodes_are_not_ready_
     assert subsets([node('x')]) == []
 
 
-@pytest.mark.parametrize('bad', ['x', '1.2.3', '::1'])
-def test_a_cluster_dns_setting_that_is_not_an_ipv4_address_is_refused(bad):
-    with pytest.raises(ValueError, match='must be an IPv4 address'):
+@pytest.mark.parametrize('bad', ['x', '1.2.3', '::1::'])
+def test_a_cluster_dns_setting_that_is_not_an_address_is_refused(bad):
+    with pytest.raises(ValueError, match='must be an IP address'):
         ControlConfig(kubeconfig='x', identity='i', cluster_dns=bad)

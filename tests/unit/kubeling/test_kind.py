@@ -75,7 +75,6 @@ def test_a_single_node_takes_pods_and_the_flag_replaces_its_image():
         ('kubeadmConfigPatchesJSON6902: [{}]', 'kubeadmConfigPatchesJSON6902'),
         ('kubeadmConfigPatches: ["{kind: K, apiServer: {extraArgs: {v: 4}}}"]', 'apiServer.extraArgs.v of K'),
         ('networking: {disableDefaultCNI: true}', 'disableDefaultCNI'),
-        ('networking: {ipFamily: dual, podSubnet: "fd00::/56,10.1.0.0/16"}', 'ipFamily'),
         ('networking: {kubeProxyMode: none}', 'kubeProxyMode'),
         ('networking: {apiServerAddress: 127.0.0.2}', 'apiServerAddress'),
         ('networking: {dnsSearch: []}', 'dnsSearch'),
@@ -108,7 +107,7 @@ def test_what_is_not_honoured_is_named(text, named):
         ('nodes: [', 'kind.yaml:4:1: '),
         ('nodes: [' + '{},' * 201 + ']', 'at most 200'),
         ('#' * config.BYTES_MAX, 'larger than 1 MiB'),
-        ('networking: {ipFamily: ipv6}', 'ipFamily'),
+        ('networking: {ipFamily: ipv5}', 'ipFamily'),
         ('networking: {apiServerPort: 443}', 'apiServerPort must be between 1027'),
         ('nodes: [{extraPortMappings: [{containerPort: 1, hostPort: 1, listenAddress: "::"}]}]', 'listenAddress'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b}, {hostPath: c, containerPath: /b/}]}]', 'two sour'),
@@ -133,6 +132,12 @@ def test_a_damaged_configuration_is_refused_or_planned():
         except ClusterError:
             continue
     assert 0 < taken < 50
+
+
+def test_the_ip_family_and_both_subnets_are_applied():
+    found, warnings = planned('networking: {ipFamily: dual, podSubnet: "fd11::/56,10.1.0.0/16"}')
+    values = found.settings.values
+    assert (values.ip_family, values.pod_range, warnings) == ('dual', 'fd11::/56,10.1.0.0/16', [])
 
 
 def test_empty_values_of_a_template_mean_what_they_mean_in_kind():

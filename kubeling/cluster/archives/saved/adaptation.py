@@ -12,7 +12,8 @@ import orjson
 from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, STORE, store_of, store_of_node
 from kcore.contracts.simulation import is_simulated, node_number
 from kcore.env import Env
-from kcore.ip import IPV4, IPRange
+from kcore.ip import IPRange, family_of, ip_address, join_ranges, within
+from kcore.meta.addresses import cluster_ips, pod_cidrs
 from kcore.meta.objects import (
     Obj,
     annotations_of,
@@ -146,9 +147,9 @@ class Copy:
             self._gone |= {name} if node_number(name) > self._place.simulated_nodes else set()
             return
         if spec.get('podCIDR'):
-            spec['podCIDR'] = self._addresses.pod_range(spec['podCIDR'])
-            spec['podCIDRs'] = [spec['podCIDR']]
-            if not spec['podCIDR']:
+            spec['podCIDRs'] = [*map(self._addresses.pod_range, pod_cidrs(node))]
+            spec['podCIDR'] = spec['podCIDRs'][0]
+            if not all(spec['podCIDRs']):
                 del spec['podCIDR'], spec['podCIDRs']
         if name not in self._place.nodes:
             self._gone |= {name} if store_of_node(node) not in {'', SIMULATED} else set()
@@ -180,12 +181,12 @@ class Copy:
     def _follow_services(self) -> None:
         """Give Services their new addresses, and rename the claims on these."""
         services = [*self._listed('services')]
-        moved = self._addresses.of_services([spec_of(service).get('clusterIP') or '' for _, service in services])
+        moved = self._addresses.of_services([ip for _, service in services for ip in cluster_ips(service)])
         for key, service in services:
             spec = spec_of(service)
-            if spec.get('clusterIP') in moved:
-                spec['clusterIP'] = moved[spec['clusterIP']]
-                spec['clusterIPs'] = [spec['clusterIP']]
+            if not moved.keys().isdisjoint(cluster_ips(service)):
+                spec['clusterIPs'] = [moved.get(ip, ip) for ip in cluster_ips(service)]
+                spec['clusterIP'] = spec['clusterIPs'][0]
             if spec.get('loadBalancerIP'):
                 spec['loadBalancerIP'] = self._addresses.moved(spec['loadBalancerIP'])
             if spec.get('externalIPs'):
@@ -204,6 +205,13 @@ class _Addresses:
     """Maps the addresses of one cluster to those of another. Each keeps its place in its range, if it fits."""
 
     def __init__(self, old: Ranges, new: Ranges) -> None:
+        """Raises ClusterError."""
+        for before, after in ((old.pods, new.pods), (old.services, new.services)):
+            if [*map(family_of, before)] != [*map(family_of, after)]:
+                raise ClusterError(
+                    'a copy needs the IP families of the saved cluster, in their order. '
+                    f'That has {join_ranges(before)}, and this one {join_ranges(after)}.'
+                )
         self._old = old
         self._new = new
 
@@ -218,31 +226,33 @@ class _Addresses:
     def pod_range(self, cidr: str) -> str:
         """A node's new podCIDR; empty if a controller has to choose one."""
         first, _, prefix = cidr.partition('/')
-        offset = _offset(first, self._old.pods)
-        if offset is None:
-            return cidr
-        new = self._new.pods
-        return f'{new[offset]}/{prefix}' if offset < new.num_addresses and int(prefix) >= new.prefixlen else ''
+        for old, new in zip(self._old.pods, self._new.pods, strict=True):
+            offset = _offset(first, old)
+            if offset is not None:
+                return f'{new[offset]}/{prefix}' if offset < new.num_addresses and int(prefix) >= new.prefixlen else ''
+        return cidr
 
     def of_services(self, addresses: list[str]) -> dict[str, str]:
-        """Map each Service address in the old range to one in the new range. Raises ClusterError."""
-        new = self._new.services
-        last = self._new.services.num_addresses - 1
-        offsets = {a: offset for a in addresses if (offset := _offset(a, self._old.services)) is not None}
-        taken = set(offsets.values())
-        free = (offset for offset in range(RESERVED + 1, last) if offset not in taken)
-        offsets = {address: offset if offset < last else next(free, last) for address, offset in offsets.items()}
-        if last in offsets.values():
-            raise ClusterError(f'{new} is too small for the {len(offsets)} Services of the saved cluster.')
-        return {address: str(new[offset]) for address, offset in offsets.items()}
+        """Map each Service address in an old range to one in the new range of its family. Raises ClusterError."""
+        moved: dict[str, str] = {}
+        for old, new in zip(self._old.services, self._new.services, strict=True):
+            moved |= _moved_services(addresses, old, new)
+        return moved
+
+
+def _moved_services(addresses: list[str], old: IPRange, new: IPRange) -> dict[str, str]:
+    last = new.num_addresses - 1
+    offsets = {a: offset for a in addresses if (offset := _offset(a, old)) is not None}
+    taken = set(offsets.values())
+    free = (offset for offset in range(RESERVED + 1, last) if offset not in taken)
+    offsets = {address: offset if offset < last else next(free, last) for address, offset in offsets.items()}
+    if last in offsets.values():
+        raise ClusterError(f'{new} is too small for the {len(offsets)} Services of the saved cluster.')
+    return {address: str(new[offset]) for address, offset in offsets.items()}
 
 
 def _offset(address: str, network: IPRange) -> int | None:
-    with contextlib.suppress(ValueError):  # `None`, or IPv6
-        parsed = IPV4.address(address)
-        if parsed in network:
-            return int(parsed) - int(network[0])
-    return None
+    return int(ip_address(address)) - int(network[0]) if within(address, (network,)) else None
 
 
 def _is_of_condition(taint: Obj) -> bool:

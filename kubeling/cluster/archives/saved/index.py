@@ -13,7 +13,7 @@ from typing import Annotated, Any, Self
 from pydantic import AwareDatetime, BaseModel, Field, PlainSerializer, PlainValidator, create_model, model_validator
 
 from kcore.features.choice import Choice
-from kcore.ip import IPV4, IPRange
+from kcore.ip import IPV4, Family, IPRange, family_of, ip_ranges, join_ranges
 from kubeling.cluster.archives.saved.parts import Part
 from kubeling.cluster.settings import stored
 from kubeling.cluster.settings.layout import Layout
@@ -28,6 +28,9 @@ Line = Annotated[str, Field(pattern=r'^[^\p{Cc}]*$', max_length=4096)]
 Digest = Annotated[str, Field(pattern=r'^sha256:[0-9a-f]{64}$')]
 Count = Annotated[int, Field(ge=0, lt=1 << 60)]
 Range = Annotated[IPRange, PlainValidator(lambda text: IPV4.range(str(text))), PlainSerializer(str)]
+RangeByFamily = Annotated[
+    tuple[IPRange, ...], PlainValidator(lambda text: ip_ranges(str(text))), PlainSerializer(join_ranges)
+]
 Texts = tuple[str, ...]
 _FIELDS: dict[str, Any] = {
     name: (Annotated[object, PlainValidator(partial(stored.saved_value, setting))], setting.if_absent)
@@ -56,10 +59,14 @@ Settings = Annotated[
 class Ranges(BaseModel):
     """The addresses of a cluster."""
 
-    pods: Range
-    services: Range
+    pods: RangeByFamily
+    services: RangeByFamily
     nodes: Range
     balancers: Range
+
+    @property
+    def families(self) -> tuple[Family, ...]:
+        return tuple(map(family_of, self.services))
 
     @classmethod
     def of(cls, layout: Layout) -> Self:

@@ -17,6 +17,7 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import gitignore, imports
 from kcore.env import Env
+from kcore.ip import join_ranges
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, Resource
 from kcore.meta.objects import Obj, get_path, is_pod_finished, is_pod_ready, key_of, labels_of, namespace_of
 from kcore.tasks import BadSetting
@@ -38,6 +39,7 @@ from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
 from kubeling.cluster.settings import network, stored
 from kubeling.cluster.settings.components import everyone
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import family_option
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.text.counts import counted
 
@@ -75,7 +77,10 @@ class Origin:
             own |= override(machine_programs='refuse')
         settings = own | given
         if settings.values.is_private and saved.is_private:
-            ranges = override(pod_range=str(index.ranges.pods), service_range=str(index.ranges.services))
+            settings = override(ip_family=family_option(index.ranges.families)) | settings
+            ranges = override(
+                pod_range=join_ranges(index.ranges.pods), service_range=join_ranges(index.ranges.services)
+            )
             with contextlib.suppress(ClusterError):  # this machine has such a network, so the cluster takes others
                 network.chosen(Layout(self.data), ranges | settings)
                 settings = ranges | settings

@@ -65,7 +65,7 @@ def settings(flags: Flags, cert_dir: Path, warn: nearest.Warn) -> ApiConfig:
         'runtime_config': requested.runtime_config or (),
         'oidc_required_claim': flags.each('oidc-required-claim'),
         'service_account_key_file': flags.each('service-account-key-file'),
-        'service_cidr': _service_range(flags, warn),
+        'service_cidr': ','.join(flags.many('service-cluster-ip-range')) or '10.0.0.0/24',
         **_node_ports(flags),
         **_durations(flags, warn),
         **_issuer(flags, warn),
@@ -99,15 +99,6 @@ def _release(flags: Flags, warn: nearest.Warn) -> str:
             raise BadSetting(f'--emulated-version must be a release such as 1.35, not {version!r}')
         release = nearest.release(int(found[1]), '--emulated-version', warn)
     return release
-
-
-def _service_range(flags: Flags, warn: nearest.Warn) -> str:
-    """The range of Services. Of two families it is that of IPv4, which pods have."""
-    given = flags.many('service-cluster-ip-range') or ['10.0.0.0/24']
-    first, *others = sorted(given, key=lambda cidr: ':' in cidr)
-    if others:
-        warn(f'--service-cluster-ip-range: {others[0]} is ignored: Services have one family of addresses')
-    return first
 
 
 def _node_ports(flags: Flags) -> dict[str, int]:

@@ -12,8 +12,9 @@ from kapi.config import ApiConfig
 from kcontrol import manager
 from kcontrol.config import ControlConfig
 from kcore import tasks
-from kcore.contracts.private import CLUSTER_CIDR
+from kcore.contracts.private import CLUSTER_CIDRS, default_ranges
 from kcore.env import Env
+from kcore.ip import families_of
 from kcore.process import Ready
 from knode.fleet import simulator
 from knode.fleet.config import FleetConfig
@@ -53,17 +54,23 @@ class Controllers:
             changes |= {'addons': True, 'disable_addons': tuple(name for name in addons.names() if name != 'storage')}
         self.api = api.model_copy(update=changes)
         """The API server's settings, changed so that it trusts the controllers' certificates."""
+        families = families_of(api.service_cidr)
         control: dict[str, Any] = {
             'kubeconfig': credentials(MANAGER),
             'scheduler_kubeconfig': credentials(SCHEDULER),
             'identity': 'envtest',
             'controllers': COLLECTORS if switch == 'gc' else ('*',),
             'scheduler': pods,
-            'cluster_cidr': CLUSTER_CIDR,
+            'cluster_cidr': default_ranges(CLUSTER_CIDRS, families),
             'cluster_signing_cert_file': authority.file,
             'cluster_signing_key_file': folder / 'ca.key',
         }
-        fleet: dict[str, Any] = {'kubeconfig': credentials(SIMULATOR), 'nodes': NODES, 'pods': PODS_PER_NODE}
+        fleet: dict[str, Any] = {
+            'kubeconfig': credentials(SIMULATOR),
+            'nodes': NODES,
+            'pods': PODS_PER_NODE,
+            'ip_families': [family.name for family in families],
+        }
         self._manager = ControlConfig(**control)
         self._fleet = FleetConfig(**fleet) if pods else None
 

@@ -46,6 +46,7 @@ FIELDS = {
     '--publish': 'extraPortMappings',
     '--mount': 'extraMounts',
     '--port-base': 'networking.apiServerPort',
+    '--ip-family': 'networking.ipFamily',
     '--cluster-cidr': 'networking.podSubnet',
     '--service-cidr': 'networking.serviceSubnet',
 }
@@ -69,6 +70,10 @@ def settings_of(plan: Plan, warn: Warn, sandbox: str = 'auto', *, in_container: 
         return given | override(pod_network=PRIVATE)
     if given.values.mounts:
         raise ClusterError('extraMounts need user namespaces, which this machine refuses; see `kctl help install`.')
+    if 'ip_family' in given:
+        raise ClusterError(
+            'networking.ipFamily: IPv6 needs user namespaces, which this machine refuses; see `kctl help install`.'
+        )
     warn('this machine refuses user namespaces, so pods get loopback addresses; see `kctl help install`')
     return given.without('pod_range', 'service_range') | override(pod_network=LOOPBACK)
 

@@ -141,10 +141,7 @@ def _published(nodes: Sequence[Node], warn: Warn) -> tuple[str, ...]:
 
 
 def _network(given: Networking, warn: Warn) -> Overrides:
-    if given.ip_family == 'ipv6':
-        raise ClusterError('networking.ipFamily: pods have IPv4 addresses only.')
     ignored = {
-        'ipFamily': (given.ip_family == 'dual', 'pods have IPv4 addresses only'),
         'apiServerAddress': (given.api_server_address != LOCALHOST, f'the API server listens on {LOCALHOST}'),
         'disableDefaultCNI': (given.disable_default_cni, 'nodes have their own network, and run no CNI plugin'),
         'kubeProxyMode': (given.kube_proxy_mode != 'iptables', 'nodes have their own Service proxy'),
@@ -158,14 +155,10 @@ def _network(given: Networking, warn: Warn) -> Overrides:
     if given.api_server_port > 0 and given.api_server_port - offset not in bases:
         raise ClusterError(f'networking.apiServerPort must be between {bases[0] + offset} and {bases[-1] + offset}.')
     settings = override(port_base=given.api_server_port - offset) if given.api_server_port > 0 else Overrides()
-    pods = _ipv4(given.pod_subnet)
-    if pods is not None:
-        settings |= override(pod_range=pods)
-    services = _ipv4(given.service_subnet)
-    if services is not None:
-        settings |= override(service_range=services)
+    if given.ip_family in {'ipv6', 'dual'}:
+        settings |= override(ip_family=given.ip_family)
+    if given.pod_subnet:
+        settings |= override(pod_range=given.pod_subnet)
+    if given.service_subnet:
+        settings |= override(service_range=given.service_subnet)
     return settings
-
-
-def _ipv4(subnets: str) -> str | None:
-    return next((subnet.strip() for subnet in subnets.split(',') if subnet and ':' not in subnet), None)

@@ -140,7 +140,7 @@ def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged
     ('release', 'features', 'in_namespace'), [('1.35', 0, None), ('1.36', 4, None), ('1.37', 4, False)]
 )
 def test_a_node_reports_the_fields_of_its_release(release, features, in_namespace):
-    status = node_status(simulated_machine('n', '1', '1Gi', 1), '127.0.0.1', 1, gates_of(release))
+    status = node_status(simulated_machine('n', '1', '1Gi', 1), ['127.0.0.1'], 1, gates_of(release))
     assert status.get('declaredFeatures', []) == sorted(status.get('declaredFeatures', []))
     assert (len(status.get('declaredFeatures', [])), status['nodeInfo'].get('runningInUserNamespace')) == (
         features,

@@ -56,7 +56,7 @@ def value(env, make_pod, make_state, tmp_path):
     async def read(**ref):
         c = {'env': [{'name': 'X', 'valueFrom': {'fileKeyRef': {'volumeName': 'v', 'path': 'env', 'key': 'A', **ref}}}]}
         sources = Sources(files=await read_files(state, c, env.disk))
-        return environment(state.pod, c, Downward('', '', ''), sources).get('X')
+        return environment(state.pod, c, Downward((), (), ''), sources).get('X')
 
     return read
 

@@ -10,7 +10,7 @@ from knode.node.errors import ContainerConfigError
 from knode.pods.environment import Downward, Sources, environment
 from knode.pods.expand import expand
 
-FACTS = Downward('127.64.0.2', '127.0.0.1', 'n1', {'cpu': '4', 'memory': '8Gi'})
+FACTS = Downward(('127.64.0.2',), ('127.0.0.1',), 'n1', {'cpu': '4', 'memory': '8Gi'})
 
 
 @pytest.mark.parametrize(

@@ -9,23 +9,25 @@ from knode.pods.volumes import etc
 
 def test_a_hosts_file_names_the_pod_and_its_aliases(make_pod):
     aliases = [{'ip': '1.2.3.4', 'hostnames': ['a', 'b']}]
-    text = etc.hosts(make_pod(hostname='h', subdomain='s', hostAliases=aliases), '127.64.0.2', 'unused')
+    text = etc.hosts(make_pod(hostname='h', subdomain='s', hostAliases=aliases), ('127.64.0.2',), 'unused')
     assert text.startswith('# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n')
     assert '\n127.64.0.2\th.s.default.svc.cluster.local\th\n' in text
     assert text.endswith('\n# Entries added by HostAliases.\n1.2.3.4\ta\tb\n')
 
 
 def test_an_overridden_host_name_is_the_pods_only_name_in_its_hosts_file(make_pod):
-    assert etc.hosts(make_pod(subdomain='s', hostnameOverride='a.b'), '127.64.0.2', '').endswith('\n127.64.0.2\ta.b\n')
+    assert etc.hosts(make_pod(subdomain='s', hostnameOverride='a.b'), ('127.64.0.2',), '').endswith(
+        '\n127.64.0.2\ta.b\n'
+    )
 
 
 def test_a_pod_of_the_host_network_keeps_the_hosts_of_its_machine(make_pod):
-    text = etc.hosts(make_pod(hostNetwork=True), '10.0.0.1', '127.0.0.1 machine\n')
+    text = etc.hosts(make_pod(hostNetwork=True), ('10.0.0.1',), '127.0.0.1 machine\n')
     assert text == '# Kubernetes-managed hosts file (host network).\n127.0.0.1 machine\n'
 
 
 def test_the_hosts_file_of_a_pod_on_a_private_nodes_network_says_so(make_pod):
-    text = etc.hosts(make_pod(hostNetwork=True, nodeName='one'), '10.0.0.1', 'unused', own_network=True)
+    text = etc.hosts(make_pod(hostNetwork=True, nodeName='one'), ('10.0.0.1',), 'unused', own_network=True)
     assert text.startswith('# Kubernetes-managed hosts file (host network).\n')
     assert text.endswith('\n10.0.0.1\tone\n')
 

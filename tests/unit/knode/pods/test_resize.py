@@ -280,7 +280,7 @@ def test_a_resize_is_reported_as_in_the_clusters_release(tmp_path, release, fiel
 
 def test_containers_without_resources_of_their_own_get_those_of_their_pod(make_pod):
     pod = make_pod(containers=[{'name': 'a'}, {'name': 'b'}], resources={'limits': {'memory': '1Gi'}})
-    facts = Downward('', '', '', {'cpu': '4', 'memory': '4Gi'})
+    facts = Downward((), (), '', {'cpu': '4', 'memory': '4Gi'})
     limits = [resource_value(pod, {}, {'resource': f'limits.{name}'}, facts) for name in ('memory', 'cpu')]
     assert (limits, memory_limit(pod['spec'])) == ([str(1 << 30), '4'], 1 << 30)
     assert oom_score(pod, {'name': 'a'}, facts.allocatable, 'Burstable') == 875

@@ -10,7 +10,7 @@ from knode.pods.model import Checks, Verdict, Wait
 from knode.pods.phase import phase
 from knode.pods.status import Place, qos_class, status
 
-PLACE = Place('127.64.0.2', '127.0.0.1', '2026-01-01T00:00:00Z', {})
+PLACE = Place(('127.64.0.2',), ('127.0.0.1',), '2026-01-01T00:00:00Z', {})
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ def test_a_missing_image_shows_why_it_waits(make_pod, make_view):
 
 def test_transition_times_stay_while_a_condition_stays(make_pod, make_view, make_record):
     first = status(make_view(make_pod(), make_record()), PLACE)
-    later = Place(PLACE.pod_ip, PLACE.host_ip, PLACE.start_time, {}, first)
+    later = Place(PLACE.pod_ips, PLACE.host_ips, PLACE.start_time, {}, first)
     assert status(make_view(make_pod(), make_record(), now=1_900_000_000.0), later)['conditions'] == first['conditions']
 
 
@@ -221,7 +221,7 @@ def test_the_last_reported_status_wins_over_a_lagging_copy_in_the_api(make_pod, 
     first = status(make_view(make_pod(), record, verdict=verdict), PLACE)
     told = status(make_view(make_pod(), record, verdict=verdict, now=1_800_000_100.0), PLACE)
     assert told != first
-    place = Place(PLACE.pod_ip, PLACE.host_ip, PLACE.start_time, {}, told)
+    place = Place(PLACE.pod_ips, PLACE.host_ips, PLACE.start_time, {}, told)
     lagging = make_pod() | {'status': first}
     assert (
         status(make_view(lagging, record, verdict=verdict, now=1_800_000_200.0), place)['conditions']

@@ -153,7 +153,12 @@ def test_the_default_ranges_avoid_the_networks_of_the_machine(tmp_path, machine)
     [
         ('--cluster-cidr 10.1.0.0/16', 'need --pod-network private'),
         (f'{PRIVATE} --cluster-cidr 10.1.0.1/16', 'has host bits set'),
-        (f'{PRIVATE} --cluster-cidr fd00::/64', 'needs an IPv4 network'),
+        (f'{PRIVATE} --cluster-cidr fd11::/64', 'each node needs a /64'),
+        ('--pod-network private --cluster-cidr 10.1.0.0/16,10.2.0.0/16', 'more than one range of an IP family'),
+        ('--pod-network private --cluster-cidr fd11::/56 --service-cidr 10.2.0.0/16', 'the same IP families'),
+        ('--pod-network loopback --ip-family dual', 'needs --pod-network private'),
+        ('--ip-family ipv6 --service-cidr 10.2.0.0/16', '--service-cidr has an IPv4 range'),
+        ('--ip-family dual --cluster-cidr 2a00::/56', 'not within fc00::/7'),
         (f'{PRIVATE} --cluster-cidr 127.64.0.0/16', 'is not within 10.0.0.0/8'),
         (f'{PRIVATE} --cluster-cidr 10.0.0.0/8', 'must be a /16 to a /24'),
         (f'{PRIVATE} --cluster-cidr 10.1.0.0/24', 'too small for more than 1'),
