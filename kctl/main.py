@@ -29,6 +29,7 @@ SECTIONS = {
         'kind': 'kctl.verbs.kind:command',
         'docker': 'kctl.verbs.docker:command',
         'envtest': 'kctl.verbs.envtest:command',
+        'test-operator': 'kctl.verbs.operator_tests:command',
         'image': 'kctl.verbs.image:command',
         'shell': 'kctl.verbs.shell:command',
         'dashboard': 'kctl.verbs.dashboard:command',

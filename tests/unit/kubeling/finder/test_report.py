@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kclient.blocking.errors import CommandError
+from kctl.main import main
 from kubeling.finder.options import FaultKind
 from kubeling.finder.report import accepted, junit, outputs, page, text
 from kubeling.finder.report.progress import Display
@@ -122,3 +123,17 @@ def test_an_earlier_report_is_removed_before_the_search(tmp_path):
         outputs.prepare(path / 'below')
     outputs.prepare(path)
     assert list(path.parent.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ('words', 'message'),
+    [
+        ('-f config', 'manifests and a command are needed'),
+        ('-f config --faults crash,fire -- manager', 'unknown fault "fire"; the kinds are crash, '),
+        ('-f config --budget 0 -- manager', '--budget must be positive'),
+        ('--replay a --seed 0', '--replay takes no --seed'),
+    ],
+)
+def test_a_wrong_command_line_is_refused(words, message, capsys):
+    assert main(['test-operator', *words.split()]) == 1
+    assert message in capsys.readouterr().err
