@@ -9,18 +9,18 @@ from typing import NoReturn
 from kclient.api import Client
 from kclient.catchup import answer_questions
 from kclient.election import LeaderElector
-from kclient.informer import InformerSet, by_namespace, strip_managed_fields
+from kclient.informer import InformerSet, Store, by_namespace, strip_managed_fields
 from kclient.progress import Wakeup
 from kcore.contracts import catchup, ingress
 from kcore.contracts.simulation import REAL_NODES
-from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NODES, SECRETS, SERVICES, Resource
+from kcore.meta.gvk import CONFIGMAPS, ENDPOINTSLICES, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of
 from kcore.process import Ready
 from kcore.tasks import start_essential, start_restarting
 from kingress.endpoints import Endpoints
 from kingress.plan.addresses import release_unused
 from kingress.plan.ingress import plan_ingresses
-from kingress.plan.model import NAMESPACE_INDEX, SECRET_KEYS, Plan, machine_of
+from kingress.plan.model import CONFIG_BYTES_MAX, NAMESPACE_INDEX, SECRET_KEYS, Plan, machine_of
 from kingress.plan.routes import plan_gateways
 from kingress.plan.shares import Shares
 from kingress.proxy.pool import Dial, Pool
@@ -29,9 +29,8 @@ from kingress.routing.table import Address
 from kingress.writer import NAME, Writer
 
 ROUTING = (
-    ingress.INGRESSES, ingress.INGRESSCLASSES, ingress.GATEWAYCLASSES, ingress.GATEWAYS, ingress.HTTPROUTES,
-    ingress.GRPCROUTES, ingress.REFERENCEGRANTS, ingress.LISTENERSETS, ingress.BACKENDTLSPOLICIES,
-    *ingress.STREAMROUTES,
+    ingress.INGRESSES, ingress.INGRESSCLASSES, ingress.GATEWAYCLASSES, ingress.GATEWAYS, *ingress.ROUTES,
+    ingress.REFERENCEGRANTS, ingress.LISTENERSETS, ingress.BACKENDTLSPOLICIES,
 )  # fmt: skip
 REFERENCED = SERVICES, SECRETS, NAMESPACES
 """Resources whose changes matter only if the latest plan has looked the object up."""
@@ -42,9 +41,16 @@ REBIND_S = 2.0
 
 def _slim(obj: Obj) -> None:
     strip_managed_fields(obj)
-    if 'data' in obj:  # a Secret; its last-applied annotation holds the data too
-        obj['data'] = {key: value for key, value in (obj['data'] or {}).items() if key in SECRET_KEYS}
-        obj['metadata'].pop('annotations', None)
+    obj.pop('binaryData', None)
+    if 'data' not in obj:
+        return
+    obj['metadata'].pop('annotations', None)  # the last-applied annotation holds the data too
+    data = obj['data'] or {}
+    if obj.get('kind') != 'ConfigMap':
+        obj['data'] = {key: value for key, value in data.items() if key in SECRET_KEYS}
+    elif sum(len(key) + len(value) for key, value in data.items()) > CONFIG_BYTES_MAX:
+        obj['data'] = {'ca.crt': data.get('ca.crt', '')}
+        obj['isPartial'] = True
 
 
 class Controller:
@@ -63,7 +69,9 @@ class Controller:
         watched[NODES] = self._informers.get(NODES, label_selector=REAL_NODES)
         self._stores = {resource: informer.store for resource, informer in watched.items()}
         self._stores[ingress.REFERENCEGRANTS].add_indexer(NAMESPACE_INDEX, by_namespace)
-        self._unbound: dict[Address, OSError] = {}
+        self._stores[CONFIGMAPS] = Store({})
+        self._has_config_maps = False
+        self._unbound: dict[tuple[str, Address], OSError] = {}
         self._plan = self._next = self._empty_plan(Shares({}))
         """The plan in use. It serves until the next one is complete."""
         self._writer: Writer | None = None
@@ -118,19 +126,36 @@ class Controller:
 
     def _empty_plan(self, shares: Shares) -> Plan:
         clock = self._env.clock
-        return Plan(self._stores, clock.wall(), self._env.new_uid, self._unbound, shares, clock.monotonic)
+        return Plan(
+            self._stores, clock.wall(), self._env.new_uid, self._unbound, shares, clock.monotonic, self.server.ask
+        )
 
     async def _new_plan(self) -> Plan:
         plan = self._next = self._empty_plan(Shares(self._plan.shares.compiled))
         await plan_ingresses(plan)
         await plan_gateways(plan)
         release_unused(plan)
+        if not self._has_config_maps and any(resource == CONFIGMAPS for resource, _ in plan.read):
+            await self._watch_config_maps()
+            return await self._new_plan()
         return plan
+
+    async def _watch_config_maps(self) -> None:
+        """Start the cache of ConfigMaps. Most clusters refer to none, and save its memory."""
+        informer = self._informers.get(CONFIGMAPS)
+        await informer.synced()
+        informer.on_change(partial(self._on_change, CONFIGMAPS))
+        self._stores[CONFIGMAPS] = informer.store
+        self._has_config_maps = True
 
     def _bind(self) -> bool:
         """Serve the plan's sites. Returns whether the plan already knew which addresses cannot be bound."""
         before = self._unbound
-        self._unbound = self.server.serve(self._plan.sites)
+        self._unbound = {
+            (protocol, address): error
+            for protocol, serve in (('TCP', self.server.serve), ('UDP', self.server.datagrams.serve))
+            for address, error in serve(self._plan.sites[protocol]).items()
+        }
         if before.keys() != self._unbound.keys():
             self._stale.set()
         return before.keys() == self._unbound.keys()

@@ -6,6 +6,7 @@ import asyncio
 import re
 import socket
 from collections.abc import Sequence
+from contextlib import suppress
 
 import structlog
 
@@ -26,7 +27,7 @@ __all__ = ['Dialer', 'from_host']
 log = structlog.get_logger('kingress.dial')
 
 
-async def from_host(host: str, port: int) -> socket.socket:
+async def from_host(host: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
     """Connect from the machine's network to an address that pods may reach, which excludes localhost.
 
     Raises OSError.
@@ -38,7 +39,7 @@ async def from_host(host: str, port: int) -> socket.socket:
         address = str((await loop.getaddrinfo(host.encode(), port, family=IPV4.domain))[0][4][0])
     if not may_reach(address):
         raise PermissionError('its address is closed to pods')
-    sock = toward(socket.SOCK_STREAM, INGRESS_CLIENT, address)
+    sock = toward(kind, INGRESS_CLIENT, address)
     return await connected(sock, address, port)
 
 
@@ -63,19 +64,20 @@ class Dialer:
         """The private address of the pod that has connected from this address of the machine; else the address."""
         return self._private.true_client(self._map.shown(peer))
 
-    async def dial(self, host: str, port: int) -> socket.socket:
+    async def dial(self, host: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
         """Connect to a backend. Raises OSError."""
         if not self._networks.has(host) and IPV4.is_address(host) and loopback.is_marked(self._map.real(host)):
-            return await from_host(*real_endpoint(self._map, socket.SOCK_STREAM, (host, port)))  # a traced pod
+            return await from_host(*real_endpoint(self._map, kind, (host, port)), kind)  # a traced pod
         if not (self._networks.has(host) or host in self._private):
-            try:
-                return await from_host(host, port)
-            except ConnectionRefusedError:
-                # Without root the agent cannot offer the low ports of another machine's pod on the host.
-                if port >= self._lowest_port or not re.fullmatch(r'127\.[\d.]+', host):
-                    raise
+            # Without root the agent cannot offer the low ports of another machine's pod on the host.
+            is_low = port < self._lowest_port and re.fullmatch(r'127\.[\d.]+', host)
+            if not is_low:
+                return await from_host(host, port, kind)
+            if kind == socket.SOCK_STREAM:  # UDP would report the refusal too late
+                with suppress(ConnectionRefusedError):
+                    return await from_host(host, port)
         try:
-            return await self._networks.connect(host, port, client=INGRESS_CLIENT)
+            return await self._networks.connect(host, port, client=INGRESS_CLIENT, kind=kind)
         except NetworkError as e:
             raise ConnectionError(str(e)) from e
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kcore.contracts.balancer import entries_of
-from kcore.contracts.ingress import CONTROLLER, GRPCROUTES, HTTPROUTES, INGRESSCLASSES, INGRESSES, class_of
+from kcore.contracts.ingress import CONTROLLER, INGRESSCLASSES, INGRESSES, ROUTES, class_of
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, get_path, namespace_of, spec_of, status_of
 
@@ -43,7 +43,7 @@ def of_route(route: Obj) -> Iterator[RouteBackend]:
 async def proxied(reader: Reader, service: Ref) -> dict[int | str | None, Ref]:
     """The ports of a Service that the built-in proxy uses, each with an Ingress or route of its namespace."""
     found: dict[int | str | None, Ref] = {}
-    for resource in (INGRESSES, HTTPROUTES, GRPCROUTES):
+    for resource in (INGRESSES, *ROUTES):
         for obj in await reader.objects(resource, service.namespace, containing=f'"{service.name}"'):
             if resource == INGRESSES:
                 backends = of_ingress(obj) if await _is_built_in(reader, obj) else iter(())

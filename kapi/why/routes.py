@@ -100,6 +100,7 @@ async def _warnings(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
 
 async def _backends(reader: Inquiry, ref: Ref, named: Iterable[backends.RouteBackend]) -> Findings:
     kind = ref.resource.kind
+    protocol = 'UDP' if kind == 'UDPRoute' else 'TCP'
     seen = set()
     for backend, port in list(dict.fromkeys(named))[:BACKENDS_MAX]:
         found = await reader.get(backend)
@@ -109,10 +110,10 @@ async def _backends(reader: Inquiry, ref: Ref, named: Iterable[backends.RouteBac
                 advice = [f'Create the Service, or correct its name in the {kind}.']
                 yield Finding(backend, 'MissingService', message, (), advice)
             continue
-        ports = [p for p in spec_of(found).get('ports') or () if p.get('protocol', 'TCP') == 'TCP']
+        ports = [p for p in spec_of(found).get('ports') or () if p.get('protocol', 'TCP') == protocol]
         if spec_of(found).get('type') != 'ExternalName' and not any(port in {p['port'], p.get('name')} for p in ports):
             has = listed(f'{p["port"]} ({p["name"]})' if p.get('name') else str(p['port']) for p in ports) or 'none'
-            message = f'The backend Service "{backend.name}" has no TCP port {port}. It has {has}.'
+            message = f'The backend Service "{backend.name}" has no {protocol} port {port}. It has {has}.'
             advice = [f"In the {kind}, name the Service's port, and not its targetPort."]
             yield Finding(ref, 'UnknownServicePort', message, (), advice)
         if backend not in seen:
@@ -128,6 +129,8 @@ def _failed(ref: Ref, subject: str, conditions: Iterable[Obj] | None) -> Iterato
         status = condition['status']
         reason = condition.get('reason', '')
         said = (condition.get('message') or reason).rstrip('.')
+        if reason == 'ListenersNotResolved':  # the listeners' own conditions say more
+            continue
         if (status == 'True') == (kind in {'Conflicted', 'PartiallyInvalid'}) and '/' not in kind and said not in seen:
             seen.add(said)
             message = f'{subject} has {kind}={status}: {said}.'
@@ -152,7 +155,7 @@ async def gateway(reader: Inquiry, ref: Ref, obj: Obj, section: str | None = Non
 
 
 async def route(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
-    """The findings for an HTTPRoute or a GRPCRoute."""
+    """The findings for a route of Gateway API."""
     if not spec_of(obj).get('parentRefs'):
         yield Finding(ref, 'NoParent', 'The route names no Gateway.', (), ['Add one to spec.parentRefs.'])
     reported = [

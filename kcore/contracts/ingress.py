@@ -23,6 +23,7 @@ GRPCROUTES = Resource(GROUP, 'v1', 'grpcroutes', 'GRPCRoute', optional=True)
 STREAMROUTES = tuple(
     Resource(GROUP, 'v1', f'{p.lower()}routes', f'{p}Route', optional=True) for p in ('TCP', 'TLS', 'UDP')
 )
+ROUTES = (HTTPROUTES, GRPCROUTES, *STREAMROUTES)
 LISTENERSETS = Resource(GROUP, 'v1', 'listenersets', 'ListenerSet', optional=True)
 BACKENDTLSPOLICIES = Resource(GROUP, 'v1', 'backendtlspolicies', 'BackendTLSPolicy', optional=True)
 REFERENCEGRANTS = Resource(GROUP, 'v1beta1', 'referencegrants', 'ReferenceGrant', optional=True)

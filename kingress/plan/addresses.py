@@ -16,17 +16,22 @@ from kcore.ip import ip_address, ip_range, join_address
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, controller_of, get_condition, key_of, spec_of
 from kcore.meta.patch import merge_patch
-from kingress.plan.model import Plan, Write
+from kingress.plan.model import Plan, Port, Write
 from kingress.routing.table import Site
 
 RANGES = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 
 
+def _service_port(port: Port) -> Obj:
+    name = f'udp-{port.number}' if port.protocol == 'UDP' else f'port-{port.number}'
+    return {'name': name, 'port': port.number, 'protocol': port.protocol, 'targetPort': port.number}
+
+
 class Frontend:
     """The LoadBalancer Service of the ingress or of a Gateway. Fields that are not set here are left to the user."""
 
-    def __init__(self, plan: Plan, cause: Obj, metadata: Obj, ports: Iterable[int], **spec: str | None) -> None:
-        numbered = [{'name': f'port-{n}', 'port': n, 'protocol': 'TCP', 'targetPort': n} for n in sorted(ports)]
+    def __init__(self, plan: Plan, cause: Obj, metadata: Obj, ports: Iterable[Port], **spec: str | None) -> None:
+        numbered = [_service_port(port) for port in sorted(ports)]
         wanted = {
             'apiVersion': 'v1',
             'kind': 'Service',
@@ -55,10 +60,15 @@ class Frontend:
         self.port: Callable[[int], int] = partial(served_port, self.entries[0]) if self.entries else int
         """Maps a port to the number at which it is served. Without root, that differs for a privileged port."""
 
-    def serve(self, port: int, site: Site) -> str:
+    def printed(self, port: Port) -> list[str]:
+        """Where a port answers."""
+        suffix = '/udp' if port.protocol == 'UDP' else ''
+        return [join_address(entry['ip'], self.port(port.number)) + suffix for entry in self.entries]
+
+    def serve(self, at: Port, site: Site) -> str:
         """Serve a site at this port. Returns why that is impossible, or an empty string."""
         spec = spec_of(self._service)
-        port = self.port(port)
+        port = self.port(at.number)
         if not self.entries:
             return ''
         ranges = spec.get('loadBalancerSourceRanges') or annotations_of(self._service).get(RANGES, '').split(',')
@@ -66,9 +76,9 @@ class Frontend:
         addresses = [(entry['ip'], port) for entry in self.entries]
         cluster = [(spec['clusterIP'], port)] if ip_address(spec['clusterIP']).is_loopback else []  # else agents relay
         for address in (*addresses, *cluster):
-            self._plan.sites.setdefault(address, site)
+            self._plan.sites[at.protocol].setdefault(address, site)
         for address in addresses:
-            error = self._plan.unbound.get(address)
+            error = self._plan.unbound.get((at.protocol, address))
             if error is not None and error.errno != errno.EADDRNOTAVAIL:  # that one is another machine's
                 return f'cannot listen at {join_address(address[0], port)}: {os.strerror(error.errno or 0)}'
         return ''

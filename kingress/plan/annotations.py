@@ -11,16 +11,18 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TypeVar
 
-from kcore.ip import ip_range
 from kcore.meta.objects import Obj, annotations_of, namespace_of
-from kingress.plan import guards
-from kingress.plan.model import WIRES, Plan
+from kingress.plan import guards, values
+from kingress.plan.auth import COMPANIONS, Authentication, Served
+from kingress.plan.model import Plan
 from kingress.routing import filters
 from kingress.routing.messages import Filter
-from kingress.routing.table import Limits, Wire
+from kingress.routing.table import Limits
 
 T = TypeVar('T')
 PREFIX = 'nginx.ingress.kubernetes.io/'
+SOURCE_RANGES = {'denylist-source-range': False, 'whitelist-source-range': True, 'allowlist-source-range': True}
+"""The annotations with client addresses, and whether these are the allowed ones."""
 CORS_METHODS = 'GET, PUT, POST, DELETE, PATCH, OPTIONS'
 CORS_HEADERS = (
     'DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization'
@@ -30,32 +32,40 @@ CORS_HEADERS = (
 class Annotations:
     """The annotations of one Ingress. Reading one consumes it, and those that are left get a warning."""
 
-    def __init__(self, plan: Plan, ingress: Obj, *, redirects_to_tls: bool) -> None:
+    def __init__(self, plan: Plan, ingress: Obj, *, served: Served, redirects_to_tls: bool) -> None:
         self._plan = plan
         self._ingress = ingress
         self._left = {k.removeprefix(PREFIX): v for k, v in annotations_of(ingress).items() if k.startswith(PREFIX)}
         self.has_variables = any('$' in value for value in self._left.values())
         self.has_groups = any(re.search(r'\$\{?\d', value) for value in self._left.values())
+        self.authenticates = not self._left.keys().isdisjoint({'auth-type', 'auth-url', 'auth-tls-secret'})
+        self.closes_hosts = False
         read = self._read
-        self.canary = read('canary', _flag, False)
+        self.canary = read('canary', values.flag, False)
         self.rewrite = self._left.get('rewrite-target', '').strip()
         self.rewriting = self._text('rewrite-target', filters.substitution)
-        self._regex = 'use-regex' in self._left and self._guard('use-regex', _flag) is not False
+        self._regex = 'use-regex' in self._left and self._guard('use-regex', values.flag) is not False
         self.to_tls = self._redirects('ssl-redirect', default=redirects_to_tls)
         self.always_to_tls = self._redirects('force-ssl-redirect', default=False)
-        self.www = read('from-to-www-redirect', _flag, False)
+        self.www = read('from-to-www-redirect', values.flag, False)
         self.app_root = self._text('app-root', partial(filters.redirect_to, 302))
-        self.wire = read('backend-protocol', _wire, None)
+        self.wire = read('backend-protocol', values.wire, None)
         self.limits = Limits(
-            read('proxy-body-size', _size, 0),
-            read('proxy-connect-timeout', _seconds, 5),
-            read('proxy-send-timeout', _seconds, 60),
-            read('proxy-read-timeout', _seconds, 60),
+            read('proxy-body-size', values.size, 0),
+            read('proxy-connect-timeout', values.seconds, 5),
+            read('proxy-send-timeout', values.seconds, 60),
+            read('proxy-read-timeout', values.seconds, 60),
         )
         self.filters: tuple[Filter, ...] = ()
+        self.client_check = self.forward_auth = None
+        self.passthrough = self._guard('ssl-passthrough', values.switch)
+        ranges = (self._guard(name, partial(values.sources, allowed=on)) for name, on in SOURCE_RANGES.items())
+        self.sources = tuple(filter(None, ranges))
         with plan.alone(ingress):
+            auth = Authentication(plan, ingress, self._left)
+            self.client_check = self._guard('auth-tls-secret', auth.by_certificate)
+            self.forward_auth = self._guard('auth-url', partial(auth.by_service, served=served, limits=self.limits))
             self.filters = tuple(filter(None, self._filters()))
-        self.closes_hosts = False
         self._judge_the_rest()
 
     def is_regex(self, path: str) -> bool:
@@ -69,16 +79,20 @@ class Annotations:
         for name in ('proxy-buffering', 'proxy-request-buffering'):
             if self._left.get(name) == 'off':  # the proxy never buffers
                 del self._left[name]
+        for name in sorted(self._left.keys() & COMPANIONS.keys()):
+            value = self._left.pop(name)
+            if PREFIX + COMPANIONS[name] not in annotations_of(self._ingress) and guards.protects(PREFIX + name, value):
+                self._close(PREFIX + name, f'it needs {COMPANIONS[name]}')
         for key, value in annotations_of(self._ingress).items():
             if (not key.startswith(PREFIX) or key.removeprefix(PREFIX) in self._left) and guards.protects(key, value):
                 self._left.pop(key.removeprefix(PREFIX), None)
-                self.closes_hosts |= key.rpartition('/')[2] in guards.OF_HOST
                 self._close(key, 'the built-in ingress cannot apply it, and it may restrict access')
         if self._left:
             ignored = ', '.join(PREFIX + name for name in sorted(self._left))
             self._plan.warn(self._ingress, 'IgnoredAnnotation', f'the built-in ingress ignores {ignored}')
 
     def _close(self, key: str, why: object) -> None:
+        self.closes_hosts |= key.rpartition('/')[2].startswith(guards.OF_HOST)
         self._plan.close(self._ingress, 'InvalidAnnotation', f'{key}: {why}. All requests get 503')
 
     def _read(self, name: str, parse: Callable[[str], T], default: T) -> T:
@@ -95,8 +109,8 @@ class Annotations:
         this, unless the value may ask for a redirect that the default lacks.
         """
         if default or self._left.get(name, '').strip().lower() in {'off', 'no'}:
-            return self._read(name, _flag, default)
-        return bool(self._guard(name, _flag))
+            return self._read(name, values.flag, default)
+        return bool(self._guard(name, values.flag))
 
     def _guard(self, name: str, parse: Callable[[str], T]) -> T | None:
         """Read an annotation that protects a backend. An invalid value makes the Ingress answer 503."""
@@ -111,13 +125,15 @@ class Annotations:
 
     def _filters(self) -> Iterator[Filter | None]:
         read = self._read
-        yield self._guard('denylist-source-range', partial(_sources, allowed=False))
-        for name in ('whitelist-source-range', 'allowlist-source-range'):
-            yield self._guard(name, partial(_sources, allowed=True))
+        sources = self.sources
+        if sources:
+            refusal = filters.refuse(403, 'this client address is not allowed')
+            yield filters.only(lambda request: not all(admits(request.client) for admits in sources), refusal)
         yield read('enable-cors', self._cors, None)
         yield self._guard('auth-type', self._basic_auth)
+        yield self.forward_auth
         for name, status in (('temporal-redirect', 302), ('permanent-redirect', 301)):
-            yield self._text(name, partial(filters.redirect_to, read(f'{name}-code', _redirect_code, status)))
+            yield self._text(name, partial(filters.redirect_to, read(f'{name}-code', values.redirect_code, status)))
         yield read('affinity', self._affinity, None)
         yield self._text('upstream-vhost', partial(filters.expanded_header, 'Host'))
         yield self._text('x-forwarded-prefix', partial(filters.expanded_header, 'X-Forwarded-Prefix'))
@@ -135,64 +151,28 @@ class Annotations:
         return basic_auth(self._plan.secret(f'{own}/{name}', 'auth'), realm, own)
 
     def _cors(self, enabled: str) -> Filter | None:
-        if not _flag(enabled):
+        if not values.flag(enabled):
             return None
-        origins = self._read('cors-allow-origin', _list, ['*'])
+        origins = self._read('cors-allow-origin', values.words, ['*'])
         return filters.cors(
             origins,
             methods=self._left.pop('cors-allow-methods', CORS_METHODS),
             headers=self._left.pop('cors-allow-headers', CORS_HEADERS),
             expose=self._left.pop('cors-expose-headers', ''),
             # nginx sends a literal `*`, with which browsers refuse credentials.
-            credentials=self._guard('cors-allow-credentials', _flag) is not False and '*' not in origins,
-            max_age_s=self._read('cors-max-age', _seconds, 1_728_000),
+            credentials=self._guard('cors-allow-credentials', values.flag) is not False and '*' not in origins,
+            max_age_s=self._read('cors-max-age', values.seconds, 1_728_000),
         )
 
     def _affinity(self, kind: str) -> Filter:
         if kind != 'cookie':
             raise ValueError('must be cookie')
-        age = self._read('session-cookie-max-age', _seconds, self._read('session-cookie-expires', _seconds, 0))
+        age = self._read(
+            'session-cookie-max-age', values.seconds, self._read('session-cookie-expires', values.seconds, 0)
+        )
         attributes = {
             'Path': self._left.pop('session-cookie-path', '/'),
             'Max-Age': str(age or ''),
             'SameSite': self._left.pop('session-cookie-samesite', ''),
         }
         return filters.sticky(self._left.pop('session-cookie-name', 'INGRESSCOOKIE'), attributes, self._plan.new_id)
-
-
-def _matching(pattern: str, text: str, what: str) -> re.Match[str]:
-    found = re.fullmatch(pattern, text.lower(), re.ASCII)
-    if found is None:
-        raise ValueError(f'{text[:50]!r} is not {what}')
-    return found
-
-
-def _flag(text: str) -> bool:
-    return bool(_matching('(true|t|1)|false|f|0', text, 'true or false')[1])
-
-
-def _seconds(text: str) -> int:
-    return int(_matching(r'(\d{1,9})s?', text, 'a number of seconds')[1])
-
-
-def _size(text: str) -> int:
-    number, unit = _matching(r'(\d{1,15})([kmg]?)', text, 'a size such as 512k or 8m').groups()
-    return int(number) << 10 * ('', 'k', 'm', 'g').index(unit)
-
-
-def _redirect_code(text: str) -> int:
-    return int(_matching('30[12378]', text, 'the status of a redirect')[0])
-
-
-def _wire(text: str) -> Wire:
-    return WIRES[_matching('https?|grpcs?', text, 'HTTP, HTTPS, GRPC or GRPCS')[0]]
-
-
-def _list(text: str) -> list[str]:
-    return text.replace(',', ' ').split()
-
-
-def _sources(text: str, *, allowed: bool) -> Filter:
-    networks = [ip_range(one, strict=False) for one in _list(text)]
-    refusal = filters.refuse(403, 'this client address is not allowed')
-    return filters.only(lambda request: filters.within(request.client, networks) != allowed, refusal)

@@ -1,143 +1,37 @@
-"""A Gateway and its listeners: validity, sites and status.
+"""A Gateway and its ListenerSets: their addresses, sites and statuses.
 
-Source: kubernetes-sigs/gateway-api, conformance/tests/gateway-*.go, for the conditions and their reasons.
+Source: kubernetes-sigs/gateway-api, apis/v1/{gateway,listenerset}_types.go, for the conditions and their reasons.
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
-import ssl
 from collections import defaultdict
+from dataclasses import replace
+from typing import NamedTuple
 
-from kcore.contracts.ingress import GATEWAYS, GROUP, Verdict, conditions
-from kcore.ip import join_address
-from kcore.meta.gvk import NAMESPACES
-from kcore.meta.objects import Obj, get_path, labels_of, name_of, namespace_of, owner_ref, spec_of, status_of
-from kcore.meta.selectors import NOTHING, SelectorError, from_label_selector
+from kcore.contracts.ingress import GATEWAYS, GROUP, LISTENERSETS, Verdict, conditions
+from kcore.meta.objects import Obj, get_path, key_of, name_of, namespace_of, owner_ref, spec_of, status_of
+from kingress.plan import trust
 from kingress.plan.addresses import Frontend
-from kingress.plan.model import Plan, Unusable
-from kingress.plan.rules import Entry
-from kingress.routing import certificates
+from kingress.plan.listeners import Listener, admits
+from kingress.plan.model import Plan, Port, Unusable
+from kingress.plan.sites import site_of
+from kingress.routing.certificates import Pair
 from kingress.routing.messages import Origin
-from kingress.routing.table import Paths, Site, patterns
 
-ROUTE_KINDS = 'HTTPRoute', 'GRPCRoute'
-PROTOCOLS = 'HTTP', 'HTTPS'
+LISTENERS_MAX = 1024
+"""The most listeners of a Gateway with all its ListenerSets."""
 
 
-class Listener:
-    """One listener of a Gateway, with the routes that are attached to it."""
+class Parent(NamedTuple):
+    """A Gateway or a ListenerSet, as routes see it."""
 
-    def __init__(self, plan: Plan, gateway: Obj, spec: Obj) -> None:
-        self._plan = plan
-        self._gateway = gateway
-        self.spec = spec
-        self.port: int = spec['port']
-        self.host: bytes = spec.get('hostname', '').encode()
-        self.tls: bool = spec['protocol'] == 'HTTPS'
-        self.kinds: list[str] = []
-        self.certificates: dict[bytes, ssl.SSLContext] = {}
-        self.routes: set[str] = set()
-        self.entries: list[tuple[bytes, Entry]] = []
-        self.accepted = self.resolved = Verdict()
-        self._selector = NOTHING
-        try:
-            self._check()
-        except Unusable as e:
-            self.accepted = e.verdict
-        try:
-            if self.tls:
-                self.certificates = self._certificates()
-        except ValueError as e:
-            self.resolved = e.verdict if isinstance(e, Unusable) else Verdict(False, 'InvalidCertificateRef', str(e))
-
-    @property
-    def usable(self) -> bool:
-        return self.accepted.holds and bool(self.kinds) and (not self.tls or bool(self.certificates))
-
-    def _check(self) -> None:
-        spec = self.spec
-        if spec['protocol'] not in PROTOCOLS or get_path(spec, 'tls.mode') == 'Passthrough':
-            raise Unusable('UnsupportedProtocol', 'the supported protocols are HTTP, and HTTPS with mode Terminate')
-        asked = get_path(spec, 'allowedRoutes.kinds') or [{'kind': kind} for kind in ROUTE_KINDS]
-        self.kinds = [k['kind'] for k in asked if k.get('group', GROUP) == GROUP and k['kind'] in ROUTE_KINDS]
-        if len(self.kinds) < len(asked):
-            self.resolved = Verdict(False, 'InvalidRouteKinds', 'the supported kinds are HTTPRoute and GRPCRoute')
-        try:
-            self._selector = from_label_selector(get_path(spec, 'allowedRoutes.namespaces.selector'))
-        except SelectorError as e:
-            raise Unusable('UnsupportedValue', f'allowedRoutes.namespaces.selector: {e}') from None
-        if get_path(spec, 'tls.options'):
-            self.accepted = Verdict(message='tls.options are not supported, and are ignored')
-        if 'tls' in spec and not self.tls:
-            raise Unusable('UnsupportedValue', 'tls needs the protocol HTTPS')
-        if self.tls and (get_path(self._gateway, 'spec.tls.frontend') or get_path(spec, 'tls.frontendValidation')):
-            raise Unusable('UnsupportedValue', 'client certificates (spec.tls.frontend) are not supported')
-        for other in self._gateway['spec']['listeners']:
-            if other['name'] != spec['name'] and other['port'] == self.port and other['protocol'] in PROTOCOLS:
-                if other['protocol'] != spec['protocol']:
-                    raise Unusable('ProtocolConflict', f'listener {other["name"]} has another protocol on this port')
-                if other.get('hostname') == spec.get('hostname'):
-                    raise Unusable('HostnameConflict', f'listener {other["name"]} has the same port and host name')
-
-    def _certificates(self) -> dict[bytes, ssl.SSLContext]:
-        """The listener's certificates. The first is its default, and further ones serve the names that they contain."""
-        found: dict[bytes, ssl.SSLContext] = {}
-        for ref in get_path(self.spec, 'tls.certificateRefs') or ():
-            if ref.get('group') or ref.get('kind', 'Secret') != 'Secret':
-                raise ValueError('a certificateRef must be a Secret')
-            key = self._plan.referenced(self._gateway, ref, 'Secret')
-            context = self._plan.certificate(key)
-            names = map(str.encode, certificates.names(self._plan.secret(key, 'tls.crt'))) if found else [self.host]
-            found = {name: context for name in names if self.host in patterns(name)} | found
-        if not found:
-            raise ValueError('an HTTPS listener needs tls.certificateRefs')
-        return found
-
-    def allows(self, route: Obj) -> bool:
-        namespace = namespace_of(route)
-        match get_path(self.spec, 'allowedRoutes.namespaces.from'):
-            case _ if route['kind'] not in self.kinds:
-                return False
-            case 'All':
-                return True
-            case 'Selector':
-                return self._selector.matches(labels_of(self._plan.get(NAMESPACES, namespace) or {}))
-        return namespace == namespace_of(self._gateway)
-
-    def common_hosts(self, route: Obj) -> set[bytes]:
-        """The host names that a route and this listener share: the more specific one of each overlapping pair."""
-        hosts = [name.encode() for name in spec_of(route).get('hostnames') or ['']]
-        narrower = {host for host in hosts if self.host in patterns(host)}
-        return narrower | {self.host for host in hosts if host in patterns(self.host)}
-
-    async def table(self) -> dict[bytes, Paths]:
-        hosts: dict[bytes, Paths] = defaultdict(Paths)
-        for host, entry in sorted(self.entries, key=lambda one: one[1].rank, reverse=True):
-            await self._plan.pause()
-            hosts[host].add(entry.kind, entry.path, entry.rule)
-        return dict(hosts)
-
-    def status(self, gateway: Verdict) -> Obj:
-        """The listener's status. gateway: whether the Gateway is programmed."""
-        programmed = Verdict() if gateway.holds else Verdict(False, 'Pending', gateway.message)
-        if not self.usable:
-            programmed = Verdict(False, 'Invalid', self.accepted.message or self.resolved.message)
-        conflicted = self.accepted.reason.endswith('Conflict')
-        verdicts = {
-            'Accepted': self.accepted,
-            'ResolvedRefs': self.resolved,
-            'Programmed': programmed,
-            'Conflicted': self.accepted._replace(holds=True) if conflicted else Verdict(False, 'NoConflicts'),
-        }
-        old = {one['name']: one.get('conditions') for one in status_of(self._gateway).get('listeners') or ()}
-        return {
-            'name': self.spec['name'],
-            'supportedKinds': [{'group': GROUP, 'kind': kind} for kind in self.kinds],
-            'attachedRoutes': len(self.routes),
-            'conditions': conditions(self._gateway, old.get(self.spec['name']), verdicts, self._plan.now),
-        }
+    obj: Obj
+    gateway: str
+    listeners: list[Listener]
+    """Empty for a ListenerSet that its Gateway refuses."""
 
 
 class Gateway:
@@ -146,85 +40,152 @@ class Gateway:
     def __init__(self, plan: Plan, obj: Obj) -> None:
         self._plan = plan
         self.obj = obj
-        self.listeners = [Listener(plan, obj, spec) for spec in obj['spec']['listeners']]
-        self._frontend: Frontend | None = None
-        self._asked: str | None = next((a.get('value') or None for a in spec_of(obj).get('addresses') or ()), None)
-        ports = {listener.port for listener in self.listeners if listener.accepted.holds}
+        self._by_port: dict[Port, list[Listener]] = defaultdict(list)
+        self._ports: set[Port] = set()
+        """The ports of the accepted listeners."""
+        self._sets: list[Parent] = []
+        self._addresses = [one.get('value') or None for one in spec_of(obj).get('addresses') or [{}]]
+        """The addresses that the Gateway asks for. None stands for any."""
+        self.own = self._add_listeners(obj)
+
+    def add_set(self, obj: Obj) -> Parent:
+        """Add the listeners of a ListenerSet if the Gateway allows it. Earlier ones win conflicts."""
+        namespaces = {'from': 'None'} | (get_path(self.obj, 'spec.allowedListeners.namespaces') or {})
+        if not admits(self._plan, namespaces, self.obj, obj):
+            refusal = Verdict(False, 'NotAllowed', "the Gateway's allowedListeners do not admit this namespace")
+        elif not self._accepted().holds:
+            refusal = Verdict(False, 'ParentNotAccepted', 'the Gateway is not accepted')
+        elif sum(map(len, self._by_port.values())) + len(obj['spec']['listeners']) > LISTENERS_MAX:
+            refusal = Verdict(False, 'TooManyListeners', f'a Gateway may have {LISTENERS_MAX} listeners in all')
+        else:
+            self._sets.append(self._add_listeners(obj))
+            return self._sets[-1]
+        refused = Parent(obj, key_of(self.obj), [])
+        self._plan.set_status(LISTENERSETS, obj, self._status(refused, {'Accepted': refusal, 'Programmed': refusal}))
+        return refused
+
+    def _add_listeners(self, owner: Obj) -> Parent:
+        listeners = [Listener(self._plan, spec, owner=owner, gateway=self.obj) for spec in owner['spec']['listeners']]
+        fitting = []
+        for listener in listeners:
+            lost = listener.conflict(self._by_port[listener.port])
+            if lost:
+                listener.accepted = lost
+            else:
+                fitting.append(listener)
+        for listener in fitting:  # within one object, a conflict has no winner
+            listener.accepted = listener.conflict(fitting) or listener.accepted
+            self._by_port[listener.port].append(listener)
+        ports = {one.port for one in listeners if one.accepted.holds} - self._ports
         try:
-            plan.shares.take(obj, 'ports', len(ports))
+            self._plan.shares.take(self.obj, 'ports', len(ports) * len(self._addresses))
+            self._ports |= ports
         except ValueError as e:
-            for listener in self.listeners:
+            for listener in listeners:
                 listener.accepted = Verdict(False, 'PortUnavailable', str(e))
-        if self._accepted().holds:
-            self._frontend = Frontend(plan, obj, _service_metadata(obj), ports, loadBalancerIP=self._asked)
+        return Parent(owner, key_of(self.obj), listeners)
 
     def _accepted(self) -> Verdict:
         addresses = spec_of(self.obj).get('addresses') or ()
         if get_path(self.obj, 'spec.infrastructure.parametersRef'):
             return Verdict(False, 'InvalidParameters', 'this controller takes no parametersRef')
-        if len(addresses) > 1 or any(address.get('type', 'IPAddress') != 'IPAddress' for address in addresses):
-            return Verdict(False, 'UnsupportedAddress', 'spec.addresses may hold one address of type IPAddress')
-        bad = [f'{one.spec["name"]}: {one.accepted.message}' for one in self.listeners if not one.accepted.holds]
-        return Verdict(len(bad) < len(self.listeners), 'ListenersNotValid', '; '.join(bad)) if bad else Verdict()
+        if any(address.get('type', 'IPAddress') != 'IPAddress' for address in addresses):
+            return Verdict(False, 'UnsupportedAddress', 'spec.addresses must have the type IPAddress')
+        return _summary(self.own, [one for one in self.own.listeners if not one.accepted.holds])
 
-    async def _serve(self, frontend: Frontend) -> Verdict:
-        by_port: dict[int, list[Listener]] = defaultdict(list)
-        for listener in self.listeners:
-            if listener.usable:
-                by_port[listener.port].append(listener)
+    def _identity(self) -> tuple[Pair | None, Verdict]:
+        """The certificate that the Gateway presents to backends, and its condition ResolvedRefs."""
+        ref = get_path(self.obj, 'spec.tls.backend.clientCertificateRef')
+        try:
+            pair = trust.certificate(self._plan, self.obj, ref, 'InvalidClientCertificateRef').pair if ref else None
+        except Unusable as e:
+            return None, e.verdict
+        bad = ', '.join(one.spec['name'] for one in self.own.listeners if not one.resolved.holds)
+        return pair, Verdict(False, 'ListenersNotResolved', f'see the listeners {bad}') if bad else Verdict()
+
+    def _frontends(self) -> list[Frontend]:
+        """A Service for each address, unless the Gateway is not accepted."""
+        return [
+            Frontend(self._plan, self.obj, _service_metadata(self.obj, number), self._ports, loadBalancerIP=address)
+            for number, address in enumerate(self._addresses if self._accepted().holds else (), 1)
+        ]
+
+    async def _serve(self, frontends: list[Frontend], identity: Pair | None) -> Verdict:
+        """Serve all usable listeners. Returns the condition Programmed."""
+        if not frontends:
+            return Verdict(False, 'Invalid', 'the Gateway is not accepted')
         served = []
-        for port, listeners in by_port.items():
-            listeners.sort(key=lambda one: len(one.host))  # the certificates of more specific listeners win
-            contexts = {name: context for one in listeners for name, context in one.certificates.items()}
-            origin = Origin('https' if contexts else 'http', port, frontend.port)
-            # An unusable listener keeps its host name, so that a wider one does not get its requests.
-            tables: dict[bytes, dict[bytes, Paths]] = {one.host: {} for one in self.listeners if one.port == port}
-            tables |= {one.host: await one.table() for one in listeners}
-            site = Site(tables, contexts or None, origin=origin)
-            problem = frontend.serve(port, site)
-            if problem:
-                for listener in listeners:
-                    listener.accepted = Verdict(False, 'PortUnavailable', problem)
-            else:
-                served += [join_address(entry['ip'], frontend.port(port)) for entry in frontend.entries]
-        if not frontend.entries:
-            reason = 'AddressNotUsable' if frontend.refusal and self._asked else 'AddressNotAssigned'
-            return Verdict(False, reason, frontend.refusal or 'waiting for a load balancer address')
+        for port, listeners in self._by_port.items():
+            usable = [one for one in listeners if one.usable]
+            if not usable:
+                continue
+            site = await site_of(self._plan, listeners, identity)
+            for frontend in frontends:
+                origin = Origin('https' if site.certificates else 'http', port.number, frontend.port)
+                problem = frontend.serve(port, replace(site, origin=origin))
+                if problem:
+                    for listener in usable:
+                        listener.accepted = Verdict(False, 'PortUnavailable', problem)
+                else:
+                    served += frontend.printed(port)
+        for address, frontend in zip(self._addresses, frontends, strict=True):
+            if not frontend.entries:
+                reason = 'AddressNotUsable' if frontend.refusal and address else 'AddressNotAssigned'
+                return Verdict(False, reason, frontend.refusal or 'waiting for a load balancer address')
         if not served:
             return Verdict(False, 'Invalid', 'no listener can be served; see their conditions')
         return Verdict(message=f'listening at {", ".join(served)}')
 
     async def finish(self) -> None:
-        """Serve the Gateway and compute its status. Call it after all routes are attached."""
-        obj = self.obj
-        frontend = self._frontend
-        programmed = (
-            await self._serve(frontend) if frontend else Verdict(False, 'Invalid', 'the Gateway is not accepted')
-        )
-        verdicts = {'Accepted': self._accepted(), 'Programmed': programmed}
-        if get_path(obj, 'spec.tls.backend.clientCertificateRef'):
-            verdicts['ResolvedRefs'] = Verdict(
-                False, 'InvalidClientCertificateRef', 'spec.tls.backend is not supported'
-            )
-        status = {
-            'conditions': conditions(obj, status_of(obj).get('conditions'), verdicts, self._plan.now),
-            'listeners': [listener.status(programmed) for listener in self.listeners],
+        """Serve the Gateway and compute all statuses. Call it after all routes are attached."""
+        identity, resolved = self._identity()
+        frontends = self._frontends()
+        programmed = await self._serve(frontends, identity)
+        verdicts = {'Accepted': self._accepted(), 'Programmed': programmed, 'ResolvedRefs': resolved}
+        if any(one.get('mode') == trust.INSECURE for one in trust.client_validations(self.obj).values()):
+            text = 'clients without a valid certificate are admitted'
+            verdicts['InsecureFrontendValidationMode'] = Verdict(True, 'ConfigurationChanged', text)
+        status = self._status(self.own, verdicts)
+        attached = [one for one in self._sets if self._finish_set(one, programmed)]
+        if 'allowedListeners' in self.obj['spec']:  # the CRDs of older releases have neither field
+            status['attachedListenerSets'] = len(attached)
+        entries = [entry for frontend in frontends for entry in frontend.entries]
+        if entries:
+            status['addresses'] = [{'type': 'IPAddress', 'value': entry['ip']} for entry in entries[:16]]
+        self._plan.set_status(GATEWAYS, self.obj, status)
+
+    def _finish_set(self, parent: Parent, gateway: Verdict) -> bool:
+        """Set the status of a ListenerSet, and return whether it is accepted."""
+        accepted = _summary(parent, [one for one in parent.listeners if not one.usable])
+        programmed = Verdict() if gateway.holds else Verdict(False, 'Pending', 'the Gateway is not programmed')
+        verdicts = {'Accepted': accepted, 'Programmed': programmed if accepted.holds else accepted}
+        self._plan.set_status(LISTENERSETS, parent.obj, self._status(parent, verdicts))
+        return accepted.holds
+
+    def _status(self, parent: Parent, verdicts: dict[str, Verdict]) -> Obj:
+        return {
+            'conditions': conditions(parent.obj, status_of(parent.obj).get('conditions'), verdicts, self._plan.now),
+            'listeners': [listener.status(verdicts['Programmed']) for listener in parent.listeners],
         }
-        if frontend and frontend.entries:
-            status['addresses'] = [{'type': 'IPAddress', 'value': entry['ip']} for entry in frontend.entries[:16]]
-        self._plan.set_status(GATEWAYS, obj, status)
 
 
-def _service_metadata(gateway: Obj) -> Obj:
+def _summary(parent: Parent, invalid: list[Listener]) -> Verdict:
+    """The condition Accepted, which holds while one listener is valid."""
+    text = '; '.join(f'{one.spec["name"]}: {one.problem}' for one in invalid)
+    return Verdict(len(invalid) < len(parent.listeners), 'ListenersNotValid', text) if invalid else Verdict()
+
+
+def _service_metadata(gateway: Obj, number: int) -> Obj:
+    suffix = '-kubeling' if number == 1 else f'-kubeling-{number}'
     name = name_of(gateway)
     extra = {key: value for key, value in (spec_of(gateway).get('infrastructure') or {}).items() if value}
     labels = extra.get('labels', {}) | ({f'{GROUP}/gateway-name': name} if len(name) < 64 else {})
-    if not re.fullmatch(r'[a-z][a-z0-9-]{0,53}', name):
+    if not re.fullmatch(r'[a-z][a-z0-9-]{0,62}', name + suffix):
         name = f'gateway-{hashlib.sha256(name.encode()).hexdigest()[:16]}'
     return {
         **extra,
         'labels': labels,
-        'name': f'{name}-kubeling',
+        'name': name + suffix,
         'namespace': namespace_of(gateway),
         'ownerReferences': [owner_ref(gateway, GATEWAYS)],
     }

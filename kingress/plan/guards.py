@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 
-OF_HOST = frozenset({'server-snippet', 'server-snippets', 'auth-tls-secret', 'ssl-passthrough'})
-"""Annotations that apply to all paths of a host, including those of other Ingresses."""
+OF_HOST = 'server-snippet', 'auth-tls-', 'ssl-passthrough'
+"""The beginnings of the annotations that apply to all paths of a host, including those of other Ingresses."""
 _CONTROLLERS = re.compile(
     r'(.*\.)?ingress\.kubernetes\.io|nginx\.(org|com)|haproxy\.(org|com)|haproxy-ingress\.github\.io|konghq\.com'
 ).fullmatch
@@ -21,6 +21,12 @@ _PROTECTS = re.compile(
 controller's objects, which may hold any of these. A false alarm costs a 503 and an event; a miss opens a backend."""
 _INERT = frozenset(
     {
+        'auth-cache-duration',
+        'auth-cache-key',
+        'auth-keepalive',
+        'auth-keepalive-requests',
+        'auth-keepalive-share-vars',
+        'auth-keepalive-timeout',
         'auth-realm',
         'enable-global-auth',
         'limit-allowlist',

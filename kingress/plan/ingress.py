@@ -9,10 +9,12 @@ from typing import Any
 from kcore.contracts.balancer import INGRESS_ANNOTATION, entries_of
 from kcore.contracts.ingress import CONTROLLER, DEFAULT_MARK, INGRESSCLASSES, INGRESSES, class_of
 from kcore.meta.gvk import SERVICES
-from kcore.meta.objects import Obj, annotations_of, get_path, key_of, name_of, namespace_of, spec_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of, uid_of
 from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
-from kingress.plan.model import Plan, Unusable
+from kingress.plan.auth import Served
+from kingress.plan.hosts import HostSettings, paths_of
+from kingress.plan.model import Plan, Port, Unusable
 from kingress.plan.tls import Certificates, Contexts, hosts_of
 from kingress.routing import certificates, filters, variables
 from kingress.routing.messages import Filter, Request
@@ -24,6 +26,7 @@ SERVICE = {'namespace': 'kube-system', 'name': 'kubeling-ingress', 'annotations'
 NGINX = 'nginx'
 """The class name of ingress-nginx. It is served unless another controller has an IngressClass of this name."""
 KINDS: dict[str, PathKind] = {'Exact': 'exact', 'Prefix': 'prefix', 'ImplementationSpecific': 'start'}
+ACME = '/.well-known/acme-challenge/'
 SPECIAL = frozenset('*+?()[]{}|^$\\')
 CLOSED = Rule((Backend(filters=(filters.refuse(503, 'the Ingress cannot be served as written; see its events'),)),))
 
@@ -36,14 +39,17 @@ async def plan_ingresses(plan: Plan) -> None:
 
 
 async def _serve(plan: Plan, ours: list[Obj]) -> None:
-    frontend = Frontend(plan, ours[0], SERVICE, (80, 443))
+    frontend = Frontend(plan, ours[0], SERVICE, (Port(80), Port(443)))
     table = _Table(plan, frontend)
     contexts = await table.fill(ours)
     listeners = {b'': dict(table.hosts)}
+    secure = Site(listeners, {b'': certificates.fallback()} | contexts, deep=False)
+    secure.streams = table.settings.streams
+    secure.verifiers = table.settings.verifiers
     problems = (
         frontend.refusal,
-        frontend.serve(80, Site(listeners, deep=False)),
-        frontend.serve(443, Site(listeners, {b'': certificates.fallback()} | contexts, deep=False)),
+        frontend.serve(Port(80), Site(listeners, deep=False)),
+        frontend.serve(Port(443), secure),
     )
     entries = [] if all(problems[1:]) else _status_entries(frontend.entries)
     for ingress in ours:
@@ -83,11 +89,6 @@ def _publish(plan: Plan, ingress: Obj, entries: list[Obj]) -> None:
         plan.set_status(INGRESSES, ingress, {'loadBalancer': {'ingress': entries}})
 
 
-def _paths_of(ingress: Obj) -> list[tuple[bytes, Obj]]:
-    rules = spec_of(ingress).get('rules') or ()
-    return [(rule.get('host', '').encode(), path) for rule in rules for path in get_path(rule, 'http.paths') or ()]
-
-
 def _answering(*respond: Filter) -> Rule:
     return Rule((Backend(filters=respond),))
 
@@ -105,46 +106,57 @@ class _Table:
         self.hosts: dict[bytes, Paths] = defaultdict(Paths)
         self._owners: dict[tuple[bytes, str, bytes], Obj] = {}
         self._with_regex: set[tuple[str, bytes]] = set()
-        self._closed_by: dict[tuple[str, bytes], Obj] = {}
+        self.settings = HostSettings(plan)
 
     async def fill(self, ingresses: list[Obj]) -> Contexts:
         plan = self._plan
         served = []
+        own = self._own_hosts(ingresses)
         for ingress in ingresses:
             await plan.pause()
             with plan.alone(ingress):
-                notes = Annotations(plan, ingress, redirects_to_tls=class_of(ingress) == NGINX)
+                notes = Annotations(plan, ingress, served=own, redirects_to_tls=class_of(ingress) == NGINX)
                 if notes.canary:
                     plan.warn(ingress, 'NotServed', 'a canary Ingress gets no traffic; use the weights of an HTTPRoute')
                 else:
                     served.append((ingress, notes))
                     self._survey(ingress, notes)
+        await self.settings.collect(served)
         contexts = await self._tls.choose([ingress for ingress, _ in served])
         for exact in (False, True):  # as an expression, an exact path must not take the place of a prefix
             for ingress, notes in served:
-                for host, entry in _paths_of(ingress):
+                for host, entry in paths_of(ingress):
                     if (entry['pathType'] == 'Exact') == exact:
                         await plan.pause()
                         self._add_path(ingress, notes, host, entry)
         for ingress, notes in sorted(served, key=lambda one: any(hosts_of(one[0]))):
             with plan.alone(ingress):
                 await self._add_fallbacks(ingress, notes)
+        for (_, host), check in self.settings.checks.items():  # the host's other paths must not fall to a wider host
+            if host:
+                unmatched = filters.refuse(404, 'no rule matches this host and path')
+                self.hosts[host].add('prefix', b'/', _answering(check, unmatched))
         return contexts
+
+    def _own_hosts(self, ingresses: list[Obj]) -> Served:
+        namespaces = defaultdict(set)
+        for ingress in ingresses:
+            for host in hosts_of(ingress):
+                namespaces[host].add(namespace_of(ingress))
+        return Served(namespaces, {80, 443, self._frontend.port(80), self._frontend.port(443)}, self.hosts)
 
     def _survey(self, ingress: Obj, notes: Annotations) -> None:
         namespace = namespace_of(ingress)
-        paths = _paths_of(ingress)
+        paths = paths_of(ingress)
         hosts = hosts_of(ingress)
         self._with_regex |= {(namespace, host) for host, entry in paths if notes.is_regex(entry.get('path') or '/')}
-        if notes.closes_hosts:
-            self._closed_by |= {(namespace, host): ingress for host in hosts}
         try:
             self._plan.shares.take(ingress, 'paths', max(len(paths), len(hosts)))
         except ValueError as e:
             self._plan.close(ingress, 'NotServed', f'{e}. All requests get 503')
 
     def _is_closed(self, ingress: Obj, host: bytes) -> bool:
-        cause = self._closed_by.get((namespace_of(ingress), host), ingress)
+        cause = self.settings.closed_by.get((namespace_of(ingress), host), ingress)
         if cause is not ingress:
             text = f'an annotation of Ingress {key_of(cause)} closes the host {host.decode() or "*"}'
             self._plan.warn(ingress, 'NotServed', text)
@@ -193,7 +205,7 @@ class _Table:
                 self.hosts[host].add('prefix', b'/', self._rule(ingress, notes, host, {'backend': default}))
         for host in hosts:
             await self._plan.pause()
-            if notes.closes_hosts:
+            if self.settings.closed_by.get((namespace_of(ingress), host)) is ingress:
                 self.hosts[host].add('prefix', b'/', CLOSED)
             if notes.app_root:
                 self.hosts[host].add('exact', b'/', _answering(notes.app_root))
@@ -205,12 +217,19 @@ class _Table:
     def _redirect(self, scheme: str, host: bytes = b'') -> Filter:
         return filters.redirect(308, scheme, self._frontend.port(filters.USUAL_PORTS[scheme]), host.decode())
 
+    def _filters(self, ingress: Obj, notes: Annotations, host: bytes, path: str) -> list[Filter]:
+        """The filters of a path. As in ingress-nginx, the path of an ACME solver needs no log-in."""
+        if path.startswith(ACME) and SPECIAL.isdisjoint(path):
+            return [one for one in notes.filters if one is not notes.forward_auth]
+        checks = self.settings.checks.get((namespace_of(ingress), host)), notes.client_check
+        return [*dict.fromkeys(filter(None, checks)), *notes.filters]
+
     def _rule(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj, groups: Any = None) -> Rule:
         """Build the rule for `entry`, which is a path with its backend, or only a backend."""
         if self._is_closed(ingress, host):
             return CLOSED
         ref = entry['backend']
-        chain = [*notes.filters]
+        chain = self._filters(ingress, notes, host, entry.get('path') or '/')
         if notes.rewriting and 'pathType' in entry and notes.rewrites(entry.get('path') or '/'):
             chain.append(notes.rewriting)
         if notes.always_to_tls or (notes.to_tls and not self._tls.secure.isdisjoint(patterns(host, deep=False))):
@@ -238,4 +257,4 @@ def _wants_tls(request: Request) -> bool:
 
     An ACME challenge is not: it must work before there is a certificate.
     """
-    return not request.tls and not request.path.startswith(b'/.well-known/acme-challenge/')
+    return not request.tls and not request.path.startswith(ACME.encode())

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import re
-import ssl
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -18,16 +17,19 @@ from typing import Literal, NamedTuple
 from kclient.informer import Store
 from kcore.contracts.balancer import entries_of
 from kcore.contracts.clusterdns import DOMAIN
-from kcore.contracts.ingress import BACKENDTLSPOLICIES, EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
+from kcore.contracts.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
 from kcore.contracts.machines import ROLE_LABEL
-from kcore.meta.gvk import NAMESPACES, NODES, SECRETS, SERVICES, Resource
+from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, namespace_of, spec_of, status_of, uid_of
 from kingress.plan.shares import Shares
 from kingress.routing import certificates
+from kingress.routing.forwardauth import Ask
 from kingress.routing.table import Address, Backend, Site, Wire
 
-SECRET_KEYS = 'tls.crt', 'tls.key', 'auth'
+SECRET_KEYS = 'tls.crt', 'tls.key', 'ca.crt', 'ca.crl', 'auth'
 """The only keys of Secrets that the cache keeps."""
+CONFIG_BYTES_MAX = 8192
+"""The cache keeps only `ca.crt` of a ConfigMap with more data, and marks it with the field `isPartial`."""
 NAMESPACE_INDEX = 'namespace'
 SLICE_S = 0.005
 """The time that planning may run before it lets the proxy serve requests."""
@@ -64,6 +66,17 @@ class Write(NamedTuple):
     """The object that gets an event if the write is refused."""
 
 
+class Port(NamedTuple):
+    number: int
+    protocol: str = 'TCP'
+
+
+def service_key(host: str) -> str:
+    """The key of the Service with this DNS name; empty for any other name."""
+    found = _SERVICE_NAME.fullmatch(host)
+    return f'{found[2]}/{found[1]}' if found else ''
+
+
 def machine_of(node: Obj) -> tuple[bool, list[str]]:
     """Whether a node's machine is a server, and the node's addresses."""
     return ROLE_LABEL in labels_of(node), [one['address'] for one in status_of(node).get('addresses') or ()]
@@ -76,12 +89,13 @@ class Plan:
     stores: Mapping[Resource, Store]
     now: datetime
     new_id: Callable[[], str]
-    unbound: Mapping[Address, OSError]
-    """The addresses at which this process failed to listen, each with its error."""
+    unbound: Mapping[tuple[str, Address], OSError]
+    """The protocols and addresses at which this process failed to listen, each with its error."""
     shares: Shares
     clock: Callable[[], float]
+    ask: Ask
 
-    sites: dict[Address, Site] = field(default_factory=dict)
+    sites: dict[str, dict[Address, Site]] = field(default_factory=lambda: {'TCP': {}, 'UDP': {}})
     writes: dict[str, Write] = field(default_factory=dict)
     warnings: dict[tuple[str, str, str], Obj] = field(default_factory=dict)
     """The object to warn about, by (uid, reason, message)."""
@@ -92,7 +106,7 @@ class Plan:
     closed: set[str] = field(default_factory=set)
     """The uids of objects that cannot be served as written. Their requests get an error, and no other rule."""
     _warned: Counter[tuple[str, str]] = field(default_factory=Counter)
-    _ports: dict[str, dict[int | str, Obj]] = field(default_factory=dict)
+    _ports: dict[tuple[str, str], dict[int | str, Obj]] = field(default_factory=dict)
     _grants: dict[tuple[str, str, str], set[tuple[str, str | None]]] = field(default_factory=dict)
     _resumed: float = 0
 
@@ -108,17 +122,6 @@ class Plan:
         machines = [machine_of(node) for node in self.stores[NODES].list()]
         servers = {address for is_server, addresses in machines if is_server for address in addresses}
         return {address for _, addresses in machines for address in addresses} - servers if servers else set()
-
-    @cached_property
-    def tls_policies(self) -> dict[tuple[str, str | None], list[Obj]]:
-        """The BackendTLSPolicies, by the key of a Service and the name of its port. None stands for all ports."""
-        found = defaultdict(list)
-        for policy in self.oldest_first(BACKENDTLSPOLICIES):
-            with self.alone(policy):
-                for ref in policy['spec']['targetRefs']:
-                    if (ref['group'], ref['kind']) == ('', 'Service'):
-                        found[f'{namespace_of(policy)}/{ref["name"]}', ref.get('sectionName')].append(policy)
-        return dict(found)
 
     def entries(self, service: Obj) -> list[Obj]:
         """The load balancer addresses at which a proxy can listen."""
@@ -160,36 +163,57 @@ class Plan:
         except Exception as e:
             self.close(obj, 'NotServed', f'the object has an unexpected shape ({type(e).__name__}: {e})')
 
-    def backend(self, key: str, port: int | str, *, alias: bool = True) -> Backend:
+    def backend(self, key: str, port: int | str, *, alias: bool = True, protocol: str = 'TCP') -> Backend:
         """A Service's port by number or name. alias: follow an ExternalName to another Service. Raises Unusable."""
         service = self.get(SERVICES, key)
         if service is None:
             raise Unusable('BackendNotFound', f'Service {key} does not exist')
-        if key not in self._ports:
-            tcp = [p for p in spec_of(service).get('ports') or () if p.get('protocol', 'TCP') == 'TCP']
-            self._ports[key] = {p['port']: p for p in tcp} | {p['name']: p for p in tcp if 'name' in p}
-        found = self._ports[key].get(port, {})
+        if (key, protocol) not in self._ports:
+            ports = [p for p in spec_of(service).get('ports') or () if p.get('protocol', 'TCP') == protocol]
+            self._ports[key, protocol] = {p['port']: p for p in ports} | {p['name']: p for p in ports if 'name' in p}
+        found = self._ports[key, protocol].get(port, {})
         wire = WIRES.get(found.get('appProtocol', '').lower(), Wire())
         number = found.get('port', port)
         if spec_of(service).get('type') == 'ExternalName' and isinstance(number, int):
             name = service['spec']['externalName']
-            self._check_external(service)
-            inside = _SERVICE_NAME.fullmatch(name) if alias else None
-            if inside:
-                return self.backend(f'{inside[2]}/{inside[1]}', number, alias=False)
-            return Backend(key, external=(name, number), wire=wire)
+            self.check_external(namespace_of(service), f'Service {key} has the type ExternalName')
+            if alias and service_key(name):
+                return self.backend(service_key(name), number, alias=False)
+            return Backend(key, found.get('name', ''), external=(name, number), wire=wire)
         if not found:
-            has = ', '.join(str(p) for p in islice(self._ports[key], 20) if isinstance(p, int)) or 'none'
-            raise Unusable('BackendNotFound', f'Service {key} has no TCP port {port} (it has {has})')
+            has = ', '.join(str(p) for p in islice(self._ports[key, protocol], 20) if isinstance(p, int)) or 'none'
+            raise Unusable('BackendNotFound', f'Service {key} has no {protocol} port {port} (it has {has})')
         return Backend(key, found.get('name', ''), wire=wire)
 
-    def _check_external(self, service: Obj) -> None:
-        """Refuse an ExternalName Service unless its namespace allows it: it could bypass a pod's Ingress rules."""
-        namespace = namespace_of(service)
-        if annotations_of(self.get(NAMESPACES, namespace) or {}).get(EXTERNAL_NAMES_ANNOTATION) != 'true':
+    def allows_external(self, namespace: str) -> bool:
+        """Whether a namespace may send requests to any address, which could bypass the Ingress rules of a pod."""
+        return annotations_of(self.get(NAMESPACES, namespace) or {}).get(EXTERNAL_NAMES_ANNOTATION) == 'true'
+
+    def check_external(self, namespace: str, cause: str) -> None:
+        """Raise Unusable unless `allows_external`."""
+        if not self.allows_external(namespace):
             command = f'kubectl annotate namespace {namespace} {EXTERNAL_NAMES_ANNOTATION}=true'
-            text = f'Service {key_of(service)} has the type ExternalName; an administrator allows that with `{command}`'
-            raise Unusable('RefNotPermitted', text)
+            raise Unusable('RefNotPermitted', f'{cause}; an administrator allows that with `{command}`')
+
+    def config(self, key: str, *, whole: bool = True) -> dict[str, str]:
+        """The data of a ConfigMap. Raises ValueError."""
+        found = self.get(CONFIGMAPS, key)
+        if found is None:
+            raise ValueError(f'ConfigMap {key} does not exist')
+        if whole and found.get('isPartial'):
+            raise ValueError(f'ConfigMap {key} exceeds the limit of {CONFIG_BYTES_MAX} bytes')
+        return found.get('data') or {}
+
+    def authorities(self, kind: str, key: str) -> bytes:
+        """The certificates under `ca.crt` in a Secret or ConfigMap, as PEM. Raises ValueError."""
+        if kind == 'Secret':
+            bundle = self.secret(key, 'ca.crt')
+        else:
+            bundle = self.config(key, whole=False).get('ca.crt', '').encode()
+        try:
+            return certificates.authorities(bundle)
+        except ValueError:
+            raise ValueError(f'{kind} {key} has no certificate in PEM format under the key ca.crt') from None
 
     def secret(self, key: str, name: str) -> bytes:
         """One entry of a Secret. Raises ValueError."""
@@ -200,11 +224,11 @@ class Plan:
             raise ValueError(f'Secret {key} has no key {name}')
         return base64.b64decode(secret['data'][name])
 
-    def certificate(self, key: str) -> ssl.SSLContext:
+    def certificate(self, key: str, *, http: bool = True) -> certificates.ServerContext:
         """The TLS context for the certificate in a Secret. Raises ValueError."""
         pair = self.secret(key, 'tls.crt'), self.secret(key, 'tls.key')
         try:
-            return certificates.load(pair)
+            return certificates.load(pair, http=http)
         except ValueError as e:
             raise ValueError(f'Secret {key} has no usable certificate and key: {e}') from None
 

@@ -12,11 +12,10 @@ from os.path import commonprefix
 from typing import NamedTuple
 from urllib.parse import unquote_to_bytes
 
-from kcore.contracts.ingress import Verdict
-from kcore.meta.objects import Obj, get_path, key_of, spec_of
+from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.times import parse_duration
-from kingress.plan.model import Plan, Unusable
-from kingress.plan.unsupported import NO_POLICIES
+from kingress.plan.backends import BackendRefs
+from kingress.plan.model import Plan
 from kingress.routing import filters
 from kingress.routing.messages import Filter, Message, Request
 from kingress.routing.paths import decoded
@@ -43,26 +42,24 @@ class Rules:
     An invalid rule, match or backend answers with an error, so no other rule gets its requests.
     """
 
-    def __init__(self, plan: Plan, route: Obj) -> None:
+    def __init__(self, plan: Plan, route: Obj, refs: BackendRefs) -> None:
+        self._refs = refs
         self._plan = plan
         self._route = route
         self._grpc = route['kind'] == 'GRPCRoute'
         self.entries: list[Entry] = []
-        self.resolved = Verdict()
         self.invalid: dict[int, str] = {}
         """Why rules are invalid, by their index."""
         self.all_invalid = False
-        self.policies: set[str] = set()
-        """The keys of the BackendTLSPolicies that make a backend of this route answer with an error."""
         self._invalid_rule = Rule((self._failing('the rule is invalid'),))
         self._mistakes: list[object] = []
         """The errors found in the rule that is being built."""
 
-    async def build(self) -> Rules:
+    async def build(self) -> None:
         rules = spec_of(self._route).get('rules') or ()
         count = sum(len(rule.get('matches') or [{}]) for rule in rules)
         if count > MATCHES_MAX:
-            self._refuse(f'the rules have {count} matches, the limit is {MATCHES_MAX}')
+            self.refuse(f'the rules have {count} matches, the limit is {MATCHES_MAX}')
         for number, spec in enumerate(rules):
             built = self._invalid_rule
             needs_prefix = False
@@ -75,7 +72,6 @@ class Rules:
                 with self._checking(number):
                     self._add(match, built, needs_prefix=needs_prefix)
         self.all_invalid |= 0 < len(self.invalid) == len(rules)
-        return self
 
     def for_hosts(self, count: int) -> list[Entry]:
         """The routing table entries of this route, for use under `count` host names.
@@ -85,14 +81,14 @@ class Rules:
         try:
             self._plan.shares.take(self._route, 'paths', count * len(self.entries))
         except ValueError as e:
-            self._refuse(f'{e}, counting each match for each listener and host')
+            self.refuse(f'{e}, counting each match for each listener and host')
             outlines = [Pattern(p.lower(), len(p)) if isinstance(p, bytes) else p for _, p, _, _ in self.entries]
             start = commonprefix([one.start for one in outlines]) or b''  # noqa: RUF071 — a start is no whole segment
             whole = Pattern(start, max(one.length for one in outlines))
             self.entries = [Entry('pattern', whole, (), self._invalid_rule)]
         return self.entries
 
-    def _refuse(self, why: str) -> None:
+    def refuse(self, why: str) -> None:
         self.invalid[-1] = why
         self.all_invalid = True
 
@@ -190,7 +186,7 @@ class Rules:
         backends = []
         for ref in spec.get('backendRefs') or ():
             chain = (*common, *(f for one in ref.get('filters') or () for f in self._filters(one)))
-            found = self._backend(ref)
+            found = self._refs.http(ref)
             backend = replace(found, filters=chain) if found else self._failing('the backend is invalid', chain)
             weight = ref.get('weight', 1)
             if weight:
@@ -200,26 +196,8 @@ class Rules:
         return Rule(
             tuple(backends) or (self._failing('the rule has no backend', common),),
             Limits(total_s=min(filter(None, timeouts), default=0)),
-            mirrors=tuple((to, _share(one)) for one in mirrors if (to := self._backend(one['backendRef']))),
+            mirrors=tuple((to, _share(one)) for one in mirrors if (to := self._refs.http(one['backendRef']))),
         )
-
-    def _backend(self, ref: Obj) -> Backend | None:
-        try:
-            if ref.get('group') or ref.get('kind', 'Service') != 'Service':
-                raise Unusable('InvalidKind', f'backendRef {ref["name"]} is not a Service')
-            key = self._plan.referenced(self._route, ref, 'Service')
-            if 'port' not in ref:
-                raise Unusable('BackendNotFound', f'backendRef {ref["name"]} needs a port')
-            found = self._plan.backend(key, ref['port'], alias=False)  # an alias would avoid ReferenceGrants
-            policies = self._plan.tls_policies
-            closing = policies.get((key, found.port), []) + policies.get((key, None), [])
-            if closing:
-                self.policies.update(map(key_of, closing))
-                raise Unusable('UnsupportedProtocol', f'BackendTLSPolicy {key_of(closing[0])}: {NO_POLICIES}')
-        except Unusable as e:
-            self.resolved = e.verdict
-            return None
-        return replace(found, wire=found.wire._replace(http2=True)) if self._grpc else found
 
     def _filters(self, spec: Obj) -> Iterator[Filter]:
         settings = _settings(spec)

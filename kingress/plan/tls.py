@@ -6,7 +6,6 @@ Source of the choice within an Ingress: kubernetes/ingress-nginx, controller.go,
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Sequence
 
 from kcore.meta.objects import Obj, namespace_of, spec_of
@@ -14,7 +13,7 @@ from kingress.plan.model import Plan
 from kingress.routing import certificates
 from kingress.routing.table import patterns
 
-Contexts = dict[bytes, ssl.SSLContext]
+Contexts = dict[bytes, certificates.ServerContext]
 ROUTED, COVERED, LISTED = range(3)
 
 
@@ -29,7 +28,7 @@ class Certificates:
         self._plan = plan
         self.secure: set[bytes] = set()
         """The host names for which an Ingress asks for TLS."""
-        self._offers: list[tuple[int, bytes, str, ssl.SSLContext]] = []
+        self._offers: list[tuple[int, bytes, str, certificates.ServerContext]] = []
 
     async def choose(self, ingresses: Sequence[Obj]) -> Contexts:
         routed = {(namespace_of(ingress), host) for ingress in ingresses for host in hosts_of(ingress)}

@@ -11,12 +11,13 @@ from collections.abc import Awaitable, Iterator
 from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol
+from weakref import WeakKeyDictionary
 
 from kcore.tasks import start_detached
 from kingress.proxy.http1 import tunnel
 from kingress.proxy.peers import Downstream, Upstream
 from kingress.proxy.pool import Pool
-from kingress.routing.messages import METHODS, UNKNOWN, Filter, Malformed, Request, Response, answer
+from kingress.routing.messages import METHODS, UNKNOWN, ClientCertificate, Filter, Malformed, Request, Response, answer
 from kingress.routing.paths import normalise
 from kingress.routing.table import Address, Backend, Limits, Rule, Site
 
@@ -55,6 +56,10 @@ class ListenerState:
     rng: Random
     connections: set[Connection] = field(default_factory=set)
     mirrors: int = 0
+    tls: ssl.SSLContext | None = None
+    """The context with which handshakes begin. It chooses a certificate of the site."""
+    server_names: WeakKeyDictionary[Connection, bytes] = field(default_factory=WeakKeyDictionary)
+    """The server name of each HTTPS connection."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +72,7 @@ class Session:
     server_name: bytes
     forwarded: bytes
     """The header lines that tell a backend about the client."""
+    certificate: ClientCertificate | None = None
 
 
 class Exchange:
@@ -129,6 +135,7 @@ class Exchange:
         if self._backend.filters:
             self._request.client = self._session.client
             self._request.tls = self._session.tls
+            self._request.certificate = self._session.certificate
             self._filter(iter(self._backend.filters))
         else:
             self._forward()
@@ -183,6 +190,8 @@ class Exchange:
             up = await self._session.listener.pool.open(self._address, self._backend.wire, self, timeout_s)
         except TimeoutError:
             self._retry(504, f'accepted no connection within {timeout_s:g} s')
+        except ssl.SSLCertVerificationError:
+            self._retry(502, 'has a certificate that its BackendTLSPolicy does not accept')
         except ssl.SSLError:
             self._retry(502, 'failed the TLS handshake')
         except OSError as e:

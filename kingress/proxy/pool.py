@@ -5,34 +5,26 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import socket
-import ssl
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from functools import cache, partial
+from functools import partial
+from typing import TypeVar
 
+from kingress.proxy.backend_tls import check_names, client_context
 from kingress.proxy.http1 import Outbox
 from kingress.proxy.http1_backend import Http1Backend
 from kingress.proxy.http2_backend import Http2Backend
 from kingress.proxy.peers import Caller, Upstream
 from kingress.routing.table import Address, Backend, Wire
 
+P = TypeVar('P', bound=asyncio.BaseProtocol)
 IDLE_S = 4
 """How long an idle connection is kept: less than Node.js and Apache do (5 s), so no request meets one as it closes."""
 SHUNNED_S = 3
 """After a failed connect, other endpoints are preferred for this long."""
-Dial = Callable[[str, int], Awaitable[socket.socket]]
+Dial = Callable[[str, int, socket.SocketKind], Awaitable[socket.socket]]
 """A function that connects to a host and port. It raises OSError."""
 Lookup = Callable[[str, str], Sequence[Address]]
 """A function that returns the usable endpoints for a Service and a port name."""
-
-
-@cache
-def _client_context(http2: bool) -> ssl.SSLContext:
-    """The TLS context for backends. As in ingress-nginx, their certificates are not verified."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    context.set_alpn_protocols(['h2' if http2 else 'http/1.1'])
-    return context
 
 
 class _Connections:
@@ -49,15 +41,21 @@ class Pool:
 
     def __init__(self, lookup: Lookup, dial: Dial) -> None:
         self._lookup = lookup
-        self._dial = dial
+        self.dial = dial
         self._connections: dict[tuple[Address, Wire], _Connections] = {}
         self.outbox = Outbox()
         self._turns: dict[tuple[str, str], int] = {}
         self._shunned: dict[Address, int] = {}
 
+    def endpoints(self, backend: Backend) -> Sequence[Address]:
+        return (backend.external,) if backend.external else self._lookup(backend.service, backend.port)
+
+    def shun(self, address: Address) -> None:
+        self._shunned[address] = SHUNNED_S
+
     def choose(self, backend: Backend, affinity: bytes, tried: Collection[Address]) -> Address | None:
         """Pick an endpoint by round robin, or by rendezvous hashing of `affinity`; None if all have been tried."""
-        found = (backend.external,) if backend.external else self._lookup(backend.service, backend.port)
+        found = self.endpoints(backend)
         if tried or self._shunned:
             found = [address for address in found if address not in tried]
             found = [address for address in found if address not in self._shunned] or found
@@ -87,22 +85,31 @@ class Pool:
                 return shared.open(caller)
         return None
 
-    async def open(self, address: Address, wire: Wire, caller: Caller, timeout_s: float) -> Upstream:
-        """An upstream on a new connection to the endpoint. Raises OSError."""
-        factory = partial(_connection, wire, self.outbox)
-        tls, name = (_client_context(wire.http2), address[0]) if wire.tls else (None, None)
+    async def connect(self, address: Address, wire: Wire, factory: Callable[[], P], timeout_s: float) -> P:
+        """Connect a new protocol to an endpoint, with TLS if the wire has it. Raises OSError."""
+        trust = wire.trust
+        tls = client_context(wire) if wire.tls else None
+        name = trust.server_name if trust else address[0]
         try:
             async with asyncio.timeout(timeout_s or None):
-                sock = await self._dial(*address)
-                transport, connection = await asyncio.get_running_loop().create_connection(
-                    factory, sock=sock, ssl=tls, server_hostname=name
+                sock = await self.dial(*address, socket.SOCK_STREAM)
+                transport, protocol = await asyncio.get_running_loop().create_connection(
+                    factory, sock=sock, ssl=tls, server_hostname=name if tls else None
                 )
-            if transport.is_closing() or (isinstance(connection, Http2Backend) and not connection.has_capacity):
-                transport.abort()
-                raise ConnectionResetError('closed at once')
+            if trust and trust.names:
+                check_names(transport, trust.names)
         except OSError:
-            self._shunned[address] = SHUNNED_S
+            self.shun(address)
             raise
+        return protocol
+
+    async def open(self, address: Address, wire: Wire, caller: Caller, timeout_s: float) -> Upstream:
+        """An upstream on a new connection to the endpoint. Raises OSError."""
+        connection = await self.connect(address, wire, partial(_connection, wire, self.outbox), timeout_s)
+        if connection.transport.is_closing() or (isinstance(connection, Http2Backend) and not connection.has_capacity):
+            connection.transport.abort()
+            self.shun(address)
+            raise ConnectionResetError('closed at once')
         known = self._connections.setdefault((address, wire), _Connections())
         known.all.append(connection)
         if isinstance(connection, Http2Backend):

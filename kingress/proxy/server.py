@@ -14,15 +14,19 @@ from weakref import WeakKeyDictionary
 
 import structlog
 
+from kcore.ip import family_of
 from kcore.tasks import start_detached
+from kingress.proxy import subrequests
+from kingress.proxy.datagrams import Datagrams
 from kingress.proxy.exchange import IDLE_S, ListenerState, Session
+from kingress.proxy.hello import peek_server_name
 from kingress.proxy.http1_client import Http1Client
 from kingress.proxy.http2_client import Http2Client
 from kingress.proxy.pool import Pool
+from kingress.proxy.streams import HANDSHAKE_S, Relay
 from kingress.routing.certificates import server_context
-from kingress.routing.filters import within
-from kingress.routing.messages import lines_of
-from kingress.routing.table import Address, Site
+from kingress.routing.messages import Verifier, lines_of
+from kingress.routing.table import Address, Site, most_specific
 
 log = structlog.get_logger('kingress.proxy')
 
@@ -30,18 +34,20 @@ BACKLOG = 4096
 ACCEPTED_AT_ONCE = 256
 CONNECTIONS_MAX = 20_000
 """The most clients of one process, if it has two descriptors for each. Further ones wait in the backlog."""
-HANDSHAKE_S = 20.0
-"""A connection whose TLS handshake takes longer is closed."""
+FLOWS_SHARE = 4
+"""UDP flows may take one in this many of the connections."""
 PREFACE = b'PRI * HTTP/2'
 _server_names: WeakKeyDictionary[ssl.SSLObject, bytes] = WeakKeyDictionary()
 
 
 class _Greeter(asyncio.Protocol):
-    """Handles a new connection until its first bytes show the HTTP version."""
+    """Handles a new connection until its first bytes show the HTTP version, or a server name that is relayed."""
 
     _transport: asyncio.Transport | None = None
+    _verifier: Verifier | None = None
+    _server_name = b''
 
-    def __init__(self, listener: ListenerState, sock: socket.socket, client: str, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, listener: ListenerState, sock: socket.socket, client: str) -> None:
         self._listener = listener
         self._client = client
         self._port = sock.getsockname()[1]
@@ -49,16 +55,45 @@ class _Greeter(asyncio.Protocol):
         self._left_s = IDLE_S
         self._draining = False
         listener.connections.add(self)
-        self._task = start_detached('handshake', self._open(sock, tls))
+        self._task = start_detached('handshake', self._open(sock))
 
-    async def _open(self, sock: socket.socket, tls: ssl.SSLContext | None) -> None:
+    async def _open(self, sock: socket.socket) -> None:
+        site = self._listener.site
+        tls = self._listener.tls
         try:
+            if site.streams or site.verifiers:
+                with contextlib.ExitStack() as on_error:
+                    on_error.enter_context(sock)
+                    tls = await self._choose_by_name(sock)
+                    on_error.pop_all()
+                if tls is None:
+                    return
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: self, sock, ssl=tls, ssl_handshake_timeout=HANDSHAKE_S if tls else None
             )
         except OSError as e:
             log.debug('handshake failed', client=self._client, err=str(e))
             self._listener.connections.discard(self)
+
+    async def _choose_by_name(self, sock: socket.socket) -> ssl.SSLContext | None:
+        """The context for the client's server name; None if a relay has taken the connection. Raises OSError."""
+        listener = self._listener
+        async with asyncio.timeout(HANDSHAKE_S):
+            self._server_name = name = await peek_server_name(sock)
+        site = listener.site
+        stream = most_specific(site.streams, name, deep=site.deep)
+        if stream is not None:
+            listener.connections.discard(self)
+            Relay(listener, sock, self._client, stream)
+            return None
+        verifier = site.verifier(name)
+        certificate = site.certificate(name)
+        if verifier is None or certificate is None:
+            return listener.tls
+        from kingress.proxy.mutual import mutual_context  # noqa: PLC0415 — slow to import and rarely needed
+
+        self._verifier = verifier
+        return mutual_context(certificate.pair, verifier)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast('asyncio.Transport', transport)
@@ -81,12 +116,15 @@ class _Greeter(asyncio.Protocol):
                 (b'X-Scheme', scheme),
             ]
         )
-        session = Session(
-            self._listener, self._client, bool(tls), _server_names.pop(tls, b'') if tls else b'', forwarded
-        )
+        name = _server_names.pop(tls, self._server_name) if tls else b''
+        certificate = tls.certificate if self._verifier else None
+        session = Session(self._listener, self._client, bool(tls), name, forwarded, certificate)
         connection = (Http2Client if self._first.startswith(PREFACE) else Http1Client)(session, transport)
         self._listener.connections.discard(self)
         self._listener.connections.add(connection)
+        if tls:
+            self._listener.server_names[connection] = name
+            self._draining |= self._listener.site.verifier(name) != self._verifier
         transport.set_protocol(connection)
         connection.data_received(self._first)
         if self._draining:
@@ -122,6 +160,20 @@ def _choose_certificate(
     return None
 
 
+def _transport_of(site: Site) -> tuple[bool, bool]:
+    """What a site expects of new connections. Those of another kind of site cannot go on."""
+    return site.certificates is None, site.stream is None
+
+
+def _switch(listener: ListenerState, site: Site) -> None:
+    """Give a listener its new site. Clients whose certificates are now verified in another way must connect again."""
+    old, listener.site = listener.site, site
+    if old.verifiers != site.verifiers:
+        for connection, name in [*listener.server_names.items()]:
+            if connection in listener.connections and old.verifier(name) != site.verifier(name):
+                connection.drain()
+
+
 class Server:
     """The proxy's listening sockets. Several processes share a port through SO_REUSEPORT."""
 
@@ -130,12 +182,17 @@ class Server:
         self._rng = rng
         self._connections_max = connections_max
         self._loop = asyncio.get_running_loop()
-        self._open: dict[Address, tuple[socket.socket, ListenerState, ssl.SSLContext]] = {}
+        self._open: dict[Address, tuple[socket.socket, ListenerState]] = {}
         self._listeners: list[ListenerState] = []
         """The open listeners, and closed ones that still have connections."""
         self._paused: set[Address] = set()
         self.true_client: Callable[[str], str] = lambda peer: peer
         """Returns the address in the cluster of a peer that a listener has accepted."""
+        self.datagrams = Datagrams(pool, rng, max(connections_max // FLOWS_SHARE, 1), self._client_of)
+        self.ask = partial(subrequests.ask, ListenerState(Site(), pool, rng))
+
+    def _client_of(self, peer: str) -> str:
+        return self.true_client(peer)
 
     @property
     def connections(self) -> int:
@@ -143,13 +200,13 @@ class Server:
 
     def serve(self, sites: Mapping[Address, Site]) -> dict[Address, OSError]:
         """Switch to these sites without dropping a request. Returns the addresses that cannot be bound."""
-        for address, (_, listener, _) in [*self._open.items()]:
-            if address not in sites or (sites[address].certificates is None) != (listener.site.certificates is None):
+        for address, (_, listener) in [*self._open.items()]:
+            if address not in sites or _transport_of(sites[address]) != _transport_of(listener.site):
                 self._close(address)
         failed = {}
         for address, site in sites.items():
             if address in self._open:
-                self._open[address][1].site = site
+                _switch(self._open[address][1], site)
                 continue
             try:
                 self._listen(address, site)
@@ -158,21 +215,22 @@ class Server:
         return failed
 
     def _listen(self, address: Address, site: Site) -> None:
-        sock = socket.create_server(address, backlog=BACKLOG, reuse_port=True)
+        sock = socket.create_server(address, family=family_of(address[0]).domain, backlog=BACKLOG, reuse_port=True)
         sock.setblocking(False)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         listener = ListenerState(site, self._pool, self._rng)
-        tls = server_context()
-        tls.sni_callback = partial(_choose_certificate, listener)
-        self._open[address] = sock, listener, tls
+        if site.certificates is not None:
+            listener.tls = server_context()
+            listener.tls.sni_callback = partial(_choose_certificate, listener)
+        self._open[address] = sock, listener
         self._listeners.append(listener)
         self._loop.add_reader(sock, self._accept, address)
         log.info('listening', address=address[0], port=address[1])
 
     def _close(self, address: Address) -> None:
         self._accept(address)  # the kernel would reset what is queued
-        sock, listener, _ = self._open.pop(address)
+        sock, listener = self._open.pop(address)
         self._loop.remove_reader(sock)
         self._paused.discard(address)
         sock.close()
@@ -181,18 +239,20 @@ class Server:
 
     def _accept(self, address: Address) -> None:
         """Accept several connections at once: libuv's one per turn of the loop starves new clients under load."""
-        listening, listener, tls = self._open[address]
+        listening, listener = self._open[address]
         try:
-            capacity = self._connections_max - self.connections
+            capacity = self._connections_max - self.connections - len(self.datagrams.flows)
             if capacity <= 0:
                 raise OSError(f'the limit of {self._connections_max} connections is reached')
             for _ in range(min(capacity, ACCEPTED_AT_ONCE)):
-                sock, (peer, _) = listening.accept()
-                client = self.true_client(peer)
-                if listener.site.sources and not within(client, listener.site.sources):
+                sock, peer = listening.accept()
+                client = self.true_client(peer[0])
+                if not listener.site.admits(client):
                     sock.close()
+                elif listener.site.stream is not None:
+                    Relay(listener, sock, client, listener.site.stream)
                 else:
-                    _Greeter(listener, sock, client, None if listener.site.certificates is None else tls)
+                    _Greeter(listener, sock, client)
         except (BlockingIOError, ConnectionAbortedError):
             return
         except OSError as e:
@@ -202,7 +262,8 @@ class Server:
 
     def tick(self) -> None:
         self._pool.tick()
-        serving = {listener for _, listener, _ in self._open.values()}
+        self.datagrams.tick()
+        serving = {listener for _, listener in self._open.values()}
         self._listeners = [listener for listener in self._listeners if listener.connections or listener in serving]
         for listener in self._listeners:
             for connection in [*listener.connections]:
@@ -219,6 +280,7 @@ class Server:
     async def close(self, grace_s: float) -> None:
         """Stop listening, and give requests in flight this long."""
         self.serve({})
+        self.datagrams.serve({})
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(grace_s):
                 while self.connections:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, lru_cache
 from weakref import WeakValueDictionary
 
 from cryptography import x509
@@ -17,33 +18,73 @@ from kcore import linux
 
 Pair = tuple[bytes, bytes]
 """A certificate chain and its key, as PEM."""
-_loaded: WeakValueDictionary[Pair, ssl.SSLContext] = WeakValueDictionary()
+HTTP_PROTOCOLS = 'h2', 'http/1.1'
+
+
+class ServerContext(ssl.SSLContext):
+    """A TLS context that remembers its certificate and key."""
+
+    pair: Pair
+
+
+_loaded: WeakValueDictionary[tuple[Pair, bool], ServerContext] = WeakValueDictionary()
 """A cache of TLS contexts, so that a new routing table reuses those of the table in use."""
 
 
-def server_context() -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+def server_context(*, http: bool = True) -> ServerContext:
+    """A context without a certificate. http: it offers the versions of HTTP."""
+    context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
     context.options |= ssl.OP_NO_RENEGOTIATION
-    context.set_alpn_protocols(['h2', 'http/1.1'])
+    if http:
+        context.set_alpn_protocols(HTTP_PROTOCOLS)
     return context
 
 
-def load(pair: Pair) -> ssl.SSLContext:
-    """The TLS context for a certificate chain and its key. Raises ValueError."""
-    context = _loaded.get(pair)
-    if context:
-        return context
-    context = server_context()
+@contextmanager
+def as_file(parts: Iterable[bytes]) -> Iterator[str]:
+    """The path of a file in memory that holds these PEM texts."""
     descriptor = linux.memory_file('certificate')
     try:
-        os.write(descriptor, b'\n'.join(pair))
-        context.load_cert_chain(f'/proc/self/fd/{descriptor}', password='')  # without one OpenSSL would prompt
-    except ssl.SSLError as e:
-        raise ValueError((e.reason or 'no PEM data').lower().replace('_', ' ')) from None
+        os.write(descriptor, b'\n'.join(parts))
+        yield f'/proc/self/fd/{descriptor}'
     finally:
         os.close(descriptor)
-    _loaded[pair] = context
+
+
+def load(pair: Pair, *, http: bool = True) -> ServerContext:
+    """The TLS context for a certificate chain and its key. Raises ValueError."""
+    context = _loaded.get((pair, http))
+    if context:
+        return context
+    context = server_context(http=http)
+    context.pair = pair
+    try:
+        with as_file(pair) as path:
+            context.load_cert_chain(path, password='')  # without one OpenSSL would prompt
+    except ssl.SSLError as e:
+        raise ValueError((e.reason or 'no PEM data').lower().replace('_', ' ')) from None
+    _loaded[pair, http] = context
     return context
+
+
+@lru_cache(64)
+def authorities(bundle: bytes) -> bytes:
+    """The certificates of a PEM bundle without any other text. Raises ValueError."""
+    try:
+        found = x509.load_pem_x509_certificates(bundle)
+    except x509.InvalidVersion as e:
+        raise ValueError(str(e)) from None
+    return b''.join(one.public_bytes(serialization.Encoding.PEM) for one in found)
+
+
+def revocations(bundle: bytes) -> bytes:
+    """The revocation lists of a PEM bundle without any other text. Raises ValueError."""
+    start = b'-----BEGIN X509 CRL'
+    try:
+        found = [x509.load_pem_x509_crl(start + rest) for rest in bundle.split(start)[1:] or [b'']]
+    except (ValueError, x509.InvalidVersion):
+        raise ValueError('ca.crl is no revocation list in PEM format') from None
+    return b''.join(one.public_bytes(serialization.Encoding.PEM) for one in found)
 
 
 def names(chain: bytes) -> list[str]:
@@ -66,6 +107,6 @@ def self_signed(common_name: str, hosts: Sequence[str]) -> Pair:
 
 
 @cache
-def fallback() -> ssl.SSLContext:
+def fallback() -> ServerContext:
     """The self-signed TLS context for hosts of the ingress that have no certificate."""
     return load(self_signed('Kubeling ingress default certificate', ['ingress.local']))

@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from kcore.ip import ip_address
 from kingress.routing import paths, variables
 from kingress.routing.messages import (
     HOP_BY_HOP,
@@ -18,9 +17,10 @@ from kingress.routing.messages import (
     Request,
     Response,
     answer,
+    fields_of,
     lines_of,
 )
-from kingress.routing.table import AUTHORITY, Networks
+from kingress.routing.table import AUTHORITY
 
 NewTarget = Callable[[Request], bytes]
 USUAL_PORTS = {'http': 80, 'https': 443}
@@ -56,6 +56,16 @@ def edit_headers(
             message.authority = host
 
     return edit
+
+
+def replace_trusted(request: Request, fields: Sequence[Header]) -> None:
+    """Set headers that a backend trusts. An empty value only removes the client's.
+
+    The client's are removed in every spelling, since CGI does not tell `-` from `_`.
+    """
+    names = {name.lower().replace(b'_', b'-') for name, _ in fields}
+    request.remove({name for name, _ in fields_of(request.headers) if name.replace(b'_', b'-') in names})
+    request.headers += lines_of(field for field in fields if field[1])
 
 
 def on_response(edit: Callable[[Response], None]) -> Filter:
@@ -163,11 +173,6 @@ def redirect(status: int, scheme: str, port: int, host: str = '', target: NewTar
 
 def only(condition: Callable[[Request], bool], then: Filter) -> Filter:
     return lambda request: then(request) if condition(request) else None
-
-
-def within(address: str, networks: Networks) -> bool:
-    ip = ip_address(address)
-    return any(ip in network for network in networks)
 
 
 def sticky(name: str, attributes: Mapping[str, str], new_id: Callable[[], str]) -> Filter:

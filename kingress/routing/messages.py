@@ -37,6 +37,30 @@ class Origin(NamedTuple):
 NO_ORIGIN = Origin()
 
 
+class Verifier(NamedTuple):
+    """How a TLS handshake verifies client certificates."""
+
+    authorities: bytes
+    """The trusted certificates, as PEM."""
+    revocations: bytes = b''
+    """The authorities' revocation lists, as PEM."""
+    depth: int = 8
+    """The most intermediate authorities in a chain."""
+    strict: bool = False
+    """Whether the handshake fails without a valid certificate."""
+
+
+class ClientCertificate(NamedTuple):
+    """The result of a handshake that has asked for a client certificate."""
+
+    verifier: Verifier
+    pem: bytes = b''
+    """The certificate, percent-encoded; empty if the client has sent none."""
+    subject: bytes = b''
+    issuer: bytes = b''
+    errors: tuple[str, ...] = ()
+
+
 class Message:
     """An HTTP request or response. Its defaults are class attributes, which saves a constructor's work."""
 
@@ -75,6 +99,8 @@ class Message:
 
 class Response(Message):
     status: int = 200
+    explanation: str = ''
+    """The reason for a response of the proxy itself."""
 
 
 class Request(Message):
@@ -88,6 +114,8 @@ class Request(Message):
     """The client's own X-Request-ID."""
     client: str = ''
     tls: bool = False
+    certificate: ClientCertificate | None = None
+    is_subrequest: bool = False
     is_http10: bool = False
     expects_continue: bool = False
     wants_trailers: bool = False
@@ -155,6 +183,7 @@ def answer(status: int, text: str = '', headers: Iterable[Header] = ()) -> Respo
     response.status = status
     response.headers = lines_of([(b'server', b'kubeling'), *headers])
     response.ended = True
+    response.explanation = text
     if text:
         response.headers += b'content-type: text/plain; charset=utf-8\r\nx-content-type-options: nosniff\r\n'
         response.body = f'{status} {HTTPStatus(status).phrase}: {text}\n'.encode()

@@ -7,15 +7,18 @@ from __future__ import annotations
 
 import heapq
 import re
-import ssl
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypeVar
 
-from kcore.ip import IPRange
-from kingress.routing.messages import NO_ORIGIN, Filter, Malformed, Origin, Request, host_of
+from kcore.ip import IPRange, ip_address
+from kingress.routing.certificates import Pair, ServerContext
+from kingress.routing.messages import NO_ORIGIN, Filter, Malformed, Origin, Request, Verifier, host_of
 from kingress.routing.patterns import Matcher, Pattern
 
+T = TypeVar('T')
+AltName = tuple[str, str]
+"""A subject alternative name: `DNS` or `URI`, and its value."""
 Address = tuple[str, int]
 Networks = Sequence[IPRange]
 Condition = Callable[[Request], bool]
@@ -26,11 +29,25 @@ _SLASH = ord('/')
 AUTHORITY = re.compile(rb'(?:[\w.~-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::\d{0,5})?')
 
 
+class Trust(NamedTuple):
+    """How the certificate of a backend is verified."""
+
+    server_name: str
+    authorities: bytes
+    """The trusted certificates, as PEM; if empty, those of the machine."""
+    names: tuple[AltName, ...] = ()
+    """The certificate needs one of these; if there are none, it needs `server_name`."""
+
+
 class Wire(NamedTuple):
     """The protocol with which the proxy talks to a backend."""
 
     http2: bool = False
     tls: bool = False
+    http: bool = True
+    trust: Trust | None = None
+    identity: Pair | None = None
+    """The client certificate that the proxy presents."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +89,17 @@ class Rule:
     mirrors: tuple[tuple[Backend, float], ...] = ()
     """The mirror backends, each with the share of requests that it gets."""
     prefix: bytes = b''
+
+
+@dataclass(frozen=True, slots=True)
+class Stream:
+    """Where connections or datagrams go that are not read as HTTP. A backend without a Service refuses its share."""
+
+    backends: tuple[Backend, ...] = ()
+    terminates: bool = False
+    """Whether the client's TLS ends at the proxy."""
+    guards: tuple[Callable[[str], bool], ...] = ()
+    """Tests that the client's address must pass."""
 
 
 class _Candidate(NamedTuple):
@@ -164,24 +192,45 @@ def patterns(host: bytes, *, deep: bool = True) -> Iterator[bytes]:
     yield b''
 
 
+def most_specific(known: Mapping[bytes, T], host: bytes, *, deep: bool = True) -> T | None:
+    """The value for the most specific name that matches a host."""
+    return next((known[name] for name in patterns(host, deep=deep) if name in known), None)
+
+
+def within(address: str, networks: Networks) -> bool:
+    ip = ip_address(address)
+    return any(ip in network for network in networks)
+
+
 @dataclass
 class Site:
     """The routing table and the certificates of one port. The empty host name matches every host."""
 
     listeners: dict[bytes, dict[bytes, Paths]] = field(default_factory=dict)
     """The paths by listener and host. Only the most specific listener serves a request; its hosts are tried in turn."""
-    certificates: dict[bytes, ssl.SSLContext] | None = None
+    certificates: dict[bytes, ServerContext] | None = None
     """The TLS contexts by server name; None for a site without TLS."""
     deep: bool = True
     """Whether a wildcard in a host name stands for any number of labels."""
     sources: Networks = ()
     """Clients that may connect; empty: all."""
     origin: Origin = NO_ORIGIN
+    stream: Stream | None = None
+    """The destination of everything that arrives at a TCP or UDP listener."""
+    streams: Mapping[bytes, Stream | None] = field(default_factory=dict)
+    """The destinations of TLS connections by server name. None stands for HTTPS."""
+    verifiers: Mapping[bytes, Verifier | None] = field(default_factory=dict)
+    """The server names at which HTTPS asks for a client certificate."""
     _cache: dict[tuple[bytes, bytes], list[Paths]] = field(default_factory=dict)
 
-    def certificate(self, server_name: bytes) -> ssl.SSLContext | None:
-        known = self.certificates or {}
-        return next((known[name] for name in patterns(server_name, deep=self.deep) if name in known), None)
+    def certificate(self, server_name: bytes) -> ServerContext | None:
+        return most_specific(self.certificates or {}, server_name, deep=self.deep)
+
+    def verifier(self, server_name: bytes) -> Verifier | None:
+        return most_specific(self.verifiers, server_name, deep=self.deep)
+
+    def admits(self, client: str) -> bool:
+        return not self.sources or within(client, self.sources)
 
     def find(self, authority: bytes, server_name: bytes, path: bytes, request: Request | None = None) -> Rule | None:
         """Find the request's rule, and set its origin and prefix.
@@ -207,12 +256,9 @@ class Site:
         if not AUTHORITY.fullmatch(authority):
             raise Malformed('the Host header is invalid')
         host = host_of(authority)
-        listener = self._listener(host)
+        listener = most_specific(self.listeners, host)
         if listener is None:
             return []
-        if server_name and listener is not self._listener(server_name):
+        if server_name and listener is not most_specific(self.listeners, server_name):
             raise Malformed('the TLS connection was opened for another host', 421)
         return [listener[name] for name in patterns(host, deep=self.deep) if name in listener]
-
-    def _listener(self, host: bytes) -> dict[bytes, Paths] | None:
-        return next((self.listeners[name] for name in patterns(host) if name in self.listeners), None)

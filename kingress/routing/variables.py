@@ -15,9 +15,10 @@ from kingress.routing import paths
 from kingress.routing.messages import Request, host_of
 
 Text = Callable[[Request], bytes]
-Place = Literal['path', 'query', 'url']
+Place = Literal['path', 'query', 'url', 'header']
 PLACEHOLDERS_MAX = 16
 OF_RULES = b'namespace', b'ingress_name', b'service_name', b'service_port', b'location_path'
+_SAFE = {'query': '/', 'header': bytes(range(0x20, 0x7F)).decode()}
 _VARIABLE = re.compile(rb'\$(?:\{(\w+)\}|(\d|\w+))')
 
 
@@ -34,6 +35,7 @@ _authority = partial(_header, b'x-forwarded-host')
 """Reads the Host header that the client sent, even after `upstream-vhost` has replaced it."""
 _ENCODED: dict[bytes, Text] = {
     b'host': lambda request: host_of(_authority(request)),
+    b'escaped_request_uri': lambda request: paths.encoded(request.target, safe=''),
     b'request_uri': lambda request: request.target,
     b'is_args': lambda request: request.query[:1],
     **dict.fromkeys((b'args', b'query_string'), lambda request: request.query[1:]),
@@ -71,7 +73,7 @@ def _inserted(name: bytes, place: Place) -> Text:
     read, is_encoded = _variable(name.lower())
     if is_encoded and place != 'path':
         return read
-    safe = '/' if place == 'query' else paths.SAFE
+    safe = _SAFE.get(place, paths.SAFE)
     return lambda request: paths.encoded(read(request), safe)
 
 
@@ -83,7 +85,7 @@ def check_count(text: bytes) -> None:
 def template(text: bytes, place: Place = 'url') -> Text:
     """Compile a text with variables.
 
-    No value adds a space or control character, nor a `?` to a path. Raises ValueError.
+    No value adds a control character, a space to a URL, or a `?` to a path. Raises ValueError.
     """
     check_count(text)
     parts: list[tuple[bytes, Text]] = []

@@ -28,7 +28,7 @@ system:kubeling:history:
 kubeling:ingress:
   subjects: ['User/kubeling:ingress']
   rules:
-    - {verbs: [list, watch], apiGroups: [''], resources: [namespaces, nodes, secrets]}
+    - {verbs: [list, watch], apiGroups: [''], resources: [configmaps, namespaces, nodes, secrets]}
     - {verbs: [create, delete, list, update, watch], apiGroups: [''], resources: [services]}
     - {verbs: [list, watch], apiGroups: [discovery.k8s.io], resources: [endpointslices]}
     - {verbs: [list, watch], apiGroups: [networking.k8s.io], resources: [ingressclasses, ingresses]}

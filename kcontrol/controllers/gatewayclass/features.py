@@ -6,10 +6,15 @@ Source: kubernetes-sigs/gateway-api, pkg/features, for the names. The API asks f
 from __future__ import annotations
 
 FEATURES = (
+    'BackendTLSPolicy',
+    'BackendTLSPolicySANValidation',
     'GRPCRoute',
     'GRPCRouteNamedRouteRule',
     'Gateway',
     'GatewayAddressEmpty',
+    'GatewayBackendClientCertificate',
+    'GatewayFrontendClientCertificateValidation',
+    'GatewayFrontendClientCertificateValidationInsecureFallback',
     'GatewayHTTPListenerIsolation',
     'GatewayHTTPSListenerDetectMisdirectedRequests',
     'GatewayInfrastructurePropagation',
@@ -39,5 +44,11 @@ FEATURES = (
     'HTTPRouteRequestTimeout',
     'HTTPRouteResponseHeaderModification',
     'HTTPRouteSchemeRedirect',
+    'ListenerSet',
     'ReferenceGrant',
+    'TCPRoute',
+    'TLSRoute',
+    'TLSRouteModeMixed',
+    'TLSRouteModeTerminate',
+    'UDPRoute',
 )

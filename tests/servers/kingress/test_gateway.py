@@ -9,6 +9,7 @@ import pytest
 
 from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, GATEWAYS, GROUP, HTTPROUTES, REFERENCEGRANTS
 from kcore.meta.gvk import NAMESPACES, SERVICES
+from kingress.plan.routes import ignored_fields
 from tests.support.kingress.gateways import WEB, gateway, grant, https, listeners, problems, route, rule, verdict
 from tests.support.kingress.lab import HTTP, NET, Lab, fetch
 from tests.support.waiting import until_sync
@@ -78,6 +79,21 @@ def test_a_gateways_address_and_infrastructure_labels_reach_its_service(lab: Lab
     assert verdict(lab) == {'Accepted': 'InvalidParameters', 'Programmed': 'Invalid'}
 
 
+@covers('GatewayStaticAddresses')
+def test_a_gateway_answers_at_all_its_addresses_and_reports_one_that_it_cannot_have(lab: Lab):
+    addresses = [f'{NET}.98', f'{NET}.99']
+    gateway(lab, addresses=[{'value': one} for one in (*addresses, '127.3.0.1')])
+    assert verdict(lab) == {'Programmed': 'AddressNotUsable'}
+    gateway(lab, addresses=[{'value': one} for one in addresses])
+    route(lab, rule('a'))
+    assert (verdict(lab), [fetch(address=one).outcome for one in addresses]) == ({}, ['a', 'a'])
+
+
+def test_experimental_fields_of_a_rule_are_named():
+    assert ignored_fields({'spec': {'rules': [rule('a'), {'retry': {}}]}}) == 'not supported, and ignored: retry'
+    assert not ignored_fields({'spec': {'rules': [rule('a')]}})
+
+
 def test_a_taken_port_or_service_name_is_reported(lab: Lab):
     with socket.create_server((f'{NET}.99', HTTP)):
         gateway(lab, addresses=[{'value': f'{NET}.99'}])
@@ -94,15 +110,16 @@ def test_invalid_listeners_do_not_stop_valid_ones(lab: Lab):
     def kinds(name: str, *names: str) -> dict:
         return WEB | {'name': name, 'hostname': name, 'allowedRoutes': {'kinds': [{'kind': one} for one in names]}}
 
-    udp = {'name': 'udp', 'port': 53, 'protocol': 'UDP'}
+    sctp = {'name': 'sctp', 'port': 53, 'protocol': 'SCTP'}
     twin = WEB | {'name': 'twin'}
-    gateway(lab, udp)
+    gateway(lab, sctp)
     assert verdict(lab)['Accepted'] == 'ListenersNotValid'
-    get = gateway(lab, udp, kinds('none', 'Odd'), kinds('some', 'Odd', 'HTTPRoute'), WEB, twin)
+    get = gateway(lab, sctp, kinds('none', 'Odd'), kinds('some', 'Odd', 'HTTPRoute'), WEB, twin)
     route(lab, rule('a'))
-    assert (verdict(lab), get('some/').outcome, get('none/').outcome) == ({}, 'a', 404)
+    assert verdict(lab) == {'ResolvedRefs': 'ListenersNotResolved'}
+    assert (get('some/').outcome, get('none/').outcome) == ('a', 404)
     found = listeners(lab)
-    assert found['udp'] == (0, {'Accepted': 'UnsupportedProtocol', 'Programmed': 'Invalid'})
+    assert found['sctp'] == (0, {'Accepted': 'UnsupportedProtocol', 'Programmed': 'Invalid'})
     assert found['none'] == (0, {'ResolvedRefs': 'InvalidRouteKinds', 'Programmed': 'Invalid'})
     assert found['some'] == (1, {'ResolvedRefs': 'InvalidRouteKinds'})
     assert found['web'][1]['Conflicted'] == found['twin'][1]['Conflicted'] == 'HostnameConflict'

@@ -16,7 +16,7 @@ CLOSING = {
     NGINX + 'configuration-snippet': 'deny all;', NGINX + 'auth-snippet': 'x', NGINX + 'stream-snippet': 'x',
     NGINX + 'modsecurity-snippet': 'x', NGINX + 'enable-modsecurity': 'true', NGINX + 'enable-owasp-core-rules': 'true',
     NGINX + 'proxy-ssl-verify': 'on', NGINX + 'auth-secret': 'users', NGINX + 'auth-signin': 'https://x.test',
-    NGINX + 'auth-tls-verify-client': 'on', NGINX + 'whitelist-source-ranges': '10.0.0.0/8',
+    NGINX + 'whitelist-source-ranges': '10.0.0.0/8',
     NGINX + 'force-ssl-redirect': 'yes', NGINX + 'ssl-redirect': 'yes', NGINX + 'use-regex': 'yes',
     NGINX + 'rewrite-target': '/$unknown', NGINX + 'upstream-vhost': 'a\nb', NGINX + 'permanent-redirect': '$unknown',
     'ingress.kubernetes.io/auth-type': 'basic', 'traefik.ingress.kubernetes.io/router.middlewares': 'auth@file',
@@ -48,7 +48,7 @@ def test_an_unsupported_protection_makes_its_paths_answer_503_and_no_others(lab:
 def test_an_unsupported_protection_of_a_whole_host_blocks_the_host_for_its_namespace(lab: Lab):
     lab.ingress('x.test/open a', 'y.test/ a', '/ a', name='open')
     lab.ingress('x.test/theirs b', name='other/theirs')
-    for name in ('server-snippet', 'auth-tls-secret', 'ssl-passthrough'):
+    for name in ('server-snippet', 'auth-tls-secret', 'auth-tls-verify-client', 'ssl-passthrough'):
         lab.ingress('x.test/app b', nginx={name: 'true'})
         found = outcomes('x.test/app', 'x.test/open', 'x.test/admin', 'x.test/theirs', 'y.test/')
         assert found == [503, 503, 503, 'b', 'a'], name

@@ -65,3 +65,12 @@ def verdict(lab: Lab, name='gw') -> dict[str, str]:
 def listeners(lab: Lab) -> dict[str, tuple[int, dict]]:
     found = lab.get(GATEWAYS, 'gw')
     return {one['name']: (one['attachedRoutes'], problems(found, one)) for one in found['status']['listeners']}
+
+
+def backends(*services: str, **more) -> dict:
+    """The rule of a TCPRoute, TLSRoute or UDPRoute."""
+    return {'backendRefs': [{'name': name, 'port': 80, **more} for name in services]}
+
+
+def address_of(lab: Lab) -> str:
+    return lab.get(GATEWAYS, 'gw')['status']['addresses'][0]['value']

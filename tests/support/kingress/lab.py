@@ -69,12 +69,15 @@ class Reply:
         return self.headers['x-backend'] or self.status
 
 
-def connect(address=INGRESS, port=0, *, tls: str = '', trust: bytes = b'', source='') -> socket.socket:
-    """Open a connection to the proxy. tls: the server name, if it is to use TLS."""
+def connect(address=INGRESS, port=0, *, tls: str = '', trust: bytes = b'', source='', client=()) -> socket.socket:
+    """Open a connection to the proxy. tls: the server name, if it is to use TLS. client: certificate and key."""
     sock = socket.create_connection((address, port or (HTTPS if tls else HTTP)), PATIENCE_S, (source, 0))
     if not tls:
         return sock
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if client:
+        with certificates.as_file(client) as path:
+            context.load_cert_chain(path)
     if trust:
         context.load_verify_locations(cadata=trust.decode())
     else:
@@ -263,14 +266,15 @@ class Lab:
         self.call(advance())
 
     def service(self, key: str, *ports: int, ready=True, address=PODS, protocol='http', **spec) -> None:
-        self.put(SERVICES, key, {'ports': [{'name': 'web', 'port': 80, 'appProtocol': protocol}], **spec})
+        named = {'name': 'web', 'protocol': 'UDP' if protocol == 'udp' else 'TCP'}
+        self.put(SERVICES, key, {'ports': [named | {'port': 80, 'appProtocol': protocol}], **spec})
         for number, port in enumerate(ports):
             self.put(
                 ENDPOINTSLICES,
                 f'{key}-{number}',
                 labels={'kubernetes.io/service-name': key.rpartition('/')[2]},
                 addressType='IPv4',
-                ports=[{'name': 'web', 'port': port}],
+                ports=[named | {'port': port}],
                 endpoints=[{'addresses': [address], 'conditions': {'ready': ready}}],
             )
 

@@ -1,0 +1,190 @@
+"""The annotations `auth-url` and `auth-tls-secret` with their companions, as filters.
+
+Source: kubernetes/ingress-nginx, docs/user-guide/nginx-configuration/annotations.md. All errors are ValueErrors.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, TypeVar
+from urllib.parse import SplitResult, urlsplit
+
+from kcore.meta.gvk import SECRETS
+from kcore.meta.objects import Obj, namespace_of
+from kingress.plan import values
+from kingress.plan.model import Plan, service_key
+from kingress.plan.tls import hosts_of
+from kingress.routing import certificates, filters, forwardauth, paths, variables
+from kingress.routing.clients import NGINX_MODES, ClientCheck
+from kingress.routing.messages import METHODS, Request, Verifier
+from kingress.routing.table import Backend, Limits, Paths, Rule, Wire, patterns
+
+T = TypeVar('T')
+HEADERS_MAX = 64
+COMPANIONS = {
+    'auth-always-set-cookie': 'auth-url',
+    'auth-method': 'auth-url',
+    'auth-proxy-set-headers': 'auth-url',
+    'auth-request-redirect': 'auth-url',
+    'auth-response-headers': 'auth-url',
+    'auth-signin': 'auth-url',
+    'auth-signin-redirect-param': 'auth-url',
+    'auth-tls-error-page': 'auth-tls-secret',
+    'auth-tls-match-cn': 'auth-tls-secret',
+    'auth-tls-pass-certificate-to-upstream': 'auth-tls-secret',
+    'auth-tls-verify-client': 'auth-tls-secret',
+    'auth-tls-verify-depth': 'auth-tls-secret',
+}
+"""The annotations that refine another one."""
+_OWN_HOST = re.compile(r'\$\{?(host|http_host|best_http_host)\}?').fullmatch
+_HOST = re.compile(r'[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\.?|[0-9a-f:]+').fullmatch
+
+
+@dataclass(frozen=True)
+class Served:
+    """What the ingress itself serves. An `auth-url` with such a host needs neither DNS nor a connection."""
+
+    namespaces: Mapping[bytes, Collection[str]]
+    """The namespaces that have rules for each host."""
+    ports: Collection[int]
+    hosts: Mapping[bytes, Paths]
+    """The routing table. It is complete before the first request."""
+
+    def find(self, trusted: Collection[bytes], request: Request) -> Rule | None:
+        """The rule of the request's most specific host, if that is a trusted one.
+
+        Any other host may answer 200 to everything, and with `$host` the client would choose it.
+        """
+        paths.normalise(request)
+        host = next((name for name in patterns(request.host, deep=False) if name in self.hosts), None)
+        return self.hosts[host].find(request.path, request) if host is not None and host in trusted else None
+
+
+class Authentication:
+    """Builds the filters of one Ingress."""
+
+    def __init__(self, plan: Plan, ingress: Obj, unread: dict[str, str]) -> None:
+        """unread: the annotations without their prefix. Those that are used are removed."""
+        self._plan = plan
+        self._ingress = ingress
+        self._namespace = namespace_of(ingress)
+        self._unread = unread
+
+    def _take(self, name: str, parse: Callable[[str], T], default: T) -> T:
+        text = self._unread.pop(name, '').strip()
+        try:
+            return parse(text) if text else default
+        except ValueError as e:
+            raise ValueError(f'{name}: {e}') from None
+
+    def _own_key(self, reference: str) -> str:
+        name = reference.removeprefix(f'{self._namespace}/')
+        if not name or '/' in name:
+            raise ValueError(f'must name an object in namespace {self._namespace}')
+        return f'{self._namespace}/{name}'
+
+    def by_certificate(self, secret: str) -> ClientCheck:
+        """The filter for `auth-tls-secret`."""
+        plan = self._plan
+        key = self._own_key(secret)
+        authorities = plan.authorities('Secret', key)
+        has_list = 'ca.crl' in (plan.get(SECRETS, key) or {}).get('data', {})
+        revocations = certificates.revocations(plan.secret(key, 'ca.crl')) if has_list else b''
+        return ClientCheck(
+            Verifier(authorities, revocations, self._take('auth-tls-verify-depth', _depth, 1)),
+            self._take('auth-tls-verify-client', _mode, 'on'),
+            self._take('auth-tls-pass-certificate-to-upstream', values.flag, False),
+            self._take('auth-tls-match-cn', self._subject_test, None),
+            self._take('auth-tls-error-page', _url, None),
+        )
+
+    def _subject_test(self, expression: str) -> Any:
+        if not expression.startswith('CN='):
+            raise ValueError('must begin with CN=')
+        return self._plan.shares.regex(self._ingress, expression.encode()).search
+
+    def by_service(self, text: str, *, served: Served, limits: Limits) -> forwardauth.ForwardAuth:
+        """The filter for `auth-url`."""
+        url = urlsplit(re.sub(r'\$(namespace\b|\{namespace\})', self._namespace, text))
+        if url.scheme not in filters.USUAL_PORTS or not url.hostname or '@' in url.netloc:
+            raise ValueError('must be http://HOST/PATH or https://HOST/PATH')
+        headers = dict(forwardauth.HEADERS)
+        headers['x-auth-request-redirect'] = self._take('auth-request-redirect', str, '$request_uri')
+        headers |= self._take('auth-proxy-set-headers', self._listed_headers, {})
+        parameter = self._take('auth-signin-redirect-param', str, 'rd')
+        return forwardauth.ForwardAuth(
+            ask=self._plan.ask,
+            locate=self._locate(url, served, limits),
+            tls=url.scheme == 'https',
+            authority=_url(url.netloc if ':' in url.hostname else url.hostname),
+            target=_url((url.path or '/') + (f'?{url.query}' if url.query else '')),
+            method=self._take('auth-method', _method, b'GET'),
+            headers=[(name, variables.template(value, 'header')) for name, value in _checked(headers)],
+            response_headers=self._take('auth-response-headers', _header_names, []),
+            signin=self._take('auth-signin', lambda page: forwardauth.signin_location(page, parameter), None),
+            always_sets_cookies=self._take('auth-always-set-cookie', values.flag, False),
+        )
+
+    def _listed_headers(self, reference: str) -> dict[str, str]:
+        return {name.lower(): value.strip() for name, value in self._plan.config(self._own_key(reference)).items()}
+
+    def _locate(self, url: SplitResult, served: Served, limits: Limits) -> forwardauth.Locate:
+        """Decide where an `auth-url` leads: to a rule of the ingress, to a Service, or to an address.
+
+        Like an ExternalName, the URL could lead to any pod that admits the proxy, so it needs the same permission. With
+        that permission, another namespace cannot take the place of an outside service by claiming its host.
+        """
+        host = url.hostname or ''
+        port = url.port or filters.USUAL_PORTS[url.scheme]
+        wire = Wire(tls=url.scheme == 'https')
+        if _OWN_HOST(host) and port in served.ports:
+            return partial(served.find, frozenset(hosts_of(self._ingress) or [b'']))
+        if not _HOST(host):
+            raise ValueError('its host must be a name or an address, or $host with a port of the ingress')
+        key = service_key(host)
+        if key:
+            if not key.startswith(f'{self._namespace}/'):
+                self._plan.check_external(self._namespace, f'Service {key} is in another namespace')
+            return _always(replace(self._plan.backend(key, port), wire=wire), limits)
+        names = filter(None, patterns(host.encode(), deep=False)) if port in served.ports else ()
+        known = next((name for name in names if name in served.namespaces), None)
+        if known and (self._namespace in served.namespaces[known] or not self._plan.allows_external(self._namespace)):
+            return partial(served.find, {known})
+        self._plan.check_external(self._namespace, f'{host} is neither NAME.NAMESPACE.svc nor the host of an Ingress')
+        return _always(Backend(host, external=(host, port), wire=wire), limits)
+
+
+def _always(backend: Backend, limits: Limits) -> forwardauth.Locate:
+    rule = Rule((backend,), limits)
+    return lambda request: rule
+
+
+def _url(text: str) -> variables.Text:
+    return variables.template(paths.url(text))
+
+
+def _depth(text: str) -> int:
+    return int(values.matching(r'\d{1,2}', text, 'a number below 100')[0]) or 1
+
+
+def _mode(text: str) -> str:
+    return values.matching('|'.join(NGINX_MODES), text, f'one of {", ".join(NGINX_MODES)}')[0]
+
+
+def _method(text: str) -> bytes:
+    if text.encode() not in METHODS - {b'CONNECT'}:
+        raise ValueError(f'{text[:50]!r} is not a method of HTTP')
+    return text.encode()
+
+
+def _checked(headers: Mapping[str, str]) -> list[tuple[bytes, bytes]]:
+    if len(headers) > HEADERS_MAX or 'host' in map(str.lower, headers):
+        raise ValueError(f'at most {HEADERS_MAX} headers can be set, and Host cannot')
+    return [filters.header(name, value) for name, value in headers.items()]
+
+
+def _header_names(text: str) -> list[bytes]:
+    return [name for name, _ in _checked(dict.fromkeys(values.words(text), ''))]

@@ -1,0 +1,53 @@
+"""Parsers for the values of annotations. They raise ValueError."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from kcore.ip import ip_range
+from kingress.plan.model import WIRES
+from kingress.routing.table import Wire, within
+
+
+def matching(pattern: str, text: str, what: str) -> re.Match[str]:
+    found = re.fullmatch(pattern, text.lower(), re.ASCII)
+    if found is None:
+        raise ValueError(f'{text[:50]!r} is not {what}')
+    return found
+
+
+def flag(text: str) -> bool:
+    return bool(matching('(true|t|1)|false|f|0', text, 'true or false')[1])
+
+
+def switch(text: str) -> bool:
+    """A flag that is also off if it is empty, `off` or `none`."""
+    return text.lower() not in {'', 'off', 'none'} and flag(text)
+
+
+def seconds(text: str) -> int:
+    return int(matching(r'(\d{1,9})s?', text, 'a number of seconds')[1])
+
+
+def size(text: str) -> int:
+    number, unit = matching(r'(\d{1,15})([kmg]?)', text, 'a size such as 512k or 8m').groups()
+    return int(number) << 10 * ('', 'k', 'm', 'g').index(unit)
+
+
+def redirect_code(text: str) -> int:
+    return int(matching('30[12378]', text, 'the status of a redirect')[0])
+
+
+def wire(text: str) -> Wire:
+    return WIRES[matching('https?|grpcs?', text, 'HTTP, HTTPS, GRPC or GRPCS')[0]]
+
+
+def words(text: str) -> list[str]:
+    return text.replace(',', ' ').split()
+
+
+def sources(text: str, *, allowed: bool) -> Callable[[str], bool]:
+    """A test whether a client's address may pass, from a list of allowed or of denied ranges."""
+    networks = [ip_range(one, strict=False) for one in words(text)]
+    return lambda client: within(client, networks) == allowed
