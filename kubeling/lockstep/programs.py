@@ -7,6 +7,7 @@ Source: vdso(7), elf(5); the System V ABI for the stack at a program's entry.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import mmap
 import os
@@ -71,6 +72,7 @@ c3                done: ret
 """
 """`read` returns seconds in rax and nanoseconds in rdx; of the wall time if rcx is 1. The masks 0xbf3 and 0x921 are
 `waits.CLOCKS` and `waits.WALL_CLOCKS`. `page` follows the code, and holds the address of the shared memory."""
+_HAS_CODE = not AARCH64
 _FUNCTIONS = ('clock_gettime', 'gettimeofday', 'time')
 _JUMP = struct.Struct('<Bi')
 _SECTION = struct.Struct('<4xI16xQQI20x')
@@ -87,16 +89,13 @@ def prepare(t: Thread, *, virtual: bool) -> Steps:
     yield
     t.load()
     entry = _vdso_entry(t) if virtual else 0
-    original = t.read(entry, 2 * _WORD.size) if entry else b''
-    if entry and not _can_patch(t, original):
-        t.write(entry, _WORD.pack(_AT_IGNORE))
-        entry = 0
-    yield  # its first call, which no program makes after reading the clock
+    pointer = _take_over_vdso(t, entry) if entry else 0
+    yield  # its first call, before which no program reads the clock
     t.enter()
     number = t.registers[CALL]
     yield from _map_memory(t)
-    if entry:
-        _patch(t, _WORD.unpack_from(original, _WORD.size)[0])
+    if pointer:
+        _overwrite(t, pointer, _WORD.pack(t.base))
     t.registers[COUNTER] -= CALL_BYTES  # it makes that call again, so the result is what the register held before
     return t.arguments[0] if AARCH64 else number
 
@@ -130,29 +129,33 @@ def _words(t: Thread, start: int) -> Iterator[tuple[int, int]]:
         yield from zip(itertools.count(block, _WORD.size), memoryview(t.read(block, mmap.PAGESIZE)).cast('Q'))
 
 
-def _can_patch(t: Thread, entry: bytes) -> bool:
-    vdso = _WORD.unpack_from(entry, _WORD.size)[0]
-    try:
-        _overwrite(t, vdso, t.read(vdso, 1))
-    except OSError:  # the kernel forbids writes to code
-        return False
-    return not AARCH64
+def _take_over_vdso(t: Thread, entry: int) -> int:
+    """Patch the vDSO and return the address of `page`, or else hide it and return 0."""
+    if _HAS_CODE:
+        with contextlib.suppress(OSError, LookupError):  # the kernel forbids writes to code, or has an unusual vDSO
+            return _patch(t, _WORD.unpack(t.read(entry + _WORD.size, _WORD.size))[0])
+    t.write(entry, _WORD.pack(_AT_IGNORE))
+    return 0
 
 
-def _patch(t: Thread, vdso: int) -> None:
+def _patch(t: Thread, vdso: int) -> int:
     """Put the code in place of the section headers, which no loader reads, and let the functions jump there."""
     *_, headers, _, _, _, _, _, count, _ = HEADER.unpack(t.read(vdso, HEADER.size))
+    code = machine_code(X86_CLOCK)
+    if count * _SECTION.size < len(code) + _WORD.size:
+        raise LookupError('the vDSO has too few sections')
     image = t.read(vdso, headers + count * _SECTION.size)
     sections = list(_SECTION.iter_unpack(image[headers:]))
-    _, table, size, link = next(section for section in sections if section[0] == _SHT_DYNSYM)
+    _, table, size, link = {section[0]: section for section in sections}[_SHT_DYNSYM]
     names = image[sections[link][1] :]
     symbols = {names[at:].partition(b'\0')[0]: value for at, value in _SYMBOL.iter_unpack(image[table : table + size])}
-    _overwrite(t, vdso + headers, machine_code(X86_CLOCK) + _WORD.pack(t.base))
+    _overwrite(t, vdso + headers, code)
     for name in _FUNCTIONS:
         old = symbols[f'__vdso_{name}'.encode()]
         lines_before = X86_CLOCK.partition(f' {name}:')[0].rpartition('\n')[0]
         new = headers + len(machine_code(lines_before))
         _overwrite(t, vdso + old, _JUMP.pack(0xE9, new - old - _JUMP.size))
+    return int(vdso + headers + len(code))
 
 
 def _overwrite(t: Thread, address: int, data: bytes) -> None:

@@ -81,7 +81,7 @@ class Waits:
     def rules(self) -> list[bytes]:
         """Seccomp rules that decide some of the `calls` by their arguments."""
         rules = [
-            seccomp.when('futex', {3: [0]}, ALLOW),
+            seccomp.answer_if_null('futex', 3, ALLOW),
             seccomp.when('futex', {1: _FUTEX_WAITS}, TRACE, ALLOW),
             seccomp.when('clock_gettime', {0: CLOCKS}, TRACE, ALLOW),
             seccomp.when('clock_nanosleep', {0: CLOCKS}, TRACE, ALLOW),

@@ -24,6 +24,7 @@ from kubeling.testing.machine import Machine
 from kubeling.testing.mistakes import Ledger, awaited, entered
 from kubeling.testing.nodes import Node
 from kubeling.testing.parts import Snapshot
+from kubeling.testing.processes.process import Process
 from kubeling.testing.shape import Shape
 from kubeling.testing.site import ADMIN
 from kubeling.testing.stores import Store
@@ -126,7 +127,7 @@ class Access(Assertions):
 
     @entered
     @asynccontextmanager
-    async def run(self, operator: Any, /, *, service_account: str = '', **options: Any) -> AsyncIterator[Any]:
+    async def run(self, operator: Any, /, *, service_account: str = '', **options: Any) -> AsyncIterator[Process | Any]:
         """Run a coroutine, a function, a kopf module or a command during the block. Its error fails the test.
 
         A function gets the parameters that it declares, of `client`, `cluster`, `kubeconfig` and `stop`.

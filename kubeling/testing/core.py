@@ -226,6 +226,8 @@ class Cluster(Access):
                     cleanup.callback(gc.set_threshold, *gc.get_threshold())
                     gc.set_threshold(*GC_THRESHOLDS)
             if self._shape.time == 'real':
+                if loop.outside.followers:
+                    raise UsageError('a process in virtual time runs on this event loop, so time cannot be real')
                 cleanup.enter_context(loop.mode('real'))
 
     def _build(self, saved: Snapshot | None) -> None:

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from kapi.storage.cache import Cache
 from kapi.storage.memory import MemoryStorage
 from kcore.env import Env
-from kcore.meta.objects import condition_is, is_pod_finished, is_pod_ready
+from kcore.meta.objects import Obj, condition_is, is_pod_finished, is_pod_ready
 from kcore.sim.live import LiveLoop
 from knode.node.keeper import NOT_READY_TAINT
 from knode.runtime.scripts import Program
@@ -130,6 +130,12 @@ class Parts:
             and not (networked and wants('nodelifecycle') and NOT_READY_TAINT in taints)
             and self.has_defaults('default')
         )
+
+    def stored(self, resource: str, namespace: str = '') -> list[Obj]:
+        """The objects of `pods` or `GROUP/PLURAL`, without a request. They must not be changed."""
+        prefix = f'/registry/{resource}/'
+        entries = self.api.server.cache.resource(prefix).select(f'{prefix}{namespace}/' if namespace else prefix)
+        return [entry.obj for entry in entries]
 
     def has_defaults(self, namespace: str) -> bool:
         """Whether the controllers have prepared a namespace for pods."""

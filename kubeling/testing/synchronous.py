@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 from kclient.api import Client
 from kclient.kubeconfig import ClientConfig
+from kcore.meta.objects import Obj
 from kubeling.testing.access import Access
 from kubeling.testing.calls import Calls
 from kubeling.testing.clock import Clock
@@ -21,6 +22,7 @@ from kubeling.testing.journal import Write
 from kubeling.testing.machine import Machine
 from kubeling.testing.nodes import Node
 from kubeling.testing.parts import Snapshot
+from kubeling.testing.processes.process import LogLine, Process
 from kubeling.testing.stores import Store
 
 P = ParamSpec('P')
@@ -74,6 +76,31 @@ class SyncClient:
     close = _blocking(Client.close)
 
 
+class SyncProcess:
+    log: list[LogLine]
+    limits: list[str]
+    refused: list[str]
+    on_exit: list[Callable[[int], object]]
+    starts: int
+    pid: int
+    returncode: int | None
+    running: bool
+    virtual: bool
+    user: str
+    pod: Obj | None
+    address = _same(Process.address)
+    kill = _same(Process.kill)
+    stop = _blocking(Process.stop)
+    restart = _blocking(Process.restart)
+    wait = _blocking(Process.wait)
+
+
+def _with_process(
+    method: Callable[Concatenate[Any, P], object],
+) -> Callable[Concatenate[Any, P], AbstractContextManager[SyncProcess]]:
+    return _like(method)  # type: ignore[no-any-return]
+
+
 class SyncCluster:
     """A `Cluster` in a test without `async`: its methods block, and `with` replaces `async with`."""
 
@@ -108,7 +135,7 @@ class SyncCluster:
     no_leaks = _with(Access.no_leaks)
     allow_unmatched = _same(Access.allow_unmatched)
 
-    run = _with(Access.run)
+    run = _with_process(Access.run)
     issue_certificates = _blocking(Access.issue_certificates)
     isolated = _with(Access.isolated)
     image = _same(Access.image)  # type: ignore[arg-type]  # `**script` could have the key `self`

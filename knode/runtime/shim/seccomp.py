@@ -86,6 +86,14 @@ def answer_if_given(call: str, place: int, action: int) -> bytes:
     return _op(_EQUAL, 0, len(rule) // 8, NUMBERS[call]) + rule
 
 
+def answer_if_null(call: str, place: int, action: int) -> bytes:
+    """Like `answer`, if the argument at this place is NULL. Otherwise the later rules decide."""
+    rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_EQUAL, 0, 3, 0)
+    rule += _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place + 4) + _op(_EQUAL, 0, 1, 0)
+    rule += _op(_RETURN, 0, 0, action) + _op(_LOAD, 0, 0, _NUMBER)
+    return _op(_EQUAL, 0, len(rule) // 8, NUMBERS[call]) + rule
+
+
 def answer_newer(newest: int, action: int) -> bytes:
     """A rule for all calls with a number above `newest`."""
     return _op(_GREATER, 0, 1, newest) + _op(_RETURN, 0, 0, action)

@@ -9,14 +9,19 @@ from __future__ import annotations
 import base64
 import copy
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
-from kclient.errors import ApiError, NotFound
+import structlog
+
+from kclient.errors import ApiError, Invalid, NotFound
 from kcore import tasks
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.testing.authority import authority
+from kubeling.testing.errors import UsageError
 from kubeling.testing.objects import Objects
+
+log = structlog.get_logger('kubeling.certificates')
 
 GROUP = 'cert-manager.io'
 _STAND_IN = 'kubeling.dev/stand-in'
@@ -83,22 +88,29 @@ class _Issuer:
         """The stored objects, each with its target."""
         for resource in resources:
             group, plural = resource.split('/')
-            prefix = f'/registry/{resource}/'
-            for entry in list(self._cache.resource(prefix).select(prefix)):
-                yield f'{plural}.{group}/{name_of(entry.obj)}', entry.obj
+            for obj in self._cluster._parts.stored(resource):
+                yield f'{plural}.{group}/{name_of(obj)}', obj
 
     async def follow(self) -> None:
-        while True:
-            changed = self._cluster.clock.next_change()
-            await self.reconcile()
-            await changed.wait()
+        clock = self._cluster.clock
+        try:
+            while True:
+                changed = clock.next_change()
+                await self.reconcile()
+                await changed.wait()
+        except Exception as e:
+            clock.fail(e)
 
     async def reconcile(self) -> None:
-        """Make one pass. A refused write, such as one into a namespace that is being deleted, waits for the next."""
+        """Make one pass. Raises UsageError for an object that can never be served."""
         for work, resources in ((self._issue, _ISSUED), (self._inject, _INJECTED)):
             for target, obj in self._all(resources):
-                with suppress(ApiError):
+                try:
                     await work(target, obj)
+                except (Invalid, ValueError) as e:
+                    raise UsageError(f'issue_certificates(): {target}: {e}') from None
+                except ApiError as e:  # such as a conflict, or a webhook that is down
+                    log.warning('a certificate waits for the next change', target=target, err=str(e))
 
     async def _issue(self, target: str, obj: Obj) -> None:
         namespace = obj['metadata'].get('namespace')

@@ -81,6 +81,7 @@ class Execution:
     def __init__(self, plan: Plan, cwd: str | None, clock: Clock, slack_s: float, listeners: Listeners) -> None:
         self.pid = 0
         self.traced = True
+        self.lost_monitor = False
         self.returncode: int | None = None
         self.error: OSError | None = None
         """Why the command could not be started."""
@@ -97,7 +98,7 @@ class Execution:
             shared = _shared_file(plan, passed)
             if plan.virtual and sys.platform == 'linux':
                 memory = cleanup.enter_context(closing(Memory(shared)))
-                self._pacer = cleanup.enter_context(closing(Pacer(clock, memory, slack_s, self._wake)))
+                self._pacer = cleanup.enter_context(closing(Pacer(clock, memory, slack_s, self._wake, listeners.limit)))
             reports, channel = (end.detach() for end in socket.socketpair())
             passed.callback(os.close, channel)
             cleanup.enter_context(closing(_Lines(reports, self._reported, self._finish)))
@@ -143,10 +144,8 @@ class Execution:
     def _finish(self) -> None:
         """Clean up after the monitor, which closes its channel only as it exits."""
         self.kill()
-        self._monitor.wait()
+        self.lost_monitor = self._monitor.wait() != 0
         self._cleanup.close()
-        if self._pacer and self._pacer.was_restless:
-            self._listeners.limit('It computed for so long without a pause that the clock stopped waiting for it.')
         self.started.set()
         self.ended.set()
         assert self.returncode is not None

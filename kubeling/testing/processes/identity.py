@@ -12,6 +12,7 @@ from pathlib import Path
 from kcore.meta.objects import Obj
 from knode.pods.expand import expand
 from knode.runtime.driver import ContainerSpec
+from kubeling.cluster.settings.layout import LOCALHOST
 from kubeling.lockstep.contract import API_HOST, Plan
 from kubeling.testing.authority import API_NAMES
 
@@ -56,7 +57,7 @@ def in_pod(plan: Plan, spec: ContainerSpec, folder: Path, account: Mapping[str, 
         own.pop(name, None)
     env = plan.env | {'TMPDIR': f'{root}{_TMP}'} | own
     env = {name: value for name, value in env.items() if name.lower() not in _PROXIES}
-    in_cluster = dict(zip(_IN_CLUSTER, ('127.0.0.1', str(plan.api_port)), strict=True))
+    in_cluster = dict(zip(_IN_CLUSTER, (LOCALHOST, str(plan.api_port)), strict=True))
     return plan._replace(env=env, traced_env=in_cluster, hostname=spec.hostname, paths=missing | kept | paths)
 
 

@@ -29,8 +29,9 @@ _DEFAULT_CONTAINER = 'kubectl.kubernetes.io/default-container'
 def parse(given: Mapping[str, Any], service_account: str) -> Options:
     """Check the options of `cluster.run`. Raises UsageError."""
     known = [field.name for field in fields(Options)]
-    for name in given.keys() - known:
-        raise UsageError(f'run() with as_pod or time has no option {name!r}; it has {", ".join(known)}')
+    unknown = given.keys() - known
+    if unknown:
+        raise UsageError(f'run() with as_pod or time has no option {min(unknown)!r}; it has {", ".join(known)}')
     options = Options(**given)
     if options.time not in {'virtual', 'real'}:
         raise UsageError(f"time must be 'virtual' or 'real', not {options.time!r}")
@@ -47,19 +48,15 @@ class _Pods:
     def __init__(self, cluster: Assertions, owner: Obj, options: Options) -> None:
         self._cluster = cluster
         self._options = options
-        self._cache = cluster._parts.api.server.cache
+        self._parts = cluster._parts
         self._name = name_of(owner) if owner['kind'] == 'Pod' else ''
         if not (self._name or {'selector', 'template'} <= spec_of(owner).keys()):
             raise UsageError(f'as_pod takes a pod, or a workload such as a Deployment, not {options.as_pod!r}')
         self._selector = LabelSelector() if self._name else from_label_selector(owner['spec']['selector'])
         self.namespace: str = owner['metadata']['namespace']
 
-    def _stored(self, resource: str) -> list[Obj]:
-        prefix = f'/registry/{resource}/'
-        return [entry.obj for entry in self._cache.resource(prefix).select(f'{prefix}{self.namespace}/')]
-
     def all(self) -> list[Obj]:
-        selected = (pod for pod in self._stored('pods') if self._selector.matches(labels_of(pod)))
+        selected = (pod for pod in self._parts.stored('pods', self.namespace) if self._selector.matches(labels_of(pod)))
         return [pod for pod in selected if self._name in {'', name_of(pod)}]
 
     def container(self, pod: Obj) -> Obj:
@@ -73,7 +70,7 @@ class _Pods:
     def _running(self) -> tuple[Obj, ContainerSpec] | None:
         for pod in sorted(self.all(), key=lambda pod: pod['metadata']['creationTimestamp'], reverse=True):
             name = self.container(pod)['name']
-            node = self._cluster._parts.nodes.get(pod['spec'].get('nodeName', ''))
+            node = self._parts.nodes.get(pod['spec'].get('nodeName', ''))
             spec = node._container(uid_of(pod), name) if node else None
             if spec and not pod['metadata'].get('deletionTimestamp'):
                 return pod, spec
@@ -85,7 +82,8 @@ class _Pods:
         if found is None:
             return False
         pod = found[0]
-        selectors = filter(None, (spec_of(service).get('selector') for service in self._stored('services')))
+        services = self._parts.stored('services', self.namespace)
+        selectors = filter(None, (spec_of(service).get('selector') for service in services))
         is_selected = any(from_labels(labels).matches(labels_of(pod)) for labels in selectors)
         age = self._cluster.clock.now() - parse_time(pod['metadata']['creationTimestamp'])
         return is_pod_ready(pod) or not is_selected or age.total_seconds() > POD_START_S
@@ -93,7 +91,7 @@ class _Pods:
     async def started(self) -> tuple[Obj, ContainerSpec]:
         """Wait for the newest pod whose container runs."""
         clock = self._cluster.clock
-        await self._cluster._parts.catch_up()  # a fork's nodes write their volumes anew
+        await self._parts.catch_up()  # a fork's nodes write their volumes anew
         with clock.thawed():
             await clock.wait(clock.poll(self._can_serve), POD_START_S)
         found = self._running()

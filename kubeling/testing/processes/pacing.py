@@ -68,11 +68,13 @@ class Threads:
 class Pacer:
     """The `Follower` for one start of a command."""
 
-    def __init__(self, clock: Clock, memory: Memory, slack_s: float, wake: Callable[[], None]) -> None:
-        """wake: tells the monitor that a deadline has come."""
+    def __init__(
+        self, clock: Clock, memory: Memory, slack_s: float, wake: Callable[[], None], limit: Callable[[str], None]
+    ) -> None:
+        """wake: tells the monitor that a deadline has come. limit: takes a sentence for `Process.limits`."""
         self.threads = Threads()
         self.ports: set[int] = set()
-        self.was_restless = False
+        self._limit = limit
         self._clock = clock
         self._loop = live_loop('virtual time')
         self._shared = memory.clock
@@ -114,7 +116,7 @@ class Pacer:
         if not self._loop.frozen:
             self._loop.leap(WORK_S)
         if self._is_restless():
-            self.was_restless = True
+            self._limit('It computed for so long without a pause that the clock stopped waiting for it.')
             self._loop.outside.add_job(self._is_restless, 0)
 
     def _is_restless(self) -> bool:

@@ -10,20 +10,25 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeVar
 
 from kcore.meta.objects import Obj
+from kubeling.cluster.settings.layout import LOCALHOST
 from kubeling.testing.clock import Clock, Duration, live_loop, seconds
-from kubeling.testing.errors import CommandFailed
+from kubeling.testing.errors import ClusterFailed, CommandFailed
 from kubeling.testing.mistakes import Ledger, awaited
 
 if TYPE_CHECKING:
     from kubeling.lockstep.contract import Plan
     from kubeling.testing.processes.execution import Execution
 
+T = TypeVar('T')
 STOP_S = 10.0
 """The time that a program or a blocking function has to end."""
 LOG_TAIL_LINES = 20
+ENTRIES_MAX = 200_000
+"""The most entries of `log` and of `refused`. Beyond it, the older half is dropped."""
 
 
 class LogLine(NamedTuple):
@@ -111,7 +116,7 @@ class Process:
         """The real host and port for a port of its pod; None if it does not listen there."""
         if not self.running:
             return None
-        return self._execution.bound.get(port) if self.pod and self._execution.traced else ('127.0.0.1', port)
+        return self._execution.bound.get(port) if self.pod and self._execution.traced else (LOCALHOST, port)
 
     def kill(self) -> None:
         """Send SIGKILL at once."""
@@ -142,7 +147,7 @@ class Process:
             await self._end()
         if self._options.time == 'virtual' and not self._start.plan.virtual:
             self._note_limit('It runs in real time, because the cluster does.')
-        listeners = Listeners(self._note_line, self._note_limit, self.refused.append, self._note_exit)
+        listeners = Listeners(self._note_line, self._note_limit, partial(_append, self.refused), self._note_exit)
         cwd = os.fspath(self._options.cwd) if self._options.cwd else None
         self._execution = Execution(self._start.plan, cwd, self._clock, self._slack_s, listeners)
         self._is_ending = False
@@ -176,7 +181,7 @@ class Process:
             sys.stderr.write(f'{text}\n')
 
     def _note_line(self, line: bytes) -> None:
-        self.log.append(LogLine(self._clock.now(), line.decode(errors='replace')))
+        _append(self.log, LogLine(self._clock.now(), line.decode(errors='replace')))
         self._echo(self.log[-1].text)
 
     def _note_limit(self, sentence: str) -> None:
@@ -187,8 +192,16 @@ class Process:
     def _note_exit(self, code: int) -> None:
         if self._execution.error:
             self._clock.fail(self._execution.error)
+        elif self._execution.lost_monitor:
+            self._clock.fail(ClusterFailed(self._described("was killed, because Kubeling's monitor of it failed")))
         elif not self._is_ending:
             if code and self._options.check:
                 self._clock.fail(CommandFailed(self._described(f'exited with code {code}')))
             for listener in self.on_exit:
                 listener(code)
+
+
+def _append(entries: list[T], entry: T) -> None:
+    if len(entries) >= ENTRIES_MAX:
+        del entries[: ENTRIES_MAX // 2]
+    entries.append(entry)

@@ -180,6 +180,17 @@ async def test_webhooks_lead_to_the_process_of_each_cluster(network):
             assert await admitter(cluster, 'b') == process.pid
 
 
+async def test_a_changed_certificate_is_issued_and_an_invalid_one_fails_the_test(cluster):
+    await install(cluster)
+    cluster.namespace = 'system'
+    async with cluster.run(['sleep', '1d'], **AS_POD):
+        await cluster.patch('certificate/serving', {'spec': {'secretName': 'other'}})
+        await cluster.eventually('secret/other')
+        await cluster.patch('certificate/serving', {'spec': {'secretName': 'No_Name'}})
+        with pytest.raises(UsageError, match=r'/serving: .*No_Name'):
+            await cluster.clock.advance('1s')
+
+
 async def test_a_pod_that_cannot_start_is_explained(cluster):
     await install(cluster)
     await cluster.delete('certificate/serving', namespace='system')

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 import pytest
 
 from kcore import linux
-from kubeling.testing import Cluster, CommandFailed, UsageError
+from kubeling.testing import Cluster, ClusterFailed, CommandFailed, UsageError
 from kubeling.testing.processes import execution, pacing
 from tests.support.testing.commands import lines, python, seconds_between_lines
 
@@ -41,7 +41,7 @@ def change_monitor(monkeypatch, statements):
 @pytest.mark.parametrize('vdso', ['patched', 'hidden'])
 async def test_each_kind_of_wait_takes_its_hour_of_the_cluster(cluster, monkeypatch, vdso):
     if vdso == 'hidden':
-        change_monitor(monkeypatch, 'import kubeling.lockstep.programs as p; p._can_patch = lambda *_: False')
+        change_monitor(monkeypatch, 'import kubeling.lockstep.programs as p; p._FUNCTIONS += ("absent",)')
     async with cluster.run(python(WAITS), time='virtual') as process:
         assert await process.wait() == 0
     assert lines(process)[1:] == [
@@ -137,6 +137,19 @@ async def test_an_exit_fails_the_test_unless_it_is_not_checked(cluster):
         process.on_exit.append(exits.append)
         await cluster.clock.advance('1m')
     assert exits == [3]
+
+
+async def test_the_loss_of_the_monitor_is_not_taken_for_an_exit(cluster):
+    with pytest.raises(ClusterFailed, match='monitor of it failed'):
+        async with cluster.run(['sh', '-c', 'kill -9 $PPID; sleep 9'], time='virtual', check=False) as process:
+            await process.wait()
+
+
+async def test_a_long_log_keeps_its_end(cluster, monkeypatch):
+    monkeypatch.setattr('kubeling.testing.processes.process.ENTRIES_MAX', 4)
+    async with cluster.run(['seq', '9'], time='virtual') as process:
+        await process.wait()
+    assert lines(process) == ['7', '8', '9']
 
 
 async def test_mistakes_are_named(cluster):
