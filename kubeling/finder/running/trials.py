@@ -85,10 +85,11 @@ class _Examination:
     def _controlled(self, record: Record) -> list[Effect]:
         """The effects that remain when the play has also been run without its fault."""
         effects = self._judge(record)
-        for _ in range(CONTROLS - len(self._order.controls)):
+        for known in range(len(self._order.controls), CONTROLS):
             if not effects or (not is_alarming(effects) and effects[0].id in self._order.confirmed):
                 break
-            control = self._run(control_of(self._order.play), PATIENT if may_heal(effects) else SETTLED)
+            is_long = may_heal(effects) and known == CONTROLS - 1  # time alone may have made the difference
+            control = self._run(control_of(self._order.play), PATIENT if is_long else SETTLED)
             if control:
                 self._outcome.controls.append(control)
             effects = self._judge(record)
