@@ -1,4 +1,13 @@
-"""Finds an operator's bugs: it compares runs that have one fault with undisturbed runs."""
+"""Finds an operator's bugs: it compares runs that have one fault with undisturbed runs.
+
+1. `inputs` reads the manifests and the scenario.
+2. `running.first_run` goes through the steps once, and takes a snapshot before each. Two more runs follow.
+3. `judging.plan` derives the faults from the first run's writes.
+4. In forked workers, `running.trials` runs each fault from its snapshot, and `judging.comparison` names the effects.
+5. `tally` collects the alarms, `judging.findings` groups them, and `cases` stores each group for `replays`.
+
+`search` drives all this, and `report` presents its result.
+"""
 
 from importlib import import_module
 from typing import TYPE_CHECKING

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -19,24 +20,26 @@ from kubeling.finder.results import Progress, Result, Verdict
 from kubeling.finder.running.actions import StepRefused
 from kubeling.finder.running.forks import run_play
 from kubeling.finder.running.lead import Lead, run_lead
+from kubeling.finder.running.limits import RUN_S, OutOfTime, interruptible, run_within
 from kubeling.finder.running.trials import planned
 from kubeling.finder.search import OnProgress, require_program
-from kubeling.finder.signals import interruptible
-from kubeling.testing import run
+from kubeling.testing import UsageError
 
 TRIES = 3
 """An operator's threads are outside the seed, so one run may miss a finding."""
 
 
 def replay(
-    finding: str, command: Sequence[str] = (), directory: Path = DIRECTORY, on_progress: OnProgress | None = None
+    finding: str, command: Sequence[str], directory: Path = DIRECTORY, on_progress: OnProgress | None = None
 ) -> Result:
-    """Repeat a finding of an earlier search, by default with its command. Raises UsageError."""
+    """Repeat a finding of an earlier search. A file never decides which program runs. Raises UsageError."""
     clock = Env.real().clock
     began_s = clock.monotonic()
     case = cases.load(directory, finding)
-    setup = replace(case.setup, command=tuple(command or case.setup.command))
-    require_program(setup.command)
+    if not command:
+        raise UsageError(f"a replay needs the operator's command; the search had: -- {shlex.join(case.setup.command)}")
+    require_program(command)
+    setup = replace(case.setup, command=tuple(command))
 
     def report() -> None:
         if on_progress:
@@ -47,8 +50,10 @@ def replay(
     try:
         with interruptible():
             report()
-            lead = run(run_lead(setup, steps, (), report))
+            lead = run_within(run_lead(setup, steps, (), report))
             result = _obstructed(case, lead, len(steps)) or _judged(case, lead)
+    except OutOfTime:
+        result = Result(verdict=Verdict.INCOMPLETE, reason=f'A run did not end within {RUN_S:g}s.')
     except KeyboardInterrupt:
         result = Result(verdict=Verdict.INCOMPLETE, reason='The replay was interrupted.', interrupted=True)
     titles = tuple(step.title for step in case.steps[: play.start + len(play.steps)])
@@ -76,7 +81,7 @@ def _records(case: cases.Case, lead: Lead) -> Iterator[Record | None]:
     for number in range(1, TRIES + 1):
         record = None
         with suppress(StepRefused):  # the fault counts as not reached
-            record = run(run_play(whole, case.names, case.play, lead.setup.seed + number, judge))
+            record = run_within(run_play(whole, case.names, case.play, lead.setup.seed + number, judge))
         yield record
 
 

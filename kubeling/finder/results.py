@@ -70,7 +70,7 @@ class Trial:
     detail: str = ''
     """The text of an error, or the effect of an unconfirmed alarm."""
     cpu_s: float = 0.0
-    """The CPU time of the run, without the operator's."""
+    """The CPU time of the run, without that of the operator and of its monitor."""
 
 
 @dataclass(frozen=True, slots=True)

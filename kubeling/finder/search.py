@@ -26,9 +26,9 @@ from kubeling.finder.options import Options
 from kubeling.finder.results import Finding, Progress, Result, Verdict
 from kubeling.finder.running.forks import run_again
 from kubeling.finder.running.lead import Lead, run_lead
+from kubeling.finder.running.limits import OutOfTime, interruptible, run_within
 from kubeling.finder.running.trials import make_trial, planned
 from kubeling.finder.running.workers import Failure, Workers, cores
-from kubeling.finder.signals import interruptible
 from kubeling.finder.tally import Tally
 from kubeling.testing import UsageError, run
 from kubeling.text.counts import counted
@@ -74,16 +74,23 @@ class _Search:
         self._runs = 0
 
     def run(self) -> None:
+        try:
+            self._search()
+        except OutOfTime:
+            reason = f'The undisturbed runs had not ended after {self._elapsed_s():.0f}s, so no fault was tried.'
+            self._obstacle = self._obstacle or Obstacle(Verdict.INCOMPLETE, reason)
+
+    def _search(self) -> None:
         options = self._options
         lead = self._lead = self._first_run(*self._read())
         has_progress = any(record.writes for record in lead.records)
         if lead.is_cut or not has_progress:
             self._tally = Tally(Baseline(tuple(lead.steps), (tuple(lead.records),), Names()), ())
-            self._faultless = [] if self._obstacle else list(_faultless_alarms(lead, self._tally.baseline))
+            self._faultless = list(_faultless_alarms(lead, self._tally.baseline, self._obstacle))
             return
         baseline = self._baseline(lead)
         self._remarks += _gaps(baseline)
-        self._faultless = [] if self._obstacle else list(_faultless_alarms(lead, baseline))
+        self._faultless = list(_faultless_alarms(lead, baseline, self._obstacle))
         if options.undisturbed:
             self._tally = Tally(baseline, plan_undisturbed(baseline, options.undisturbed))
         else:
@@ -144,7 +151,7 @@ class _Search:
     def _first_run(self, setup: Setup, steps: Sequence[Step], samples: Sequence[Obj]) -> Lead:
         """Make the first run. If the operator waits for its application, see whether unready pods get it further."""
         self._report()
-        lead = run(run_lead(setup, steps, samples, self._report))
+        lead = run_within(run_lead(setup, steps, samples, self._report), self._left_s())
         obstacle = obstacle_of(lead.start, lead.steps, lead.records)
         is_stuck = obstacle is not None and obstacle.verdict is Verdict.STUCK_ON_APPLICATION
         has_cause = any(record.problems for record in lead.records)
@@ -155,7 +162,7 @@ class _Search:
         self._obstacle = obstacle
         if obstacle and is_stuck and not any('ready' in script for script in setup.pods.values()):
             unready = replace(setup, pods=setup.pods | {'*': setup.pods['*'] | {'ready': 'false'}})
-            other = run(run_lead(unready, steps, samples, self._report))
+            other = run_within(run_lead(unready, steps, samples, self._report), self._left_s())
             if obstacle_of(other.start, other.steps, other.records) is None:
                 lead = other
                 advice = 'The search went on with pods that never become Ready. Pass --pods ready=false to accept that.'
@@ -174,6 +181,8 @@ class _Search:
                     runs.append(records)
                 self._runs += 1
                 self._report()
+        if self._runs < UNDISTURBED_RUNS:
+            raise OutOfTime
         return Baseline(tuple(lead.steps), tuple(runs), learn_names([joined(records) for records in runs]))
 
     def _findings(self) -> tuple[Finding, ...]:
@@ -194,18 +203,26 @@ class _Search:
         return self._clock.monotonic() - self._began_s
 
     def _is_over(self) -> bool:
+        return self._left_s() <= 0
+
+    def _left_s(self) -> float:
         budget_s = self._options.budget_s
-        return self._elapsed_s() > (math.inf if budget_s is None else budget_s)
+        return math.inf if budget_s is None else budget_s - self._elapsed_s()
 
 
-def _faultless_alarms(lead: Lead, baseline: Baseline) -> Iterator[Alarm]:
-    """An alarm for each problem of the undisturbed runs. Some operators exit on purpose once they have certificates."""
-    plays = [(Play(0, ()), lead.start)] if lead.start.is_cut else []
+def _faultless_alarms(lead: Lead, baseline: Baseline, obstacle: Obstacle | None) -> Iterator[Alarm]:
+    """An alarm for each problem of the undisturbed runs.
+
+    An exit at the start is none, because some operators exit on purpose once they have their certificates.
+    Neither is unfinished work that the obstacle explains.
+    """
+    explained = {'held', 'unmet', 'unsettled'} if obstacle else set()
+    plays = [(Play(0, ()), lead.start)] if lead.start.is_cut and not obstacle else []
     plays += [(Play(step, (step,)), record) for records in baseline.runs for step, record in enumerate(records)]
     seen = set()
     for play, record in plays:
         for problem in problems_of(record, baseline.names):
-            if problem.id not in seen:
+            if problem.id not in seen and problem.kind not in explained:
                 seen.add(problem.id)
                 trial = replace(planned(play, baseline.steps), outcome='alarm', finding=problem.id)
                 yield Alarm(play, trial, record, (), (problem,))

@@ -59,5 +59,5 @@ class Tally:
             trial = replace(trial, outcome='alarm', finding=effects[0].id)
             self._alarms[number] = Alarm(play, trial, run, controls, tuple(effects))
         elif is_alarming(effects):
-            trial = replace(trial, outcome='unconfirmed', detail=effects[0].text)
+            trial = replace(trial, outcome='unconfirmed', detail=str(effects[0]))
         self.trials[number] = trial

@@ -19,7 +19,8 @@ from kubeling.testing.objects import read_source
 CHAINSAW_GROUP = 'chainsaw.kyverno.io'
 CHAINSAW_FILES = ('chainsaw-test.yaml', 'chainsaw-test.yml')
 _KUTTL_GROUPS = ('kuttl.dev', 'kudo.dev')
-_KUTTL_FILE = re.compile(r'(\d+)-([^.]+)\.ya?ml')
+_KUTTL_FILE = re.compile(r'(\d+)-[^.]+(\.yaml)?')
+_KUTTL_CHECK = re.compile(r'(\d+-)?(assert|errors)\b')
 _EXPRESSION = re.compile(r"""['"]\([^"]*?\$\w""")
 
 
@@ -37,12 +38,17 @@ def objects_in(folder: Path, name: str) -> list[Obj]:
 
 
 def kuttl_steps(folder: Path, remarks: list[str]) -> list[Step]:
-    """One step for each number with which files begin. As in kuttl, its deletions come first."""
+    """One step for each number with which files or folders begin. As in kuttl, its deletions come first."""
     numbered: dict[int, list[Action]] = {}
-    for file in sorted(folder.iterdir()):
-        match = _KUTTL_FILE.fullmatch(file.name)
-        if match and not match[2].startswith(('assert', 'errors')):
-            numbered.setdefault(int(match[1]), []).extend(_kuttl_actions(file, remarks))
+    for entry in sorted(folder.iterdir()):
+        match = _KUTTL_FILE.fullmatch(entry.name)
+        if not match:
+            if entry.name[0].isdigit():
+                remarks.append(f'Left out {entry}, as kuttl does: its name is not NUMBER-NAME.yaml.')
+            continue
+        for file in sorted(entry.iterdir()) if entry.is_dir() else [entry]:
+            if not _KUTTL_CHECK.match(file.name):
+                numbered.setdefault(int(match[1]), []).extend(_kuttl_actions(file, remarks))
     steps = []
     for number, actions in sorted(numbered.items()):
         actions.sort(key=lambda action: action.verb != 'delete')

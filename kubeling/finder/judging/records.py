@@ -79,6 +79,9 @@ class Effect:
     mark: str = ''
     """What tells it from other effects of this kind on the same object."""
 
+    def __str__(self) -> str:
+        return f'{self.severity}: {self.text}'
+
     @property
     def id(self) -> str:
         """The name of its group. Numbered objects share a group, and so do all notes of one kind."""

@@ -53,7 +53,25 @@ def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record])
     if not has_progress and not whole.is_cut:
         hint = 'Check that it watches the namespace of the samples, and that they have all that they refer to.'
         return Obstacle(Verdict.NO_PROGRESS, f'It wrote nothing in any step. {hint}{last_output(whole)}')
-    return None
+    return None if whole.is_cut else _silence(steps, records)
+
+
+def _silence(steps: Sequence[Step], records: Sequence[Record]) -> Obstacle | None:
+    """The verdict on an operator that ignored most steps after its first reaction. A deletion needs none."""
+    began = next(index for index, record in enumerate(records) if record.writes)
+    later = list(zip(steps, records, strict=True))[began + 1 :]
+    asked = [(step, record) for step, record in later if _asks_for_work(record)]
+    silent = [f'"{step.title}"' for step, record in asked if not record.writes]
+    if len(silent) <= len(asked) / 2:
+        return None
+    hint = 'If that is right, pass a scenario without those steps.'
+    return Obstacle(
+        Verdict.NO_PROGRESS, f'It wrote nothing in {", ".join(silent)}. {hint}{last_output(joined(records))}'
+    )
+
+
+def _asks_for_work(record: Record) -> bool:
+    return any(event.actor == 'scenario' and (event.change == 'create' or event.paths) for event in record.events)
 
 
 def last_output(record: Record) -> str:
@@ -71,6 +89,9 @@ def verdict_of(findings: Sequence[Finding], trials: Sequence[Trial], *, interrup
     if any(finding.severity is not Severity.NOTE for finding in findings):
         return Verdict.FINDINGS, ''
     outcomes = Counter(trial.outcome for trial in trials)
+    doubts = [trial for trial in trials if trial.outcome == 'unconfirmed']
+    if any(trial.detail.startswith(Severity.LOST_DATA) for trial in doubts):
+        return Verdict.INCOMPLETE, 'One run lost data, but a second one did not. Search again with another --seed.'
     if outcomes['not tried'] > len(trials) / 2:
         return Verdict.INCOMPLETE, 'Most faults were not tried. Allow more time, or choose fewer kinds.'
     if outcomes.keys() <= {'not reached', 'not tried'}:

@@ -23,7 +23,7 @@ class Bench(Cluster):
         return self._journal.writes[first:]
 
     def follow_calls(self, observer: Callable[[Call], None]) -> None:
-        """Call a function when a request of the code under test arrives."""
+        """Call a function when a request of the code under test arrives. The API server is never replaced here."""
         journal = self._journal
 
         def note(request: Request) -> None:

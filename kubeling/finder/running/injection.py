@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from functools import partial
 from http import HTTPStatus
 
@@ -26,7 +25,9 @@ class Injection:
         self._cluster = cluster
         self._user = user
         self._rule: faults.Fault | None = None
-        self._until_s = math.inf
+        self._until_s: float | None = None
+        """When the held watches are released, once that is known."""
+        self._is_over = False
         self._is_noted = False
         self._began = cluster.clock.now().timestamp(), cluster.faults.revision
 
@@ -85,7 +86,7 @@ class Injection:
         """Note the fault when it has struck, and end it when its time is over. Returns whether that is pending."""
         rule = self._rule
         recorder = stage.recorder
-        if rule is None or rule.time is None or self._fault is None or not self._until_s:
+        if rule is None or rule.time is None or self._fault is None or self._is_over:
             return False
         if not self._is_noted:
             self._is_noted = True
@@ -93,10 +94,12 @@ class Injection:
             recorder.note_news()
         if self._kind is FaultKind.LAG:
             self._until_s = rule.time.timestamp() + LAG_S
-        elif self._kind is FaultKind.PAST and stage.is_up:
-            self._until_s = min(self._until_s, recorder.now_s + PAST_S)
+        elif self._kind is FaultKind.PAST and stage.is_up and self._until_s is None:
+            self._until_s = recorder.now_s + PAST_S
+        if self._until_s is None:
+            return False
         if recorder.now_s >= self._until_s:
-            self._until_s = 0.0
+            self._is_over = True
             rule.remove()
             recorder.note_fault('the watches catch up')
-        return self._until_s < math.inf
+        return True

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Literal
 
 from kapi.history.fields import summary
+from kapi.registry.metadata import GENERATED_BASE_CHARS_MAX, SUFFIX_LENGTH
 from kcore.meta.objects import Obj, annotations_of, deleting, finalizers_of, is_pod_ready, labels_of, status_of, uid_of
 from kubeling.finder.judging.fields import Fields, changed_paths, flatten
 from kubeling.finder.judging.records import Actor, Event, Item, Key, State
@@ -86,8 +87,8 @@ class Tracker:
 def _key(write: Write, obj: Obj) -> Key:
     name = write.name
     prefix = obj['metadata'].get('generateName')
-    if prefix and name[:-5] == prefix[:58]:  # the server shortens the prefix, and appends five characters
-        name = f'{name[:-5]}*'
+    if prefix and name[:-SUFFIX_LENGTH] == prefix[:GENERATED_BASE_CHARS_MAX]:
+        name = f'{name[:-SUFFIX_LENGTH]}*'
     template = labels_of(obj).get('pod-template-hash')
     if template and prefix:
         name = f'{prefix.replace(template, "*")}*'

@@ -74,7 +74,7 @@ class _Examination:
             outcome.trial = replace(outcome.trial, outcome='alarm')
             outcome.run = record
         elif is_alarming(effects):
-            outcome.trial = replace(outcome.trial, outcome='unconfirmed', detail=effects[0].text)
+            outcome.trial = replace(outcome.trial, outcome='unconfirmed', detail=str(effects[0]))
         return outcome
 
     def _judge(self, record: Record) -> list[Effect]:

@@ -20,11 +20,10 @@ import psutil
 from kcore.env import Env
 from knode.images.layers.scratch import temporary_directory
 from kubeling.cluster.directory.processes import die_with_parent, survivors
+from kubeling.finder.running.limits import RUN_S
 
 J = TypeVar('J')
 R = TypeVar('R')
-JOB_S = 1_200.0
-"""The real time after which a job counts as hanging."""
 WAKE_S = 0.5
 END_S = 5.0
 
@@ -77,13 +76,13 @@ class Workers(Generic[J, R]):
     def _collect(self) -> Iterator[tuple[J, R | Failure]]:
         ready = wait(list(self._busy), WAKE_S)
         for pipe, (job, began_s) in list(self._busy.items()):
-            result: R | Failure = Failure(f'the run did not end within {JOB_S:g}s')
+            result: R | Failure = Failure(f'the run did not end within {RUN_S:g}s')
             if pipe in ready:
                 try:
                     result = pipe.recv()
                 except (EOFError, OSError):
                     result = Failure('the process of the run was killed')
-            elif self._clock.monotonic() < began_s + JOB_S:
+            elif self._clock.monotonic() < began_s + RUN_S:
                 continue
             del self._busy[pipe]
             if isinstance(result, Failure):

@@ -103,6 +103,12 @@ def test_a_program_that_exits_at_once_does_not_run(tmp_path: Path) -> None:
     assert 'no such flag' in result.reason
 
 
+def test_the_budget_ends_a_first_run_that_hangs(tmp_path: Path) -> None:
+    result = find(replace(options(tmp_path, 'pass'), command=['sh', '-c', 'while :; do :; done'], budget_s=2))
+    assert result.verdict == Verdict.INCOMPLETE, result
+    assert 'no fault was tried' in result.reason
+
+
 def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp_path: Path) -> None:
     before = set(psutil.Process().children(recursive=True))
     started: set[psutil.Process] = set()
@@ -112,7 +118,8 @@ def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp
             started.update(set(psutil.Process().children(recursive=True)) - before)
             signal.raise_signal(signal.SIGTERM)
 
-    result = find(options(tmp_path, "await api.create('pods', POD)", faults=tuple(FaultKind)), terminate)
+    body = "await api.patch('databases/shop/status', {'status': {'phase': 'Ready'}})"
+    result = find(options(tmp_path, body, faults=tuple(FaultKind)), terminate)
     assert result.steps == ('create database/shop', 'delete database/shop', 'create database/shop again')
     assert (result.verdict, result.interrupted) == (Verdict.INCOMPLETE, True)
     assert {trial.outcome for trial in result.trials} == {'passed', 'not tried'}

@@ -95,7 +95,7 @@ def test_a_wrong_scenario_is_refused_with_its_place(tmp_path: Path, text: str, m
 def test_a_kuttl_test_gives_its_steps_by_number_with_deletions_first(tmp_path: Path) -> None:
     pods = {'apiVersion': 'v1', 'kind': 'Pod', 'labels': {'a': 'b'}}
     step = {'apiVersion': 'kuttl.dev/v1beta1', 'kind': 'TestStep', 'delete': [pods], 'commands': [{'command': 'x'}]}
-    tree = {'2-install.yaml': SITE, '2-assert.yaml': CRD, '10-a.yaml': SITE, '10-b.yaml': step, 'notes.yaml': CRD}
+    tree = {'2-install.yaml': SITE, '2-assert.yaml': CRD, '10-a/x.yaml': SITE, '10-b.yaml': step, 'notes.yaml': CRD}
     scenario = read_scenario(write_tree(tmp_path, tree))
     merge = Action('merge', TARGET, body=SITE)
     assert [s.actions for s in scenario.steps] == [(merge,), (Action('delete', 'pod', selector='a=b'), merge)]

@@ -171,6 +171,16 @@ def test_an_operator_that_is_held_back_gets_its_verdict(record: Record, verdict:
     assert (obstacle.verdict if obstacle else None) == verdict
 
 
+def test_an_operator_that_reacts_only_to_the_first_step_made_no_progress() -> None:
+    created = run('services/a')
+    deleted = replace(EMPTY, events=(Event(0, 'scenario', '', change='delete'),))
+    changed = replace(EMPTY, events=(Event(0, 'scenario', '', change='update', paths=('spec.size',)),))
+    assert obstacle_of(EMPTY, [STEP] * 2, [created, deleted]) is None
+    obstacle = obstacle_of(EMPTY, [STEP] * 3, [created, changed, deleted])
+    assert obstacle is not None
+    assert obstacle.verdict == Verdict.NO_PROGRESS
+
+
 def test_a_search_that_tested_little_does_not_pass() -> None:
     passed = Trial(FaultKind.CRASH, '', '', 'passed')
     untried = replace(passed, outcome='not tried')
