@@ -14,7 +14,7 @@ from kubeling.finder.judging.baseline import Baseline
 from kubeling.finder.judging.findings import Alarm
 from kubeling.finder.judging.names import Names
 from kubeling.finder.judging.records import Record
-from kubeling.finder.model import Play, Setup, Step
+from kubeling.finder.model import RunPlan, Setup, Step
 from kubeling.testing import UsageError
 
 
@@ -26,7 +26,7 @@ class Case(BaseModel, frozen=True):
     setup: Setup
     steps: tuple[Step, ...]
     names: Names
-    play: Play
+    plan: RunPlan
     controls: tuple[Record, ...]
 
 
@@ -38,7 +38,7 @@ def store(directory: Path, setup: Setup, baseline: Baseline, group: Sequence[Ala
         setup=setup,
         steps=baseline.steps,
         names=baseline.names,
-        play=alarm.play,
+        plan=alarm.plan,
         controls=tuple(replace(control, log=()) for control in alarm.controls),
     )
     disk = Env.real().disk

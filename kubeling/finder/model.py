@@ -132,7 +132,7 @@ class Fault:
 
 
 @dataclass(frozen=True, slots=True)
-class Play:
+class RunPlan:
     """One run: a new operator in a fork of the cluster before the step `start`, some steps, and at most one fault."""
 
     start: int

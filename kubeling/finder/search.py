@@ -21,11 +21,11 @@ from kubeling.finder.judging.names import Names, learn_names
 from kubeling.finder.judging.plan import plan_faults, plan_undisturbed
 from kubeling.finder.judging.records import joined
 from kubeling.finder.judging.verdicts import Obstacle, last_output, obstacle_of, verdict_of
-from kubeling.finder.model import Play, Setup, Step
+from kubeling.finder.model import RunPlan, Setup, Step
 from kubeling.finder.options import Options
 from kubeling.finder.results import Finding, Progress, Result, Verdict
+from kubeling.finder.running.first_run import FirstRun, run_first
 from kubeling.finder.running.forks import run_again
-from kubeling.finder.running.lead import Lead, run_lead
 from kubeling.finder.running.limits import OutOfTime, interruptible, run_within
 from kubeling.finder.running.trials import make_trial, planned
 from kubeling.finder.running.workers import Failure, Workers, cores
@@ -66,7 +66,7 @@ class _Search:
         self._began_s = self._clock.monotonic()
         self._workers = options.workers or cores()
         self._remarks: list[str] = []
-        self._lead: Lead | None = None
+        self._first: FirstRun | None = None
         self._obstacle: Obstacle | None = None
         self._tally = Tally(Baseline((), (), Names()), ())
         self._faultless: list[Alarm] = []
@@ -82,36 +82,36 @@ class _Search:
 
     def _search(self) -> None:
         options = self._options
-        lead = self._lead = self._first_run(*self._read())
-        has_progress = any(record.writes for record in lead.records)
-        if lead.is_cut or not has_progress:
-            self._tally = Tally(Baseline(tuple(lead.steps), (tuple(lead.records),), Names()), ())
-            self._faultless = list(_faultless_alarms(lead, self._tally.baseline, self._obstacle))
+        first = self._first = self._first_run(*self._read())
+        has_progress = any(record.writes for record in first.records)
+        if first.is_cut or not has_progress:
+            self._tally = Tally(Baseline(tuple(first.steps), (tuple(first.records),), Names()), ())
+            self._faultless = list(_faultless_alarms(first, self._tally.baseline, self._obstacle))
             return
-        baseline = self._baseline(lead)
+        baseline = self._baseline(first)
         self._remarks += _gaps(baseline)
-        self._faultless = list(_faultless_alarms(lead, baseline, self._obstacle))
+        self._faultless = list(_faultless_alarms(first, baseline, self._obstacle))
         if options.undisturbed:
             self._tally = Tally(baseline, plan_undisturbed(baseline, options.undisturbed))
         else:
-            self._tally = Tally(baseline, plan_faults(baseline, lead.watched, options.faults))
+            self._tally = Tally(baseline, plan_faults(baseline, first.watched, options.faults))
         self._report()
-        with Workers(partial(make_trial, lead, baseline), self._workers) as workers:
-            for order, outcome in workers.results(self._tally.orders(), self._is_over):
-                self._tally.add(order, outcome)
+        with Workers(partial(make_trial, first, baseline), self._workers) as workers:
+            for job, outcome in workers.results(self._tally.jobs(), self._is_over):
+                self._tally.add(job, outcome)
                 self._report()
 
     def finish(self, *, interrupted: bool) -> Result:
         """Store the findings for their replays, and return the result."""
-        lead = self._lead
+        first = self._first
         tally = self._tally
         findings = self._findings()
         verdict, reason = self._obstacle or verdict_of(findings, tally.trials, interrupted=interrupted)
         remarks = self._remarks
-        if lead:
-            remarks = [*lead.remarks, *lead.refusals, *remarks]
+        if first:
+            remarks = [*first.remarks, *first.refusals, *remarks]
             for group in grouped([*self._faultless, *tally.alarms]):
-                remarks += cases.store(self._options.directory, lead.setup, tally.baseline, group)
+                remarks += cases.store(self._options.directory, first.setup, tally.baseline, group)
         untried = [trial for trial in tally.trials if trial.outcome == 'not tried']
         if untried and not interrupted:
             remarks.append(f'The time ran out before {counted(len(untried), "fault")} could be tried.')
@@ -120,7 +120,7 @@ class _Search:
             reason=reason,
             findings=findings,
             trials=(*(alarm.trial for alarm in self._faultless), *tally.trials),
-            steps=tuple(step.title for step in lead.steps) if lead else (),
+            steps=tuple(step.title for step in first.steps) if first else (),
             remarks=tuple(dict.fromkeys(remarks)),
             interrupted=interrupted,
             runs=self._runs + tally.runs,
@@ -148,32 +148,32 @@ class _Search:
         )
         return setup, scenario.steps, project.samples
 
-    def _first_run(self, setup: Setup, steps: Sequence[Step], samples: Sequence[Obj]) -> Lead:
+    def _first_run(self, setup: Setup, steps: Sequence[Step], samples: Sequence[Obj]) -> FirstRun:
         """Make the first run. If the operator waits for its application, see whether unready pods get it further."""
         self._report()
-        lead = run_within(run_lead(setup, steps, samples, self._report), self._left_s())
-        obstacle = obstacle_of(lead.start, lead.steps, lead.records)
+        first = run_within(run_first(setup, steps, samples, self._report), self._left_s())
+        obstacle = obstacle_of(first.start, first.steps, first.records)
         is_stuck = obstacle is not None and obstacle.verdict is Verdict.STUCK_ON_APPLICATION
-        has_cause = any(record.problems for record in lead.records)
+        has_cause = any(record.problems for record in first.records)
         is_held_back = obstacle is not None and obstacle.verdict is not Verdict.NO_PROGRESS
-        if lead.refusals and (steps or not lead.steps) and not (is_held_back or has_cause):
-            output = f'\nThe operator ran.{last_output(lead.start)}' if 'calling webhook' in lead.refusals[0] else ''
-            raise UsageError(lead.refusals[0] + output)
+        if first.refusals and (steps or not first.steps) and not (is_held_back or has_cause):
+            output = f'\nThe operator ran.{last_output(first.start)}' if 'calling webhook' in first.refusals[0] else ''
+            raise UsageError(first.refusals[0] + output)
         self._obstacle = obstacle
         if obstacle and is_stuck and not any('ready' in script for script in setup.pods.values()):
             unready = replace(setup, pods=setup.pods | {'*': setup.pods['*'] | {'ready': 'false'}})
-            other = run_within(run_lead(unready, steps, samples, self._report), self._left_s())
+            other = run_within(run_first(unready, steps, samples, self._report), self._left_s())
             if obstacle_of(other.start, other.steps, other.records) is None:
-                lead = other
+                first = other
                 advice = 'The search went on with pods that never become Ready. Pass --pods ready=false to accept that.'
                 self._obstacle = obstacle._replace(reason=f'{obstacle.reason}\n{advice}')
         self._runs += 1
-        return lead
+        return first
 
-    def _baseline(self, lead: Lead) -> Baseline:
-        runs = [tuple(lead.records)]
+    def _baseline(self, first: FirstRun) -> Baseline:
+        runs = [tuple(first.records)]
         self._report()
-        with Workers(lambda number: run(run_again(lead, number)), self._workers) as workers:
+        with Workers(lambda number: run(run_again(first, number)), self._workers) as workers:
             for _, records in workers.results(range(1, UNDISTURBED_RUNS), self._is_over):
                 if isinstance(records, Failure):
                     self._obstacle = Obstacle(Verdict.INCOMPLETE, f'An undisturbed run failed: {records.text}')
@@ -183,7 +183,7 @@ class _Search:
                 self._report()
         if self._runs < UNDISTURBED_RUNS:
             raise OutOfTime
-        return Baseline(tuple(lead.steps), tuple(runs), learn_names([joined(records) for records in runs]))
+        return Baseline(tuple(first.steps), tuple(runs), learn_names([joined(records) for records in runs]))
 
     def _findings(self) -> tuple[Finding, ...]:
         groups = grouped([*self._faultless, *self._tally.alarms])
@@ -210,22 +210,22 @@ class _Search:
         return math.inf if budget_s is None else budget_s - self._elapsed_s()
 
 
-def _faultless_alarms(lead: Lead, baseline: Baseline, obstacle: Obstacle | None) -> Iterator[Alarm]:
+def _faultless_alarms(first: FirstRun, baseline: Baseline, obstacle: Obstacle | None) -> Iterator[Alarm]:
     """An alarm for each problem of the undisturbed runs.
 
     An exit at the start is none, because some operators exit on purpose once they have their certificates.
     Neither is unfinished work that the obstacle explains.
     """
     explained = {'held', 'unmet', 'unsettled'} if obstacle else set()
-    plays = [(Play(0, ()), lead.start)] if lead.start.is_cut and not obstacle else []
-    plays += [(Play(step, (step,)), record) for records in baseline.runs for step, record in enumerate(records)]
+    plans = [(RunPlan(0, ()), first.start)] if first.start.is_cut and not obstacle else []
+    plans += [(RunPlan(step, (step,)), record) for records in baseline.runs for step, record in enumerate(records)]
     seen = set()
-    for play, record in plays:
+    for plan, record in plans:
         for problem in problems_of(record, baseline.names):
             if problem.id not in seen and problem.kind not in explained:
                 seen.add(problem.id)
-                trial = replace(planned(play, baseline.steps), outcome='alarm', finding=problem.id)
-                yield Alarm(play, trial, record, (), (problem,))
+                trial = replace(planned(plan, baseline.steps), outcome='alarm', finding=problem.id)
+                yield Alarm(plan, trial, record, (), (problem,))
 
 
 def _gaps(baseline: Baseline) -> Iterator[str]:
@@ -239,5 +239,5 @@ def _gaps(baseline: Baseline) -> Iterator[str]:
             yield f'The operator could not reach {address}, because simulated pods run no program.'
         for request in record.forbidden:
             yield f'The operator may not {request}.'
-        for key in unsteady(baseline.controls(Play(index, (index,))), baseline.names):
+        for key in unsteady(baseline.controls(RunPlan(index, (index,))), baseline.names):
             yield f'{key} exists after "{step.title}" in only some undisturbed runs, so the operator may have a race.'

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from kubeling.finder.judging.names import Names
 from kubeling.finder.judging.records import Effect, Event, Record
-from kubeling.finder.model import Play
+from kubeling.finder.model import RunPlan
 from kubeling.finder.results import Entry, Finding, Severity, Trial
 
 CAUSES_MAX = 6
@@ -22,7 +22,7 @@ TIMELINE_MAX = 400
 class Alarm:
     """A run that went wrong."""
 
-    play: Play
+    plan: RunPlan
     trial: Trial
     run: Record
     controls: tuple[Record, ...]

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kubeling.finder.judging.baseline import Baseline
 from kubeling.finder.judging.names import Names
 from kubeling.finder.judging.records import Event, Record
-from kubeling.finder.model import Fault, Moment, Play, WriteName, short
+from kubeling.finder.model import Fault, Moment, RunPlan, WriteName, short
 from kubeling.finder.options import FaultKind
 
 LAG_S = 20.0
@@ -27,27 +27,27 @@ TIMINGS = {
 class _Candidate(NamedTuple):
     rank: int
     """Lower ranks are tried first."""
-    play: Play
+    plan: RunPlan
 
 
-def plan_faults(baseline: Baseline, watched: Collection[str], kinds: Collection[FaultKind]) -> list[Play]:
+def plan_faults(baseline: Baseline, watched: Collection[str], kinds: Collection[FaultKind]) -> list[RunPlan]:
     """All faults of these kinds. Within a rank the steps take turns, and a repeated fault comes late."""
     ordered = []
     repeats: Counter[str] = Counter()
     for step, record in enumerate(baseline.runs[0]):
         turns: Counter[int] = Counter()
-        for rank, play in (*_of_writes(step, record, baseline.names), *_of_step(step, baseline, watched)):
-            assert play.fault is not None
-            final = rank + min(repeats[play.fault.text], 2) * 2
-            ordered.append(((final, turns[final]), play))
-            repeats[play.fault.text] += 1
+        for rank, plan in (*_of_writes(step, record, baseline.names), *_of_step(step, baseline, watched)):
+            assert plan.fault is not None
+            final = rank + min(repeats[plan.fault.text], 2) * 2
+            ordered.append(((final, turns[final]), plan))
+            repeats[plan.fault.text] += 1
             turns[final] += 1
-    return [play for _, play in sorted(ordered, key=lambda entry: entry[0]) if play.kind in kinds]
+    return [plan for _, plan in sorted(ordered, key=lambda entry: entry[0]) if plan.kind in kinds]
 
 
-def plan_undisturbed(baseline: Baseline, count: int) -> list[Play]:
+def plan_undisturbed(baseline: Baseline, count: int) -> list[RunPlan]:
     steps = (number % len(baseline.steps) for number in range(count))
-    return [Play(step, (step,)) for step in steps]
+    return [RunPlan(step, (step,)) for step in steps]
 
 
 def named_writes(record: Record, names: Names) -> Iterator[tuple[WriteName, Event]]:
@@ -96,26 +96,26 @@ def _of_writes(step: int, record: Record, names: Names) -> Iterator[_Candidate]:
             faults.append((3, Fault(FaultKind.REFUSAL, text, write, HTTPStatus.TOO_MANY_REQUESTS)))
         delay = min(write.occurrence, 2) if event.change == 'update' else 0
         for rank, fault in faults:
-            yield _Candidate(rank + delay, Play(step, (step,), fault))
+            yield _Candidate(rank + delay, RunPlan(step, (step,), fault))
 
 
 def _of_step(step: int, baseline: Baseline, watched: Collection[str]) -> Iterator[_Candidate]:
     record = baseline.runs[0][step]
     following = (step + 1,) if step + 1 < len(baseline.steps) else ()
-    yield _Candidate(0, Play(step + 1, following, Fault(FaultKind.REST, 'a restart at rest')))
+    yield _Candidate(0, RunPlan(step + 1, following, Fault(FaultKind.REST, 'a restart at rest')))
     for rank, moment, text in _moments(step, baseline):
         fault = Fault(FaultKind.PAST, f'a restart with a stale view from {text}', moment=moment)
-        yield _Candidate(rank, Play(step + 1, (), fault))
+        yield _Candidate(rank, RunPlan(step + 1, (), fault))
     changed = dict.fromkeys(short(event.key.resource) for event in record.events if event.change)
     for resource in changed:
         if resource in watched:
             fault = Fault(FaultKind.LAG, f'events of {resource} that come {LAG_S:g}s late', resource=resource)
-            yield _Candidate(1, Play(step, (step,), fault))
+            yield _Candidate(1, RunPlan(step, (step,), fault))
     for text, script in TIMINGS.items() if 'pods' in changed else ():
-        yield _Candidate(1, Play(step, (step,), Fault(FaultKind.POD_TIMING, text, pods=script)))
+        yield _Candidate(1, RunPlan(step, (step,), Fault(FaultKind.POD_TIMING, text, pods=script)))
     if following and _is_overtaken(step, baseline):
         fault = Fault(FaultKind.MISSED_STATE, f'watches that miss "{baseline.steps[step].title}"')
-        yield _Candidate(1, Play(step, (step, *following), fault))
+        yield _Candidate(1, RunPlan(step, (step, *following), fault))
 
 
 def _moments(step: int, baseline: Baseline) -> Iterator[tuple[int, Moment, str]]:

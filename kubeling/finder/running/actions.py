@@ -11,7 +11,7 @@ from kcore.meta.objects import Obj, deleting, name_of
 from kubeling.finder.judging.records import Effect
 from kubeling.finder.model import Action, Assertion, short
 from kubeling.finder.results import Severity
-from kubeling.finder.running.bench import Bench
+from kubeling.finder.running.cluster import FinderCluster
 from kubeling.testing import UsageError
 
 
@@ -19,7 +19,7 @@ class StepRefused(Exception):
     """The cluster does not accept an action of a step."""
 
 
-async def attempt(cluster: Bench, action: Action) -> str:
+async def attempt(cluster: FinderCluster, action: Action) -> str:
     """Try an action once. Returns what hinders it for now, if anything. Raises StepRefused."""
     try:
         return await _attempt(cluster, action)
@@ -31,7 +31,7 @@ async def attempt(cluster: Bench, action: Action) -> str:
         raise StepRefused(e.message) from None
 
 
-async def _attempt(cluster: Bench, action: Action) -> str:
+async def _attempt(cluster: FinderCluster, action: Action) -> str:
     namespace = action.namespace or None
     if action.verb == 'delete':
         await _delete(cluster, action)
@@ -49,7 +49,7 @@ async def _attempt(cluster: Bench, action: Action) -> str:
     return ''
 
 
-async def _delete(cluster: Bench, action: Action) -> None:
+async def _delete(cluster: FinderCluster, action: Action) -> None:
     namespace = action.namespace or None
     found = await cluster.list(action.target, selector=action.selector, namespace=namespace)
     if action.owner:
@@ -63,7 +63,7 @@ def _has_owner(obj: Obj, name: str) -> bool:
     return any(owner['name'] == name for owner in obj['metadata'].get('ownerReferences') or ())
 
 
-async def unmet(cluster: Bench, assertions: Sequence[Assertion]) -> list[Effect]:
+async def unmet(cluster: FinderCluster, assertions: Sequence[Assertion]) -> list[Effect]:
     """An effect for each assertion that does not hold now. Raises UsageError."""
     effects = []
     for assertion in assertions:

@@ -8,8 +8,8 @@ from http import HTTPStatus
 from kubeling.finder.judging.plan import LAG_S
 from kubeling.finder.model import Fault, WriteName
 from kubeling.finder.options import FaultKind
-from kubeling.finder.running.bench import Bench
-from kubeling.finder.running.stage import Stage
+from kubeling.finder.running.cluster import FinderCluster
+from kubeling.finder.running.operator import OperatorRun
 from kubeling.testing import faults
 
 PAST_S = 12.0
@@ -19,7 +19,7 @@ PAST_S = 12.0
 class Injection:
     """A fault on its way. A run calls the public methods in their order."""
 
-    def __init__(self, fault: Fault | None, cluster: Bench, user: str) -> None:
+    def __init__(self, fault: Fault | None, cluster: FinderCluster, user: str) -> None:
         self._fault = fault
         self._kind = fault.kind if fault else None
         self._cluster = cluster
@@ -41,30 +41,30 @@ class Injection:
         if past_revision:
             self._rule = self._cluster.faults.add(user=self._user, revision=past_revision)
 
-    def after_start(self, stage: Stage) -> None:
-        stage.is_disturbed = partial(self._lasts, stage)
+    def after_start(self, operator: OperatorRun) -> None:
+        operator.is_disturbed = partial(self._lasts, operator)
         if self._fault and self._kind is FaultKind.REST:
-            stage.recorder.note_fault(self._fault.text, *self._began)
+            operator.recorder.note_fault(self._fault.text, *self._began)
 
-    async def before_steps(self, stage: Stage) -> None:
+    async def before_steps(self, operator: OperatorRun) -> None:
         fault = self._fault
         if fault is None:
             return
         if fault.write:
-            self._rule = self._at_write(fault, fault.write, stage)
+            self._rule = self._at_write(fault, fault.write, operator)
         elif fault.kind is FaultKind.LAG:
             self._rule = self._cluster.faults.add(user=self._user, resource=fault.resource, watch='hold')
         elif fault.kind is FaultKind.MISSED_STATE:
             self._rule = self._cluster.faults.add(user=self._user, watch='miss')
         elif fault.kind is FaultKind.POD_TIMING:
-            await stage.retime_pods(fault.pods)
-            stage.recorder.note_fault(fault.text)
+            await operator.retime_pods(fault.pods)
+            operator.recorder.note_fault(fault.text)
 
-    def after_steps(self, stage: Stage) -> None:
+    def after_steps(self, operator: OperatorRun) -> None:
         if self._kind is FaultKind.MISSED_STATE:
-            self._until_s = stage.recorder.now_s + 1
+            self._until_s = operator.recorder.now_s + 1
 
-    def _at_write(self, fault: Fault, write: WriteName, stage: Stage) -> faults.Fault:
+    def _at_write(self, fault: Fault, write: WriteName, operator: OperatorRun) -> faults.Fault:
         add = partial(
             self._cluster.faults.add,
             user=self._user,
@@ -77,15 +77,15 @@ class Injection:
             count=1,
         )
         if fault.kind is FaultKind.CRASH:
-            return add(applied=True, then=partial(stage.crash, fault.down_s))
+            return add(applied=True, then=partial(operator.crash, fault.down_s))
         if fault.status == HTTPStatus.CONFLICT:
             return add(conflict=True)
         return add(applied=fault.kind is FaultKind.LOST_ANSWER, status=fault.status)
 
-    def _lasts(self, stage: Stage) -> bool:
+    def _lasts(self, operator: OperatorRun) -> bool:
         """Note the fault when it has struck, and end it when its time is over. Returns whether that is pending."""
         rule = self._rule
-        recorder = stage.recorder
+        recorder = operator.recorder
         if rule is None or rule.time is None or self._fault is None or self._is_over:
             return False
         if not self._is_noted:
@@ -94,7 +94,7 @@ class Injection:
             recorder.note_news()
         if self._kind is FaultKind.LAG:
             self._until_s = rule.time.timestamp() + LAG_S
-        elif self._kind is FaultKind.PAST and stage.is_up and self._until_s is None:
+        elif self._kind is FaultKind.PAST and operator.is_up and self._until_s is None:
             self._until_s = recorder.now_s + PAST_S
         if self._until_s is None:
             return False

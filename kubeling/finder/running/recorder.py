@@ -11,7 +11,7 @@ from http import HTTPStatus
 from kcore.meta.objects import Obj, annotations_of, status_of
 from kubeling.finder.judging.records import Actor, Effect, Event, Key, Record, State
 from kubeling.finder.results import Severity
-from kubeling.finder.running.bench import Bench
+from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.objects import Tracker, is_election
 from kubeling.testing import Call, Process, Write
 from kubeling.testing.site import TESTER
@@ -35,7 +35,7 @@ _INTO_PODS = frozenset({'pods/exec', 'pods/portforward', 'pods/proxy', 'services
 class Recorder:
     """Collects the record of the present step."""
 
-    def __init__(self, cluster: Bench, state: State) -> None:
+    def __init__(self, cluster: FinderCluster, state: State) -> None:
         self._cluster = cluster
         self._tracker = Tracker(state)
         self._before = state
@@ -56,10 +56,10 @@ class Recorder:
         """Set when the run must end before it has settled."""
         self.news_s = self.now_s
         """The time of the last change."""
-        self.looks = 0
+        self.wakeups = 0
         """How many times the operator has woken up since the last change."""
-        self.signs: set[str] = set()
-        """What shows that the operator has started: `watch` and `lead`."""
+        self.start_marks: set[str] = set()
+        """What shows that the operator has started: `watch` and `election`."""
         self.watched: set[str] = set()
         self.batch_pods: dict[tuple[str, str], Obj] = {}
         """The running pods that are meant to finish, and have no annotation that says when."""
@@ -75,7 +75,7 @@ class Recorder:
 
     def note_news(self) -> None:
         self.news_s = self.now_s
-        self.looks = 0
+        self.wakeups = 0
 
     def note_fault(self, text: str, time_s: float = 0.0, revision: int = 0) -> None:
         revision = revision or self._cluster.faults.revision
@@ -92,7 +92,7 @@ class Recorder:
             self._writes_read += 1
             actor = self._actor(write)
             if actor == 'operator' and is_election(write):
-                self.signs.add('lead')
+                self.start_marks.add('election')
             if write.resource == 'pods':
                 self._note_pod(write)
             event = self._tracker.follow(write, actor)
@@ -170,11 +170,11 @@ class Recorder:
         if call.resource in _INTO_PODS:
             self._dials.append((time_s, f'{call.name} by {call.resource}'))
         if call.verb == 'watch':
-            self.signs.add('watch')
+            self.start_marks.add('watch')
             self.watched.add(call.resource)
         elif call.resource != 'leases':
             if time_s > self._last_call_s + LOOK_GAP_S:
-                self.looks += 1
+                self.wakeups += 1
             self._last_call_s = time_s
         key = Key(call.resource.partition('/')[0], call.namespace, call.name)
         most = LOOP_REQUESTS.get(call.verb, LOOP_READS)

@@ -8,12 +8,12 @@ from dataclasses import dataclass, field, replace
 from kubeling.finder.judging.baseline import Baseline, control_of, step_title
 from kubeling.finder.judging.comparison import compare, is_alarming, may_heal
 from kubeling.finder.judging.records import Effect, Record
-from kubeling.finder.model import Play, Step
+from kubeling.finder.model import RunPlan, Step
 from kubeling.finder.results import Trial
 from kubeling.finder.running.actions import StepRefused
-from kubeling.finder.running.forks import Judge, run_play
-from kubeling.finder.running.lead import Lead
-from kubeling.finder.running.stage import PATIENT, SETTLED, Quiet
+from kubeling.finder.running.first_run import FirstRun
+from kubeling.finder.running.forks import Judge, run_plan
+from kubeling.finder.running.operator import PATIENT, SETTLED, Quiet
 from kubeling.testing import run
 
 CONTROLS = 2
@@ -24,13 +24,13 @@ SEEDS_PER_TRIAL = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class TrialJob:
     """A trial to make, with what earlier ones have learned."""
 
     number: int
-    play: Play
+    plan: RunPlan
     controls: tuple[Record, ...]
-    """The known runs of the play's control."""
+    """The known runs of the plan's control."""
     confirmed: frozenset[str]
     """The ids of the effects that need no second run."""
 
@@ -43,31 +43,31 @@ class Outcome:
     run: Record | None = None
     """The record of an alarm."""
     controls: list[Record] = field(default_factory=list)
-    """The new runs of the play's control."""
+    """The new runs of the plan's control."""
     confirmed: frozenset[str] = frozenset()
     """The ids of the effects that two runs have shown."""
     runs: int = 0
 
 
-def planned(play: Play, steps: tuple[Step, ...]) -> Trial:
-    return Trial(play.kind, step_title(play, steps), play.fault.text if play.fault else 'no fault', 'not tried')
+def planned(plan: RunPlan, steps: tuple[Step, ...]) -> Trial:
+    return Trial(plan.kind, step_title(plan, steps), plan.fault.text if plan.fault else 'no fault', 'not tried')
 
 
-def make_trial(lead: Lead, baseline: Baseline, order: Order) -> Outcome:
-    return _Examination(lead, baseline, order).make()
+def make_trial(first: FirstRun, baseline: Baseline, job: TrialJob) -> Outcome:
+    return _TrialRuns(first, baseline, job).make()
 
 
-class _Examination:
-    def __init__(self, lead: Lead, baseline: Baseline, order: Order) -> None:
-        self._lead = lead
+class _TrialRuns:
+    def __init__(self, first: FirstRun, baseline: Baseline, job: TrialJob) -> None:
+        self._first = first
         self._baseline = baseline
-        self._order = order
-        self._outcome = Outcome(planned(order.play, baseline.steps))
+        self._job = job
+        self._outcome = Outcome(planned(job.plan, baseline.steps))
 
     def make(self) -> Outcome:
         outcome = self._outcome
         began_s = _cpu_s()
-        record = self._run(self._order.play, self._judge)
+        record = self._run(self._job.plan, self._judge)
         outcome.trial = replace(outcome.trial, cpu_s=_cpu_s() - began_s, outcome='passed' if record else 'not reached')
         effects = self._controlled(record) if record else []
         if effects and self._confirms(effects):
@@ -78,40 +78,40 @@ class _Examination:
         return outcome
 
     def _judge(self, record: Record) -> list[Effect]:
-        play = self._order.play
-        controls = [*self._baseline.controls(play), *self._order.controls, *self._outcome.controls]
-        return compare(record, controls, self._baseline.names, play.kind)
+        plan = self._job.plan
+        controls = [*self._baseline.controls(plan), *self._job.controls, *self._outcome.controls]
+        return compare(record, controls, self._baseline.names, plan.kind)
 
     def _controlled(self, record: Record) -> list[Effect]:
-        """The effects that remain when the play has also been run without its fault."""
+        """The effects that remain when the plan has also been run without its fault."""
         effects = self._judge(record)
-        for known in range(len(self._order.controls), CONTROLS):
-            if not effects or (not is_alarming(effects) and effects[0].id in self._order.confirmed):
+        for known in range(len(self._job.controls), CONTROLS):
+            if not effects or (not is_alarming(effects) and effects[0].id in self._job.confirmed):
                 break
             is_long = may_heal(effects) and known == CONTROLS - 1  # time alone may have made the difference
-            control = self._run(control_of(self._order.play), PATIENT if is_long else SETTLED)
+            control = self._run(control_of(self._job.plan), PATIENT if is_long else SETTLED)
             if control:
                 self._outcome.controls.append(control)
             effects = self._judge(record)
         return effects
 
     def _confirms(self, effects: list[Effect]) -> bool:
-        if effects[0].id in self._order.confirmed:
+        if effects[0].id in self._job.confirmed:
             return True
         for _ in range(CONFIRMATIONS if is_alarming(effects) else 1):
-            again = self._run(self._order.play, self._judge)
+            again = self._run(self._job.plan, self._judge)
             repeated = {effect.id for effect in self._judge(again)} if again else set()
             if effects[0].id in repeated:
                 self._outcome.confirmed = frozenset(repeated & {effect.id for effect in effects})
                 return True
         return False
 
-    def _run(self, play: Play, ending: Judge | Quiet) -> Record | None:
+    def _run(self, plan: RunPlan, ending: Judge | Quiet) -> Record | None:
         outcome = self._outcome
         outcome.runs += 1
-        seed = self._lead.setup.seed + (self._order.number + 1) * SEEDS_PER_TRIAL + outcome.runs
+        seed = self._first.setup.seed + (self._job.number + 1) * SEEDS_PER_TRIAL + outcome.runs
         try:
-            return run(run_play(self._lead, self._baseline.names, play, seed, ending))
+            return run(run_plan(self._first, self._baseline.names, plan, seed, ending))
         except StepRefused as e:
             outcome.trial = replace(outcome.trial, detail=f'the step was refused: {e}')
             return None

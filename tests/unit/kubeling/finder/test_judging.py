@@ -131,7 +131,7 @@ def test_a_stale_cache_excuses_a_passing_child(kind: FaultKind, severity: str) -
 def test_the_plan_begins_with_a_crash_in_each_step_and_puts_repeats_off() -> None:
     created = run('services/a', 'services/b')
     baseline = Baseline((STEP,) * 3, ((created, run('-services/a', after=created), run('services/a')),), Names())
-    assert [(play.start, play.fault and play.fault.text) for play in plan_faults(baseline, (), [FaultKind.CRASH])] == [
+    assert [(plan.start, plan.fault and plan.fault.text) for plan in plan_faults(baseline, (), [FaultKind.CRASH])] == [
         (0, 'a crash after create services/a'),
         (1, 'a crash after delete services/a'),
         (0, 'a crash after create services/b'),
@@ -143,11 +143,11 @@ def test_alarms_share_a_finding_until_a_run_without_the_fault_shows_their_effect
     control = run('services/a', 'services/b', 'services/c')
     baseline = Baseline((STEP,), ((control,),), Names())
     tally = Tally(baseline, plan_faults(baseline, (), [FaultKind.CRASH]))
-    *orders, last = tally.orders()
+    *jobs, last = tally.jobs()
     faulted = run('services/a', 'services/b')
     ids = frozenset(effect.id for effect in compare(faulted, [control], Names()))
-    for order in orders:
-        tally.add(order, Outcome(tally.trials[order.number], faulted, confirmed=ids))
+    for job in jobs:
+        tally.add(job, Outcome(tally.trials[job.number], faulted, confirmed=ids))
     (finding,) = (finding_of(group, Names()) for group in grouped(tally.alarms))
     assert finding.id == 'missing-services-549f16'  # files of accepted findings keep it
     assert (finding.severity, len(finding.trials)) == (Severity.STUCK, 2)

@@ -10,9 +10,9 @@ from kubeling.finder.inputs import derived
 from kubeling.finder.judging.records import Record, State
 from kubeling.finder.model import Setup, Step, short, target_of
 from kubeling.finder.running.actions import StepRefused
-from kubeling.finder.running.bench import Bench
+from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.objects import Tracker
-from kubeling.finder.running.stage import SETTLED, Quiet, Stage, staged
+from kubeling.finder.running.operator import SETTLED, OperatorRun, Quiet, run_operator
 from kubeling.testing import Snapshot
 
 CHILDREN = ('services', 'configmaps', 'deployments.apps', 'statefulsets.apps', 'daemonsets.apps', 'jobs.batch', 'pods')
@@ -28,14 +28,14 @@ class Checkpoint:
 
 
 @dataclass(slots=True)
-class Lead:
+class FirstRun:
     """What the first run leaves to the others."""
 
     setup: Setup
     start: Record
     """The record of the operator's start, before the first step."""
     user: str
-    signs: frozenset[str]
+    start_marks: frozenset[str]
     watched: set[str]
     remarks: list[str]
     steps: list[Step] = field(default_factory=list)
@@ -50,11 +50,11 @@ class Lead:
         return any(record.is_cut for record in (self.start, *self.records))
 
 
-async def run_lead(
+async def run_first(
     setup: Setup, steps: Sequence[Step], samples: Sequence[Obj], on_step: Callable[[], None], quiet: Quiet = SETTLED
-) -> Lead:
-    """Install the operator, and play the steps, or else those that the samples give. Raises UsageError."""
-    cluster = Bench(
+) -> FirstRun:
+    """Install the operator, and run the steps, or else those that the samples give. Raises UsageError."""
+    cluster = FinderCluster(
         nodes=setup.nodes,
         seed=setup.seed,
         kubernetes=setup.kubernetes,
@@ -68,96 +68,103 @@ async def run_lead(
         installed = Tracker({})
         for write in cluster.writes:
             installed.follow(write, 'scenario' if write.verb == 'create' else 'cluster')
-        async with staged(cluster, setup, installed.state) as stage:
-            await stage.settle(SETTLED)
-            stage.signs = frozenset(stage.recorder.signs)
-            remarks += stage.process.limits
-            lead = Lead(setup, await stage.record(), stage.process.user, stage.signs, stage.recorder.watched, remarks)
-            director = _Director(stage, lead, on_step, quiet)
+        async with run_operator(cluster, setup, installed.state) as operator:
+            await operator.settle(SETTLED)
+            operator.start_marks = frozenset(operator.recorder.start_marks)
+            remarks += operator.process.limits
+            first = FirstRun(
+                setup,
+                await operator.record(),
+                operator.process.user,
+                operator.start_marks,
+                operator.recorder.watched,
+                remarks,
+            )
+            chooser = _StepChooser(operator, first, on_step, quiet)
             if steps:
-                await director.follow(steps)
+                await chooser.follow(steps)
             else:
-                await director.derive(samples)
-            lead.checkpoints.append(director.checkpoint())
-            return lead
+                await chooser.derive(samples)
+            first.checkpoints.append(chooser.checkpoint())
+            return first
 
 
-class _Director:
-    """Plays the steps of the first run, and adds them to the `Lead`."""
+class _StepChooser:
+    """Runs the steps of the first run, and adds them to the `FirstRun`."""
 
-    def __init__(self, stage: Stage, lead: Lead, on_step: Callable[[], None], quiet: Quiet) -> None:
-        self._stage = stage
-        self._lead = lead
+    def __init__(self, operator: OperatorRun, first: FirstRun, on_step: Callable[[], None], quiet: Quiet) -> None:
+        self._operator = operator
+        self._first = first
         self._on_step = on_step
         self._quiet = quiet
 
     def checkpoint(self) -> Checkpoint:
-        self._stage.recorder.read()
-        return Checkpoint(self._stage.cluster.snapshot(), dict(self._stage.recorder.state))
+        self._operator.recorder.read()
+        return Checkpoint(self._operator.cluster.snapshot(), dict(self._operator.recorder.state))
 
     async def follow(self, steps: Sequence[Step]) -> None:
         for step in steps:
-            if not await self._play(step, self._lead.refusals):
+            if not await self._add(step, self._first.refusals):
                 return
 
     async def derive(self, samples: Sequence[Obj]) -> None:
         """Create all samples, since they may refer to each other. Then exercise the first of each kind."""
-        lead = self._lead
+        first = self._first
         chosen: dict[str, Obj] = {}
         for sample in samples:
-            if await self._play(derived.creation(sample), lead.refusals) and name_of(sample):
+            if await self._add(derived.creation(sample), first.refusals) and name_of(sample):
                 chosen.setdefault(sample['kind'], sample)
-        if not any(record.writes for record in lead.records):
+        if not any(record.writes for record in first.records):
             return
         for sample in chosen.values():
             await self._change(sample, int)
             await self._change(sample, bool)
         for sample in reversed(chosen.values()):
-            await self._play(derived.deletion(sample), lead.remarks)
-            await self._play(derived.creation(sample, again=True), lead.remarks)
+            await self._add(derived.deletion(sample), first.remarks)
+            await self._add(derived.creation(sample, again=True), first.remarks)
         for sample in chosen.values():
             await self._delete_child(sample)
 
-    async def _play(self, step: Step, refusals: list[str]) -> Record | None:
-        if self._stage.is_cut:
+    async def _add(self, step: Step, refusals: list[str]) -> Record | None:
+        if self._operator.is_cut:
             return None
         checkpoint = self.checkpoint()
         try:
-            record = await self._stage.play(step, self._quiet)
+            record = await self._operator.run_step(step, self._quiet)
         except StepRefused as e:
             refusals.append(f'The cluster refused "{step.title}": {e}')
             return None
-        self._lead.steps.append(step)
-        self._lead.records.append(record)
-        self._lead.checkpoints.append(checkpoint)
+        self._first.steps.append(step)
+        self._first.records.append(record)
+        self._first.checkpoints.append(checkpoint)
         self._on_step()
         return record
 
     async def _change(self, sample: Obj, kind: type[int]) -> None:
         """Keep the first change that the cluster accepts and the operator acts on."""
-        lead = self._lead
-        has_children = any(record.has_reaction for record in lead.records)
+        first = self._first
+        has_children = any(record.has_reaction for record in first.records)
         candidates = derived.changes(sample, kind)
         for change, back in candidates:
-            first = len(lead.steps)
-            record = await self._play(change, [])
+            kept = len(first.steps)
+            record = await self._add(change, [])
             if record is None:
                 continue
-            undone = await self._play(back, [])
+            undone = await self._add(back, [])
             is_acted_on = record.has_reaction if has_children else bool(record.writes)
             has_trouble = undone is None or undone.problems or record.problems or record.awaited or record.forbidden
             if is_acted_on or has_trouble:
                 return
-            del lead.steps[first:], lead.records[first:], lead.checkpoints[first:]
-        if candidates and not self._stage.is_cut:
+            del first.steps[kept:], first.records[kept:], first.checkpoints[kept:]
+        if candidates and not self._operator.is_cut:
             what = 'flag' if kind is bool else 'number'
             name = short(target_of(sample))
-            lead.remarks.append(f'No step changes a {what} of {name}: those tried were refused or had no effect.')
+            first.remarks.append(f'No step changes a {what} of {name}: those tried were refused or had no effect.')
 
     async def _delete_child(self, sample: Obj) -> None:
-        state = self._stage.recorder.state
+        state = self._operator.recorder.state
         own = {uid for uid, item in state.items() if item.creator == 'scenario' and item.key.name == name_of(sample)}
         children = [item.key for item in state.values() if own & set(item.owners) and item.key.resource in CHILDREN]
         if children:
             key = min(children, key=lambda key: CHILDREN.index(key.resource))
-            await self._play(derived.child_deletion(sample, key.resource, key.namespace), self._lead.remarks)
+            await self._add(derived.child_deletion(sample, key.resource, key.namespace), self._first.remarks)

@@ -16,7 +16,7 @@ POD_DEFAULTS = {'start-delay': '2', 'stop-for': '2'}
 """Real pods never start or stop in no time."""
 
 
-class Bench(Cluster):
+class FinderCluster(Cluster):
     """A cluster that shows its journal as it grows."""
 
     def writes_from(self, first: int) -> list[Write]:

@@ -16,14 +16,14 @@ from kubeling.finder.judging.records import Effect, Record, State
 from kubeling.finder.model import Setup, Step, target_of
 from kubeling.finder.results import Severity
 from kubeling.finder.running.actions import StepRefused, attempt, unmet
-from kubeling.finder.running.bench import Bench
+from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.recorder import Recorder
 from kubeling.testing import Process
 
 BATCH_S = 10
 """How long a pod runs that is meant to finish, unless its script says so."""
 START_S = 200.0
-"""The longest wait for a started operator to watch and to lead. Leases of 137 s are common."""
+"""The longest wait for a started operator to watch and to win its election. Leases of 137 s are common."""
 PRECONDITION_S = 120.0
 SETTLE_S = 1_800.0
 """A step in which objects change for longer than this does not settle."""
@@ -34,11 +34,11 @@ SLACK_S = 10.0
 
 
 class Quiet(NamedTuple):
-    """How long nothing must change: `most_s`, or only `least_s` if the operator has looked so many times."""
+    """How long nothing must change: `most_s`, or only `least_s` if the operator has woken up so many times."""
 
     least_s: float
     most_s: float
-    looks: int = 0
+    wakeups: int = 0
 
 
 BRIEF = Quiet(3, 3)
@@ -48,15 +48,15 @@ PATIENT = Quiet(120, 1_100, 12)
 """controller-runtime backs off for up to 1,000 s."""
 
 
-class Stage:
+class OperatorRun:
     """A running operator, with the record of its present step."""
 
-    def __init__(self, cluster: Bench, setup: Setup, process: Process, recorder: Recorder) -> None:
+    def __init__(self, cluster: FinderCluster, setup: Setup, process: Process, recorder: Recorder) -> None:
         self.cluster = cluster
         self.process = process
         self.recorder = recorder
-        self.signs = frozenset({'watch'})
-        """The recorder's signs that this operator shows once it has started."""
+        self.start_marks = frozenset({'watch'})
+        """The recorder's marks that this operator shows once it has started."""
         self.is_disturbed: Callable[[], bool] = lambda: False
         """Called as time passes. No quiet time counts while it returns true."""
         self._setup = setup
@@ -72,7 +72,7 @@ class Stage:
     @property
     def is_up(self) -> bool:
         is_late = self.recorder.now_s > self._started_s + START_S
-        return self.process.running and (self.signs <= self.recorder.signs or is_late)
+        return self.process.running and (self.start_marks <= self.recorder.start_marks or is_late)
 
     def crash(self, down_s: float) -> None:
         self.process.kill()
@@ -119,8 +119,8 @@ class Stage:
         record = self.recorder.record(self.process)
         return replace(record, problems=(*record.problems, *failures))
 
-    async def play(self, step: Step, quiet: Quiet = SETTLED) -> Record:
-        """Play a step without a fault, and return its own record. Raises StepRefused."""
+    async def run_step(self, step: Step, quiet: Quiet = SETTLED) -> Record:
+        """Run a step without a fault, and return its own record. Raises StepRefused."""
 
         async def is_sound() -> bool:
             problems = (await self.record(step)).problems
@@ -140,8 +140,8 @@ class Stage:
     def _is_quiet(self, quiet: Quiet) -> bool:
         recorder = self.recorder
         quiet_s = recorder.now_s - recorder.news_s - (0 if quiet is BRIEF else self._pod_s)
-        has_looked = recorder.looks >= quiet.looks or not self.process.virtual
-        return quiet_s >= (quiet.least_s if has_looked else quiet.most_s)
+        has_woken = recorder.wakeups >= quiet.wakeups or not self.process.virtual
+        return quiet_s >= (quiet.least_s if has_woken else quiet.most_s)
 
     async def _tick(self) -> None:
         """Let a little time pass, and do what a kubelet would."""
@@ -173,7 +173,7 @@ class Stage:
         if recorder.now_s >= self._restart_s:
             self._restart_s = math.inf
             self._started_s = recorder.now_s
-            recorder.signs.clear()
+            recorder.start_marks.clear()
             recorder.note_fault('the operator starts again')
             await self.process.restart()
             recorder.note_news()
@@ -195,7 +195,7 @@ def _longest_s(*pod_scripts: Mapping[str, str]) -> float:
 
 
 @asynccontextmanager
-async def staged(cluster: Bench, setup: Setup, state: State) -> AsyncIterator[Stage]:
+async def run_operator(cluster: FinderCluster, setup: Setup, state: State) -> AsyncIterator[OperatorRun]:
     """Run the operator during the block. Raises UsageError."""
     recorder = Recorder(cluster, state)
     installation = setup.installation
@@ -211,6 +211,6 @@ async def staged(cluster: Bench, setup: Setup, state: State) -> AsyncIterator[St
         echo=False,
     ) as process:
         try:
-            yield Stage(cluster, setup, process, recorder)
+            yield OperatorRun(cluster, setup, process, recorder)
         finally:
             process.kill()
