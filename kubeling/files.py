@@ -9,6 +9,9 @@ from pathlib import Path
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
 
+LAUNCHER_HEAD = b'#!/bin/sh\n# Written by Kubeling.\n'
+LAUNCHER_BYTES_MAX = 64 * 1024
+
 
 def read(path: Path) -> bytes:
     """Read a file that the command line names. Raises CommandError."""
@@ -35,3 +38,9 @@ def user_folder(variable: str, default: str) -> Path:
     """Kubeling's folder in one of the user's directories. Source: the XDG Base Directory Specification."""
     named = os.environ.get(variable, '')
     return (Path(named) if os.path.isabs(named) else Path.home() / default) / 'kubeling'
+
+
+def is_launcher(path: Path, env: Env) -> bool:
+    """Whether a file is one of the scripts that run Kubeling under another program's name."""
+    is_short = path.is_file() and path.stat().st_size <= LAUNCHER_BYTES_MAX
+    return is_short and env.disk.read(path).startswith(LAUNCHER_HEAD)

@@ -62,7 +62,7 @@ class _Group(SummarizedGroup):
         except click.UsageError as e:
             path = (e.ctx or ctx).command_path.removeprefix('kctl ')
             warn(f"{e.format_message()}\nThis is Kubeling's docker. See '{path} --help'.")
-            return MISUSE if 'flag' in e.format_message() else 1
+            return 1 if isinstance(e, click.MissingParameter) else MISUSE
         except (CommandError, ClusterError) as e:
             warn(f'Error: {e}')
             return MISUSE if ctx.invoked_subcommand == 'run' else 1

@@ -128,6 +128,7 @@ def _network_verb(verb: str, summary: str) -> Verb:
 start = NAMES(Verb('start', callback=partial(_change, 'start'), help='Start registries again.'))
 stop = NAMES(Verb('stop', callback=partial(_change, 'stop'), help='Stop registries.'))
 rm = FORCE(NAMES(Verb('rm', callback=partial(_change, 'rm'), help='Remove registries with their images.')))
+click.option('-v', '--volumes', is_flag=True, hidden=True, expose_value=False)(rm)
 connect = _network_verb('connect', "Let nodes and pods resolve a registry's name.")
 disconnect = _network_verb('disconnect', "Withdraw a registry's name from nodes and pods.")
 

@@ -13,6 +13,7 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
+from kcore.ip import join_address
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.session import Flags, Session, Verb, say, warn
 from knode.images.registry.keyring import Login
@@ -35,8 +36,9 @@ PLATFORM = click.option('--platform', default='', metavar='linux/ARCH', help='Fa
 
 
 def configured_registries(session: Session) -> list[Registries]:
-    """The settings of the current cluster, if it is on this machine, and of the user's own file."""
+    """The settings of the current cluster if it is on this machine, of the user's file, and of `docker run`."""
     from kctl.verbs.lib.settings import user_defaults  # noqa: PLC0415 — most commands ask no registry
+    from kubeling.cluster.compat.docker import registries  # noqa: PLC0415
     from kubeling.cluster.directory import supervisors  # noqa: PLC0415
     from kubeling.cluster.settings.layout import Layout  # noqa: PLC0415
 
@@ -48,9 +50,8 @@ def configured_registries(session: Session) -> list[Registries]:
     except ClusterError as e:
         raise CommandError(str(e)) from None
     found = [Registries(settings.registry_mirrors, settings.insecure_registries) for settings in sources]
-    if AS_DOCKER in click.get_current_context().meta:
-        found.append(Registries(insecure=['127.0.0.0/8']))  # scripts give their registry a name in /etc/hosts
-    return found
+    named = {join_address(one.name, one.port): one.port for one in registries.every(env) if one.process(env)}
+    return [*found, Registries(local_ports=named)]
 
 
 def local_images(*, quiet: bool = False) -> AbstractContextManager[local.LocalImages]:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from knode.images.reference import DOCKER_HUB
@@ -24,6 +24,8 @@ class Registries:
     always_pull: bool = False
     configured: Callable[[], Sequence[Registries]] = tuple
     """Reads further settings, whose mirrors are tried after these. Only a command that asks a registry calls it."""
+    local_ports: Mapping[str, int] = field(default_factory=dict)
+    """The hosts in image names that stand for a port of localhost."""
 
     def client(self, cache: Cache, progress: Progress) -> Remote:
         from knode.images.registry.hosts import Hosts  # noqa: PLC0415
@@ -35,4 +37,5 @@ class Registries:
             host, _, url = mirror.rpartition('=')
             mirrors[host or DOCKER_HUB] = f'{mirrors.get(host or DOCKER_HUB, "")} {url}'
         insecure = [host for source in sources for host in source.insecure]
-        return Remote(cache, Hosts.of(mirrors, insecure), progress)
+        local_ports = {host: port for source in sources for host, port in source.local_ports.items()}
+        return Remote(cache, Hosts.of(mirrors, insecure), progress, local_ports)

@@ -8,9 +8,9 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from email.utils import parsedate_to_datetime
 from functools import partial
 from typing import Any, TypeVar
@@ -54,6 +54,7 @@ class Remote:
     cache: Cache
     hosts: Hosts
     progress: Progress
+    local_ports: Mapping[str, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         structlog.configure(processors=[self._log])
@@ -79,6 +80,8 @@ class Remote:
         return [Repository(web, endpoint, name.repository, login, keyring, pushing=pushing) for login in logins]
 
     def _endpoints(self, name: Reference) -> tuple[Endpoint, ...]:
+        if name.host in self.local_ports:
+            return (Endpoint(URL(f'http://localhost:{self.local_ports[name.host]}'), name.host),)
         try:
             return self.hosts.endpoints(name.host)
         except ValueError as e:

@@ -17,7 +17,7 @@ from kclient.blocking.errors import CommandError
 from kubeling.text.govalues import FUNCTIONS, MISSING, Map, printed
 
 _STRING = r'"(?:[^"\\]|\\.)*"|`[^`]*`'
-_ACTION = re.compile(rf'(?:\s*\{{\{{-\s|\{{\{{)((?:{_STRING}|[^"`])*?)(?:\s-\}}\}}\s*|\}}\}})')
+_ACTION = re.compile(rf'\{{\{{(-\s)?((?:{_STRING}|[^"`])*?)(\s-)?\}}\}}')
 _TOKEN = re.compile(rf'{_STRING}|:=|\)[\w.]*|[\w$.-]+|\S')
 _CONSTANTS = {'true': True, 'false': False, 'nil': None}
 _BLOCKS = ('if', 'with', 'range')
@@ -39,7 +39,7 @@ class _Action:
 def render(template: str, value: object) -> str:
     """Apply a template to a value. Raises CommandError."""
     try:
-        parts, end = _parse(deque(_ACTION.split(template)))
+        parts, end = _parse(deque(_split(template)))
         if end:
             raise ValueError(f'unexpected {end[0]}')
         return ''.join(_run(parts, {'': value, '$': value}))
@@ -47,14 +47,27 @@ def render(template: str, value: object) -> str:
         raise CommandError(f'template parsing error: {e}') from None
 
 
+def _split(template: str) -> Iterator[str]:
+    """The texts, with the actions between them. A hyphen at the braces removes the blanks outside."""
+    rest = template
+    while '{{' in rest:
+        found = _ACTION.match(rest, rest.index('{{'))
+        if found is None:
+            raise ValueError('unclosed action')
+        text = rest[: found.start()]
+        yield text.rstrip() if found[1] else text
+        yield found[2]
+        rest = rest[found.end() :]
+        if found[3]:
+            rest = rest.lstrip()
+    yield rest
+
+
 def _parse(pieces: deque[str]) -> tuple[list[str | _Action], list[str]]:
     """Read texts and actions, which alternate. Returns them, and the words of the `else` or `end` that follows."""
     parts: list[str | _Action] = []
     while True:
-        text = pieces.popleft()
-        if '{{' in text:
-            raise ValueError('unclosed action')
-        parts.append(text)
+        parts.append(pieces.popleft())
         if not pieces:
             return parts, []
         action = pieces.popleft()
@@ -136,7 +149,7 @@ def _command(words: deque[str], variables: Variables, piped: list[object]) -> ob
         return arguments[0]
     try:
         return FUNCTIONS[name](*arguments, *piped)
-    except (TypeError, LookupError, AttributeError):
+    except (TypeError, LookupError, AttributeError, OverflowError):
         raise ValueError(f'error calling {name}: wrong arguments {printed([*arguments, *piped])}') from None
 
 

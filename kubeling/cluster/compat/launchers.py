@@ -10,18 +10,12 @@ from pathlib import Path
 
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
-
-HEAD = b'#!/bin/sh\n# Written by Kubeling.\n'
-BYTES_MAX = 64 * 1024
+from kubeling.files import LAUNCHER_HEAD, is_launcher
 
 
 def module(name: str, *args: str) -> list[str]:
     """The command that runs a module with this Python, whatever the working directory holds."""
     return [sys.executable, '-P', '-m', name, *args]
-
-
-def is_launcher(path: Path, env: Env) -> bool:
-    return path.is_file() and path.stat().st_size <= BYTES_MAX and env.disk.read(path).startswith(HEAD)
 
 
 def write(folder: Path, commands: Mapping[str, Sequence[str]], env: Env) -> None:
@@ -34,4 +28,6 @@ def write(folder: Path, commands: Mapping[str, Sequence[str]], env: Env) -> None
             raise CommandError(f'{path} exists, and Kubeling did not write it; delete it, or name another directory')
     env.disk.mkdir(folder, 0o755)
     for name, command in commands.items():
-        env.disk.replace(folder / name, HEAD + os.fsencode(f'exec {shlex.join(command)} "$@"\n'), 0o755, sync=False)
+        env.disk.replace(
+            folder / name, LAUNCHER_HEAD + os.fsencode(f'exec {shlex.join(command)} "$@"\n'), 0o755, sync=False
+        )

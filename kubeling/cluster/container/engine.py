@@ -7,8 +7,11 @@ import os
 import shutil
 import subprocess
 from dataclasses import dataclass
+from pathlib import Path
 
+from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
+from kubeling.files import is_launcher
 
 ANSWER_S = 20.0
 """How long an engine may take to describe itself."""
@@ -24,10 +27,18 @@ class Engine:
 
     @property
     def is_installed(self) -> bool:
-        return shutil.which(self.program) is not None
+        return shutil.which(self.program) is not None and not self.is_stand_in
+
+    @property
+    def is_stand_in(self) -> bool:
+        """Whether the program is that of `kctl kind env`."""
+        path = shutil.which(self.program)
+        return path is not None and is_launcher(Path(path), Env.real())
 
     def run(self, *arguments: str, timeout_s: float | None = None) -> str:
         """Run a command of the engine, and return its output."""
+        if self.is_stand_in:
+            raise ClusterError(f'the {self.program} of `kctl kind env` runs no containers; use a shell without it.')
         if not self.is_installed:
             raise ClusterError(f'{self.program} is not on the PATH.')
         command = f'`{self.program} {arguments[0]}`'

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import random
+from contextlib import suppress
+
 import pytest
 
 from kclient.blocking.errors import CommandError
 from kubeling.text import formats
 from kubeling.text.gotemplate import render
-from kubeling.text.govalues import Map
+from kubeling.text.govalues import FUNCTIONS, Map
 
 VALUE = {'Id': 'abc', 'Up': True, 'Tags': ['a:1', 'b'], 'Nets': [{'Net': 'x'}], 'Labels': Map({'z': '1', 'a.b': '2'})}
 
@@ -54,3 +57,17 @@ def test_a_mistake_in_a_template_is_named(template, error):
 def test_a_table_has_headings_also_without_rows(rows):
     lines = formats.listed(rows, {'ID': 'IMAGE ID'}, r'table {{.ID}}\t{{.State}}')
     assert lines == ['IMAGE ID   STATE', '1          up'][: 1 + len(rows)]
+
+
+def test_a_random_template_gives_a_text_or_an_error_of_the_command():
+    rng = random.Random(1)
+    syntax = (
+        'if with range else end ( ) ).Id | := , $a $ . .Id .Tags .Labels .Labels.no nil -1 1e999 "%d" "" " ` - }}{{'
+    )
+    words = [*FUNCTIONS, *syntax.split()]
+    texts = set()
+    for _ in range(5000):
+        action = ' '.join(rng.choices(words, k=rng.randrange(5)))
+        with suppress(CommandError):
+            texts.add(render('{{' + action + rng.choice(['}}', '}}{{.}}{{end}}']), VALUE))
+    assert len(texts) > 20, texts

@@ -183,18 +183,23 @@ def network(text: str, kubeconfigs: Sequence[Path], env: Env) -> Obj:
     """Describe kind's network. Scripts take addresses for load balancers from its subnet, so it is the range of those.
 
     Each cluster has its own range. That of the current context is shown, or else that of the first cluster.
+    The gateway is the address at which pods reach the programs of the machine.
     """
     check_network(text)
     members = [container for container in every(env) if container.address and container.is_running]
-    blocks = {one.subject.layout.data: one.subject.layout.block for one in members if isinstance(one.subject, KindNode)}
+    layouts = {one.subject.layout.data: one.subject.layout for one in members if isinstance(one.subject, KindNode)}
     current = supervisors.data_of(kubeconfigs, None, env)
-    block = blocks[current] if current in blocks else next(iter(blocks.values()), 0)
+    layout = layouts[current] if current in layouts else next(iter(layouts.values()), Layout(Path()))
+    addresses = {
+        'Subnet': f'127.{ADDRESSES["load balancers"] + layout.block}.0.0/16',
+        'Gateway': layout.node_address(1),
+    }
     return {
         'Name': NETWORK,
         'Id': id_of(NETWORK),
         'Scope': 'local',
         'Driver': 'bridge',
         'EnableIPv6': False,
-        'IPAM': {'Driver': 'default', 'Config': [{'Subnet': f'127.{ADDRESSES["load balancers"] + block}.0.0/16'}]},
+        'IPAM': {'Driver': 'default', 'Config': [addresses]},
         'Containers': Map({id_of(one.name): {'Name': one.name, 'IPv4Address': f'{one.address}/8'} for one in members}),
     }

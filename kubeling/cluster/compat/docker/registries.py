@@ -29,6 +29,7 @@ from knode.node.registry_names import NAME
 from kubeling.cluster.compat import launchers
 from kubeling.cluster.compat.kind import clusters
 from kubeling.cluster.directory import processes
+from kubeling.cluster.settings.layout import ADDRESSES
 from kubeling.files import user_folder
 
 NETWORK = 'kind'
@@ -36,6 +37,9 @@ FILE = 'registry.json'
 VERSION = 1
 STOP_S = 10.0
 """How long a registry has to end before it is killed."""
+_THIRD_OCTETS = range(224, 240)
+_LAST_OCTETS = range(1, 129)
+"""With the 32 blocks of the nodes' addresses, these octets give an address for each port."""
 
 
 def _home() -> Path:
@@ -67,9 +71,9 @@ class Registry:
     @property
     def address(self) -> str:
         """A loopback address that pods reach and no node has. It follows from the port, so it is unique too."""
-        block, rest = divmod(self.port, 16 * 128)
-        high, low = divmod(rest, 128)
-        return f'127.{128 + block}.{224 + high}.{1 + low}'
+        rest, last = divmod(self.port, len(_LAST_OCTETS))
+        block, third = divmod(rest, len(_THIRD_OCTETS))
+        return f'127.{ADDRESSES["nodes"] + block}.{_THIRD_OCTETS[third]}.{_LAST_OCTETS[last]}'
 
     @property
     def _name_file(self) -> Path:

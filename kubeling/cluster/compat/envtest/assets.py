@@ -10,7 +10,7 @@ from pathlib import Path
 
 from kcore.env import Env
 from kubeling.cluster.compat import launchers
-from kubeling.files import user_folder
+from kubeling.files import is_launcher, user_folder
 
 VARIABLE = 'ENVTEST_K8S_VERSION'
 _MINOR = r'v?1\.(\d{1,3})\b'
@@ -60,5 +60,5 @@ def write(folder: Path | None, release: str, switch: str, env: Env) -> dict[str,
 def _kubectl(env: Env) -> list[str]:
     """The user's kubectl, or else kctl. One of our scripts on the PATH would end up calling itself."""
     found = shutil.which('kubectl')
-    is_real = found and not launchers.is_launcher(Path(found), env)
+    is_real = found and not is_launcher(Path(found), env)
     return [os.path.abspath(found)] if found and is_real else launchers.module('kctl')

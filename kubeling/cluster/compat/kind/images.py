@@ -7,18 +7,14 @@ import subprocess
 from pathlib import Path
 
 from kclient.blocking.errors import CommandError
-from kcore.env import Env
-from kubeling.cluster.compat import launchers
+from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.settings.model import ENGINES
 
 
 def engine_with(image: str) -> str | None:
     """The first container engine that has the image. One whose daemon does not run has none."""
-    for engine in ENGINES:
-        program = shutil.which(engine)
-        if program is None:
-            continue
-        if launchers.is_launcher(Path(program), Env.real()):  # a script's `docker build` has used Kubeling's builder
+    for engine in filter(shutil.which, ENGINES):
+        if Engine(engine).is_stand_in:  # a script's `docker build` has used Kubeling's builder
             return None
         if _run(engine, 'image', 'inspect', image).returncode == 0:
             return engine

@@ -10,6 +10,7 @@ import pytest
 
 from kubeling.cluster.compat.docker import registries
 from kubeling.cluster.compat.kind import images
+from kubeling.cluster.container.engine import Engine
 from tests.support.kubeling.kind import ENV
 from tests.support.ports import free_port
 
@@ -35,7 +36,7 @@ def test_a_registry_keeps_its_images_over_a_stop_and_ends_with_its_removal(docke
     docker(f'stop {container_id}')
     assert docker(state).out == 'false null\n'
     docker(run)
-    assert digest in docker(f'pull {name}').out
+    assert digest in docker(f'pull store:{port}/app:1').out
     docker('network connect kind store')
     assert docker("network inspect kind -f '{{range .Containers}}{{.Name}}{{end}}'").out == 'store\n'
     [registry] = registries.every(ENV)
@@ -49,7 +50,8 @@ def test_nodes_are_listed_with_the_labels_of_kind(docker):
     assert docker('ps -q').out == ''
     labels = '-f label=io.x-k8s.kind.cluster -f label=io.x-k8s.kind.role=worker'
     assert docker(f'container ls -a {labels} --format {{{{.Names}}}}').out == 'one-worker\n'
-    assert json.loads(docker('inspect kind').out)[0]['IPAM']['Config'] == [{'Subnet': '127.192.0.0/16'}]
+    [network] = json.loads(docker('inspect kind').out)
+    assert network['IPAM']['Config'] == [{'Subnet': '127.192.0.0/16', 'Gateway': '127.128.0.1'}]
 
 
 @pytest.mark.parametrize(
@@ -108,5 +110,6 @@ def test_the_environment_leaves_a_working_docker_in_place(kind, tmp_path, monkey
     monkeypatch.setenv(*shlex.split(printed)[1].split('=', 1))
     assert shutil.which('kind')
     assert (shutil.which('docker') == str(real)) is stays, printed
+    assert Engine('docker').is_installed is stays
     assert images.engine_with('app:1') == ('docker' if stays else None)
     assert kind(f'env {flag}').out == printed

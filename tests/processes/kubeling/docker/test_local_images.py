@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 
 import pytest
 
@@ -132,3 +133,9 @@ def test_a_login_goes_to_the_credential_helper_and_the_other_settings_stay(docke
     }
     config = json.loads((tmp_path / 'config.json').read_text())
     assert config == {'credsStore': 'own', 'auths': {'other': {}, server.address: {}}}
+
+
+def test_an_image_of_a_release_that_listed_no_names_is_found_by_its_name(docker, tmp_path):
+    shutil.rmtree(tmp_path / '.cache/kubeling/build/v1/names')
+    assert docker('inspect -f {{.RepoTags}} app:1').out == '[app:1]\n'
+    docker('save app:1 -o old.tar')
