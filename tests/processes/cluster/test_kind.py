@@ -33,8 +33,9 @@ def test_the_page_prints_what_it_shows(new_cluster, tmp_path):
         (tmp_path / 'bin' / engine).chmod(0o755)
 
     def typed(command: str) -> str:
-        return shell.run('bash', '-c', f'cd {shlex.quote(str(tmp_path))}\n{command}').stdout
+        return shell.run('bash', '-c', f'cd {shlex.quote(str(tmp_path))}\nPATH=bin:$PATH\n{command}').stdout
 
+    typed('kctl kind install bin')
     before, delete, after = page.partition('\n$ kind delete')
     try:
         replay(before + '\n', typed)
@@ -42,9 +43,9 @@ def test_the_page_prints_what_it_shows(new_cluster, tmp_path):
         assert taint == {'key': 'node-role.kubernetes.io/control-plane', 'effect': 'NoSchedule'}
         assert list(tmp_path.glob('logs/kind-worker/pods/default_web-*/nginx/0.log'))
         assert 'already exist for a cluster' in shell.kctl('kind', 'create', 'cluster', check=False).stderr
-        loaded = typed('PATH=bin:$PATH; kind load docker-image own:1 no:1 --nodes=kind-worker 2>&1 || echo failed')
+        loaded = typed('kind load docker-image own:1 no:1 --nodes=kind-worker 2>&1 || echo failed')
         assert re.fullmatch(r'kind-worker: loaded docker.io/library/own:1 .*\n.*"no:1" not present.*\nfailed\n', loaded)
     finally:
-        replay(delete + after, lambda command: typed(f'PATH=bin:$PATH\n{command}'))
+        replay(delete + after, typed)
     assert not list((tmp_path / 'home/.local/share/kubeling/kind').iterdir())
     assert 'kind-kind' not in (tmp_path / 'home/.kube/config').read_text()

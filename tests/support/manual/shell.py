@@ -45,7 +45,7 @@ def replay(text: str, run: Callable[[str], str]) -> None:
     assert len(steps) == text.count('\n$ ') > 0
     for command, shown in steps:
         output = run(f'exec 2>&1\n{exports}{command}')
-        exports += f'{command}\n' if command.startswith('export ') else ''
+        exports += f'{command}\n' if command.startswith(('export ', 'eval ')) else ''
         lines = (' '.join(line.split()) for line in output.splitlines())  # consumed in order
         for expected in shown.splitlines():
             pattern = re.escape(' '.join(expected.split())).replace('…', '.*')
