@@ -111,7 +111,7 @@ def _with_flags(verb: Callable[[Session, str, Flags], int]) -> Callable[..., int
 @DOCKER_ONLY
 @_with_flags
 def build(session: Session, directory: str, flags: Flags) -> int:
-    """Build an image from a Dockerfile and the files in DIRECTORY, and load it into the nodes.
+    """Build an image from a Dockerfile and the files in DIRECTORY. `kctl image build` also loads it into the nodes.
 
     With - as DIRECTORY, standard input is a tar archive of the files, or a Dockerfile that needs none.
     """
