@@ -18,6 +18,8 @@ from kcore.meta.status import CODES
 _REASONS = {code: reason for reason, code in CODES.items()}
 """The Status reason for each HTTP code. Where a code has several, the last wins: Conflict, Expired, InternalError."""
 _ENDING = ('expire', 'close')
+HELD_CHECK_S = 1.0
+"""How often a held watch checks whether it must end."""
 
 
 class Faults:
@@ -96,10 +98,12 @@ class Faults:
             del self._watches[watcher]
             self._ending.pop(watcher, None)
 
-    async def disturb(self, watcher: Watcher, events: list[Delivery]) -> list[Delivery] | None:
+    async def disturb(
+        self, watcher: Watcher, events: list[Delivery], is_open: Callable[[], bool]
+    ) -> list[Delivery] | None:
         """Apply the fault rules to a watch's events.
 
-        Returns those to send, or None to close the watch. Raises Expired.
+        Returns those to send, or None to close the watch. Events are held only while `is_open`. Raises Expired.
         """
         request = self._watches[watcher]
         sent = []
@@ -120,9 +124,13 @@ class Faults:
                         self._ending[watcher] = rule
             sent += [event] * copies
         if delaying:
-            await _delay(max(delaying, key=lambda rule: rule.delay_s))
+            longest = max(delaying, key=lambda rule: rule.delay_s)
+            await _delay(longest, longest.delay_s)
         for rule in holding if events else ():
-            await rule.removed.wait()
+            while not rule.removed.is_set():
+                if not is_open():
+                    return None
+                await _delay(rule, HELD_CHECK_S)
             if rule.watch == 'miss':
                 self._ending[watcher] = rule
         ending = self._ending.get(watcher)
@@ -168,14 +176,15 @@ def _named(rule: Rule, request: Request, new_name: str) -> Request:
 async def _act(rule: Rule, request: Request) -> None:
     if rule.then:
         await rule.then()
-    await _delay(rule)
+    await _delay(rule, rule.delay_s)
     if rule.status:
         raise _error(rule.status, request)
 
 
-async def _delay(rule: Rule) -> None:
+async def _delay(rule: Rule, delay_s: float) -> None:
+    """Wait for this long, or until the rule is removed."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(rule.delay_s):
+        async with asyncio.timeout(delay_s):
             await rule.removed.wait()
 
 

@@ -31,6 +31,8 @@ CHATTER = frozenset({'events', 'leases.coordination.k8s.io'})
 """Resources whose writes are no sign that the cluster is changing."""
 OWN_USERS = ('system:kube-', NODE_USER, 'kubeling:')
 RECENT_CALLS = 100
+ORIGINS_MAX = 2_000
+"""The most revisions that wait for their write or their event. An object that expires has only the event."""
 _CALL: ContextVar[Call | None] = ContextVar('call', default=None)
 """The request that the current task serves."""
 
@@ -139,6 +141,8 @@ class Journal(Observer):
 
     def _origin_of(self, revision: int) -> _Origin:
         """The origin of a revision. It is forgotten at the second call."""
+        if len(self._origins) > ORIGINS_MAX:
+            del self._origins[next(iter(self._origins))]
         return self._origins.pop(revision, None) or self._origins.setdefault(revision, _Origin())
 
     def note_object(self, key: str, value: bytes) -> None:

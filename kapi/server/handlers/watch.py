@@ -267,7 +267,7 @@ class _Stream:
             if taken and self._webhook is not None:
                 taken = await self._convert(self._webhook, taken)
             if faults.active:
-                disturbed = await faults.disturb(self.watcher, taken)
+                disturbed = await faults.disturb(self.watcher, taken, self._is_open)
                 if disturbed is None:
                     return
                 taken = disturbed
@@ -282,6 +282,10 @@ class _Stream:
             # Also after events: the timer may have fired while they were written.
             if time() >= self.due and await self._is_over():
                 return
+
+    def _is_open(self) -> bool:
+        """Whether the watch has time left, the server goes on, and the client has neither left nor been cut off."""
+        return self.loop.time() < self.end and not self.ctx.server.cache.closing and self.is_connected()
 
     def _push(self, outlet: Callable[[bytes], bool], deliveries: Deliveries, size: int) -> bool:
         """Send events directly, without waking the watch's task, unless that could block.

@@ -120,6 +120,27 @@ async def test_held_events_wait_for_the_end_of_their_rule(shared_cluster, action
     assert await timed(cluster, events) == expected
 
 
+@pytest.mark.parametrize('end', ['timeout', 'client', 'backlog'])
+async def test_a_held_watch_still_ends(shared_cluster, monkeypatch, end):
+    cluster = shared_cluster
+    events = cluster.client.watch(CONFIGMAPS, cluster.namespace, timeout_s=2 if end == 'timeout' else 500)
+    await anext(events)
+    watch = cluster.calls[-1]
+    cluster.faults.add(**MINE, watch='hold')
+    await create(cluster, 'a')
+    await cluster.clock.advance('1s')
+    assert watch.status == 0
+    if end == 'client':
+        await events.aclose()
+    elif end == 'backlog':
+        monkeypatch.setattr('kapi.storage.watchers.WATCH_BUFFER_EVENTS_MAX', 3)
+        for name in 'bcde':
+            await create(cluster, name)
+    await cluster.clock.advance('3s')
+    assert watch.status == 200
+    await events.aclose()
+
+
 async def test_an_answer_over_http2_does_not_wait_for_its_held_event(shared_cluster):
     cluster = shared_cluster
     config = yaml.safe_load(cluster.kubeconfig.read_text())
