@@ -20,8 +20,9 @@ def run(
 ) -> int:
     """Search, or replay `finding` if it is given. Returns the exit code. Raises CommandError."""
     reasons = accepted.read(accepted_file) if accepted_file else {}
+    html_file = html_file or options.directory / ('replay.html' if finding else 'report.html')
     for path in filter(None, (junit_file, html_file)):
-        outputs.prepare(path)
+        outputs.check(path)
     try:
         with closing(Display(sys.stderr)) as display:
             result = replay(finding, options.command, options.directory, display) if finding else find(options, display)
@@ -31,7 +32,6 @@ def run(
     print(text.render(report), flush=True)
     if junit_file:
         outputs.write(junit_file, junit.render(report))
-    html_file = html_file or options.directory / ('replay.html' if finding else 'report.html')
     outputs.write(html_file, page.render(report))
     print(f'The whole report is in {html_file}.')
     return report.exit_code

@@ -3,34 +3,27 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
+from kubeling import files
 
 
-def prepare(path: Path) -> None:
-    """Check before a long search that a report can be written, and remove an earlier one. Raises CommandError."""
-    if path.exists() and not path.is_file():
-        raise CommandError(f'error writing {path}: it is not a regular file')
-    write(path, '')
-    with _writing(path) as target:
-        Env.real().disk.remove(target)
+def check(path: Path) -> None:
+    """Check before a long search that a report can be written here without a loss. Raises CommandError."""
+    if os.path.exists(path) and not (path.is_file() and files.read(path)[:1] in {b'', b'<'}):
+        raise CommandError(f'{path} exists and is no report; name another file')
+    folder = next(filter(os.path.exists, Path(os.path.realpath(path)).parents))
+    if not (folder.is_dir() and os.access(folder, os.W_OK | os.X_OK)):
+        raise CommandError(f'error writing {path}: {folder} is no writable directory')
 
 
 def write(path: Path, content: str) -> None:
     """Write a report, and create its directory. Raises CommandError."""
-    with _writing(path) as target:
+    target = Path(os.path.realpath(path))
+    try:
         target.parent.mkdir(parents=True, exist_ok=True)
         Env.real().disk.replace(target, content.encode(), 0o666, sync=False)
-
-
-@contextmanager
-def _writing(path: Path) -> Iterator[Path]:
-    """Yield the file behind any links, and turn the errors of the system into CommandError."""
-    try:
-        yield Path(os.path.realpath(path))
     except OSError as e:
         raise CommandError(f'error writing {path}: {(e.strerror or str(e)).lower()}') from None

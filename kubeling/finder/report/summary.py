@@ -76,8 +76,15 @@ class Report:
             return f'Failed: {counted(len(self.failing), "finding")}{besides}.'
         if self.obstacle:
             return f'Not tested: {self.obstacle}.'
-        if self.tolerated:
-            return 'Passed, apart from notes and accepted findings.'
+        accepted = [finding for finding in self.tolerated if finding.id in self.accepted]
+        counts = {
+            'accepted finding': len(accepted),
+            'note': len(self.tolerated) - len(accepted),
+            'unconfirmed alarm': len(self.with_outcome('unconfirmed')),
+        }
+        reservations = [counted(count, noun) for noun, count in counts.items() if count]
+        if reservations:
+            return f'Passed, apart from {" and ".join(reservations)}.'
         return 'Passed: the finding did not show again.' if self.is_replay else 'Passed: no finding.'
 
     @property

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from kubeling.finder.report.printable import printable
 from kubeling.finder.report.summary import Report, described
-from kubeling.finder.results import Entry, Finding
+from kubeling.finder.results import Entry, Finding, Verdict
 from kubeling.text.columns import aligned
 
 ITEMS_MAX = 4
@@ -35,7 +35,8 @@ def _paragraphs(report: Report) -> Iterator[str]:
         if lines:
             yield '\n  '.join([f'{title}:', *lines])
     yield '\n'.join(report.remarks)
-    yield f'{report.headline} {report.effort}\n{result.reason}'.rstrip()
+    reason = '' if result.interrupted and result.verdict == Verdict.INCOMPLETE else result.reason
+    yield f'{report.headline} {report.effort}\n{reason}'.rstrip()
 
 
 def evidence(report: Report, finding: Finding) -> str:

@@ -51,6 +51,7 @@ def parsed(report: Report) -> ElementTree.Element:
         ({'verdict': Verdict.LACKS_RIGHT}, False, 2, 'Failed: 1 finding, and the operator lacks a right.'),
         ({'verdict': Verdict.STUCK_ON_APPLICATION}, True, 3, 'Not tested: the operator is stuck on its application.'),
         ({'trials': (ALARM, BROKEN)}, True, 3, 'Not tested: the search is incomplete.'),
+        ({'findings': (), 'trials': (replace(ALARM, outcome='unconfirmed'),)}, False, 0, 'from 1 unconfirmed alarm.'),
         ({'interrupted': True}, True, 130, 'Not tested: the search was interrupted.'),
     ],
 )
@@ -116,18 +117,22 @@ def test_the_file_of_accepted_findings_has_one_id_on_a_line(tmp_path):
         accepted.read(path)
 
 
-def test_an_earlier_report_is_removed_before_the_search(tmp_path):
+def test_a_report_replaces_only_an_earlier_report(tmp_path):
     path = tmp_path / 'new' / 'junit.xml'
-    outputs.write(path, 'passed')
-    with pytest.raises(CommandError, match='error writing'):
-        outputs.prepare(path / 'below')
-    outputs.prepare(path)
-    assert list(path.parent.iterdir()) == []
+    outputs.write(path, '<testsuites/>')
+    outputs.check(path)
+    assert path.read_text() == '<testsuites/>'
+    with pytest.raises(CommandError, match='no writable directory'):
+        outputs.check(path / 'below')
+    path.write_text('kind: Deployment')
+    with pytest.raises(CommandError, match='is no report'):
+        outputs.check(path)
 
 
 @pytest.mark.parametrize(
     ('words', 'message'),
     [
+        ('--fast', 'unknown flag: --fast'),
         ('-f config', 'manifests and a command are needed'),
         ('-f config --faults crash,fire -- manager', 'unknown fault "fire"; the kinds are crash, '),
         ('-f config --budget 0 -- manager', '--budget must be positive'),
