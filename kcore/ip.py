@@ -147,6 +147,16 @@ def within(host: str, ranges: Iterable[IPRange]) -> bool:
     return address is not None and any(address in one for one in ranges)
 
 
+def packed(address: str) -> bytes:
+    """The bytes of an address of either family, in network order. Raises OSError."""
+    return family_of(address).pack(address)
+
+
+def unpacked(data: bytes) -> str:
+    """The text of an address of either family. Raises ValueError."""
+    return (IPV4 if len(data) == IPV4.size else IPV6).unpack(data)
+
+
 def unmapped(address: IPAddress) -> IPAddress:
     """The IPv4 address inside `::ffff:a.b.c.d`. Any other address is returned as it is."""
     return getattr(address, 'ipv4_mapped', None) or address

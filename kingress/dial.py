@@ -11,10 +11,11 @@ from contextlib import suppress
 import structlog
 
 from kcore.contracts.balancer import INGRESS_CLIENT
+from kcore.contracts.nat64 import untranslated
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.env.net import connected
-from kcore.ip import IPV4
+from kcore.ip import IPV4, ip_address
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.gate import may_reach
 from knode.network.proxy.sockets import lowest_port, toward
@@ -34,7 +35,7 @@ async def from_host(host: str, port: int, kind: socket.SocketKind = socket.SOCK_
     """
     loop = asyncio.get_running_loop()
     try:
-        address = str(IPV4.address(host))
+        address = untranslated(str(ip_address(host)))
     except ValueError:
         address = str((await loop.getaddrinfo(host.encode(), port, family=IPV4.domain))[0][4][0])
     if not may_reach(address):

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from kapi.why.findings import listed
 from kapi.why.inquiry import Sockets
 from kcore.contracts.peers import named_ports
-from kcore.ip import ip_address
+from kcore.ip import IPV6, family_of
 from kcore.meta.objects import Obj, status_of
 
 
@@ -29,12 +29,13 @@ def mismatch(pod: Obj, sockets: Sockets | None, port: int | None, field: str) ->
     if sockets is None or port is None:
         return None
     own = status_of(pod).get('podIP')
-    reachable = {number for address, number in sockets if address == own or ip_address(address).is_unspecified}
+    wildcard = family_of(own or '').wildcard
+    reachable = {number for address, number in sockets if address in {own, wildcard, IPV6.wildcard}}
     if port in reachable:
         return None
     local = sorted({address for address, number in sockets if number == port})
     if local:
-        advice = "Make the program listen on 0.0.0.0. Probes and other pods connect to the pod's address."
+        advice = f"Make the program listen on {wildcard}. Probes and other pods connect to the pod's address."
         return Mismatch(f'the program listens on {listed(local)} only', advice)
     others = listed(map(str, sorted(reachable or {number for _, number in sockets})))
     if others:

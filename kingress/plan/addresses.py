@@ -12,6 +12,7 @@ from functools import partial
 
 from kcore.contracts.balancer import ADDRESS_ANNOTATIONS, CONDITION, entries_of, served_port
 from kcore.contracts.ingress import LABELS, is_managed
+from kcore.contracts.nat64 import is_translated
 from kcore.ip import ip_address, ip_range, join_address
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, controller_of, get_condition, key_of, spec_of
@@ -73,7 +74,7 @@ class Frontend:
             return ''
         ranges = spec.get('loadBalancerSourceRanges') or annotations_of(self._service).get(RANGES, '').split(',')
         site.sources = [ip_range(text.strip(), strict=False) for text in ranges if text.strip()]
-        addresses = [(entry['ip'], port) for entry in self.entries]
+        addresses = [(entry['ip'], port) for entry in self.entries if not is_translated(entry['ip'])]
         cluster = [(spec['clusterIP'], port)] if ip_address(spec['clusterIP']).is_loopback else []  # else agents relay
         for address in (*addresses, *cluster):
             self._plan.sites[at.protocol].setdefault(address, site)

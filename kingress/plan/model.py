@@ -19,6 +19,7 @@ from kcore.contracts.balancer import entries_of
 from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
 from kcore.contracts.machines import ROLE_LABEL
+from kcore.contracts.nat64 import untranslated
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, namespace_of, spec_of, status_of, uid_of
 from kingress.plan.shares import Shares
@@ -125,7 +126,9 @@ class Plan:
 
     def entries(self, service: Obj) -> list[Obj]:
         """The load balancer addresses at which a proxy can listen."""
-        return [entry for entry in entries_of(service) if entry.get('ip') and entry['ip'] not in self.agents]
+        return [
+            entry for entry in entries_of(service) if entry.get('ip') and untranslated(entry['ip']) not in self.agents
+        ]
 
     def get(self, resource: Resource, key: str) -> Obj | None:
         self.read.add((resource, key))

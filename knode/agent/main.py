@@ -26,7 +26,7 @@ from kcore.contracts import catchup
 from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
 from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.env import Env
-from kcore.ip import families_of, ip_range, ip_ranges
+from kcore.ip import families_of, ip_ranges
 from kcore.meta.gvk import PODS
 from kcore.process import Ready, Run
 from kcore.tasks import BadSetting, first, start, start_detached, start_essential, start_restarting, stop
@@ -158,7 +158,9 @@ def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPoo
         return TracedNetwork(config, pool)
     private = None
     if pool.private:
-        private = Private(config.name, lambda: pool.node, pool.private[0], ip_range(config.service_cidr))
+        private = Private(
+            config.name, lambda: pool.node, pool.private, ip_ranges(config.service_cidr), pool.addresses_of
+        )
     return PodNetworks(env, short_hash(min(client.config.servers)), userns.in_use(), private)
 
 

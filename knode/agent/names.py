@@ -14,8 +14,10 @@ from prometheus_client import CollectorRegistry
 from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
 from kcore.contracts.clusterdns import DOMAIN, NAMESPACE, PORT, SERVICE
+from kcore.contracts.nat64 import in_family
 from kcore.env.net import connected
-from kcore.ip import IPV4, ip_range, split_address
+from kcore.ip import IPV4, IPV6, families_of, family_of, ip_ranges, split_address
+from kcore.meta.addresses import cluster_ips
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of
 from kcore.tasks import first
@@ -23,7 +25,7 @@ from knode.network.dns.clusterset import ClusterSetZone
 from knode.network.dns.forward import Forwarder, dial
 from knode.network.dns.server import DnsServer
 from knode.network.dns.settings import Settings
-from knode.network.dns.zone import Sources, Zone, backends, cluster_ip
+from knode.network.dns.zone import Sources, Zone, backends
 from knode.network.known import Known
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
@@ -65,7 +67,7 @@ class NameService:
         watch = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)
         self.namespaces = namespaces = known.mirror(watch)
         self._informers = services, slices, namespaces
-        services.store.add_indexer(ADDRESS_INDEX, cluster_ip)
+        services.store.add_indexer(ADDRESS_INDEX, cluster_ips)
         ranges = (config.cluster_cidr, config.service_cidr) if config.pod_network == 'private' else ()
         self._sources = sources = Sources(
             service=services.store.get,
@@ -73,13 +75,15 @@ class NameService:
             slices=lambda key: slices.store.by_index(SERVICE_INDEX, key),
             slices_at=lambda ip: slices.store.by_index(NAMED_INDEX, ip),
             namespace=lambda name: namespaces.store.get(name) is not None,
-            ranges=tuple(map(ip_range, ranges)),
+            ranges=tuple(one for text in ranges for one in ip_ranges(text)),
         )
         self._listen = split_address(config.dns_listen or '')
         address = config.cluster_dns or self._listen[0]
         zone = Zone(sources, DOMAIN, address, ClusterSetZone(services.store, slices.store, sources, address))
         forwarder = Forwarder(self._servers_of_machine, self._connect)
-        self._server = DnsServer(self._env, zone, forwarder, registry, split_address(config.listen)[0])
+        family = IPV4 if IPV4 in families_of(config.cluster_cidr) else IPV6
+        machine = in_family(family, split_address(config.listen)[0])
+        self._server = DnsServer(self._env, zone, forwarder, registry, machine)
         self._server.names.registry_address = partial(address_of, self._env.disk, config.registry_names)
         self._changed = asyncio.Event()
         services.on_change(self._on_service)
@@ -137,7 +141,7 @@ class NameService:
             return await (networks.connect(host, port, kind=kind) if IPV4.is_address(host) else dial(host, port, kind))
         try:
             if networks is not None and networks.node is not None and networks.node.covers(host):
-                return await connected(await networks.node.socket(kind), host, port)
+                return await connected(await networks.node.socket(family_of(host), kind), host, port)
             found = [*backends(self._sources, host, port, 'TCP' if kind == socket.SOCK_STREAM else 'UDP')]
             if found:
                 host, port = self._env.rng.choice(found)

@@ -315,7 +315,7 @@ class ServiceNetwork:
             balancer,
             servers,
             self._reserved,
-            private=self._pool.node,
+            private=self._pool.addresses_of(self._pool.node),
             agent_ports=(self._keeper.port, *read_only),
             published=self._published,
             api_address=api_address(self._pool.private[0]) if self._pool.private else '',

@@ -55,7 +55,7 @@ def _pod(pod: Obj) -> Obj:
     return {
         'metadata': _pick(pod['metadata'], 'name', 'namespace', 'uid'),
         'spec': _pick(spec_of(pod), 'hostNetwork') | {'containers': containers},
-        'status': _pick(status_of(pod), 'podIP', 'phase') | {'conditions': [ready]},
+        'status': _pick(status_of(pod), 'podIP', 'podIPs', 'phase') | {'conditions': [ready]},
     }
 
 

@@ -13,7 +13,7 @@ import structlog
 
 from kcore.contracts.private import PrivateRanges, Published
 from kcore.env.net import connected
-from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_address, ip_range, join_address, split_address
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, ip_address, ip_range, join_address, split_address
 from kcore.tasks import BadSetting
 from knode.network.netns.dnat import BACKENDS_MAX
 from knode.network.netns.networks import BACKLOG, PodNetworks
@@ -100,6 +100,8 @@ class TracedNetwork:
 
     def __init__(self, config: NodeConfig, pool: AddressPool) -> None:
         """Raises BadSetting."""
+        if IPV6 in pool.families:
+            raise BadSetting('traced pods have no network namespace, and so no IPv6; use --sandbox namespaces')
         self._pool = pool
         self.map = _address_map(config)
         self._private = PrivateRanges(self.map.ranges)

@@ -8,7 +8,7 @@ from typing import Any
 
 from kcore.env import Env
 from kcore.env.net import connected
-from kcore.ip import IPV4_LOOPBACK_PREFIX
+from kcore.ip import IPV4_LOOPBACK_PREFIX, IPV6, family_of
 from knode.network.netns.networks import BACKLOG, PodNetworks
 from knode.network.traced import TracedNetwork
 from knode.node.errors import NetworkError, ShimError, ShimGone
@@ -101,12 +101,16 @@ class Networked:
         networks = await self._prepared()
         if client != LOCALHOST:
             return await networks.connect(handle.address, port, client=client)
-        sock = await networks.inside(handle.uid)
-        return await connected(sock, LOCALHOST, port)
+        try:
+            return await connected(await networks.inside(handle.uid), LOCALHOST, port)
+        except ConnectionRefusedError:
+            if IPV6 not in networks.families:
+                raise
+        return await connected(await networks.inside(handle.uid, IPV6), '::1', port)
 
     async def listen(self, handle: Handle, port: int) -> socket.socket:
         """Listen at a port inside a pod's own network. Raises OSError, NetworkError."""
-        sock = await (await self._prepared()).inside(handle.uid)
+        sock = await (await self._prepared()).inside(handle.uid, family_of(handle.address))
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             sock.bind((handle.address, port))

@@ -13,6 +13,7 @@ import socket
 from threading import Thread
 
 from knode.standins.ending import end_at
+from knode.standins.sockets import host_port, listen, plain
 
 HEAD_LINES_MAX = 100
 """Most header lines of one request. More end the connection."""
@@ -67,8 +68,8 @@ def main() -> int:
     host = os.environ.get('POD_IP', '127.0.0.1')
     port = int(os.environ.get('PORT', '8080'))
     end_at(signal.SIGTERM, saying='goodbye\n')
-    with socket.create_server((host, port), backlog=128) as server:
-        print(f'listening on http://{host}:{port}', flush=True)
+    with listen(port) as server:
+        print(f'listening on http://{host_port(host, port)}', flush=True)
         while True:
             connection, peer = server.accept()
-            Thread(target=_serve, args=(connection, peer[0]), daemon=True).start()
+            Thread(target=_serve, args=(connection, plain(peer[0])), daemon=True).start()

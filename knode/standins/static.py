@@ -15,6 +15,7 @@ from pathlib import Path
 
 from knode.standins.ending import end_at
 from knode.standins.pages import HTTPD, NGINX
+from knode.standins.sockets import listen_address
 
 
 class Files(SimpleHTTPRequestHandler):
@@ -54,8 +55,12 @@ def unprivileged() -> int:
 def serve(port: int, directory: Path) -> int:
     """Serve the pages at this port. Raises PermissionError."""
     end_at(signal.SIGTERM, signal.SIGQUIT)
-    address = os.environ.get('POD_IP', '127.0.0.1'), port
-    with ThreadingHTTPServer(address, partial(Files, directory=str(directory))) as server:
+    family, host = listen_address()
+
+    class Server(ThreadingHTTPServer):
+        address_family = family
+
+    with Server((host, port), partial(Files, directory=str(directory))) as server:
         server.daemon_threads = True
         server.serve_forever()
     return 0

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from kcore.ip import IPV4, IPV6, family_of, ip_address
+from kcore.ip import ip_address, parse_ip
 from knode.network.dns.corefile import Block, is_name, parse
-from knode.network.dns.zone import NO_DATA, Answer, Record, Zone
+from knode.network.dns.zone import NO_DATA, Answer, Record, Zone, address_record
 
 MACHINE_NAMES = ('host.kubeling.internal', 'host.docker.internal')
 FAILED = Answer('SERVFAIL')
@@ -30,11 +30,14 @@ class Names:
         self.set_nodes({})
 
     def set_nodes(self, addresses: Mapping[str, str]) -> None:
-        """Serve the names of nodes. A name with dots is left out: a node could claim any domain with it."""
-        plain = {name: ip for name, ip in addresses.items() if '.' not in name and IPV4.is_address(ip)}
-        hosts = plain | dict.fromkeys(MACHINE_NAMES if self._machine else (), self._machine)
-        pointers = {ip_address(ip).reverse_pointer: {name: None} for name, ip in plain.items()}
-        self._fixed = Block(hosts={name: {ip: None} for name, ip in hosts.items()}, pointers=pointers)
+        """Serve the names of nodes. Commas separate the addresses of one.
+
+        A name with dots is left out: a node could claim any domain with it.
+        """
+        plain = {name: [*filter(parse_ip, ips.split(','))] for name, ips in addresses.items() if '.' not in name}
+        hosts = plain | {name: [self._machine] for name in MACHINE_NAMES if self._machine}
+        pointers = {ip_address(ip).reverse_pointer: {name: None} for name, ips in plain.items() for ip in ips}
+        self._fixed = Block(hosts={name: dict.fromkeys(ips) for name, ips in hosts.items()}, pointers=pointers)
 
     def answer(self, name: str, kind: str) -> Answer | None:
         """Answer a query; None if it is to be forwarded.
@@ -69,7 +72,7 @@ class Names:
         for table in (block, self._fixed):
             addresses = table.hosts.get(name)
             if addresses:
-                records = (Record(name, 'AAAA' if family_of(ip) is IPV6 else 'A', ip) for ip in addresses)
+                records = (address_record(name, ip) for ip in addresses)
                 return Answer(records=tuple(record for record in records if record.type == kind))
             hosts = table.pointers.get(name)
             if hosts:

@@ -17,8 +17,9 @@ from kclient.progress import Wakeup
 from kcore.contracts.clusterdns import CONFIGMAPS as SETTINGS
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.contracts.simulation import REAL_NODES
+from kcore.meta.addresses import internal_ips
 from kcore.meta.gvk import CONFIGMAPS, NODES
-from kcore.meta.objects import Obj, name_of, status_of
+from kcore.meta.objects import Obj, name_of
 from kcore.statefile import Damaged, read_state, write_state
 from kcore.tasks import start_restarting
 from knode.network.dns.corefile import CorefileError, parse
@@ -41,7 +42,7 @@ def _slim(obj: Obj) -> None:
 
 
 def _address(node: Obj) -> str:
-    return next((a['address'] for a in status_of(node).get('addresses') or () if a['type'] == 'InternalIP'), '')
+    return ','.join(internal_ips(node))
 
 
 class Settings:

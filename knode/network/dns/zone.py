@@ -10,19 +10,22 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 
-from kcore.ip import IPV4, IPRange
+from kcore.ip import IPV4, IPV6, IPAddress, IPRange, canonical, family_of, parse_ip
+from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of
 
 VERSION = '1.1.0'
 TTL_S = 5
 ALIASES_MAX = 8
 """Most CNAME records in one answer."""
-ADDRESSES_MAX = 4_000
-"""The most A records in one answer. More would not fit into a message."""
+ADDRESSES_MAX = {'A': 4_000, 'AAAA': 2_000}
+"""The most address records in one answer. More would not fit into a message."""
 TARGETS_MAX = 1_000
 """The most SRV records in one answer."""
 WEIGHT = 100
-REVERSE = 'in-addr.arpa'
+REVERSE = ('.in-addr.arpa', '.ip6.arpa')
+ADDRESS_TYPES = {IPV4: 'A', IPV6: 'AAAA'}
+_RECORD_OF_SLICE = {family.name: kind for family, kind in ADDRESS_TYPES.items()}
 SERVICE_LABEL = 'kubernetes.io/service-name'
 
 Code = str
@@ -76,15 +79,13 @@ class NamedEndpoint:
     """The endpoint's DNS label below the name of its Service."""
 
 
-def cluster_ip(service: Obj) -> Iterable[str]:
-    """Index function of Services: their ClusterIP."""
-    ip = service['spec'].get('clusterIP')
-    return (ip,) if ip not in {None, '', 'None'} else ()
+def address_record(name: str, ip: str) -> Record:
+    return Record(name, ADDRESS_TYPES[family_of(ip)], ip)
 
 
 def named_addresses(piece: Obj) -> Iterable[str]:
     """Index function of EndpointSlices: addresses that have a name of their own."""
-    return [a for e in piece.get('endpoints') or () if e.get('hostname') for a in e.get('addresses') or ()]
+    return [canonical(a) for e in piece.get('endpoints') or () if e.get('hostname') for a in e.get('addresses') or ()]
 
 
 def backends(sources: Sources, ip: str, port: int, protocol: str) -> Iterator[tuple[str, int]]:
@@ -121,7 +122,7 @@ class Zone:
         if self.owns(name):
             labels = name[: -len(self.domain)].rstrip('.').split('.') if name != self.domain else []
             return self._answer(name, labels, kind)
-        if name.endswith(f'.{REVERSE}'):
+        if name.endswith(REVERSE):
             return self._reverse(name, kind)
         return None
 
@@ -151,8 +152,8 @@ class Zone:
 
     def _pod(self, name: str, kind: str, pod: str, namespace: str) -> Answer:
         """Answer for `1-2-3-4.namespace.pod`. The address comes from the name, whether such a pod exists or not."""
-        ip = pod.replace('-', '.')
-        if pod.count('-') != 3 or not IPV4.is_address(ip) or not self._of.namespace(namespace):
+        ip = pod.replace('-', '.' if pod.count('-') == 3 and '--' not in pod else ':')
+        if '-' not in pod or not parse_ip(ip) or not self._of.namespace(namespace):
             return UNKNOWN
         return self._addresses(name, kind, [ip])
 
@@ -180,8 +181,8 @@ class Zone:
         if kind == 'SRV':
             target = self._name(service)
             records = tuple(Record(name, 'SRV', f'0 {WEIGHT} {p["port"]} {target}.') for p in ports[:TARGETS_MAX])
-            return Answer(records=records, extra=(Record(target, 'A', spec['clusterIP']),))
-        return self._addresses(name, kind, [spec['clusterIP']])
+            return Answer(records=records, extra=tuple(address_record(target, ip) for ip in cluster_ips(service)))
+        return self._addresses(name, kind, cluster_ips(service))
 
     def _external(self, name: str, kind: str, target: str) -> Answer:
         """Follow ExternalNames while they point into the cluster, up to a loop or ALIASES_MAX."""
@@ -212,18 +213,16 @@ class Zone:
         if not ready:
             return UNKNOWN
         if kind == 'SRV':
-            return self._targets(name, islice(self._ports(service, None, hostname), TARGETS_MAX), service)
+            return self._targets(name, islice(_ports(self._pieces(service), None, hostname), TARGETS_MAX), service)
         return self._addresses(name, kind, ready)
 
     def _headless(self, name: str, kind: str, service: Obj, port: tuple[str, str] | None) -> Answer:
-        if kind == 'SRV':
-            found = [*islice(self._ports(service, port, None), TARGETS_MAX)]
-        else:
-            found = [*islice(self._ports(service, port, None, each_max=1), ADDRESSES_MAX if kind == 'A' else 1)]
-        if not found:
+        if not any(_ports(self._pieces(service), port, None, each_max=1)):
             return UNKNOWN
         if kind == 'SRV':
-            return self._targets(name, found, service)
+            return self._targets(name, islice(_ports(self._pieces(service), port, None), TARGETS_MAX), service)
+        pieces = [piece for piece in self._pieces(service) if _RECORD_OF_SLICE[piece['addressType']] == kind]
+        found = islice(_ports(pieces, port, None, each_max=1), ADDRESSES_MAX.get(kind))
         return self._addresses(name, kind, dict.fromkeys(e.ip for _, e in found))
 
     def _targets(self, name: str, found: Iterable[tuple[int, NamedEndpoint]], service: Obj) -> Answer:
@@ -233,36 +232,26 @@ class Zone:
         base = self._name(service)
         share = max(1, WEIGHT // len(found))
         records = [Record(name, 'SRV', f'0 {share} {n} {e.hostname}.{base}.') for n, e in found]
-        extra = [Record(f'{e.hostname}.{base}', 'A', e.ip) for _, e in found]
+        extra = [address_record(f'{e.hostname}.{base}', e.ip) for _, e in found]
         return Answer(records=tuple(dict.fromkeys(records)), extra=tuple(dict.fromkeys(extra)))
-
-    def _ports(
-        self, service: Obj, port: tuple[str, str] | None, hostname: str | None, each_max: int = TARGETS_MAX
-    ) -> Iterator[tuple[int, NamedEndpoint]]:
-        """Each port of each ready endpoint. The port is 0 if a slice has none, as for a Service without ports."""
-        for piece in self._pieces(service):
-            numbers = [p.get('port') or 0 for p in piece.get('ports') or () if port in (None, _port_key(p))]
-            if not piece.get('ports') and port is None:
-                numbers = [0]
-            for endpoint in _ready(piece):
-                if hostname in (None, endpoint.hostname):
-                    yield from ((number, endpoint) for number in numbers[:each_max])
 
     def _endpoints(self, service: Obj) -> Iterator[NamedEndpoint]:
         for piece in self._pieces(service):
             yield from _ready(piece)
 
     def _pieces(self, service: Obj) -> Iterable[Obj]:
-        return sorted((s for s in self._of.slices(key_of(service)) if s.get('addressType') == 'IPv4'), key=name_of)
+        return sorted(
+            (s for s in self._of.slices(key_of(service)) if s.get('addressType') in _RECORD_OF_SLICE), key=name_of
+        )
 
     def _name(self, service: Obj) -> str:
         return f'{name_of(service)}.{namespace_of(service)}.svc.{self.domain}'
 
     def _reverse(self, name: str, kind: str) -> Answer | None:
-        parts = name.removesuffix(f'.{REVERSE}').split('.')
-        ip = '.'.join(reversed(parts))
-        if len(parts) != 4 or not IPV4.is_address(ip):
+        address = _pointed_at(name)
+        if address is None:
             return None
+        ip = str(address)
         targets = [self._name(s) for s in self._of.service_at(ip)]
         if not targets:
             for piece in self._of.slices_at(ip):
@@ -270,18 +259,40 @@ class Zone:
                 named = (
                     e
                     for e in piece.get('endpoints') or ()
-                    if e.get('hostname') and ip in e['addresses'] and _is_ready(e)
+                    if e.get('hostname') and ip in map(canonical, e['addresses']) and _is_ready(e)
                 )
                 targets += [f'{e["hostname"]}.{base}' for e in named]
         if not targets:
-            address = IPV4.address(ip)
-            ours = (address.is_loopback and ip != '127.0.0.1') or any(address in one for one in self._of.ranges)
+            ours = (address.is_loopback and ip not in {'127.0.0.1', '::1'}) or any(
+                address in one for one in self._of.ranges
+            )
             return UNKNOWN if ours else None
         records = tuple(Record(name, 'PTR', f'{t}.') for t in dict.fromkeys(targets))
         return Answer(records=records) if kind == 'PTR' else NO_DATA
 
     def _addresses(self, name: str, kind: str, ips: Iterable[str]) -> Answer:
-        return Answer(records=tuple(Record(name, 'A', ip) for ip in ips)) if kind == 'A' else NO_DATA
+        return Answer(records=tuple(Record(name, kind, ip) for ip in ips if ADDRESS_TYPES[family_of(ip)] == kind))
+
+
+def _ports(
+    pieces: Iterable[Obj], port: tuple[str, str] | None, hostname: str | None, each_max: int = TARGETS_MAX
+) -> Iterator[tuple[int, NamedEndpoint]]:
+    """Each port of each ready endpoint. The port is 0 if a slice has none, as for a Service without ports."""
+    for piece in pieces:
+        numbers = [p.get('port') or 0 for p in piece.get('ports') or () if port in (None, _port_key(p))]
+        if not piece.get('ports') and port is None:
+            numbers = [0]
+        for endpoint in _ready(piece):
+            if hostname in (None, endpoint.hostname):
+                yield from ((number, endpoint) for number in numbers[:each_max])
+
+
+def _pointed_at(name: str) -> IPAddress | None:
+    """The address that a reverse name stands for; None if it is not that of a whole address."""
+    labels = name.split('.')[-3::-1]
+    groups = (''.join(labels[at : at + 4]) for at in range(0, len(labels), 4))
+    address = parse_ip('.'.join(labels) if len(labels) == IPV4.size else ':'.join(groups))
+    return address if address and address.reverse_pointer == name else None
 
 
 def _port_key(port: Obj) -> tuple[str, str]:
@@ -296,4 +307,4 @@ def _ready(piece: Obj) -> Iterator[NamedEndpoint]:
     for endpoint in piece.get('endpoints') or ():
         if _is_ready(endpoint):
             for ip in endpoint.get('addresses') or ():
-                yield NamedEndpoint(ip, endpoint.get('hostname') or ip.replace('.', '-'))
+                yield NamedEndpoint(ip, endpoint.get('hostname') or ip.replace('.', '-').replace(':', '-'))

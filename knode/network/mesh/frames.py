@@ -10,7 +10,7 @@ import struct
 from dataclasses import dataclass
 from enum import IntEnum
 
-from kcore.ip import IPV4
+from kcore.ip import IPV4, IPV6, family_of, ip_address, unmapped, unpacked
 from knode.network.proxy.model import Address
 
 HEAD = struct.Struct('>BII')
@@ -18,6 +18,8 @@ PAYLOAD_BYTES_MAX = 4 << 20
 WINDOW_BYTES = 512 * 1024
 """Most bytes of one stream in flight, so that a slow reader stalls only its own stream."""
 _OPEN = struct.Struct('>?4sH4s')
+_WIDE = struct.Struct('>16s16s')
+"""The server and the client if either is IPv6. They follow an `_OPEN` whose addresses are zero."""
 
 
 class Kind(IntEnum):
@@ -55,6 +57,10 @@ class Open:
     client: str
 
     def encode(self) -> bytes:
+        ends = self.server[0], self.client
+        if IPV6 in map(family_of, ends):
+            wide = (IPV6.pack(ip if family_of(ip) is IPV6 else f'::ffff:{ip}') for ip in ends)
+            return _OPEN.pack(self.udp, b'', self.server[1], b'') + _WIDE.pack(*wide)
         return _OPEN.pack(self.udp, IPV4.pack(self.server[0]), self.server[1], IPV4.pack(self.client))
 
     @staticmethod
@@ -62,7 +68,9 @@ class Open:
         if len(payload) < _OPEN.size:
             raise BadFrame(f'a request of {len(payload)} bytes is too short')
         udp, server, port, client = _OPEN.unpack_from(payload)
-        return Open(udp, (IPV4.unpack(server), port), IPV4.unpack(client))
+        if not any(server) and len(payload) >= _OPEN.size + _WIDE.size:
+            server, client = (unmapped(ip_address(ip)).packed for ip in _WIDE.unpack_from(payload, _OPEN.size))
+        return Open(udp, (unpacked(server), port), unpacked(client))
 
 
 class Reader:

@@ -12,7 +12,7 @@ from kclient.api import Client
 from kclient.informer import Informer
 from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
 from kcore.env import Env
-from kcore.ip import IPV4_LOOPBACK, covers, ip_address, ip_range, join_address, split_address
+from kcore.ip import IPV4_LOOPBACK, covers, ip_ranges, join_address, split_address, within
 from kcore.meta.objects import Obj, namespace_of, uid_of
 from kcore.network.tls import Identity
 from knode.network.mesh import ingress, offers
@@ -65,7 +65,7 @@ class Mesh(Links):
         self._identity = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,))
         self._address = keeper.address, split_address(config.listen)[1] + CARRIER_OFFSET
         networks.meshed = True
-        self._carried = networks.node.pods if networks.node else IPV4_LOOPBACK
+        self._carried = networks.node.pods if networks.node else (IPV4_LOOPBACK,)
         self._routes = Routes(keeper.address, networks, warn)
         self.offers = Offers()
         self.servers: tuple[str, ...] = ()
@@ -91,7 +91,8 @@ class Mesh(Links):
 
     async def run(self, ports: Ports, work: Work) -> None:
         """Serve until cancelled. Raises OSError when the carrier's port is taken."""
-        if not covers(self._carried, ip_range(await self._pool.assigned())):  # the administrator routes others
+        own = ip_ranges(await self._pool.assigned())
+        if not all(map(covers, self._carried, own)):  # the administrator routes others
             self.dialled.set()
             await asyncio.Event().wait()
         dialler = partial(Dialler, env=self._env, ports=ports, tls=self._client_tls, warn=self.warn)
@@ -129,7 +130,7 @@ class Mesh(Links):
         peer = None if found is None else peer_of(found, self._carried)
         if peer is None:
             return None
-        return request if ip_address(request.client) in peer.pods else replace(request, client=str(peer.pods[1]))
+        return request if within(request.client, peer.ranges) else replace(request, client=str(peer.pods[1]))
 
     async def _reroute(self) -> None:
         wanted = self._config.machine_network
@@ -140,7 +141,7 @@ class Mesh(Links):
         self._keeper.add_metadata({}, {NETWORK_ANNOTATION: mode})
 
     def _table(self) -> Table:
-        return Table(ip_range(self._pool.cidr), self._peers(), {self._address[0], *interfaces()})
+        return Table(ip_ranges(self._pool.cidr), self._peers(), {self._address[0], *interfaces()})
 
     def _peers(self) -> Iterable[Peer]:
         return filter(None, (peer_of(node, self._carried) for node in self._nodes.store.list()))

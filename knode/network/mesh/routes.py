@@ -72,6 +72,7 @@ class Routes:
         interface, link = found
         uplink.open(interface, self._address, table.own, vxlan=mode == 'vxlan')
         peers = [peer for peer in table.remote.values() if peer.mode == mode]
-        routed = {peer.pods: peer.address for peer in peers if mode == 'vxlan' or ip_address(peer.address) in link}
+        reached = (peer for peer in peers if mode == 'vxlan' or ip_address(peer.address) in link)
+        routed = {pods: peer.address for peer in reached for pods in peer.ranges}
         uplink.route(routed)
         return routed

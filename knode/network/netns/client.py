@@ -33,6 +33,12 @@ ANSWER_S = 10.0
 Answer = tuple[dict[str, Any], list[int]]
 
 
+def addressed(addresses: Sequence[str]) -> dict[str, Any]:
+    """The fields of a request that name a pod or a node."""
+    primary, *secondary = addresses
+    return {'address': primary, 'secondary': secondary} if secondary else {'address': primary}
+
+
 class HolderGone(NetworkError):
     """The connection to the holder ended. The next request finds or starts another holder."""
 

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from kcore.ip import IPRange, ip_range
+from kcore.ip import IPRange, family_of, ip_range
 from knode.network.netns import nft
 from knode.network.netns.netlink import Message, Netlink
 
@@ -35,7 +35,7 @@ NOWHERE = KernelRoute('', ())
 
 
 class Dnat:
-    """The kernel's rules that translate the addresses of Services for one node's pods."""
+    """The kernel's rules that translate the addresses of Services for one node's pods, in one IP family."""
 
     def __init__(self, sock: socket.socket, pods: IPRange) -> None:
         """Replaces the rules of the node's previous agent; established connections stay. Raises OSError.
@@ -43,10 +43,11 @@ class Dnat:
         sock: a NETLINK_NETFILTER socket in the router's namespace.
         """
         self._netlink = Netlink(sock)
-        self._table = table = f'services-{pods.network_address}'
+        family = family_of(pods)
+        self._table = table = nft.Table(family, f'services-{pods.network_address}')
         self._routes: dict[Address, KernelRoute] = {}
         self._counts = Counter[str]()
-        dispatch = nft.source_in(pods), nft.protocol(socket.IPPROTO_TCP), nft.tracked(), nft.by_destination(MAP)
+        dispatch = nft.source_in(pods), nft.protocol(socket.IPPROTO_TCP), nft.tracked(), nft.by_destination(family, MAP)
         nft.commit(
             self._netlink,
             nft.table(table),

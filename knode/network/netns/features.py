@@ -6,8 +6,10 @@ Source of the names: net/netfilter/Kconfig. WSL2's kernel lacks NFT_SOCKET (arch
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
+from kcore.ip import IPV4, IPV6, Family
 from knode.network.netns import nft
 from knode.network.netns.netlink import Netlink
 
@@ -36,13 +38,14 @@ class Features:
         return f'the kernel lacks {", ".join(sorted(self.missing))}' if self.missing else str(error)
 
 
-def examine(netlink: Netlink) -> Features:
+def examine(netlink: Netlink, families: Sequence[Family] = (IPV4,)) -> Features:
     """Find the parts of netfilter that the kernel lacks. netlink: a NETLINK_NETFILTER socket of our own namespace."""
 
-    def works(expression: bytes, kind: str = 'filter') -> bool:
-        chain = nft.base_chain(TABLE, CHAIN, nft.Hook.PREROUTING, 0, kind)
+    def works(expression: bytes, kind: str = 'filter', family: Family = IPV4) -> bool:
+        table = nft.Table(family, TABLE)
+        chain = nft.base_chain(table, CHAIN, nft.Hook.PREROUTING, 0, kind)
         try:
-            nft.commit(netlink, nft.table(TABLE), chain, nft.rule(TABLE, CHAIN, expression), nft.no_table(TABLE))
+            nft.commit(netlink, nft.table(table), chain, nft.rule(table, CHAIN, expression), nft.no_table(table))
         except OSError:
             return False
         return True
@@ -53,11 +56,14 @@ def examine(netlink: Netlink) -> Features:
         SOCKET: works(nft.to_socket()),
         FIB: works(nft.to_local()),
         'CONFIG_NFT_COMPAT with CONFIG_NETFILTER_XT_TARGET_NFQUEUE': works(nft.queue(1)),
-        'CONFIG_NFT_TPROXY': works(nft.protocol(6) + nft.tproxy(1)),
+        'CONFIG_NFT_TPROXY': works(nft.protocol(6) + nft.tproxy(IPV4, 1)),
         'CONFIG_NFT_CT': works(nft.tracked()),
         'CONFIG_NFT_NUMGEN': works(nft.one_in(2)),
         'CONFIG_NFT_NAT': works(nft.dnat('127.0.0.1', 1), 'nat'),
     }
     found['CONFIG_NETFILTER_XT_MATCH_SOCKET'] = found[SOCKET] or works(nft.to_socket(iptables=True))
     found['CONFIG_NETFILTER_XT_MATCH_ADDRTYPE'] = found[FIB] or works(nft.to_local(iptables=True))
+    if IPV6 in families:
+        found['CONFIG_NF_TABLES_IPV6'] = works(nft.accept(), family=IPV6)
+        found['CONFIG_NFT_FIB_IPV6'] = works(nft.from_wrong_link(), family=IPV6)
     return Features(frozenset(name for name, present in found.items() if not present))

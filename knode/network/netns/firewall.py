@@ -15,12 +15,12 @@ import socket
 from collections.abc import Iterator
 from itertools import count
 
-from kcore.ip import IPV4, IPV4_LOOPBACK, IPRange, ip_range
+from kcore.ip import IPV6, IPRange, family_of, ip_range, of_family, packed
 from knode.network.netns import aliases, nft
 from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import Message, Netlink
-from knode.network.netns.permits import PROTOCOLS, Isolated, Permits, Ranges
+from knode.network.netns.permits import NUMBERS, PROTOCOLS, Isolated, Permits, Ranges, clipped
 
 EGRESS_PRIORITY = -95
 """The netfilter priority of egress rules, which run between those of `dnat` and `outlet`."""
@@ -29,30 +29,43 @@ INGRESS_PRIORITY = 0
 SET = 'ranges'
 INGRESS = 'ingress'
 EGRESS = 'egress'
-_POD = {INGRESS: nft.DESTINATION, EGRESS: nft.SOURCE}
-_PEER = {
-    INGRESS: nft.meta(nft.Meta.MARK, nft.SECOND_WORD),
-    EGRESS: nft.payload(nft.Header.NETWORK, 16, 4, nft.SECOND_WORD),
-}
+PORTS = 'ports'
+SOURCES_PRIORITY = -300
+"""The netfilter priority of `source_check`, which runs before connections are tracked."""
+_POD = {INGRESS: nft.destination_address, EGRESS: nft.source_address}
+_PEER = {INGRESS: nft.source_address, EGRESS: nft.destination_address}
 _PORT = nft.payload(nft.Header.TRANSPORT, 2, 2, nft.SECOND_WORD)
+
+_List = tuple[str, Ranges]
+"""The peers of a direction, or PORTS."""
+
+
+def source_check() -> Iterator[Message]:
+    """The rule that drops IPv6 packets with another pod's source address. For IPv4, `rp_filter` does."""
+    table = nft.Table(IPV6, 'sources')
+    yield from (nft.table(table), nft.base_chain(table, 'check', nft.Hook.PREROUTING, SOURCES_PRIORITY))
+    yield nft.no_rules(table, 'check')
+    yield nft.rule(table, 'check', nft.by_link(LOOPBACK, no=True), nft.from_wrong_link(), nft.drop())
 
 
 class Firewall:
-    """The kernel's rules for the NetworkPolicies of one node's pods."""
+    """The kernel's rules for the NetworkPolicies of one node's pods, in one IP family."""
 
     def __init__(self, sock: socket.socket, pods: IPRange, cluster_dns: str, features: Features | None = None) -> None:
         """sock: a NETLINK_NETFILTER socket in the router's namespace. Raises OSError."""
         self._netlink = Netlink(sock)
         self._pods = pods
-        self._dns = cluster_dns
+        self._family = family = family_of(pods)
+        self._dns = of_family(family, [cluster_dns])
         self._features = features or Features()
         prefix = f'policy-{pods.network_address}-'
-        self.inherited = [name for name in nft.tables(self._netlink) if name.startswith(prefix)]
+        self.inherited = [table for table in nft.tables(self._netlink, family) if table.name.startswith(prefix)]
         """Tables of the node's previous agents. The first update replaces them."""
-        self._table = next(name for n in count() if (name := f'{prefix}{n}') not in self.inherited)
+        candidates = (nft.Table(family, f'{prefix}{n}') for n in count())
+        self._table = next(table for table in candidates if table not in self.inherited)
         self._applied: dict[str, Isolated] = {}
         self._chains: dict[tuple[str, Permits], str] = {}
-        self._lists: dict[Ranges, int] = {}
+        self._lists: dict[_List, int] = {}
         self._numbers = count()
 
     async def update(self, ingress: Isolated, egress: Isolated) -> None:
@@ -87,16 +100,16 @@ class Firewall:
         yield from (nft.table(table), nft.range_set(table, SET), nft.chain(table, INGRESS), nft.chain(table, EGRESS))
         yield nft.base_chain(table, 'to-pods', nft.Hook.POSTROUTING, INGRESS_PRIORITY)
         yield nft.base_chain(table, 'from-pods', nft.Hook.PREROUTING, EGRESS_PRIORITY)
-        node = [str(self._pods[1]), aliases.alias_of(aliases.API_CLIENT)]
+        node = [str(self._pods[1]), aliases.alias_of(aliases.API_CLIENT, self._family)]
         to_socket = self._features.to_socket()
         if not self._pods.is_loopback:
-            node.append(aliases.alias_of(node[0]))
+            node.append(aliases.alias_of(node[0], self._family))
         to_pods = [nft.established() + accept, *(nft.source_in(ip_range(ip)) + accept for ip in node)]
         to_pods.append(nft.goto(INGRESS))
         from_pods = [
             nft.established() + accept,
             # Servers with a socket in the router get their packets without the outlet.
-            *([nft.DESTINATION + nft.equal(IPV4.pack(self._dns)) + nft.goto(EGRESS)] if self._dns else []),
+            *([nft.destination_in(ip_range(self._dns)) + nft.goto(EGRESS)] if self._dns else []),
             nft.protocol(socket.IPPROTO_TCP) + to_socket + nft.by_link(LOOPBACK, no=True) + nft.goto(EGRESS),
             self._features.to_local() + accept,
             nft.goto(EGRESS),
@@ -109,23 +122,27 @@ class Firewall:
         if not self._applied:
             yield from self._frame()
         for direction, permits in used - self._chains.keys():
-            for ranges in _lists_of(permits).difference(self._lists):
-                self._lists[ranges] = next(self._numbers)
-                yield from nft.range_list(table, SET, self._lists[ranges], ranges)
+            for listed in _lists_of(direction, permits).difference(self._lists):
+                self._lists[listed] = next(self._numbers)
+                yield from nft.range_list(table, SET, self._lists[listed], self._values(*listed))
             chain = self._chains[direction, permits] = f'{direction}-{next(self._numbers)}'
             yield nft.chain(table, chain)
             yield from (nft.rule(table, chain, rule) for rule in self._rules(direction, permits))
 
+    def _values(self, role: str, ranges: Ranges) -> Ranges:
+        """A list as the packets of this family show it. In the register, zero bytes follow a port."""
+        if role == PORTS:
+            shift = self._family.bits - 16
+            return tuple((first << shift, last << shift) for first, last in ranges)
+        return aliases.sources_of(ranges, self._pods) if role == INGRESS else clipped(ranges, NUMBERS[self._family])
+
     def _rules(self, direction: str, permits: Permits) -> Iterator[bytes]:
-        if direction == INGRESS:  # the mark holds the client's true address
-            yield nft.SOURCE + nft.set_mark()
-            yield nft.source_in(aliases.ALIASES) + aliases.true_source(IPV4_LOOPBACK) + nft.set_mark()
-            if not self._pods.is_loopback:
-                yield nft.source_in(aliases.PRIVATE) + aliases.true_source(self._pods) + nft.set_mark()
+        peer = _PEER[direction](self._family, nft.SECOND_WORD)
+        port = nft.constant(bytes(self._family.size), nft.SECOND_WORD) + _PORT
         for peers, protocol, ports in permits:
-            rule = nft.in_list(SET, self._lists[peers], _PEER[direction])
+            rule = nft.in_list(SET, self._lists[direction, peers], peer)
             if protocol:
-                rule += nft.protocol(PROTOCOLS[protocol]) + nft.in_list(SET, self._lists[_padded(ports)], _PORT)
+                rule += nft.protocol(PROTOCOLS[protocol]) + nft.in_list(SET, self._lists[PORTS, ports], port)
             yield rule + nft.accept()
         yield nft.drop()
 
@@ -133,8 +150,9 @@ class Firewall:
         for direction, pods in wanted.items():
             yield nft.no_rules(self._table, direction)
             for address, permits in pods.items():
-                is_pod = _POD[direction] + nft.equal(IPV4.pack(address))
-                yield nft.rule(self._table, direction, is_pod, nft.goto(self._chains[direction, permits]))
+                if family_of(address) is self._family:
+                    is_pod = _POD[direction](self._family) + nft.equal(packed(address))
+                    yield nft.rule(self._table, direction, is_pod, nft.goto(self._chains[direction, permits]))
 
     def _removals(self, used: set[tuple[str, Permits]]) -> Iterator[Message]:
         unused = self._chains.keys() - used
@@ -142,14 +160,9 @@ class Firewall:
             return
         for chain in unused:
             yield nft.no_chain(self._table, self._chains.pop(chain))
-        for ranges in self._lists.keys() - {ranges for _, permits in used for ranges in _lists_of(permits)}:
-            yield from nft.range_list(self._table, SET, self._lists.pop(ranges), ranges, delete=True)
+        for listed in self._lists.keys() - {listed for chain in used for listed in _lists_of(*chain)}:
+            yield from nft.range_list(self._table, SET, self._lists.pop(listed), self._values(*listed), delete=True)
 
 
-def _lists_of(permits: Permits) -> set[Ranges]:
-    return {ranges for permit in permits for ranges in (permit.peers, _padded(permit.ports))}
-
-
-def _padded(ports: Ranges) -> Ranges:
-    """Port ranges as register values, in which a port is followed by two zero bytes."""
-    return tuple((first << 16, last << 16) for first, last in ports)
+def _lists_of(direction: str, permits: Permits) -> set[_List]:
+    return {listed for permit in permits for listed in ((direction, permit.peers), (PORTS, permit.ports))}

@@ -10,7 +10,7 @@ import contextlib
 import os
 import selectors
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from kcore import linux
@@ -21,7 +21,10 @@ from knode.network.netns.spaces import CLONE_NEWNET, NO_USER, Spaces, enter, kee
 
 
 class Holder:
-    """Answers the agents' requests for namespaces and sockets."""
+    """Answers the agents' requests for namespaces and sockets.
+
+    `secondary` has the second address of a pod or node. It is sent only if there is one: earlier holders refuse it.
+    """
 
     def __init__(self, name: str, machine: str, listener: socket.socket, spaces: Spaces, router: Router) -> None:
         self._name = name
@@ -30,8 +33,8 @@ class Holder:
         self._spaces = spaces
         self._router = router
         self._probed = False
-        self._nodes: dict[str, tuple[str, int]] = {}
-        """The address and the namespace of each private node, by name."""
+        self._nodes: dict[str, tuple[list[str], int]] = {}
+        """The addresses and the namespace of each private node, by name."""
         self._agents: set[socket.socket] = set()
         self._keepers: set[int] = set()
         """Descriptors of the processes that kept the namespaces alive while no agent was connected."""
@@ -43,6 +46,7 @@ class Holder:
             'leave': self._leave,
             'sockets': self._sockets,
             'probe': self._probe,
+            'ipv6': self._ipv6,
             'node': self._node,
             'find node': self._find_node,
         }
@@ -124,22 +128,23 @@ class Holder:
         for fd in (*found, *descriptors):
             os.close(fd)
 
-    def _add(self, *, address: str) -> list[int]:
-        pod = self._router.add(address)
+    def _add(self, *, address: str, secondary: Sequence[str] = ()) -> list[int]:
+        pod = self._router.add([address, *secondary])
         return [pod, *self._inside(pod, _port_monitors)]
 
-    def _node(self, offered: int | None = None, *, name: str, address: str) -> list[int]:
+    def _node(self, offered: int | None = None, *, name: str, address: str, secondary: Sequence[str] = ()) -> list[int]:
         """Keep a node's namespace: the known one, the one of its agent or of its running pods, or else a new one."""
-        if name in self._nodes and self._nodes[name][0] != address:  # the node has registered anew
+        addresses = [address, *secondary]
+        if name in self._nodes and self._nodes[name][0] != addresses:  # the node has registered anew
             self._router.leave(self._nodes[name][0])
             os.close(self._nodes.pop(name)[1])
-        for other in [n for n, (ip, _) in self._nodes.items() if ip == address]:  # a deleted node's podCIDR is reused
+        for other in [n for n, (ips, _) in self._nodes.items() if ips == addresses]:  # a podCIDR is reused
             self._nodes[name] = self._nodes.pop(other)
         if name not in self._nodes:
             if offered is not None:
-                self._router.join(address, offered)
+                self._router.join(addresses, offered)
             found = self._router.find(address, self._shims()) if offered is None else os.dup(offered)
-            self._nodes[name] = address, self._router.add(address) if found is None else found
+            self._nodes[name] = addresses, self._router.add(addresses) if found is None else found
         return self._find_node(name=name)
 
     def _shims(self) -> Iterator[int]:
@@ -151,18 +156,22 @@ class Holder:
             raise OSError(f'node {name} has no network of its own on this machine')
         return [os.dup(self._nodes[name][1])]
 
+    def _ipv6(self) -> list[int]:
+        self._router.enable_ipv6()
+        return []
+
     def _probe(self) -> list[int]:
         if not self._probed:
-            os.close(self._router.add(PROBE_ADDRESS))
+            os.close(self._router.add([PROBE_ADDRESS]))
             self._probed = True
         return []
 
-    def _join(self, pod: int, *, address: str) -> list[int]:
-        self._router.join(address, pod)
+    def _join(self, pod: int, *, address: str, secondary: Sequence[str] = ()) -> list[int]:
+        self._router.join([address, *secondary], pod)
         return self._inside(pod, _port_monitors)
 
-    def _leave(self, *, address: str) -> list[int]:
-        self._router.leave(address)
+    def _leave(self, *, address: str, secondary: Sequence[str] = ()) -> list[int]:
+        self._router.leave([address, *secondary])
         return []
 
     def _sockets(self, inside: int = NO_USER, *, family: int, kind: int, protocol: int, count: int) -> list[int]:

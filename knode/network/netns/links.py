@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kcore.ip import IPV4, IPV6
+from kcore.ip import IPV4, IPV6, family_of, packed, unpacked
 from knode.network.netns.netlink import CREATE, DUMP, EXCL, REPLACE, Message, attribute, attributes, nest, text, u32
 
 NEWLINK = 16
@@ -40,6 +40,8 @@ SETTINGS = {'forwarding': 1, 'send_redirects': 5, 'rp_filter': 8, 'arp_ignore': 
 """The numbers of the kernel's IPV4_DEVCONF_* settings, by name."""
 IFA_ADDRESS = 1
 IFA_LOCAL = 2
+IFA_F_NODAD = 2
+"""The flag that makes an IPv6 address usable at once, without a search for duplicates."""
 RTA_DST = 1
 RTA_OIF = 4
 RTA_GATEWAY = 5
@@ -115,8 +117,9 @@ def gone(index: int) -> Message:
     return Message(DELLINK, _LINK.pack(0, 0, index, 0, 0))
 
 
-def address(index: int, own: str, prefix: int = 32, *, scope: int = SCOPE_EVERYWHERE) -> Message:
-    return Message(NEWADDR, _address(index, own, prefix, scope), CREATE | REPLACE)
+def address(index: int, own: str, prefix: int = 0, *, scope: int = SCOPE_EVERYWHERE) -> Message:
+    """The message that adds an address to a link. Without a prefix length it has no network around it."""
+    return Message(NEWADDR, _address(index, own, prefix or family_of(own).bits, scope), CREATE | REPLACE)
 
 
 def no_address(index: int, own: str, prefix: int) -> Message:
@@ -124,30 +127,31 @@ def no_address(index: int, own: str, prefix: int) -> Message:
 
 
 def _address(index: int, own: str, prefix: int, scope: int) -> bytes:
-    head = _ADDRESS.pack(IPV4.domain, prefix, 0, scope, index)
-    return head + attribute(IFA_LOCAL, IPV4.pack(own)) + attribute(IFA_ADDRESS, IPV4.pack(own))
+    family = family_of(own)
+    head = _ADDRESS.pack(family.domain, prefix, IFA_F_NODAD if family is IPV6 else 0, scope, index)
+    return head + attribute(IFA_LOCAL, packed(own)) + attribute(IFA_ADDRESS, packed(own))
 
 
 def neighbour(index: int, other: str, mac: bytes) -> Message:
     """A permanent neighbour entry: it needs no ARP and does not count against the kernel's table limit."""
-    head = _NEIGHBOUR.pack(IPV4.domain, index, NUD_PERMANENT, 0, 0)
-    return Message(NEWNEIGH, head + attribute(NDA_DST, IPV4.pack(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
+    head = _NEIGHBOUR.pack(family_of(other).domain, index, NUD_PERMANENT, 0, 0)
+    return Message(NEWNEIGH, head + attribute(NDA_DST, packed(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
 
 
 def tunnel_end(index: int, other: str, mac: bytes) -> Message:
     """The message that tells a VXLAN device where to send the frames for a MAC address."""
     head = _NEIGHBOUR.pack(AF_BRIDGE, index, NUD_PERMANENT, NTF_SELF, 0)
-    return Message(NEWNEIGH, head + attribute(NDA_DST, IPV4.pack(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
+    return Message(NEWNEIGH, head + attribute(NDA_DST, packed(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
 
 
-def no_route(target: str, prefix: int = 32) -> Message:
+def no_route(target: str, prefix: int) -> Message:
     """The message that deletes the route to a pod, or to the pods of another machine."""
-    head = _ROUTE.pack(IPV4.domain, prefix, 0, 0, TABLE_LOCAL, 0, SCOPE_ANY, UNICAST, 0)
-    return Message(DELROUTE, head + attribute(RTA_DST, IPV4.pack(target)))
+    head = _ROUTE.pack(family_of(target).domain, prefix, 0, 0, TABLE_LOCAL, 0, SCOPE_ANY, UNICAST, 0)
+    return Message(DELROUTE, head + attribute(RTA_DST, packed(target)))
 
 
 def all_routes() -> Message:
-    return Message(GETROUTE, _ROUTE.pack(IPV4.domain, 0, 0, 0, 0, 0, 0, 0, 0), DUMP)
+    return Message(GETROUTE, _ROUTE.pack(0, 0, 0, 0, 0, 0, 0, 0, 0), DUMP)
 
 
 def all_links() -> Message:
@@ -161,7 +165,7 @@ def name_of_link(body: bytes) -> str:
 def target_by_gateway(body: bytes) -> tuple[str, int] | None:
     """The address and prefix length of a route in the router; None if the route has no gateway."""
     found = attributes(body[_ROUTE.size :])
-    return (IPV4.unpack(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
+    return (unpacked(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
 
 
 def index_of_link(body: bytes) -> int:
@@ -173,12 +177,15 @@ def peer_of_link(body: bytes) -> int:
     return int(struct.unpack('=I', attributes(body[_LINK.size :]).get(IFLA_LINK, bytes(4)))[0])
 
 
-def pod_of_route(body: bytes) -> str:
-    """The pod address that a route in the router leads to; empty if the route is not a pod's."""
-    _, prefix, _, _, table, _, _, kind, _ = _ROUTE.unpack_from(body)
-    if (prefix, table, kind) != (32, TABLE_LOCAL, UNICAST):
-        return ''
-    return IPV4.unpack(attributes(body[_ROUTE.size :])[RTA_DST])
+def pod_of_route(body: bytes) -> tuple[str, int] | None:
+    """The pod address that a route in the router leads to, and the index of its link; None for other routes."""
+    _, prefix, _, _, _, protocol, _, kind, _ = _ROUTE.unpack_from(body)
+    if (protocol, kind) != (PROTOCOL_STATIC, UNICAST):
+        return None
+    found = attributes(body[_ROUTE.size :])
+    if prefix != 8 * len(found[RTA_DST]):
+        return None
+    return unpacked(found[RTA_DST]), struct.unpack('=I', found[RTA_OIF])[0]
 
 
 def route(
@@ -194,10 +201,10 @@ def route(
     scope = SCOPE_EVERYWHERE if gateway else SCOPE_LINK
     if kind == LOCAL:
         scope = SCOPE_HOST
-    head = _ROUTE.pack(IPV4.domain, prefix, 0, 0, table, PROTOCOL_STATIC, scope, kind, 0)
-    body = head + attribute(RTA_DST, IPV4.pack(target)) + u32(RTA_OIF, index)
+    head = _ROUTE.pack(family_of(target).domain, prefix, 0, 0, table, PROTOCOL_STATIC, scope, kind, 0)
+    body = head + attribute(RTA_DST, packed(target)) + u32(RTA_OIF, index)
     if gateway:
-        body += attribute(RTA_GATEWAY, IPV4.pack(gateway))
+        body += attribute(RTA_GATEWAY, packed(gateway))
     if source:
-        body += attribute(RTA_PREFSRC, IPV4.pack(source))
+        body += attribute(RTA_PREFSRC, packed(source))
     return Message(NEWROUTE, body, CREATE | REPLACE)

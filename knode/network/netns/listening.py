@@ -15,7 +15,7 @@ from functools import cache
 
 import structlog
 
-from kcore.ip import IPV4, IPV6
+from kcore.ip import FAMILIES, IPV4, IPV6, family_of, packed
 from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink, attributes
 
 log = structlog.get_logger('knode.netns')
@@ -70,8 +70,11 @@ class Listening:
         self._counts = counts
         self._netlink = Netlink(sock)
         self._before: list[list[bytes]] = []
-        own = IPV4.pack(address)
-        self._reached = {bytes(16), own + bytes(12), bytes(10) + b'\xff\xff' + own}
+        own = packed(address)
+        self._is_ipv4 = family_of(address) is IPV4
+        self._reached = (
+            {bytes(16), own + bytes(12), bytes(10) + b'\xff\xff' + own} if self._is_ipv4 else {bytes(16), own}
+        )
         """Local addresses, as the kernel writes them, of sockets that answer at the pod's address."""
 
     def changed(self, *, anyway: bool = False) -> frozenset[Port] | None:
@@ -83,8 +86,8 @@ class Listening:
         return frozenset(
             (name, port)
             for name, protocol, state in KINDS
-            for family in (IPV4.domain, IPV6.domain)
-            for body in self._sockets(name, _request(family, protocol, state))
+            for family in (FAMILIES if self._is_ipv4 else (IPV6,))
+            for body in self._sockets(name, _request(family.domain, protocol, state))
             if (port := self._port(body)) and (name == 'TCP' or port < CLIENT_PORTS)
         )
 
@@ -99,7 +102,7 @@ class Listening:
         """The port of a reported socket; 0 if the socket does not answer at the pod's address."""
         port, address = _SOCKET.unpack_from(body)
         only_ipv6 = attributes(body[_SOCKET.size :]).get(SKV6ONLY, b'\0') != b'\0'
-        return 0 if only_ipv6 or address not in self._reached else int(port)
+        return 0 if (only_ipv6 and self._is_ipv4) or address not in self._reached else int(port)
 
     def close(self) -> None:
         for fd in self._counts:

@@ -10,10 +10,10 @@ import socket
 
 from knode.network.netns.links import DELLINK, DELROUTE, NEWROUTE, all_routes, index_of_link, pod_of_route
 from knode.network.netns.netlink import Netlink
-from knode.network.netns.router import index_of
 
 GROUP_LINK = 0x1
 GROUP_IPV4_ROUTE = 0x40
+GROUP_IPV6_ROUTE = 0x400
 
 
 class Members:
@@ -24,8 +24,8 @@ class Members:
         self._sock = sock
         self._netlink = Netlink(sock)
         self._known: set[str] = set()
-        self._by_link: dict[int, str] = {}
-        sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE))
+        self._by_link: dict[int, set[str]] = {}
+        sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE | GROUP_IPV6_ROUTE))
         self._netlink.send(all_routes())
         self._on_readable()
         self._loop = asyncio.get_running_loop()
@@ -37,14 +37,15 @@ class Members:
     def _on_readable(self) -> None:
         try:
             for kind, body in self._netlink.received():
-                address = pod_of_route(body) if kind == NEWROUTE else ''
-                if address:
+                pod = pod_of_route(body) if kind in {NEWROUTE, DELROUTE} else None
+                if pod and kind == NEWROUTE:
+                    address, link = pod
                     self._known.add(address)
-                    self._by_link[index_of(address)] = address
-                elif kind == DELROUTE:
-                    self._known.discard(pod_of_route(body))
-                elif kind == DELLINK:  # its route goes without a message
-                    self._known.discard(self._by_link.pop(index_of_link(body), ''))
+                    self._by_link.setdefault(link, set()).add(address)
+                elif pod:
+                    self._known.discard(pod[0])
+                elif kind == DELLINK:  # its IPv4 route goes without a message
+                    self._known -= self._by_link.pop(index_of_link(body), set())
         except OSError:  # more news than the socket holds
             self._known.clear()
             self._netlink.send(all_routes())

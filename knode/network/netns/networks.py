@@ -16,18 +16,19 @@ from functools import partial
 import structlog
 
 from kcore.env import Env
-from kcore.ip import IPV4, IPRange, ip_address, ip_range
+from kcore.ip import IPV4, IPV6, Family, IPRange, family_of, ip_address, ip_range
 from kcore.tasks import start_detached
 from knode.network.netns import aliases, nft
-from knode.network.netns.client import HolderClient
+from knode.network.netns.client import HolderClient, addressed
 from knode.network.netns.features import Features, examine
+from knode.network.netns.firewall import source_check
 from knode.network.netns.listening import Listening
 from knode.network.netns.members import Members
 from knode.network.netns.netlink import NETLINK_NETFILTER, NETLINK_ROUTE, Netlink
 from knode.network.netns.node import NodeNamespace, Private
 from knode.network.netns.outlet import Outlet
-from knode.network.netns.pool import Pool, Then, awaited
-from knode.network.netns.router import PROBE_ADDRESS
+from knode.network.netns.pool import Then, awaited, pools
+from knode.network.netns.router import PROBE_ADDRESSES
 from knode.network.netns.spaces import NO_USER, Spaces
 from knode.network.netns.uplink import Uplink
 from knode.node.errors import NetworkError
@@ -43,14 +44,27 @@ NO_CLIENT = '127.0.'
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    address: str
+    addresses: Sequence[str]
     namespace: int
     """A descriptor of the pod's network namespace. The pod's shim keeps the namespace alive."""
     listening: Listening
 
+    @property
+    def address(self) -> str:
+        return self.addresses[0]
+
     def close(self) -> None:
         os.close(self.namespace)
         self.listening.close()
+
+
+def _bind_source(kind: socket.SocketKind, source: str, then: Then, sock: socket.socket | None) -> None:
+    if sock is not None:
+        if kind == socket.SOCK_STREAM:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
+        sock.bind((source, 0))
+    then(sock)
 
 
 def _join_ends(server: tuple[str, int], client: tuple[str, int], then: Then, sock: socket.socket | None) -> None:
@@ -71,6 +85,7 @@ class PodNetworks:
         self._holder = HolderClient(env, name, ids or Ids.SINGLE, self._lost)
         self.node = NodeNamespace(self._holder, private) if private else None
         """The node's own network; None if it has the machine's."""
+        self.families = [*map(family_of, private.pods)] if private else [IPV4]
         self.features = Features()
         self.pods: dict[str, Pod] = {}
         """This agent's pods, by uid."""
@@ -88,9 +103,7 @@ class PodNetworks:
         self._routed: frozenset[IPRange] = frozenset()
         self.admit: Callable[[str], Awaitable[None]] | None = None
         """Awaited with a pod's uid before it gets a network. May raise NetworkError."""
-        self._pools: dict[int, Pool] = {
-            kind: Pool(partial(self._fetch, kind)) for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)
-        }
+        self._pools = pools(self._fetch)
         self._members: Members | None = None
         self._router = 0
         self._preparing = asyncio.Lock()
@@ -110,24 +123,32 @@ class PodNetworks:
         """Make a link and packet rules once, and choose the rules that the kernel has. Raises NetworkError."""
         await self._holder.ask('probe')
         try:
-            (await self.outlet(ip_range(PROBE_ADDRESS))).close()
+            await self._try_outlets()
         except OSError as first:
             log.info('packet rules were refused; trying others', err=await self.explain(first))
             try:
-                (await self.outlet(ip_range(PROBE_ADDRESS))).close()
+                await self._try_outlets()
             except OSError as e:
                 raise NetworkError(self.features.explain(e)) from e
+
+    async def _try_outlets(self) -> None:
+        for family in self.families:
+            (await self.outlet(ip_range(PROBE_ADDRESSES[family]))).close()
 
     async def explain(self, error: OSError) -> str:
         """Why the kernel has refused packet rules. It also updates `features`. Raises NetworkError."""
         with await self.netfilter() as sock:
-            self.features = examine(Netlink(sock))
+            self.features = examine(Netlink(sock), self.families)
         return self.features.explain(error)
 
     async def _follow(self, router: int) -> None:
+        messages = [*aliases.rules(self.node.pods if self.node else ())]
+        if IPV6 in self.families:
+            await self._holder.ask('ipv6')
+            messages += source_check()
         try:
             with await self.netfilter() as rules:
-                nft.commit(Netlink(rules), *aliases.rules(self.node.pods if self.node else None))
+                nft.commit(Netlink(rules), *messages)
         except OSError as e:
             why = await self.explain(e)
             if self.node is not None:
@@ -169,6 +190,9 @@ class PodNetworks:
         """Whether the address is that of this node's own network."""
         return self.node is not None and address == self.node.address
 
+    def _addresses_of(self, address: str) -> Sequence[str]:
+        return self.node.addresses_of(address) if self.node else (address,)
+
     def _spaces(self) -> Spaces:
         if self._holder.spaces is None:
             raise NetworkError('the pod networks are not prepared')
@@ -184,7 +208,7 @@ class PodNetworks:
             return os.dup(self.pods[uid].namespace)
         if self.admit is not None:
             await self.admit(uid)
-        namespace, *monitors = await self._holder.ask('add', address=address)
+        namespace, *monitors = await self._holder.ask('add', **addressed(self._addresses_of(address)))
         self._keep(uid, address, namespace, monitors)
         return os.dup(namespace)
 
@@ -198,7 +222,7 @@ class PodNetworks:
 
     async def _join(self, uid: str, address: str, namespace: int) -> None:
         try:
-            monitors = await self._holder.ask('join', [namespace], address=address)
+            monitors = await self._holder.ask('join', [namespace], **addressed(self._addresses_of(address)))
         except BaseException:
             os.close(namespace)
             raise
@@ -207,8 +231,9 @@ class PodNetworks:
     def _keep(self, uid: str, address: str, namespace: int, monitors: Sequence[int]) -> None:
         self.release(uid)
         *counts, sock = monitors
-        self.pods[uid] = Pod(address, namespace, Listening(address, counts, socket.socket(fileno=sock)))
-        self._own[address] = uid
+        addresses = self._addresses_of(address)
+        self.pods[uid] = Pod(addresses, namespace, Listening(address, counts, socket.socket(fileno=sock)))
+        self._own |= dict.fromkeys(addresses, uid)
         self.changed(uid)
 
     def release(self, uid: str) -> None:
@@ -216,16 +241,17 @@ class PodNetworks:
         pod = self.pods.pop(uid, None)
         if pod is not None:
             self.changed(uid)
-            self._own.pop(pod.address, None)
+            for address in pod.addresses:
+                self._own.pop(address, None)
             pod.close()
 
     async def remove(self, uid: str) -> None:
         """Make the pod unreachable. The kernel removes its network with its last process."""
         if uid in self.pods:
-            address = self.pods[uid].address
+            pod = self.pods[uid]
             self.release(uid)
-            if not self.is_node(address):
-                await self._holder.ask('leave', address=address)
+            if not self.is_node(pod.address):
+                await self._holder.ask('leave', **addressed(pod.addresses))
 
     def has(self, address: str) -> bool:
         """Whether a pod with a network namespace has the address, on any node of this machine."""
@@ -237,20 +263,11 @@ class PodNetworks:
         client: the source for NetworkPolicies; empty means the node. See `aliases` for the address that the pod sees.
         """
         source = aliases.source_for(client, pod, client_is_pod=self.has(client), private=self.node is not None)
-
-        def bind(sock: socket.socket | None) -> None:
-            if sock is not None:
-                if kind == socket.SOCK_STREAM:
-                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                sock.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
-                sock.bind((source, 0))
-            then(sock)
-
-        self._pools[kind].take(bind)
+        self._pools[family_of(pod), kind].take(partial(_bind_source, kind, source, then))
 
     def between(self, server: tuple[str, int], client: tuple[str, int], then: Then) -> None:
         """Call `then` with a UDP socket that has a non-pod server's address and is connected to a pod, or with None."""
-        self._pools[socket.SOCK_DGRAM].take(partial(_join_ends, server, client, then))
+        self._pools[family_of(server[0]), socket.SOCK_DGRAM].take(partial(_join_ends, server, client, then))
 
     async def connect(
         self, address: str, port: int, *, client: str = '', kind: socket.SocketKind = socket.SOCK_STREAM
@@ -270,16 +287,16 @@ class PodNetworks:
             self.reached(uid)
         return sock
 
-    async def inside(self, uid: str) -> socket.socket:
+    async def inside(self, uid: str, family: Family = IPV4) -> socket.socket:
         """Create a TCP socket inside the pod's network namespace. Raises NetworkError."""
         if uid not in self.pods:
             raise NetworkError('the network of the pod is gone')
-        [fd] = await self._holder.sockets(IPV4.domain, socket.SOCK_STREAM, inside=self.pods[uid].namespace)
+        [fd] = await self._holder.sockets(family.domain, socket.SOCK_STREAM, inside=self.pods[uid].namespace)
         return socket.socket(fileno=fd)
 
     async def listen(self, address: str, port: int, *, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
         """A socket that pods reach at an address that is no pod's. Raises OSError, NetworkError."""
-        sock = await awaited(self._pools[kind].take)
+        sock = await awaited(self._pools[family_of(address), kind].take)
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             if kind == socket.SOCK_STREAM:
@@ -295,7 +312,8 @@ class PodNetworks:
     async def outlet(self, pods: IPRange) -> Outlet:
         """Open the outlet for these pods' TCP connections to non-pod addresses. Raises OSError, NetworkError."""
         with ExitStack() as on_error, await self.netfilter() as rules:
-            listener, datagrams = [on_error.enter_context(await awaited(pool.take)) for pool in self._pools.values()]
+            own = [pool for (family, _), pool in self._pools.items() if family is family_of(pods)]
+            listener, datagrams = [on_error.enter_context(await awaited(pool.take)) for pool in own]
             queue = on_error.enter_context(await self.netfilter())
             outlet = Outlet(listener, datagrams, queue, rules, pods, features=self.features, meshed=self.meshed)
             on_error.pop_all()
@@ -322,8 +340,8 @@ class PodNetworks:
         """A socket for the packet rules of the router. Raises NetworkError."""
         return await self._control(NETLINK_NETFILTER)
 
-    async def _fetch(self, kind: int, count: int) -> list[int]:
-        return await self._holder.sockets(IPV4.domain, kind, count=count)
+    async def _fetch(self, family: Family, kind: int, count: int) -> list[int]:
+        return await self._holder.sockets(family.domain, kind, count=count)
 
     async def _control(self, protocol: int) -> socket.socket:
         """A netlink socket in the router's namespace."""

@@ -12,8 +12,9 @@ import struct
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from enum import IntEnum
+from typing import NamedTuple
 
-from kcore.ip import IPV4, IPRange
+from kcore.ip import IPV4, IPV6, Family, IPRange, family_of, packed
 from knode.network.netns.links import LOCAL, LOOPBACK
 from knode.network.netns.netlink import APPEND, CREATE, Message, Netlink, attribute, attributes, nest, text
 
@@ -32,8 +33,13 @@ NEWSETELEM = 12
 DELSETELEM = 14
 REGISTER = 1
 """The register that rules load values into. Each condition is compared at once, so one is enough."""
+WORD = 4
 SECOND_WORD = 9
-"""Bytes 4 to 7 of REGISTER, for a port after an address."""
+"""REGISTER from its fifth byte on."""
+_AFTER_ADDRESS = {IPV4: SECOND_WORD, IPV6: SECOND_WORD + 3}
+"""The register for a port that follows an address in REGISTER."""
+_SOURCE_AT = {IPV4: 12, IPV6: 8}
+"""The offset of the source address in a packet. The destination follows it."""
 DROP = 0
 ACCEPT = 1
 GOTO = 0xFFFFFFFC
@@ -42,6 +48,8 @@ DATA_VERDICT = 0xFFFFFF00
 NAT_DNAT = 1
 FIB_ADDRESS_TYPE = 3
 FIB_DESTINATION = 2
+FIB_LINK = 1
+FIB_SOURCE_AND_LINK = 9
 SET_INTERVAL = 4
 INTERVAL_END = 1
 NAT_SNAT = 0
@@ -77,12 +85,20 @@ class Header(IntEnum):
     TRANSPORT = 2
 
 
+class Table(NamedTuple):
+    """A table of rules. It sees the packets of one IP family."""
+
+    family: Family
+    name: str
+
+
 def _number(kind: int, value: int) -> bytes:
     return attribute(kind, struct.pack('>I', value))
 
 
-def _message(kind: int, flags: int, *attributes: bytes) -> Message:
-    return Message(SUBSYSTEM << 8 | kind, struct.pack('>BBH', IPV4.domain, 0, 0) + b''.join(attributes), flags)
+def _message(kind: int, flags: int, table: Table, *attributes: bytes) -> Message:
+    head = struct.pack('>BBH', table.family.domain, 0, 0) + text(1, table.name)
+    return Message(SUBSYSTEM << 8 | kind, head + b''.join(attributes), flags)
 
 
 def commit(netlink: Netlink, *messages: Message) -> None:
@@ -109,78 +125,80 @@ def parts(messages: Iterable[Message]) -> Iterator[list[Message]]:
         yield part
 
 
-def tables(netlink: Netlink) -> list[str]:
-    """The names of the existing nf_tables tables. Raises OSError."""
-    return [attributes(body[4:])[1].rstrip(b'\0').decode() for body in netlink.dump(_message(GETTABLE, 0))]
+def tables(netlink: Netlink, family: Family) -> list[Table]:
+    """The existing tables of a family. Raises OSError."""
+    found = netlink.dump(_message(GETTABLE, 0, Table(family, '')))
+    return [Table(family, attributes(body[4:])[1].rstrip(b'\0').decode()) for body in found]
 
 
-def table(name: str) -> Message:
-    return _message(NEWTABLE, CREATE, text(1, name))
+def table(table: Table) -> Message:
+    return _message(NEWTABLE, CREATE, table)
 
 
-def no_table(name: str) -> Message:
-    return _message(DELTABLE, 0, text(1, name))
+def no_table(table: Table) -> Message:
+    return _message(DELTABLE, 0, table)
 
 
-def base_chain(table: str, name: str, hook: Hook, priority: int, kind: str = 'filter') -> Message:
+def base_chain(table: Table, name: str, hook: Hook, priority: int, kind: str = 'filter') -> Message:
     """The message that creates a chain attached to a netfilter hook."""
     where = nest(4, _number(1, hook), attribute(2, struct.pack('>i', priority)))
-    return _message(NEWCHAIN, CREATE, text(1, table), text(3, name), where, text(7, kind))
+    return _message(NEWCHAIN, CREATE, table, text(3, name), where, text(7, kind))
 
 
-def rule(table: str, chain: str, *expressions: bytes) -> Message:
+def rule(table: Table, chain: str, *expressions: bytes) -> Message:
     """The message that appends a rule to a chain."""
-    return _message(NEWRULE, CREATE | APPEND, text(1, table), text(2, chain), nest(4, *expressions))
+    return _message(NEWRULE, CREATE | APPEND, table, text(2, chain), nest(4, *expressions))
 
 
-def chain(table: str, name: str) -> Message:
-    return _message(NEWCHAIN, CREATE, text(1, table), text(3, name))
+def chain(table: Table, name: str) -> Message:
+    return _message(NEWCHAIN, CREATE, table, text(3, name))
 
 
-def no_chain(table: str, name: str) -> Message:
-    return _message(DELCHAIN, 0, text(1, table), text(3, name))
+def no_chain(table: Table, name: str) -> Message:
+    return _message(DELCHAIN, 0, table, text(3, name))
 
 
-def no_rules(table: str, chain: str) -> Message:
-    return _message(DELRULE, 0, text(1, table), text(2, chain))
+def no_rules(table: Table, chain: str) -> Message:
+    return _message(DELRULE, 0, table, text(2, chain))
 
 
-def destination_map(table: str, name: str) -> Message:
+def destination_map(table: Table, name: str) -> Message:
     """The message that creates a map from (address, port) to a chain; see `by_destination`."""
-    shape = _number(3, SET_MAP), _number(5, 8), _number(6, DATA_VERDICT), _number(10, 1)
-    return _message(NEWSET, CREATE, text(1, table), text(2, name), *shape)
+    shape = _number(3, SET_MAP), _number(5, WORD + table.family.size), _number(6, DATA_VERDICT), _number(10, 1)
+    return _message(NEWSET, CREATE, table, text(2, name), *shape)
 
 
-def destination(table: str, name: str, address: tuple[str, int], chain: str) -> Message:
+def destination(table: Table, name: str, address: tuple[str, int], chain: str) -> Message:
     element = nest(1, _address(1, *address), nest(2, nest(2, _number(1, GOTO), text(2, chain))))
-    return _message(NEWSETELEM, CREATE, text(1, table), text(2, name), nest(3, element))
+    return _message(NEWSETELEM, CREATE, table, text(2, name), nest(3, element))
 
 
-def no_destination(table: str, name: str, address: tuple[str, int]) -> Message:
-    return _message(DELSETELEM, 0, text(1, table), text(2, name), nest(3, nest(1, _address(1, *address))))
+def no_destination(table: Table, name: str, address: tuple[str, int]) -> Message:
+    return _message(DELSETELEM, 0, table, text(2, name), nest(3, nest(1, _address(1, *address))))
 
 
-def range_set(table: str, name: str) -> Message:
-    """The message that creates one set for many numbered lists of ranges of 32-bit values.
+def range_set(table: Table, name: str) -> Message:
+    """The message that creates one set for many numbered lists of ranges of values as long as an address.
 
     The kernel would take quadratic time for many separate sets.
     """
-    shape = _number(3, SET_INTERVAL), _number(5, 8), _number(10, 1)
-    return _message(NEWSET, CREATE, text(1, table), text(2, name), *shape)
+    shape = _number(3, SET_INTERVAL), _number(5, WORD + table.family.size), _number(10, 1)
+    return _message(NEWSET, CREATE, table, text(2, name), *shape)
 
 
 def range_list(
-    table: str, name: str, number: int, ranges: Sequence[tuple[int, int]], *, delete: bool = False
+    table: Table, name: str, number: int, ranges: Sequence[tuple[int, int]], *, delete: bool = False
 ) -> Iterator[Message]:
     """Adds a list to a `range_set`. ranges: first and last of each, with gaps between them."""
     kind, flags = (DELSETELEM, 0) if delete else (NEWSETELEM, CREATE)
-    base = 2 * number << 32  # the end of a range may carry into the odd number
+    size = WORD + table.family.size
+    base = 2 * number << table.family.bits  # the end of a range may carry into the odd number
     for at in range(0, len(ranges), RANGES_PER_MESSAGE):
         elements = (
-            nest(1, _value(1, 8, base + first)) + nest(1, _value(1, 8, base + last + 1), _number(3, INTERVAL_END))
+            nest(1, _value(1, size, base + first)) + nest(1, _value(1, size, base + last + 1), _number(3, INTERVAL_END))
             for first, last in ranges[at : at + RANGES_PER_MESSAGE]
         )
-        yield _message(kind, flags, text(1, table), text(2, name), nest(3, *elements))
+        yield _message(kind, flags, table, text(2, name), nest(3, *elements))
 
 
 def _value(kind: int, size: int, number: int) -> bytes:
@@ -188,7 +206,7 @@ def _value(kind: int, size: int, number: int) -> bytes:
 
 
 def _address(kind: int, ip: str, port: int) -> bytes:
-    return nest(kind, attribute(1, IPV4.pack(ip) + struct.pack('>Hxx', port)))
+    return nest(kind, attribute(1, packed(ip) + struct.pack('>Hxx', port)))
 
 
 def _expression(name: str, *attributes: bytes) -> bytes:
@@ -200,9 +218,9 @@ def equal(value: bytes, *, no: bool = False) -> bytes:
     return _expression('cmp', _number(1, REGISTER), _number(2, int(no)), nest(3, attribute(1, value)))
 
 
-def constant(value: bytes) -> bytes:
+def constant(value: bytes, register: int = REGISTER) -> bytes:
     """Load a value into the register."""
-    return _expression('immediate', _number(1, REGISTER), nest(2, attribute(1, value)))
+    return _expression('immediate', _number(1, register), nest(2, attribute(1, value)))
 
 
 def in_list(name: str, number: int, load: bytes) -> bytes:
@@ -210,21 +228,20 @@ def in_list(name: str, number: int, load: bytes) -> bytes:
     return constant((2 * number).to_bytes(4)) + load + _expression('lookup', text(1, name), _number(2, REGISTER))
 
 
-def set_mark() -> bytes:
-    """Set the packet's mark to the value in the register."""
-    return _expression('meta', _number(2, Meta.MARK), _number(3, REGISTER))
-
-
-def meta(key: Meta, register: int = REGISTER) -> bytes:
-    return _expression('meta', _number(1, register), _number(2, key))
+def meta(key: Meta) -> bytes:
+    return _expression('meta', _number(1, REGISTER), _number(2, key))
 
 
 def payload(header: Header, offset: int, length: int, register: int = REGISTER) -> bytes:
     return _expression('payload', _number(1, register), _number(2, header), _number(3, offset), _number(4, length))
 
 
-SOURCE = payload(Header.NETWORK, 12, 4)
-DESTINATION = payload(Header.NETWORK, 16, 4)
+def source_address(family: Family, register: int = REGISTER) -> bytes:
+    return payload(Header.NETWORK, _SOURCE_AT[family], family.size, register)
+
+
+def destination_address(family: Family, register: int = REGISTER) -> bytes:
+    return payload(Header.NETWORK, _SOURCE_AT[family] + family.size, family.size, register)
 
 
 def masked(mask: bytes, flip: bytes = b'') -> bytes:
@@ -240,11 +257,12 @@ def masked(mask: bytes, flip: bytes = b'') -> bytes:
 
 
 def source_in(network: IPRange) -> bytes:
-    return SOURCE + masked(network.netmask.packed) + equal(network.network_address.packed)
+    return source_address(family_of(network)) + masked(network.netmask.packed) + equal(network.network_address.packed)
 
 
 def destination_in(network: IPRange, *, no: bool = False) -> bytes:
-    return DESTINATION + masked(network.netmask.packed) + equal(network.network_address.packed, no=no)
+    address = destination_address(family_of(network))
+    return address + masked(network.netmask.packed) + equal(network.network_address.packed, no=no)
 
 
 def by_link(index: int, *, no: bool = False) -> bytes:
@@ -256,9 +274,9 @@ def leaves() -> bytes:
     return meta(Meta.OIF) + equal(struct.pack('=I', LOOPBACK), no=True)
 
 
-def by_destination(name: str) -> bytes:
+def by_destination(family: Family, name: str) -> bytes:
     """Go to the chain that this map has for the packet's destination, if it has one."""
-    key = DESTINATION + payload(Header.TRANSPORT, 2, 2, SECOND_WORD)
+    key = destination_address(family) + payload(Header.TRANSPORT, 2, 2, _AFTER_ADDRESS[family])
     return key + _expression('lookup', text(1, name), _number(2, REGISTER), _number(3, 0))
 
 
@@ -272,9 +290,9 @@ def established() -> bytes:
     return tracked() + masked(struct.pack('=I', ESTABLISHED_OR_RELATED)) + equal(bytes(4), no=True)
 
 
-def snat() -> bytes:
+def snat(family: Family) -> bytes:
     """Translate the source to the address in the register."""
-    return _expression('nat', _number(1, NAT_SNAT), _number(2, IPV4.domain), _number(3, REGISTER))
+    return _expression('nat', _number(1, NAT_SNAT), _number(2, family.domain), _number(3, REGISTER))
 
 
 def one_in(count: int) -> bytes:
@@ -283,9 +301,10 @@ def one_in(count: int) -> bytes:
 
 
 def dnat(ip: str, port: int) -> bytes:
-    to = _expression('immediate', _number(1, REGISTER), _address(2, ip, port))
+    family = family_of(ip)
+    to = constant(family.pack(ip)) + constant(port.to_bytes(2), _AFTER_ADDRESS[family])
     return to + _expression(
-        'nat', _number(1, NAT_DNAT), _number(2, IPV4.domain), _number(3, REGISTER), _number(5, SECOND_WORD)
+        'nat', _number(1, NAT_DNAT), _number(2, family.domain), _number(3, REGISTER), _number(5, _AFTER_ADDRESS[family])
     )
 
 
@@ -312,6 +331,13 @@ def to_local(*, iptables: bool = False) -> bytes:
     return found + equal(struct.pack('=I', LOCAL))
 
 
+def from_wrong_link() -> bytes:
+    """Matches packets whose source has no route through the link by which they came."""
+    return _expression('fib', _number(1, REGISTER), _number(2, FIB_LINK), _number(3, FIB_SOURCE_AND_LINK)) + equal(
+        bytes(4)
+    )
+
+
 def to_socket(*, iptables: bool = False) -> bytes:
     """Matches packets for a socket that is bound to exactly their destination. Source: net/netfilter/xt_socket.c."""
     if iptables:
@@ -329,9 +355,9 @@ def queue(number: int) -> bytes:
     )
 
 
-def tproxy(port: int) -> bytes:
+def tproxy(family: Family, port: int) -> bytes:
     """Give the packet to the transparent socket at this port, whatever its destination. Without one, it passes."""
-    return constant(port.to_bytes(2)) + _expression('tproxy', _number(1, IPV4.domain), _number(3, REGISTER))
+    return constant(port.to_bytes(2)) + _expression('tproxy', _number(1, family.domain), _number(3, REGISTER))
 
 
 def accept() -> bytes:

@@ -10,16 +10,16 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
-from socket import SOCK_DGRAM, SOCK_STREAM, SocketKind
+from socket import SOCK_STREAM, SocketKind
 from socket import socket as Socket  # the class has a method of that name
 from typing import NamedTuple, Protocol
 
 from kcore.env.net import connected
-from kcore.ip import IPV4, IPRange, ip_address
-from knode.network.netns.client import HolderClient
-from knode.network.netns.pool import Pool, Then, awaited
+from kcore.ip import Family, IPRange, family_of, within
+from knode.network.netns.client import HolderClient, addressed
+from knode.network.netns.pool import Then, awaited, pools
 from knode.node.errors import NetworkError
 
 
@@ -28,9 +28,11 @@ class Private(NamedTuple):
 
     name: str
     address: Callable[[], str]
-    """Returns the node's address, which is empty while it has no podCIDR."""
-    pods: IPRange
-    services: IPRange
+    """Returns the node's primary address, which is empty while it has no podCIDR."""
+    pods: Sequence[IPRange]
+    services: Sequence[IPRange]
+    addresses_of: Callable[[str], Sequence[str]] = lambda address: (address,)
+    """Returns all addresses of the node or of one of its pods, given the primary one."""
 
 
 class NodeNetwork(Protocol):
@@ -48,13 +50,15 @@ class NodeNamespace:
         self._holder = holder
         self._settings = settings
         self.pods = settings.pods
+        self.addresses_of = settings.addresses_of
+        self._ranges = *settings.pods, *settings.services
         self._namespace: int | None = None
         self._address = ''
         """The address of the node's namespace."""
         self._registered = False
         """Whether the present holder has the node's namespace."""
         self._opening = asyncio.Lock()
-        self._pools = {kind: Pool(partial(self._fetch, kind)) for kind in (SOCK_STREAM, SOCK_DGRAM)}
+        self._pools = pools(self._fetch)
 
     @property
     def address(self) -> str:
@@ -62,11 +66,7 @@ class NodeNamespace:
 
     def covers(self, address: str) -> bool:
         """Whether the address is in the range of pods or Services. The machine's network may use it for others."""
-        try:
-            ip = ip_address(address)
-        except ValueError:
-            return False
-        return ip in self.pods or ip in self._settings.services
+        return within(address, self._ranges)
 
     async def open(self) -> int:
         """Find or create the namespace, and return a descriptor that stays ours. Raises NetworkError."""
@@ -77,7 +77,7 @@ class NodeNamespace:
                     raise NetworkError('the node has no podCIDR yet')
                 ours = [] if self._namespace is None else [self._namespace]
                 [self._namespace] = await self._holder.ask(
-                    'node', ours, name=self._settings.name, address=self._address
+                    'node', ours, name=self._settings.name, **addressed(self.addresses_of(self._address))
                 )
                 self._registered = True
                 for fd in ours:
@@ -96,26 +96,26 @@ class NodeNamespace:
         if self._namespace is not None:
             await self.open()
 
-    def take(self, kind: SocketKind, then: Then) -> None:
+    def take(self, family: Family, kind: SocketKind, then: Then) -> None:
         """Call `then`, at once or soon, with a non-blocking socket of the namespace, or with None."""
         if not self._opening.locked():
             self._follow()
-        self._pools[kind].take(then)
+        self._pools[family, kind].take(then)
 
-    async def socket(self, kind: SocketKind) -> Socket:
+    async def socket(self, family: Family, kind: SocketKind) -> Socket:
         """A non-blocking socket of the namespace, which reaches pods and Services. Raises NetworkError."""
-        return await awaited(partial(self.take, kind))
+        return await awaited(partial(self.take, family, kind))
 
     async def connect(self, host: str, port: int) -> Socket:
         """Open a TCP connection from the namespace. Raises OSError."""
         try:
-            sock = await self.socket(SOCK_STREAM)
+            sock = await self.socket(family_of(host), SOCK_STREAM)
         except NetworkError as e:
             raise OSError(errno.ENETUNREACH, str(e)) from e
         return await connected(sock, host, port)
 
-    async def _fetch(self, kind: int, count: int) -> list[int]:
-        return await self._holder.sockets(IPV4.domain, kind, count=count, inside=await self.open())
+    async def _fetch(self, family: Family, kind: int, count: int) -> list[int]:
+        return await self._holder.sockets(family.domain, kind, count=count, inside=await self.open())
 
     def close(self) -> None:
         for pool in self._pools.values():

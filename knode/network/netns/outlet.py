@@ -12,8 +12,9 @@ import socket
 from collections.abc import Iterator
 
 from kcore.contracts.balancer import INGRESS_CLIENT
-from kcore.ip import IPRange, ip_range
+from kcore.ip import IPV4, IPV6, IPRange, family_of, ip_range
 from knode.network.netns import nft
+from knode.network.netns.aliases import alias_of
 from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import Message, Netlink
@@ -26,8 +27,8 @@ ASK_PRIORITY = -90
 """The netfilter priority of the chain that queues SYN packets. It follows destination NAT, which has -100."""
 TAKE_PRIORITY = -80
 """The netfilter priority of the chain that hands packets to the outlet's sockets."""
-IP_TRANSPARENT = 19
-IP_RECVORIGDSTADDR = 20
+TRANSPARENT = {IPV4: (socket.IPPROTO_IP, 19), IPV6: (socket.IPPROTO_IPV6, 75)}
+RECVORIGDSTADDR = {IPV4: (socket.IPPROTO_IP, 20), IPV6: (socket.IPPROTO_IPV6, 74)}
 BACKLOG = 1024
 
 
@@ -49,13 +50,16 @@ class Outlet:
 
         pods: addresses of the node's pods. meshed: the cluster may have other machines. Raises OSError.
         """
+        family = family_of(pods)
         for sock in (listener, datagrams):
-            sock.setsockopt(socket.IPPROTO_IP, IP_TRANSPARENT, 1)
-        listener.bind(('0.0.0.0', 0))  # noqa: S104 — every address of the router is a destination of pods
+            sock.setsockopt(*TRANSPARENT[family], 1)
+        listener.bind((family.wildcard, 0))  # every address of the router is a destination of pods
         listener.listen(BACKLOG)
-        number = listener.getsockname()[1]
-        datagrams.setsockopt(socket.IPPROTO_IP, IP_RECVORIGDSTADDR, 1)
-        datagrams.bind(('0.0.0.0', 0))  # noqa: S104
+        number = listener.getsockname()[1]  # an IPv6 listener has its port in both families, so the number is unique
+        datagrams.setsockopt(*RECVORIGDSTADDR[family], 1)
+        if family is IPV6:
+            datagrams.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        datagrams.bind((family.wildcard, 0))
         self.listener = listener
         self.datagrams = datagrams
         self.queue = PacketQueue(queue, number)
@@ -73,18 +77,18 @@ class Outlet:
 
 def _table(pods: IPRange, number: int, udp_port: int, features: Features, *, meshed: bool) -> Iterator[Message]:
     """The messages that create the outlet's rules. `number` is both the queue's number and the TCP listener's port."""
-    name = f'outlet-{pods.network_address}'
-    yield from (nft.table(name), nft.no_table(name), nft.table(name))
-    yield nft.base_chain(name, 'ask', nft.Hook.PREROUTING, ASK_PRIORITY)
-    yield nft.base_chain(name, 'take', nft.Hook.PREROUTING, TAKE_PRIORITY)
+    table = nft.Table(family_of(pods), f'outlet-{pods.network_address}')
+    yield from (nft.table(table), nft.no_table(table), nft.table(table))
+    yield nft.base_chain(table, 'ask', nft.Hook.PREROUTING, ASK_PRIORITY)
+    yield nft.base_chain(table, 'take', nft.Hook.PREROUTING, TAKE_PRIORITY)
     unmarked = nft.meta(nft.Meta.MARK) + nft.equal(bytes(4))
     for traffic, local in _taken(pods, features.to_local(), meshed=meshed):
         tcp = traffic + nft.first_of_tcp() + local
         udp = traffic + nft.protocol(socket.IPPROTO_UDP)
-        yield nft.rule(name, 'ask', tcp, nft.queue(number))
-        yield nft.rule(name, 'take', tcp, unmarked, nft.tproxy(number))
-        yield nft.rule(name, 'take', udp, features.to_socket(), nft.accept())
-        yield nft.rule(name, 'take', udp, local, nft.tproxy(udp_port))
+        yield nft.rule(table, 'ask', tcp, nft.queue(number))
+        yield nft.rule(table, 'take', tcp, unmarked, nft.tproxy(table.family, number))
+        yield nft.rule(table, 'take', udp, features.to_socket(), nft.accept())
+        yield nft.rule(table, 'take', udp, local, nft.tproxy(table.family, udp_port))
 
 
 def _taken(pods: IPRange, local: bytes, *, meshed: bool) -> Iterator[tuple[bytes, bytes]]:
@@ -92,5 +96,6 @@ def _taken(pods: IPRange, local: bytes, *, meshed: bool) -> Iterator[tuple[bytes
     yield nft.source_in(pods) + nft.by_link(LOOPBACK, no=True), local  # the agent's sockets have such addresses, too
     if meshed:
         yield nft.by_link(UPLINK) + nft.destination_in(pods), local  # to pods in the machine's network
-        ingress = nft.by_link(LOOPBACK) + nft.source_in(ip_range(INGRESS_CLIENT))
+        source = INGRESS_CLIENT if family_of(pods) is IPV4 else alias_of(INGRESS_CLIENT, IPV6)
+        ingress = nft.by_link(LOOPBACK) + nft.source_in(ip_range(source))
         yield ingress + nft.destination_in(pods, no=True), b''

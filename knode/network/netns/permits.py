@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from bisect import bisect
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-Ranges = tuple[tuple[int, int], ...]
+from kcore.ip import IPV4, IPV6, IPRange
+
+Span = tuple[int, int]
+Ranges = tuple[Span, ...]
 """Sorted, inclusive (first, last) pairs with gaps between them."""
+NUMBERS = {IPV4: (0, 2**32 - 1), IPV6: (2**32, 2**128 - 1)}
+"""The numbers of each family's addresses. One list holds both, because no packet has an IPv6 address in ::/96."""
 PROTOCOLS = {'TCP': 6, 'UDP': 17, 'SCTP': 132}
 
 
@@ -42,3 +47,22 @@ def merged(ranges: Iterable[tuple[int, int]]) -> Ranges:
 def contains(ranges: Ranges, number: int) -> bool:
     index = bisect(ranges, (number + 1, 0))
     return index > 0 and number <= ranges[index - 1][1]
+
+
+def span_of(network: IPRange) -> Span:
+    return int(network[0]), int(network[-1])
+
+
+def clipped(ranges: Iterable[Span], bounds: Span) -> Ranges:
+    """The parts of the ranges that lie within the bounds."""
+    low, high = bounds
+    return tuple((max(first, low), min(last, high)) for first, last in ranges if first <= high and last >= low)
+
+
+def without(whole: Span, exceptions: Iterable[Span]) -> Iterator[Span]:
+    """The parts of a range that no exception covers."""
+    first, last = whole
+    for begin, end in (*clipped(merged(exceptions), whole), (last + 1, last + 1)):
+        if first < begin:
+            yield first, begin - 1
+        first = end + 1

@@ -6,9 +6,11 @@ import asyncio
 import socket
 from collections import deque
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import structlog
 
+from kcore.ip import FAMILIES, Family
 from kcore.tasks import start_detached
 from knode.node.errors import NetworkError
 
@@ -56,6 +58,12 @@ class Pool:
         finally:
             self._fetching = False
         self._hand_out()
+
+
+def pools(fetch: Callable[[Family, int, int], Awaitable[list[int]]]) -> dict[tuple[Family, int], Pool]:
+    """An empty pool for each family and kind of socket. fetch: takes these two, and the number of sockets."""
+    kinds = socket.SOCK_STREAM, socket.SOCK_DGRAM
+    return {(family, kind): Pool(partial(fetch, family, kind)) for family in FAMILIES for kind in kinds}
 
 
 async def awaited(take: Callable[[Then], None]) -> socket.socket:

@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from kcore.ip import IPV4
+from kcore.ip import IPV4, unpacked
 from knode.network.netns.netlink import Message, Netlink, attribute, attributes
 
 SUBSYSTEM = 3
@@ -32,6 +32,7 @@ MARK = 3
 PAYLOAD = 10
 DROP = 0
 ACCEPT = 1
+IPV6_HEADER_BYTES = 40
 COPIED_BYTES = 64
 """Bytes copied from each packet: its IP header and the ports after it."""
 
@@ -91,7 +92,10 @@ def _parse(body: bytes) -> Packet:
     found = attributes(body[4:])
     number = struct.unpack_from('>I', found[PACKET_HEAD])[0]
     data = found[PAYLOAD]
-    client = IPV4.unpack(data[12:16])
-    server = IPV4.unpack(data[16:20])
-    ports = struct.unpack_from('>HH', data, 4 * (data[0] & 15))
-    return Packet(number, (client, ports[0]), (server, ports[1]))
+    if data[0] >> 4 == 4:
+        client, server = struct.unpack_from('12x4s4s', data)
+        ports = struct.unpack_from('>HH', data, 4 * (data[0] & 15))
+    else:  # after an extension header these are no ports; the accepted socket tells the true ones
+        client, server = struct.unpack_from('8x16s16s', data)
+        ports = struct.unpack_from('>HH', data, IPV6_HEADER_BYTES)
+    return Packet(number, (unpacked(client), ports[0]), (unpacked(server), ports[1]))

@@ -10,28 +10,31 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 
-from kcore.ip import IPV4
+from kcore.ip import IPV4, IPV6, Family, family_of, packed
 from knode.network.netns import links
 from knode.network.netns.links import LOOPBACK
-from knode.network.netns.netlink import NETLINK_ROUTE, Netlink
+from knode.network.netns.netlink import NETLINK_ROUTE, Message, Netlink
 from knode.network.netns.spaces import CLONE_NEWNET, enter, new_network
 from knode.node.linux import host
 
 GATEWAY = '169.254.1.1'
 """The router's address inside pods."""
+GATEWAYS = {IPV4: GATEWAY, IPV6: 'fdff:a9fe::1'}
+"""That of IPv6 is not link-local, because it is also the source of connections and of ICMP errors."""
 PROBE_ADDRESS = '127.255.255.254'
 """An address that no pod has. A trial link uses it to show whether the kernel supports pod networks."""
+PROBE_ADDRESSES = {IPV4: PROBE_ADDRESS, IPV6: 'fdff:a9fe::fe'}
 GATEWAY_MAC = bytes([2, 0, 0, 0, 0, 1])
 POD_LINK = 2
 """Index of `eth0` in a pod."""
-LOW_PORTS = 'ip_unprivileged_port_start'
-"""The IPv4 sysctl with the lowest port that needs no privilege."""
-NO_PING = 'icmp_echo_ignore_all'
+LOW_PORTS = 'ipv4/ip_unprivileged_port_start'
+"""The sysctl of both families with the lowest port that needs no privilege."""
+NO_PING = 'ipv4/icmp_echo_ignore_all'
 """The IPv4 sysctl that turns off the answers to pings."""
-PING_GROUPS = 'ping_group_range'
-"""The IPv4 sysctl with the groups that may open ping sockets."""
+PING_GROUPS = 'ipv4/ping_group_range'
+"""The sysctl of both families with the groups that may open ping sockets."""
 
 
 class Router:
@@ -51,11 +54,20 @@ class Router:
         self._netlink.ask(
             links.configured(LOOPBACK, forwarding=1, route_localnet=1),
             links.up(LOOPBACK),
-            links.route('0.0.0.0', 0, LOOPBACK, kind=links.LOCAL, table=links.TABLE_LOCAL),  # noqa: S104
+            _all_local(IPV4),
         )
 
-    def add(self, address: str) -> int:
-        """Create a network namespace with this address, and return its descriptor. Raises OSError."""
+    def enable_ipv6(self) -> None:
+        """Let the router do for IPv6 what it does for IPv4. Doing so again changes nothing. Raises OSError."""
+        why = why_no_ipv6()
+        if why:
+            raise OSError(f'pods cannot have IPv6: {why}')
+        for name in ('conf/all/forwarding', 'ip_nonlocal_bind', 'icmp/echo_ignore_all'):
+            _set(f'ipv6/{name}', 1)
+        self._netlink.ask(links.address(LOOPBACK, GATEWAYS[IPV6]), _all_local(IPV6))
+
+    def add(self, addresses: Sequence[str]) -> int:
+        """Create a network namespace with an address of each family, and return its descriptor. Raises OSError."""
         pod = new_network()
         try:
             _set(LOW_PORTS, 0)  # also for users of a container that are not root, as containerd has it
@@ -69,7 +81,7 @@ class Router:
         finally:
             enter(self._namespace, CLONE_NEWNET)
         try:
-            self._link(address, pod, inside)
+            self._link(addresses, pod, inside)
         except OSError:
             os.close(pod)
             raise
@@ -77,12 +89,12 @@ class Router:
             inside.close()
         return pod
 
-    def join(self, address: str, pod: int) -> None:
+    def join(self, addresses: Sequence[str], pod: int) -> None:
         """Link an existing pod namespace to this router, in case its earlier router is gone. Raises OSError."""
-        if self._has(address):
+        if self._has(addresses[0]):
             return
         with contextlib.closing(self._netlink_in(pod)) as inside:
-            self._link(address, pod, inside)
+            self._link(addresses, pod, inside)
 
     def find(self, address: str, processes: Iterable[int]) -> int | None:
         """A descriptor of the namespace with this address, if one of these processes is in it. Raises OSError."""
@@ -103,10 +115,10 @@ class Router:
         finally:
             enter(self._namespace, CLONE_NEWNET)
 
-    def leave(self, address: str) -> None:
+    def leave(self, addresses: Sequence[str]) -> None:
         """Refuse further connections to this pod. Its link goes with its namespace."""
         with contextlib.suppress(OSError):  # it has gone
-            self._netlink.ask(links.no_route(address))
+            self._netlink.ask(*(links.no_route(address, family_of(address).bits) for address in addresses))
 
     def _has(self, address: str) -> bool:
         try:
@@ -117,27 +129,46 @@ class Router:
             return False
         return True
 
-    def _link(self, address: str, pod: int, inside: Netlink) -> None:
-        index = index_of(address)
-        mac = bytes([2, 0]) + IPV4.pack(address)
-        if self._has(address):  # of a pod that ended just now; the kernel takes its time
+    def _link(self, addresses: Sequence[str], pod: int, inside: Netlink) -> None:
+        index = index_of(addresses[0])
+        mac = bytes([2, 0]) + _short(addresses[0])
+        if self._has(addresses[0]):  # of a pod that ended just now; the kernel takes its time
             self._netlink.ask(links.gone(index))
         with links.creating('veth'):
             self._netlink.ask(
                 links.pair(index, f'pod{index:x}', GATEWAY_MAC, links.peer_end(POD_LINK, 'eth0', mac, pod)),
                 links.configured(index, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0),
                 links.up(index),
-                links.neighbour(index, address, mac),
-                links.route(address, 32, index, table=links.TABLE_LOCAL),
+                *(message for address in addresses for message in _to_pod(address, index, mac)),
             )
         inside.ask(
             links.configured(POD_LINK, route_localnet=1),
             links.up(POD_LINK),
-            links.address(POD_LINK, address),
-            links.neighbour(POD_LINK, GATEWAY, GATEWAY_MAC),
-            links.route(GATEWAY, 32, POD_LINK),
-            links.route('0.0.0.0', 0, POD_LINK, gateway=GATEWAY, source=address),  # noqa: S104
+            *(message for address in addresses for message in _to_router(address)),
         )
+
+
+def _all_local(family: Family) -> Message:
+    return links.route(family.wildcard, 0, LOOPBACK, kind=links.LOCAL, table=links.TABLE_LOCAL)
+
+
+def _to_pod(address: str, index: int, mac: bytes) -> Iterator[Message]:
+    yield links.neighbour(index, address, mac)
+    yield links.route(address, family_of(address).bits, index, table=links.TABLE_LOCAL)
+
+
+def _to_router(address: str) -> Iterator[Message]:
+    family = family_of(address)
+    yield links.address(POD_LINK, address)
+    yield links.neighbour(POD_LINK, GATEWAYS[family], GATEWAY_MAC)
+    yield links.route(GATEWAYS[family], family.bits, POD_LINK)
+    yield links.route(family.wildcard, 0, POD_LINK, gateway=GATEWAYS[family], source=address)
+
+
+def _short(address: str) -> bytes:
+    """Four bytes that tell a pod from the cluster's others. For IPv6, they end its node's prefix and its address."""
+    data = packed(address)
+    return data if family_of(address) is IPV4 else data[5:8] + data[-1:]
 
 
 def why_no_ipv6() -> str:
@@ -150,15 +181,15 @@ def why_no_ipv6() -> str:
 
 
 def index_of(address: str) -> int:
-    """The index of a pod's link in the router: the last three octets of its address, so it needs no storage."""
-    index = int.from_bytes(IPV4.pack(address)[1:])
+    """The index of a pod's link in the router. It follows from the primary address, so it needs no storage."""
+    index = int.from_bytes(_short(address)[1:])
     return 1 << 24 if index == LOOPBACK else index
 
 
 def _set(name: str, value: int | str) -> None:
-    """Set an IPv4 sysctl of the current network namespace. Pods do without it where /proc/sys is read-only."""
+    """Set a sysctl of the current network namespace. Pods do without it where /proc/sys is read-only."""
     try:
-        host.write_file(f'/proc/sys/net/ipv4/{name}', str(value))
+        host.write_file(f'/proc/sys/net/{name}', str(value))
     except OSError as e:
         if e.errno != errno.EROFS:
             raise

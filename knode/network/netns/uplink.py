@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 
-from kcore.ip import IPV4, IPRange, ip_range
+from kcore.contracts.private import CLUSTER_PREFIX_MIN
+from kcore.ip import IPV4, IPV6, IPRange, family_of, ip_range
 from knode.network.netns import links
 from knode.network.netns.links import IFLA_LINK, TABLE_LOCAL
 from knode.network.netns.netlink import NETLINK_ROUTE, Netlink, attribute, u32
@@ -25,7 +26,7 @@ IFLA_VXLAN_LINK = 3
 IFLA_VXLAN_LOCAL = 4
 IFLA_VXLAN_LEARNING = 7
 IFLA_VXLAN_PORT = 15
-NEXT_HOPS = IPV4.range('250.0.0.0/8')
+NEXT_HOPS = {IPV4: IPV4.range('250.0.0.0/8'), IPV6: IPV6.range('fa00::/8')}
 """Reserved addresses that stand for the other routers. They appear in no packet."""
 
 
@@ -38,7 +39,7 @@ class Uplink:
         self._router = router
         self._vxlan = False
 
-    def open(self, interface: str, address: str, pods: IPRange, *, vxlan: bool) -> None:
+    def open(self, interface: str, address: str, pods: Sequence[IPRange], *, vxlan: bool) -> None:
         """Make the link, or keep that of the node's previous agent. Raises OSError."""
         self._vxlan = vxlan
         name = f'{"vxlan" if vxlan else "routes"}{IPV4.pack(address).hex()}'
@@ -47,7 +48,7 @@ class Uplink:
             lower = socket.if_nametoindex(interface)
             head = links.peer_end(UPLINK, name, _mac(address), self._router)
             if vxlan:
-                device = links.device(head, 'vxlan', _tunnel(lower, address, pods))
+                device = links.device(head, 'vxlan', _tunnel(lower, address, pods[0]))
             else:
                 device = links.device(head + u32(IFLA_LINK, lower), 'macvlan', b'')
             with closing(Netlink.open(NETLINK_ROUTE)) as machine, links.creating('vxlan' if vxlan else 'macvlan'):
@@ -55,10 +56,14 @@ class Uplink:
         self._netlink.ask(
             links.configured(UPLINK, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0, arp_ignore=8),
             links.up(UPLINK),
-            # The source of "fragmentation needed". A private node has the first address itself.
-            links.address(UPLINK, str(pods[1 if pods.is_loopback else -1])),
-            links.route(str(NEXT_HOPS[0]), NEXT_HOPS.prefixlen, UPLINK, table=TABLE_LOCAL),
         )
+        for network in pods:
+            hops = NEXT_HOPS[family_of(network)]
+            self._netlink.ask(
+                # The source of "fragmentation needed". A private node has the first address itself.
+                links.address(UPLINK, str(network[1 if network.is_loopback else -1])),
+                links.route(str(hops[0]), hops.prefixlen, UPLINK, table=TABLE_LOCAL),
+            )
 
     def remove(self) -> None:
         """Delete the link, and with it the routes. Raises OSError."""
@@ -74,7 +79,8 @@ class Uplink:
             if ip_range(f'{target[0]}/{target[1]}') not in nodes:
                 self._netlink.ask(links.no_route(*target))
         for pods, address in nodes.items():
-            hop = str(NEXT_HOPS[int(pods[0]) % NEXT_HOPS.num_addresses])
+            hops = NEXT_HOPS[family_of(pods)]
+            hop = str(hops[int(pods[0]) % hops.num_addresses])
             self._netlink.ask(
                 *([links.tunnel_end(UPLINK, address, _mac(address))] if self._vxlan else []),
                 links.neighbour(UPLINK, hop, _mac(address)),
@@ -87,10 +93,11 @@ def _mac(address: str) -> bytes:
 
 
 def _tunnel(lower: int, address: str, pods: IPRange) -> bytes:
-    """The attributes of the VXLAN device. Its network identifier is the cluster's /16."""
+    """The attributes of the VXLAN device. Its network identifier is the end of the cluster's /16 or /48."""
+    cluster = int(pods[0]) >> (pods.max_prefixlen - CLUSTER_PREFIX_MIN[family_of(pods)])
     return b''.join(
         (
-            u32(IFLA_VXLAN_ID, int(pods[0]) >> 16),
+            u32(IFLA_VXLAN_ID, cluster & 0xFFFF),
             u32(IFLA_VXLAN_LINK, lower),
             attribute(IFLA_VXLAN_LOCAL, IPV4.pack(address)),
             attribute(IFLA_VXLAN_LEARNING, b'\0'),

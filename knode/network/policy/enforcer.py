@@ -10,7 +10,7 @@ from kclient.informer import Informer, by_namespace
 from kclient.progress import Wakeup
 from kcore.contracts import peers
 from kcore.env import Clock
-from kcore.ip import IPV4, ip_range
+from kcore.ip import ip_address, ip_ranges
 from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, uid_of
 from kcore.tasks import first, start_detached, stop
 from knode.network.netns.firewall import Firewall
@@ -87,29 +87,30 @@ class Enforcer:
         if permits is None:  # a pod whose agent is dead must not use this agent's outlet
             return self._pool.has(client) or not self._networks.has(client)
         ip, port = (server.ip, server.port) if server.ip == self._dns else backend.address
-        peer = int(IPV4.address(ip))
+        peer = int(ip_address(ip))
         return ip == client or any(permit.allows(peer, server.protocol, port) for permit in permits)
 
     async def run(self) -> NoReturn:
         while True:
             router = await self._networks.router()
-            pods = ip_range(await self._pool.assigned())
+            cidrs = await self._pool.assigned()
             moved = start_detached(
-                'router of policies', first(self._networks.router(router), self._pool.assigned(str(pods)))
+                'router of policies', first(self._networks.router(router), self._pool.assigned(cidrs))
             )
             moved.add_done_callback(lambda _: self._wake.set())
             try:
                 with await self._networks.netfilter() as sock:
-                    await self._follow(Firewall(sock, pods, self._dns, self._networks.features), moved.done)
+                    firewalls = [Firewall(sock, pods, self._dns, self._networks.features) for pods in ip_ranges(cidrs)]
+                    await self._follow(firewalls, moved.done)
             except OSError as e:
                 self._trouble = f'the kernel has refused their rules: {await self._networks.explain(e)}'
                 raise
             finally:
                 await stop(moved)
 
-    async def _follow(self, firewall: Firewall, moved: Callable[[], bool]) -> None:
+    async def _follow(self, firewalls: list[Firewall], moved: Callable[[], bool]) -> None:
         await self._workers.adopted.wait()
-        if not firewall.inherited:  # no pod was isolated, so pods need not wait for the API server
+        if not any(firewall.inherited for firewall in firewalls):  # no pod was isolated, so none waits for the API
             self._known.set()
         elif not self._known.is_set():
             egress = self._saved.load()
@@ -126,7 +127,8 @@ class Enforcer:
             self._known.set()
             if ingress or self._egress:
                 await self._saved.save(self._egress)  # first, so that it is never older than the kernel's rules
-            await firewall.update(ingress, self._egress)
+            for firewall in firewalls:
+                await firewall.update(ingress, self._egress)
             self._active = bool(ingress or self._egress)
             for admitted in covered:
                 admitted.set()
@@ -174,12 +176,12 @@ class Enforcer:
 
     def _local_pods(self) -> dict[str, Obj]:
         """This node's pods by address. A pod keeps its rules while it runs, even after it was deleted by force."""
-        found = {}
+        found: dict[str, Obj] = {}
         for state in self._workers.states():
             pod = self._pods.store.get(state.key)
             pod = pod if pod is not None and uid_of(pod) == state.uid else state.wanted
             if state.address and not spec_of(pod).get('hostNetwork'):
-                found[state.address] = pod
+                found |= dict.fromkeys(self._pool.addresses_of(state.address), pod)
         return found
 
     def _policy(self, key: str) -> Policy | None:

@@ -8,16 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
-from kcore.contracts.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
-from kcore.ip import IPV4
+from kcore.contracts.peers import ANYWHERE, Group, is_named, named_ports, protocol_of, rules_of, selector_of
+from kcore.ip import IPV4, IPV6, family_of, ip_address
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
-from knode.network.netns.permits import Permit, Permits, Ranges, contains, merged
+from knode.network.netns.permits import NUMBERS, Permit, Permits, Ranges, clipped, contains, merged, span_of, without
 
 Slices = Callable[[str], Iterable[Obj]]
 """EndpointSlices, by the name of their peer group."""
 NamedPorts = tuple[tuple[str, str, int], ...]
 PORT_MAX = 65_535
-ADDRESSES = 2**32
 
 
 class Policy:
@@ -60,6 +59,8 @@ class Policy:
                     yield Permit(found, group.protocol, _ports(piece.get('ports') or ()))
 
     def _addresses(self, peer: Obj) -> Iterable[tuple[int, int]]:
+        if peer is ANYWHERE:
+            return NUMBERS.values()
         block = peer.get('ipBlock')
         if block:
             return _block(block)
@@ -71,7 +72,7 @@ class Policy:
     def _slices_of(self, group: Group) -> Iterable[Obj]:
         name = group.name
         self.groups.add(name)
-        return (piece for piece in self._slices(name) if piece.get('addressType') == 'IPv4')
+        return (piece for piece in self._slices(name) if piece.get('addressType') in {IPV4.name, IPV6.name})
 
 
 def isolated(
@@ -96,21 +97,15 @@ def _ports(ports: Iterable[Obj]) -> Ranges:
 
 
 def _members(piece: Obj) -> Iterator[tuple[int, int]]:
-    numbers = (int(IPV4.address(a)) for e in piece.get('endpoints') or () for a in e['addresses'])
+    numbers = (int(ip_address(a)) for e in piece.get('endpoints') or () for a in e['addresses'])
     return ((n, n) for n in numbers)
 
 
-def _block(block: Obj) -> Iterator[tuple[int, int]]:
+def _block(block: Obj) -> Ranges:
+    family = family_of(block.get('cidr') or '')
+    texts = block.get('cidr') or '', *(block.get('except') or ())
     try:
-        (first, last), *exceptions = map(_cidr, (block.get('cidr') or '', *(block.get('except') or ())))
-    except ValueError:  # IPv6, which pods do not have; or stored by a release that did not validate it
-        return
-    for begin, end in merged([*exceptions, (last + 1, ADDRESSES)]):
-        if first < begin:
-            yield first, begin - 1
-        first = max(first, end + 1)
-
-
-def _cidr(text: str) -> tuple[int, int]:
-    network = IPV4.range(text, strict=False)
-    return int(network[0]), int(network[-1])
+        whole, *exceptions = (span_of(family.range(text, strict=False)) for text in texts)
+    except ValueError:  # stored by a release that did not validate it
+        return ()
+    return clipped(without(whole, exceptions), NUMBERS[family])

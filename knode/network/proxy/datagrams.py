@@ -11,15 +11,15 @@ import struct
 from collections import defaultdict
 from collections.abc import Callable
 
-from kcore.ip import IPV4
+from kcore.ip import IPV4, IPV6, unpacked
 from knode.network.proxy.model import Address, Frontend
 from knode.network.proxy.route import Route
 from knode.network.proxy.sockets import Then
 from knode.network.proxy.udp import DATAGRAMS_MAX, SWEEP_S, UdpPort
 from knode.network.proxy.work import Work
 
-_ADDRESS = struct.Struct('>2xH4s8x')
-"""The layout of struct sockaddr_in."""
+_ADDRESSES = {IPV4.domain: struct.Struct('>2xH4s8x'), IPV6.domain: struct.Struct('>2xH4x16s4x')}
+"""The layouts of struct sockaddr_in and sockaddr_in6."""
 
 
 class Datagrams:
@@ -37,6 +37,7 @@ class Datagrams:
         between: makes a socket in the pods' network that has a server's address and is connected to one client.
         """
         self._listener = listener
+        self._layout = _ADDRESSES[listener.family]
         self._between = between
         self._route = route
         self._work = work
@@ -73,11 +74,11 @@ class Datagrams:
         view = self._work.scratch
         for _ in range(DATAGRAMS_MAX):
             try:
-                read, beside, _, client = self._listener.recvmsg_into([view], socket.CMSG_SPACE(_ADDRESS.size))
+                read, beside, _, client = self._listener.recvmsg_into([view], socket.CMSG_SPACE(self._layout.size))
             except BlockingIOError:
                 return
-            port, ip = _ADDRESS.unpack(beside[0][2])
-            self._dispatch(view[:read], client, (IPV4.unpack(ip), port))
+            port, ip = self._layout.unpack(beside[0][2])
+            self._dispatch(view[:read], client[:2], (unpacked(ip), port))
 
     def _dispatch(self, data: memoryview, client: Address, server: Address) -> None:
         """Pass a datagram to its flow. While the flow's socket is being created, all but the first are dropped."""

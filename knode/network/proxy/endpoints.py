@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from kcore.contracts.simulation import is_simulated_address
+from kcore.ip import Family, canonical
 from kcore.meta.objects import Obj, name_of
 from knode.network.proxy.model import Backend
 
@@ -29,11 +30,11 @@ Offered = Sequence[tuple[Endpoint, int]]
 
 
 class Slices:
-    """The IPv4 slices of one Service, each read once."""
+    """The slices of one Service in one IP family, each read once."""
 
-    def __init__(self, slices: Iterable[Obj]) -> None:
+    def __init__(self, slices: Iterable[Obj], family: Family) -> None:
         self._by_port: dict[tuple[str, str], list[tuple[list[Endpoint], int]]] = {}
-        pieces = sorted((s for s in slices if s.get('addressType') == 'IPv4'), key=name_of)
+        pieces = sorted((s for s in slices if s.get('addressType') == family.name), key=name_of)
         self.exist = bool(pieces)
         for piece in pieces:
             endpoints = [*_endpoints(piece)]
@@ -81,7 +82,7 @@ def _port_key(port: Obj) -> tuple[str, str]:
 def _endpoints(piece: Obj) -> Iterator[Endpoint]:
     """The endpoints of a slice. Only the first address of each counts: its addresses are interchangeable."""
     for endpoint in piece.get('endpoints') or ():
-        ip = endpoint['addresses'][0] if endpoint.get('addresses') else None
+        ip = canonical(endpoint['addresses'][0]) if endpoint.get('addresses') else None
         if ip is not None and not is_simulated_address(ip):
             conditions = endpoint.get('conditions') or {}
             ready = conditions.get('ready') is not False

@@ -13,14 +13,16 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from kcore.ip import IPV4
+from kcore.contracts.nat64 import is_translated, untranslated
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of
+from knode.network.netns.aliases import client_of
 from knode.network.netns.outlet import Outlet
 from knode.network.netns.queue import Packet
 from knode.network.proxy import dial
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.datagrams import Datagrams
 from knode.network.proxy.dial import Dial
-from knode.network.proxy.model import MACHINE, Address, Backend, Frontend, Target
+from knode.network.proxy.model import MACHINE, MACHINE_IPV6, Address, Backend, Frontend, Target
 from knode.network.proxy.remote import Sink
 from knode.network.proxy.route import Route
 from knode.network.proxy.shares import Shares
@@ -34,8 +36,14 @@ ACCEPTED_S = 10.0
 """A pod that has not finished its handshake within this time counts as gone."""
 HELD_MAX = 16
 """Unanswered attempts of one pod while half of the agent's connections are in use. TCP repeats a dropped one."""
-CLOSED = (MACHINE, *map(IPV4.range, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
-"""Ranges that pods cannot reach through the host: its loopback, 0.0.0.0/8, link-local, multicast and reserved."""
+CLOSED = {
+    IPV4: (MACHINE, *map(IPV4.range, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3'))),
+    IPV6: (
+        MACHINE_IPV6,
+        *map(IPV6.range, ('f000::/5', 'f800::/6', 'fd00:ec2::/32', 'fd20:ce::/32', 'fdff:a9fe::/32', 'fe00::/7')),
+    ),
+}
+"""Ranges that pods cannot reach through the host: its loopback, link-local, clouds' metadata, multicast, reserved."""
 
 Known = Callable[[Frontend], Route | None]
 Egress = Callable[[Frontend, str, Backend], bool]
@@ -43,9 +51,15 @@ Egress = Callable[[Frontend, str, Backend], bool]
 Between = Callable[[Address, Address, Then], None]
 
 
-def may_reach(address: str) -> bool:
-    ip = IPV4.address(address)
-    return not any(ip in network for network in CLOSED)
+def may_reach(address: str, machine: str = '') -> bool:
+    """Whether pods may dial an address. Of the translated ones these are the cluster's own, and that of `machine`."""
+    if is_translated(address):
+        address = untranslated(address)
+        if address != machine and not address.startswith(IPV4_LOOPBACK_PREFIX):
+            return False
+    family = family_of(address)
+    ip = family.address(address)
+    return not any(ip in network for network in CLOSED[family])
 
 
 class Gate:
@@ -86,7 +100,7 @@ class Gate:
         """The route for pods that dial this address; None if they can reach nothing there."""
         frontend = Frontend(protocol, *server)
         found = self._known(frontend)
-        if found is None and may_reach(server[0]):
+        if found is None and may_reach(server[0], self._work.address):
             found = Route(Target('', '', (Backend(*server),)), Choice())
         return self._guarded(frontend, found)
 
@@ -100,7 +114,7 @@ class Gate:
     def _try(self, packet: Packet) -> None:
         route = self._route('TCP', packet.server)
         work = self._work
-        client = packet.client[0]
+        client = client_of(packet.client[0])
         crowded = work.connections > work.connections_max // 2 and self._held.count(client) >= HELD_MAX
         if crowded or (route is not None and route.forbids(client)):
             self._outlet.queue.drop(packet)
@@ -122,7 +136,7 @@ class Gate:
             self._work.connections -= 1
             self._outlet.refuse(packet)
             return
-        route.keep(packet.client[0], backend, self._work)
+        route.keep(client_of(packet.client[0]), backend, self._work)
         self._answered[ends] = sink, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
         self._outlet.queue.accept(packet)
 
@@ -133,7 +147,7 @@ class Gate:
         self._work.connections -= 1
 
     def _take(self, sock: socket.socket, client: Address) -> None:
-        server: Address = sock.getsockname()
+        server: Address = sock.getsockname()[:2]
         answered = self._answered.pop((client, server), None)
         if answered:
             sink, timer = answered
@@ -142,6 +156,6 @@ class Gate:
             return
         route = self._route('TCP', server)
         if route:  # its first packet passed without being queued
-            join(sock, client[0], route, self._work)
+            join(sock, client_of(client[0]), route, self._work)
         else:
             sock.close()

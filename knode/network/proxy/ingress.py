@@ -11,7 +11,9 @@ from dataclasses import replace
 
 from kcore.contracts.balancer import entries_of, shifted_ports
 from kcore.contracts.ingress import is_managed
+from kcore.contracts.nat64 import untranslated
 from kcore.ip import IPV4_LOOPBACK_PREFIX
+from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import Obj, key_of
 from knode.network.proxy.model import Backend, Frontend, Target
 
@@ -26,7 +28,7 @@ def addresses(service: Obj) -> Iterator[tuple[str, str, int, int]]:
     for port in spec.get('ports') or ():
         protocol = port.get('protocol', 'TCP')
         if protocol in {'TCP', 'UDP'}:
-            for ip in (spec['clusterIP'], *(entry['ip'] for entry in entries)):
+            for ip in (*cluster_ips(service), *(entry['ip'] for entry in entries)):
                 yield protocol, ip, port['port'], shifted.get(port['port'], port['port'])
 
 
@@ -54,7 +56,8 @@ def _proxy_for(service: Obj, ip: str, *, private: bool) -> str:
     """The address that the proxy binds for the clients of one of the Service's addresses."""
     cluster_ip = str(service['spec']['clusterIP'])
     if private:
-        return next(str(entry['ip']) for entry in entries_of(service) if entry.get('ip')) if ip == cluster_ip else ip
+        balancer = next(str(entry['ip']) for entry in entries_of(service) if entry.get('ip'))
+        return balancer if ip in cluster_ips(service) else untranslated(ip)
     return cluster_ip if ip.startswith(IPV4_LOOPBACK_PREFIX) else ip
 
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from kcore.ip import IPV4, IPRange, ip_address, join_address
+from kcore.ip import IPV4, IPV6, IPRange, ip_address, join_address
 
 Address = tuple[str, int]
 LOCALHOST = '127.0.0.1'
+LOCALHOSTS = (LOCALHOST, '::1')
 POD = 'pod '
 """The prefix that marks a pod's key in places that otherwise hold a Service's key."""
+MACHINE_IPV6 = IPV6.range('::/16')
+"""The IPv6 addresses that may lead to the machine's localhost: `::`, `::1` and the mapped ones."""
 MACHINE = IPV4.range('127.0.0.0/10')
 """The machine's own loopback addresses. The rest of 127.0.0.0/8 belongs to clusters."""
 

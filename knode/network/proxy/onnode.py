@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable
 
+from kcore.ip import family_of
 from knode.network.netns.node import NodeNamespace
 from knode.network.proxy.model import Frontend
 from knode.network.proxy.route import Route
@@ -25,7 +26,8 @@ class NodePort:
         self._failed = failed
         self._port: TcpPort | UdpPort | None = None
         self._closed = False
-        node.take(socket.SOCK_STREAM if frontend.protocol == 'TCP' else socket.SOCK_DGRAM, self._listen)
+        kind = socket.SOCK_STREAM if frontend.protocol == 'TCP' else socket.SOCK_DGRAM
+        node.take(family_of(frontend.ip), kind, self._listen)
 
     def follow(self, route: Route) -> None:
         self._route = route

@@ -7,27 +7,48 @@ together; a client without an address of a pod may use every node of the machine
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import cache
 from itertools import islice
 
 from kcore.contracts.balancer import entries_of, shifted_ports
-from kcore.contracts.private import Published
-from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPRange, join_address
-from kcore.meta.objects import (
-    Obj,
-    annotations_of,
-    is_pod_finished,
-    is_pod_ready,
-    key_of,
-    labels_of,
-    namespace_of,
-    status_of,
+from kcore.contracts.nat64 import is_translated, untranslated
+from kcore.contracts.private import NODE_PREFIX, Published
+from kcore.ip import (
+    FAMILIES,
+    IPV4,
+    IPV4_LOOPBACK_PREFIX,
+    IPV6,
+    Family,
+    IPRange,
+    canonical,
+    family_of,
+    ip_range,
+    join_address,
+    of_family,
+    parse_ip,
+    within,
 )
+from kcore.meta.addresses import cluster_ips, pod_ips
+from kcore.meta.objects import Obj, annotations_of, is_pod_finished, is_pod_ready, key_of, labels_of, namespace_of
 from knode.network.proxy import ingress
 from knode.network.proxy.endpoints import Offered, Slices, anywhere, for_own_node, on_each_node
-from knode.network.proxy.model import LOCALHOST, MACHINE, NOTHING, POD, Address, Backend, Frontend, Health, Plan, Target
+from knode.network.proxy.model import (
+    LOCALHOST,
+    LOCALHOSTS,
+    MACHINE,
+    MACHINE_IPV6,
+    NOTHING,
+    POD,
+    Address,
+    Backend,
+    Frontend,
+    Health,
+    Plan,
+    Target,
+)
 
 SERVICE_LABEL = 'kubernetes.io/service-name'
 AVOIDED_LABELS = frozenset({'service.kubernetes.io/service-proxy-name', 'service.kubernetes.io/headless'})
@@ -62,8 +83,8 @@ class Facts:
     """The nodes whose machines run the ingress proxy; empty if this machine does."""
     reserved: frozenset[Address] = frozenset()
     """Where the components of this machine listen."""
-    private: str = ''
-    """The address of the node's own network; empty if it has none."""
+    private: tuple[str, ...] = ()
+    """The addresses of the node's own network; empty if it has none."""
     agent_ports: tuple[int, ...] = ()
     """The ports of the agent's API at `address`."""
     published: tuple[Published, ...] = ()
@@ -71,15 +92,16 @@ class Facts:
     """The private address that stands for the API servers of localhost; empty if the cluster has no private ones."""
 
     def frontend(self, protocol: str, ip: str, port: int) -> Frontend:
-        return Frontend(protocol, ip, port, on_node=ip == self.private)
+        return Frontend(protocol, ip, port, on_node=ip in self.private)
 
     def is_reserved(self, ip: str, port: int) -> bool:
         """Whether a component of the cluster listens at the address.
 
         A machine's nodes share their ports within a /16.
         """
-        if ip == self.private:
+        if ip in self.private:
             return port in self.agent_ports
+        ip = untranslated(ip)
         sibling = ip.startswith(IPV4_LOOPBACK_PREFIX) and ip.split('.')[:2] == self.address.split('.')[:2]
         return (ip, port) in self.reserved or (sibling and (self.address, port) in self.reserved)
 
@@ -91,13 +113,13 @@ def published(ports: Iterable[Published], protocol: str, target: int) -> list[Fr
 
 def agent_ports(facts: Facts) -> Plan:
     """Plan the agent's API at the address of a private node, where pods look for it."""
-    targets = dict(_to_agent(facts, AGENT, port) for port in facts.agent_ports if facts.private)
+    targets = {f: target for port in facts.agent_ports for f, target in _to_agent(facts, AGENT, port).items()}
     return Plan(targets, {}, SYSTEM, frozenset(targets))
 
 
-def _to_agent(facts: Facts, owner: str, port: int) -> tuple[Frontend, Target]:
+def _to_agent(facts: Facts, owner: str, port: int) -> dict[Frontend, Target]:
     target = Target(owner, f'{owner}:{port}', (Backend(facts.address, port),))
-    return facts.frontend('TCP', facts.private, port), target
+    return {facts.frontend('TCP', ip, port): target for ip in facts.private}
 
 
 def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
@@ -106,7 +128,7 @@ def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
     address = spec.get('clusterIP')
     if spec.get('type') == 'ExternalName' or address in {None, '', 'None'} or not _is_watched(service):
         return NOTHING
-    return _Planner(service, Slices(filter(_is_watched, slices)), facts).plan()
+    return _Planner(service, [*filter(_is_watched, slices)], facts).plan()
 
 
 def _is_watched(obj: Obj) -> bool:
@@ -116,19 +138,22 @@ def _is_watched(obj: Obj) -> bool:
 class _Planner:
     """Builds the plan of one Service."""
 
-    def __init__(self, service: Obj, slices: Slices, facts: Facts) -> None:
+    def __init__(self, service: Obj, slices: list[Obj], facts: Facts) -> None:
         self._service = service
         self._spec = service['spec']
-        self._slices = slices
+        self._cluster_ips = {family_of(ip): ip for ip in cluster_ips(service)}
+        self._slices = {family: Slices(slices, family) for family in self._cluster_ips}
+        self._of_machine = IPV4 if IPV4 in self._cluster_ips else IPV6
+        """The family of the endpoints behind the machine's addresses, which are IPv4 for every Service."""
         self._facts = facts
         self._key = key_of(service)
         spec = service['spec']
-        self._external = [ip for ip in spec.get('externalIPs') or () if IPV4.is_address(ip)]
+        self._external = [canonical(ip) for ip in spec.get('externalIPs') or () if parse_ip(ip)]
         entries = entries_of(service) if spec.get('type') in EXTERNAL else []
-        served = (e for e in entries if IPV4.is_address(e.get('ip') or '') and e.get('ipMode', 'VIP') == 'VIP')
-        self._balancers = {entry['ip']: shifted_ports(entry) for entry in served}
+        served = (e for e in entries if parse_ip(e.get('ip') or '') and e.get('ipMode', 'VIP') == 'VIP')
+        self._balancers = {canonical(entry['ip']): shifted_ports(entry) for entry in served}
         ranges = spec.get('loadBalancerSourceRanges') or annotations_of(service).get(RANGES_ANNOTATION, '').split(',')
-        self._sources = tuple(_networks(ranges))
+        self._sources = tuple(_networks(ranges, {IPV4, *self._cluster_ips}))
         self._is_machines = cache(_is_machines)
         self._targets: dict[Frontend, Target] = {}
         self._allocated: set[Frontend] = set()
@@ -157,17 +182,16 @@ class _Planner:
                     self._allocated.add(frontend)
                 if target.backends:
                     self._targets.setdefault(frontend, target)
-        if not self._slices.exist:
+        if not any(slices.exist for slices in self._slices.values()):
             relayed = islice(self._of_ingress(), FRONTENDS_MAX)
-            self._targets = {f: t for f, t in relayed if IPV4.is_address(f.ip) and not facts.is_reserved(f.ip, f.port)}
+            self._targets = {f: t for f, t in relayed if parse_ip(f.ip) and not facts.is_reserved(f.ip, f.port)}
         health = {}
         port = Frontend('TCP', facts.address, spec.get('healthCheckNodePort') or 0)
         asked = port.port and spec.get('type') == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
         if asked and self._is_free(port):
             self._allocated.add(port)
             health[port.port] = Health(self._key, len(self._local))
-            if facts.private:
-                self._targets.update([_to_agent(facts, self._key, port.port)])
+            self._targets |= _to_agent(facts, self._key, port.port)
         return Plan(self._targets, health, namespace_of(self._service), frozenset(self._allocated), (*self._warnings,))
 
     def _of_ingress(self) -> Iterator[tuple[Frontend, Target]]:
@@ -184,41 +208,50 @@ class _Planner:
 
     def _frontends(self) -> Iterator[tuple[Frontend, Target, int, bool]]:
         """Yield each frontend with its target, its port's number of endpoints, and whether the cluster allocated it."""
+        for entry in self._spec.get('ports') or ():
+            protocol = entry.get('protocol') or 'TCP'
+            for family, slices in self._slices.items():
+                offered = slices.of(entry)
+                for ip, number, target, allocated in self._addresses(entry, family, offered):
+                    if family is (self._of_machine if family_of(ip) is IPV4 else IPV6):
+                        yield self._facts.frontend(protocol, ip, number), target, len(offered), allocated
+
+    def _addresses(self, entry: Obj, family: Family, offered: Offered) -> list[tuple[str, int, Target, bool]]:
+        """The addresses of a port, each with its target among the endpoints of one family."""
         spec = self._spec
         facts = self._facts
-        for entry in spec.get('ports') or ():
-            offered = self._slices.of(entry)
-            port = entry['port']
-            protocol = entry.get('protocol') or 'TCP'
-            inside, outside, shared = self._routes(entry, offered)
-            found = [(spec['clusterIP'], port, inside, True)] if IPV4.is_address(spec['clusterIP']) else []
-            if self._key == API_SERVICE:
-                advertised = (b for b in inside.backends if b.ip == facts.api_address)
-                found += [(b.ip, b.port, replace(inside, backends=(b,)), True) for b in advertised]
-            if spec.get('type') in EXTERNAL and entry.get('nodePort') and IPV4.is_address(facts.address):
-                found += [(ip, entry['nodePort'], outside, True) for ip in (facts.address, facts.private) if ip]
-                found += [
-                    (f.ip, f.port, shared, False) for f in published(facts.published, protocol, entry['nodePort'])
-                ]
-            for ip, shifted in self._balancers.items():
-                # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
-                target = shared if ip.startswith(IPV4_LOOPBACK_PREFIX) else outside
-                target = replace(target, sources=target.sources or self._sources)
-                found += [(ip, number, target, True) for number in sorted({port, shifted.get(port, port)})]
-            if self._balancers:
-                target = replace(shared, sources=shared.sources or self._sources)
-                found += [(f.ip, f.port, target, False) for f in published(facts.published, protocol, port)]
-            found += [(ip, port, outside, False) for ip in self._external]
-            for ip, number, target, allocated in found:
-                yield facts.frontend(protocol, ip, number), target, len(offered), allocated
+        port = entry['port']
+        protocol = entry.get('protocol') or 'TCP'
+        inside, outside, shared = self._routes(entry, family, offered)
+        cluster_ip = self._cluster_ips[family]
+        found = [(cluster_ip, port, inside, True)] if family.is_address(cluster_ip) else []
+        if self._key == API_SERVICE:
+            advertised = (b for b in inside.backends if b.ip == facts.api_address or is_translated(b.ip))
+            found += [(b.ip, b.port, replace(inside, backends=(b,)), True) for b in advertised]
+        if spec.get('type') in EXTERNAL and entry.get('nodePort') and IPV4.is_address(facts.address):
+            found += [
+                (ip, entry['nodePort'], outside, True) for ip in (facts.address, of_family(family, facts.private)) if ip
+            ]
+            found += [(f.ip, f.port, shared, False) for f in published(facts.published, protocol, entry['nodePort'])]
+        for ip, shifted in self._balancers.items():
+            # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
+            target = shared if untranslated(ip).startswith(IPV4_LOOPBACK_PREFIX) else outside
+            target = replace(target, sources=target.sources or self._sources)
+            found += [(ip, number, target, True) for number in sorted({port, shifted.get(port, port)})]
+        if self._balancers:
+            target = replace(shared, sources=shared.sources or self._sources)
+            found += [(f.ip, f.port, target, False) for f in published(facts.published, protocol, port)]
+        return found + [(ip, port, outside, False) for ip in self._external if family_of(ip) is family]
 
-    def _routes(self, entry: Obj, offered: Offered) -> tuple[Target, Target, Target]:
+    def _routes(self, entry: Obj, family: Family, offered: Offered) -> tuple[Target, Target, Target]:
         """A port's three targets: from its ClusterIP, from outside, and without a traffic policy."""
         spec = self._spec
         facts = self._facts
         key = self._key
         name = f'{key}:{entry["name"]}' if entry.get('name') else key
         sources = self._clients(name, offered)
+        if family is not self._of_machine:  # each family takes its own turns
+            name += f'/{family}'
         backends = anywhere(offered, facts.zone, facts.node)
         inside = outside = shared = Target(key, name, backends, _affinity_s(spec), sources=sources)
         if spec.get('internalTrafficPolicy') == 'Local':
@@ -229,7 +262,7 @@ class _Planner:
                 inside = replace(shared, preferred=preferred)
         if spec.get('externalTrafficPolicy') == 'Local':
             outside = replace(shared, backends=on_each_node([pair for pair in offered if pair[0].node == facts.node]))
-            self._local.update(b.ip for b in outside.backends)
+            self._local.update(b.ip for b in outside.backends if family is self._of_machine)
         if key == API_SERVICE:
             inside = replace(inside, backends=tuple(map(self._to_api, inside.backends)))
         return inside, outside, shared
@@ -255,7 +288,8 @@ class _Planner:
 
 def _is_machines(ip: str) -> bool:
     """Whether a connection to this address may end at the machine's localhost, as one to 0.0.0.0 does."""
-    return not IPV4.is_address(ip) or ip == EVERYWHERE or IPV4.address(ip) in MACHINE
+    ip = untranslated(ip)
+    return not parse_ip(ip) or ip == EVERYWHERE or within(ip, (MACHINE, MACHINE_IPV6))
 
 
 def _reserved(frontend: Frontend) -> str:
@@ -264,9 +298,13 @@ def _reserved(frontend: Frontend) -> str:
 
 def usable_addresses(port_name: str, slices: Iterable[Obj]) -> list[tuple[str, int]]:
     """The endpoints of a TCP or UDP port for a client that belongs to no node, such as the ingress."""
-    known = Slices(slices)
-    offered = known.of({'name': port_name}) or known.of({'name': port_name, 'protocol': 'UDP'})
-    return [backend.address for backend in anywhere(offered)]
+    pieces = [*slices]
+    for family in FAMILIES:
+        known = Slices(pieces, family)
+        offered = known.of({'name': port_name}) or known.of({'name': port_name, 'protocol': 'UDP'})
+        if offered:
+            return [backend.address for backend in anywhere(offered)]
+    return []
 
 
 def host_ports(
@@ -278,40 +316,51 @@ def host_ports(
     same number: a program that binds all addresses could not take a port that the agent has. has_address: whether the
     machine has an address. At any other, a host port would catch the traffic of pods.
     """
-    address = status_of(pod).get('podIP')
-    if not address or pod['spec'].get('hostNetwork') or not (own or is_pod_ready(pod)) or is_pod_finished(pod):
+    addresses = pod_ips(pod)
+    if not addresses or pod['spec'].get('hostNetwork') or not (own or is_pod_ready(pod)) or is_pod_finished(pod):
         return NOTHING
     targets: dict[Frontend, Target] = {}
     key = f'{POD}{key_of(pod)}'
     warnings = []
-    node = facts.private or facts.address
-    for port in (p for container in pod['spec'].get('containers') or () for p in container.get('ports') or ()):
-        if not port.get('hostPort') or (port['hostPort'] == port['containerPort'] and not own):
-            continue
-        ip = node if (port.get('hostIP') or EVERYWHERE) == EVERYWHERE else port['hostIP']
+    nodes = facts.private or (facts.address,)
+    ports = (p for container in pod['spec'].get('containers') or () for p in container.get('ports') or ())
+    served = (p for p in ports if p.get('hostPort') and (own or p['hostPort'] != p['containerPort']))
+    for port, ip in ((p, host) for p in served for host in _host_ips(p, nodes)):
         frontend = Frontend(port.get('protocol') or 'TCP', ip, port['hostPort'], on_node=bool(facts.private))
         if facts.private:
-            is_local = ip == LOCALHOST
+            is_local = ip in LOCALHOSTS
         else:
             is_local = IPV4.is_address(ip) and (
                 _is_machines(ip) if ip.startswith(IPV4_LOOPBACK_PREFIX) else has_address(ip)
             )
-        if ip != node and not is_local:
-            warnings.append(f'{frontend} is not served: its hostIP is no IPv4 address of this node')
-        elif facts.is_reserved(ip, frontend.port) and (ip == node or not facts.private):
+        if ip not in nodes and not is_local:
+            families = ' or '.join(family_of(node).name for node in nodes)
+            warnings.append(f'{frontend} is not served: its hostIP is no {families} address of this node')
+        elif facts.is_reserved(ip, frontend.port) and (ip in nodes or not facts.private):
             warnings.append(_reserved(frontend))
         else:
+            address = of_family(family_of(ip), addresses) or addresses[0]
             target = Target(key, f'{key}:{frontend}', (Backend(address, port['containerPort'], facts.node),))
-            outside = published(facts.published, frontend.protocol, frontend.port) if ip == node else ()
-            targets |= dict.fromkeys((frontend, *(f for f in outside if not facts.is_reserved(f.ip, f.port))), target)
+            targets[frontend] = target
+            for outside in published(facts.published, frontend.protocol, frontend.port) if ip in nodes else ():
+                if not facts.is_reserved(outside.ip, outside.port):
+                    targets.setdefault(outside, target)
     return Plan(targets, {}, namespace_of(pod), warnings=(*warnings,))
+
+
+def _host_ips(port: Obj, nodes: tuple[str, ...]) -> tuple[str, ...]:
+    """The addresses of a host port. A wildcard means the node's address of that family, and no `hostIP` means all."""
+    ip = canonical(port.get('hostIP') or '')
+    if ip == family_of(ip).wildcard:
+        return (of_family(family_of(ip), nodes) or ip,)
+    return (ip,) if ip else nodes
 
 
 def published_ports(pod: Obj, facts: Facts) -> Plan:
     """Plan the ports of the machine that `--publish` leads to the declared ports of a `hostNetwork` pod."""
     key = f'{POD}{key_of(pod)}'
     targets = {
-        frontend: Target(key, f'{key}:{frontend}', (Backend(facts.private, port['containerPort'], facts.node),))
+        frontend: Target(key, f'{key}:{frontend}', (Backend(facts.private[0], port['containerPort'], facts.node),))
         for container in pod['spec'].get('containers') or ()
         for port in container.get('ports') or ()
         for frontend in published(facts.published, port.get('protocol') or 'TCP', port['containerPort'])
@@ -326,18 +375,18 @@ def _affinity_s(spec: Obj) -> int:
     return int(client.get('timeoutSeconds') or AFFINITY_S)
 
 
-def _networks(ranges: Iterable[str]) -> Iterator[IPRange]:
+def _networks(ranges: Iterable[str], families: set[Family]) -> Iterator[IPRange]:
+    """The valid ranges of these families. As in kube-proxy, the others restrict nothing."""
     for text in ranges:
-        try:
-            yield IPV4.range(text.strip(), strict=False)
-        except ValueError:  # the other IP family, or invalid: it admits no client
-            continue
+        if family_of(text) in families:
+            with contextlib.suppress(ValueError):
+                yield ip_range(text.strip(), strict=False)
 
 
 def near(backends: Iterable[Backend], client: str, prefix: int) -> tuple[Backend, ...]:
     """The backends on the client's node, which is derived from the client's address.
 
-    prefix:  length of a node's podCIDR. A client without an address of a pod (a process of the host, or of a pod that
+    prefix:  length of an IPv4 podCIDR. A client without an address of a pod (a process of the host, or of a pod that
              did not bind its own) belongs to the machine: all backends of the machine are near.
     """
     found = on_node_of(backends, client, prefix)
@@ -352,7 +401,8 @@ def on_node_of(backends: Iterable[Backend], client: str, prefix: int) -> tuple[B
 
 
 def _network(address: str, prefix: int) -> int:
-    return int(IPV4.address(address)) >> (32 - prefix)
+    family = family_of(address)
+    return int(family.address(address)) >> (family.bits - (prefix if family is IPV4 else NODE_PREFIX[IPV6]))
 
 
 def _is_pod(address: str) -> bool:

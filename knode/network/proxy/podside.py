@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from contextlib import ExitStack
 from functools import partial
 from typing import NoReturn
 
@@ -12,13 +13,13 @@ import structlog
 
 from kcore.contracts.private import Published
 from kcore.env import Env
-from kcore.ip import IPRange, ip_range
+from kcore.ip import FAMILIES, Family, IPRange, family_of, ip_ranges
 from kcore.tasks import first, start_detached, start_restarting, stop
 from knode.network.netns.dnat import NOWHERE, Dnat, KernelRoute
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.gate import Egress, Gate
-from knode.network.proxy.model import LOCALHOST, Frontend, namespace_in
+from knode.network.proxy.model import LOCALHOSTS, Address, Frontend, namespace_in
 from knode.network.proxy.plan import published
 from knode.network.proxy.podports import Found, PodPorts
 from knode.network.proxy.ports import Ports
@@ -90,22 +91,28 @@ class PodSide:
     async def _let_out(self, ports: Ports, work: Work) -> NoReturn:
         while True:
             router = await self.networks.router()
-            pods = ip_range(await self._addresses(''))
+            cidrs = await self._addresses('')
             if self.networks.node is not None:
                 await self.networks.node.open()
-            with await self.networks.netfilter() as rules:
-                dnat = await self._dnat(rules, pods)
-                gate = Gate(await self.networks.outlet(pods), self.networks.between, ports.route, work, self._egress)
-                kernel = start_detached('kernel rules of services', self._translate(dnat, ports))
+            with ExitStack() as opened:
+                dnats: dict[Family, Dnat | None] = {}
+                gates: list[Gate] = []
+                for pods in ip_ranges(cidrs):
+                    dnats[family_of(pods)] = await self._dnat(
+                        opened.enter_context(await self.networks.netfilter()), pods
+                    )
+                    outlet = await self.networks.outlet(pods)
+                    gates.append(Gate(outlet, self.networks.between, ports.route, work, self._egress))
+                    opened.callback(gates[-1].close)
+                kernel = start_detached('kernel rules of services', self._translate(dnats, ports))
                 try:
-                    ports.on_change = partial(self._follow, gate)
+                    ports.on_change = partial(self._follow, gates)
                     self.networks.rerouted = ports.announce
                     ports.announce()
                     self._open.set()
-                    await first(self.networks.router(router), self._addresses(str(pods)))
+                    await first(self.networks.router(router), self._addresses(cidrs))
                 finally:
                     ports.on_change = lambda frontend, route: None
-                    gate.close()
                     await stop(kernel)
 
     async def _dnat(self, rules: socket.socket, pods: IPRange) -> Dnat | None:
@@ -116,34 +123,37 @@ class PodSide:
             log.warning('the kernel translates no addresses: the agent relays all traffic to services', err=why)
             return None
 
-    def _follow(self, gate: Gate, frontend: Frontend, route: Route | None) -> None:
-        gate.follow(frontend, route)
-        in_router = frontend.ip != LOCALHOST if frontend.on_node else not self.networks.routes(frontend.ip)
+    def _follow(self, gates: Iterable[Gate], frontend: Frontend, route: Route | None) -> None:
+        for gate in gates:
+            gate.follow(frontend, route)
+        in_router = frontend.ip not in LOCALHOSTS if frontend.on_node else not self.networks.routes(frontend.ip)
         if frontend.protocol == 'TCP' and in_router:
             self._changed.put(namespace_in(route.target.service) if route else '', frontend)
 
-    async def _translate(self, dnat: Dnat | None, ports: Ports) -> NoReturn:
+    async def _translate(self, dnats: dict[Family, Dnat | None], ports: Ports) -> NoReturn:
         """Keep the kernel's DNAT rules current. The gate serves frontends that have no rules yet."""
         slicer = Slicer(self._env.clock)
         while True:
             await self._changed.wait()
-            routes = {}
+            routes: dict[Family, dict[Address, KernelRoute]] = {family: {} for family in FAMILIES}
             size = 0
             while self._changed and size < BATCH:
                 frontend = self._changed.take()
-                route = routes[frontend.ip, frontend.port] = self._for_kernel(ports.route(frontend))
+                family = family_of(frontend.ip)
+                route = routes[family][frontend.ip, frontend.port] = self._for_kernel(ports.route(frontend), family)
                 size += 1 + len(route.backends)
-            try:
-                if dnat is not None:
-                    dnat.update(routes)
-            except OSError as e:
-                log.error('kernel rules of services not changed', frontends=len(routes), err=str(e))
+            for family, dnat in dnats.items():
+                try:
+                    if dnat is not None:
+                        dnat.update(routes[family])
+                except OSError as e:
+                    log.error('kernel rules of services not changed', frontends=len(routes[family]), err=str(e))
             await slicer.pause()
 
-    def _for_kernel(self, route: Route | None) -> KernelRoute:
+    def _for_kernel(self, route: Route | None, family: Family) -> KernelRoute:
         """The kernel's route: all backends if the router reaches each and the choice ignores the client, else none."""
         if route is None or route.target.depends_on_client:
             return NOWHERE
         target = route.target
-        routed = all(self.networks.routes(b.ip) for b in target.backends)
+        routed = all(family_of(b.ip) is family and self.networks.routes(b.ip) for b in target.backends)
         return KernelRoute(namespace_in(target.service), [b.address for b in target.backends]) if routed else NOWHERE

@@ -22,6 +22,7 @@ from kclient.progress import Wakeup
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
 from kcore.env import Env
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
+from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of, uid_of
 from kcore.tasks import start, start_restarting
 from knode.network.proxy.backlog import Backlog, Slicer
@@ -57,9 +58,8 @@ def service_of(piece: Obj) -> Iterable[str]:
 
 
 def _private_ip(service: Obj) -> Iterable[str]:
-    """Index function of Services: a cluster IP outside 127.0.0.0/8. Any ServiceCIDR may be its source."""
-    ip = service['spec'].get('clusterIP') or ''
-    return (ip,) if not ip.startswith(IPV4_LOOPBACK_PREFIX) and IPV4.is_address(ip) else ()
+    """Index function of Services: the cluster IPs outside 127.0.0.0/8. Any ServiceCIDR may be their source."""
+    return [ip for ip in cluster_ips(service) if not ip.startswith(IPV4_LOOPBACK_PREFIX)]
 
 
 def _has_host_ports(pod: Obj) -> bool:

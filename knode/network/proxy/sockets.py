@@ -15,14 +15,15 @@ import socket
 import struct
 from collections.abc import Callable
 
-from kcore.ip import IPV4_LOOPBACK_PREFIX, family_of
+from kcore.ip import IPV4_LOOPBACK_PREFIX, Family, family_of
+from knode.network.netns.aliases import UNKNOWN_CLIENT
 from knode.network.proxy.model import Address
 
 Then = Callable[[socket.socket | None], None]
 BACKLOG = 1024
 """The connections that may wait to be accepted. The kernel drops further ones."""
 PRIVILEGED_PORTS = 1024
-OUTSIDE = '127.255.255.2'
+OUTSIDE = UNKNOWN_CLIENT
 """The source address shown for clients of other machines. Left to the kernel, they would arrive as 127.0.0.1."""
 SO_ATTACH_REUSEPORT_CBPF = 51
 SO_DETACH_REUSEPORT_BPF = 68
@@ -87,13 +88,13 @@ def gather(sock: socket.socket, *, on: bool) -> None:
 def toward(kind: socket.SocketKind, client: str, backend: str) -> socket.socket:
     """Create a socket for dialling a backend. A loopback backend sees a loopback client's address, or else OUTSIDE."""
     if not backend.startswith(IPV4_LOOPBACK_PREFIX):
-        return from_source(kind, '')
+        return from_source(kind, '', family_of(backend))
     return from_source(kind, client if client.startswith(IPV4_LOOPBACK_PREFIX) else OUTSIDE)
 
 
-def from_source(kind: socket.SocketKind, source: str) -> socket.socket:
+def from_source(kind: socket.SocketKind, source: str, family: Family | None = None) -> socket.socket:
     """Create a socket bound to `source`, an address of this machine; if empty, the kernel chooses. Raises OSError."""
-    sock = socket.socket(family_of(source).domain, kind | socket.SOCK_NONBLOCK)
+    sock = socket.socket((family or family_of(source)).domain, kind | socket.SOCK_NONBLOCK)
     try:
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

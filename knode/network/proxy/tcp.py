@@ -60,7 +60,7 @@ class Acceptor:
                     self._work.loop.remove_reader(self._sock.fileno())
                     self._pause = self._work.loop.call_later(ACCEPT_RETRY_S, self._listen)
                 return
-            self._take(sock, client)
+            self._take(sock, client[:2])
 
 
 class TcpPort:

@@ -10,6 +10,7 @@ import contextlib
 import socket
 from typing import Protocol
 
+from knode.network.netns.aliases import client_of
 from knode.network.proxy.model import Address, Backend
 from knode.network.proxy.remote import Nowhere, RemoteChannel
 from knode.network.proxy.route import Route
@@ -74,7 +75,7 @@ class UdpPort:
                 return
             except OSError:  # what became of an earlier reply
                 continue
-            self.receive(view[:read], client)
+            self.receive(view[:read], client[:2])
 
     def receive(self, data: memoryview, client: Address) -> None:
         flow = self._flows.pop(client, None)
@@ -154,7 +155,7 @@ class Flow:
             self._server = self._work.real(socket.SOCK_DGRAM, server)
             self._work.toward(socket.SOCK_DGRAM, self.client[0], self._server, self._connect)
             return
-        channel = remote.channel(self.client[0], server, self._answered, self._refused, backend.through)
+        channel = remote.channel(client_of(self.client[0]), server, self._answered, self._refused, backend.through)
         if channel:
             self._use(channel)
         else:

@@ -8,10 +8,11 @@ from collections.abc import Callable
 from typing import Protocol
 
 from kcore.contracts.clusterset import MAPPED
+from kcore.contracts.nat64 import is_translated, untranslated
 from kcore.contracts.private import on_machine
 from kcore.env import Clock
 from kcore.env.openfiles import raise_open_files
-from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, ip_address
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
 from knode.network.netns.listening import has_listener
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
@@ -55,7 +56,7 @@ class Work:
         listeners: Listeners | None = None,
         traced: TracedNetwork | None = None,
     ) -> None:
-        """prefix: length of a node's podCIDR. networks: the pods' namespaces. traced: their place on a traced node."""
+        """prefix: length of an IPv4 podCIDR. networks: the pods' namespaces. traced: their place on a traced node."""
         # The pods' part of the agent must never be without descriptors: the proxy uses half of them at most.
         descriptors = raise_open_files()
         self.connections_max = min(CONNECTIONS_MAX, descriptors // 8)
@@ -114,8 +115,8 @@ class Work:
         if self._networks is not None and self._networks.has(ip):
             self._networks.toward(kind, client, ip, then)
             return
-        if self.node is not None and ip_address(client) in self.node.pods:
-            client = on_machine(client, [self.node.pods])
+        if self.node is not None:
+            client = on_machine(client, self.node.pods)
         try:
             if self.traced is not None:
                 client = self.traced.map.real(client)
@@ -130,7 +131,9 @@ class Work:
         return self.traced is not None and self.traced.has(address)
 
     def real(self, kind: socket.SocketKind, server: Address) -> Address:
-        """The address to dial for a backend. It differs only on a traced node."""
+        """The address to dial for a backend. It differs for a translated address, and on a traced node."""
+        if is_translated(server[0]):
+            return untranslated(server[0]), server[1]
         if self.traced is None or not IPV4.is_address(server[0]):
             return server
         try:
@@ -144,6 +147,8 @@ class Work:
 
     def carrier_to(self, address: str) -> Remote | None:
         """The `Remote` that reaches this address; None if the address is dialled on this machine."""
+        if is_translated(address):
+            return Nowhere() if self.is_private(untranslated(address)) else None
         if address.startswith(MAPPED):
             return self.imported
         if self.remote is not None and self.remote.has(address):
@@ -153,6 +158,8 @@ class Work:
 
     def is_private(self, address: str) -> bool:
         """Whether the address exists only in the cluster, so that the agent must not use it on the machine."""
+        if is_translated(address):
+            return True
         if self.traced is not None and self.traced.covers(address):  # `real` maps it
             return False
         return (self.node is not None and self.node.covers(address)) or bool(self.has_service(address))

@@ -5,6 +5,8 @@ Adding a feature of containers: one file beside this one, and one line here.
 
 from __future__ import annotations
 
+from functools import partial
+
 from knode.pods.host import Host
 from knode.pods.steps.command import Command
 from knode.pods.steps.devices import Devices
@@ -27,7 +29,7 @@ def steps(host: Host) -> tuple[Step, ...]:
         FromImage(host),
         privileges,
         processes,
-        surroundings,
+        partial(surroundings, host),
         Command(host),
         ResourceLimits(host),
         Mounts(host),

@@ -5,15 +5,19 @@ from __future__ import annotations
 import socket
 from dataclasses import replace
 
+from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.pods.volumes import etc
 from knode.runtime.driver import ContainerSpec
 
 
-async def surroundings(state: PodState, container: Container, spec: ContainerSpec) -> Described:
+async def surroundings(host: Host, state: PodState, container: Container, spec: ContainerSpec) -> Described:
     hostname = etc.hostname(state.pod, own_network=state.own_network)
     env = {'HOSTNAME': hostname or socket.gethostname(), 'POD_IP': state.address}
+    addresses = host.pod_ips(state.address)
+    if len(addresses) > 1:
+        env['POD_IPS'] = ','.join(addresses)
     if spec.root is None:
         env |= _directories(state, spec)
     cwd = container.spec.get('workingDir') or env.get('HOME') or spec.cwd

@@ -93,6 +93,8 @@ def without_local_servers(text: str, instead: str) -> str:
     """A resolv.conf for a pod with its own network, which reaches neither the machine's stub resolver nor IPv6."""
     servers, searches, options = parse(text)
     reached = [s for s in servers if not s.startswith(('127.', '169.254.')) and ':' not in s]
+    if ':' in instead:  # the pod may have no IPv4
+        reached = []
     if reached == servers or not instead:
         return text
     return ''.join(f'{line}\n' for line in _written(reached or [instead], searches, options))

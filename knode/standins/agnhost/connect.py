@@ -19,7 +19,7 @@ def connect(args: list[str]) -> int:
     address, _, port = where.rpartition(':')
     try:
         socket.create_connection(
-            (address, int(port)), timeout=float(flag(args, 'timeout', '5s').removesuffix('s'))
+            (address.strip('[]'), int(port)), timeout=float(flag(args, 'timeout', '5s').removesuffix('s'))
         ).close()
         return 0
     except TimeoutError:

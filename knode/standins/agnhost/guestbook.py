@@ -6,7 +6,6 @@ Source: test/images/agnhost/guestbook.
 from __future__ import annotations
 
 import json
-import socket
 import time
 from http.client import HTTPConnection, HTTPException
 from threading import Thread
@@ -95,7 +94,7 @@ def _said(text: str) -> Answer:
 
 
 def _ask(name: str, port: int, command: str, query: dict[str, str]) -> bytes:
-    connection = HTTPConnection(socket.gethostbyname(name), port, timeout=REQUEST_S)
+    connection = HTTPConnection(name, port, timeout=REQUEST_S)
     try:
         connection.request('GET', f'/{command}?{urlencode(query)}')
         return connection.getresponse().read()

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from threading import Event, Thread, Timer
 
 from knode.standins.agnhost import flag
+from knode.standins.sockets import host_port, listen
 
 Answer = tuple[int, bytes]
 LINE_BYTES_MAX = 64 * 1024
@@ -83,7 +84,7 @@ def serve(port: int, answer: Callable[[str, str, dict[str, str]], Answer]) -> in
 
 
 def accept(port: int, one: Callable[[socket.socket, str], None]) -> int:
-    with socket.create_server((host(), port), backlog=128) as server:
+    with listen(port) as server:
         while True:
             connection, peer = server.accept()
-            Thread(target=one, args=(connection, f'{peer[0]}:{peer[1]}'), daemon=True).start()
+            Thread(target=one, args=(connection, host_port(*peer[:2])), daemon=True).start()

@@ -12,7 +12,8 @@ from threading import Thread, Timer
 from urllib.parse import parse_qs, quote, urlsplit
 
 from knode.standins.agnhost import flag
-from knode.standins.agnhost.http import Answer, host, hostname, serve
+from knode.standins.agnhost.http import Answer, hostname, serve
+from knode.standins.sockets import host_port, listen_address
 
 DIAL_S = 5.0
 """The timeout for a peer that `/dial` calls."""
@@ -71,14 +72,16 @@ def _dial(query: dict[str, str]) -> bytes:
 
 def _ask_http(address: str, port: int, request: str) -> str:
     with socket.create_connection((address, port), timeout=DIAL_S) as peer, peer.makefile('rb') as lines:
-        peer.sendall(f'GET /{quote(request, safe="/?=&%")} HTTP/1.0\r\nHost: {address}:{port}\r\n\r\n'.encode())
+        peer.sendall(
+            f'GET /{quote(request, safe="/?=&%")} HTTP/1.0\r\nHost: {host_port(address, port)}\r\n\r\n'.encode()
+        )
         while lines.readline().strip():
             pass
         return lines.read().decode()
 
 
 def _ask_datagram(address: str, port: int, request: str) -> str:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as peer:
+    with socket.socket(socket.AF_INET6 if ':' in address else socket.AF_INET, socket.SOCK_DGRAM) as peer:
         peer.settimeout(DIAL_S)
         peer.sendto(request.encode(), (address, port))
         return peer.recv(DATAGRAM_BYTES_MAX).decode()
@@ -97,11 +100,12 @@ def _serve_datagrams(port: int) -> None:
         'clientip': lambda rest, peer: peer,
         'echo': lambda rest, peer: rest,
     }
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
-        server.bind((host(), port))
+    family, address = listen_address()
+    with socket.socket(family, socket.SOCK_DGRAM) as server:
+        server.bind((address, port))
         while True:
             data, peer = server.recvfrom(DATAGRAM_BYTES_MAX)
             word, _, rest = data.decode(errors='replace').strip().partition(' ')
             reply = replies.get(word.lower())
             if reply is not None:
-                server.sendto(reply(rest, f'{peer[0]}:{peer[1]}').encode(), peer)
+                server.sendto(reply(rest, host_port(*peer[:2])).encode(), peer)

@@ -10,6 +10,7 @@ from pathlib import Path
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import __version__
+from kcore.contracts.nat64 import in_family
 from kcore.contracts.revocation import SERVER_GROUP
 from kcore.env import Env
 from knode.agent.join import Credentials
@@ -145,4 +146,5 @@ class ServerPlan(_MachinePlan):
     def _api(self, n: int) -> Leaf:
         lay = self._layout
         leaf = super()._api(n)
-        return replace(leaf, serves=(*leaf.serves, lay.machine, lay.ip, *lay.settings.tls_sans))
+        endpoints = dict.fromkeys((lay.ip, in_family(lay.settings.families[0], lay.ip)))
+        return replace(leaf, serves=(*leaf.serves, lay.machine, *endpoints, *lay.settings.tls_sans))

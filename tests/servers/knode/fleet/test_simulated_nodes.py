@@ -17,6 +17,7 @@ from kclient.events import _Known
 from kcontrol.expectations import _Expected
 from kcontrol.kinds import DAEMONSETS, JOBS, STATEFULSETS
 from kcore.contracts import simulation
+from kcore.meta.addresses import internal_ips, pod_ips
 from kcore.meta.devices import RESOURCESLICES
 from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, EVENTS, LEASES, NODES, PODS, SECRETS, SERVICES
 from kcore.meta.objects import get_path, is_pod_ready, name_of
@@ -51,6 +52,16 @@ async def test_a_simulated_node_costs_two_writes_and_a_pod_one_and_rare_heartbea
     await asyncio.sleep(700)
     assert (await fleet.api.list(NODES)).items == nodes
     assert 9 <= len(fleet.writes()) <= 27
+
+
+@with_fleet(ip_families=('IPv6', 'IPv4'))
+async def test_a_simulated_node_and_its_pods_have_both_ip_families_also_after_a_change_of_status(fleet):
+    await fleet.run('p', nodeName='simulated-1')
+    assert await fleet.shown(1) == {'p': '1/1 Running 0'}
+    assert [*map(pod_ips, (await fleet.api.list(PODS)).items)] == [['fa00:0:0:1::2', '250.0.1.2']]
+    await fleet.annotate(NODES, 'simulated-1', 'state', 'NotReady')
+    assert (await fleet.condition(1))['status'] == 'False'
+    assert internal_ips(await fleet.api.get(NODES, 'simulated-1')) == ['fa00:0:0:1::1', '250.0.1.1']
 
 
 INIT = {'initContainers': [{'name': 'init', 'image': 'i'}]}

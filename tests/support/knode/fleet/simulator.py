@@ -67,13 +67,13 @@ class Fleet:
         return [f'{method} {path.rpartition("/")[2]}' for who, method, path in written if who == agent]
 
 
-def with_fleet(*, everything: bool = False):
+def with_fleet(*, everything: bool = False, **settings):
     def decorate(scenario):
         async def main(plane: Plane) -> None:
             await plane.controllers(*(() if everything else CONTROLLERS))
             plane.start(run_scheduler(plane.client('scheduler'), plane.env))
             fleet = Fleet(plane)
-            await fleet.start()
+            await fleet.start(**settings)
             await scenario(fleet)
             assert not [refusal for refusal in plane.refused if refusal[1] == 422]
 

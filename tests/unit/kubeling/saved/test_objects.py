@@ -79,6 +79,20 @@ def test_a_copy_has_no_address_path_or_certificate_of_the_original(copied):
     assert (pod['status']['phase'], copied.ready) == ('Pending', {f'default/{pod["metadata"]["name"]}'})
 
 
+def test_a_copy_moves_the_addresses_of_both_families_and_needs_both(copied):
+    craft = Craft(small=False)
+    craft.index['ranges']['pods'] += ',fd11::/56'
+    craft.index['ranges']['services'] += ',fd12::/112'
+    craft.one('services', 'default/web')['spec']['clusterIPs'].append('fd12::77')
+    craft.one('nodes', 'node-2')['spec']['podCIDRs'].append('fd11:0:0:1::/64')
+    dual = override(pod_range='10.1.0.0/16,fd21::/56', service_range='10.2.0.0/16,fd22::/112')
+    objects = copied(craft, ranges=Ranges.of(LAYOUT.changed(dual)))
+    assert objects['services/default/web']['spec']['clusterIPs'][1:] == ['fd22::77']
+    assert objects['nodes/node-2']['spec']['podCIDRs'][1:] == ['fd21:0:0:1::/64']
+    with pytest.raises(ClusterError, match='a copy needs the IP families of the saved cluster'):
+        copied(craft)
+
+
 def test_credentials_that_would_open_every_copy_are_dropped_also_from_a_strangers_file(copied):
     craft = Craft()
     craft.one('secrets', 'default/token')['data']['token'] = 'dG9rZW4='

@@ -4,38 +4,46 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import closing
-from ipaddress import IPv4Network
 
 import pytest
 
 from kcore.env import Env
+from kcore.ip import family_of, ip_range
 from knode.network.mesh.peers import Peer, Table
 from knode.network.mesh.routes import Routes
 from knode.network.netns.networks import PodNetworks
+from knode.network.netns.node import Private
 from scripts.lab.machines import Lab
-from tests.support.knode.network.netns.fixtures import IDS, name, networks, pod
+from tests.support.knode.network.netns.fixtures import IDS, name, pod
 
-__all__ = ['name', 'networks', 'pod']
+__all__ = ['name', 'pod']
 pytestmark = pytest.mark.needs('lab')
-RANGES = IPv4Network('127.64.0.0/24'), IPv4Network('127.64.1.0/24')
+
+
+def networks_of(name, whole):
+    private = None if whole.is_loopback else Private('n', str, [whole], [])
+    return closing(PodNetworks(Env.real(), name, IDS, private))
 
 
 @pytest.mark.parametrize(('mode', 'link'), [('routes', 0), ('vxlan', 1)])
-async def test_pods_of_two_machines_talk_while_there_is_a_route(name, networks, pod, tmp_path, *, mode, link):
-    with Lab(tmp_path) as lab, closing(PodNetworks(Env.real(), f'{name}-b', IDS)) as other:
+@pytest.mark.parametrize('whole', [ip_range('127.64.0.0/23'), ip_range('fd11::/63')], ids=str)
+async def test_pods_of_two_machines_talk_while_there_is_a_route(name, pod, tmp_path, *, mode, link, whole):
+    ranges = [*whole.subnets()]
+    with Lab(tmp_path) as lab, networks_of(name, whole) as networks, networks_of(f'{name}-b', whole) as other:
+        await networks.prepare()
         machines = lab.machine(), lab.machine(link=link)
-        peers = [Peer(m.name, pods, m.address, 1, mode) for m, pods in zip(machines, RANGES, strict=True)]
+        peers = [Peer(m.name, pods, m.address, 1, mode) for m, pods in zip(machines, ranges, strict=True)]
 
         async def follow(known):
-            for machine, router, own in zip(machines, (networks, other), RANGES, strict=True):
+            for machine, router, own in zip(machines, (networks, other), ranges, strict=True):
                 with machine.network():
                     routes = Routes(machine.address, router, lambda reason, text: pytest.fail(text))
-                    assert await routes.follow(mode, Table(own, known, {machine.address})) == mode
+                    assert await routes.follow(mode, Table([own], known, {machine.address})) == mode
 
         await follow(peers)
-        a = await pod(networks, '127.64.0.2')
-        b = await pod(other, '127.64.1.2')
-        await b.do('listen', 'web', '0.0.0.0', 80)
+        a = await pod(networks, str(ranges[0][2]))
+        b = await pod(other, str(ranges[1][2]))
+        await b.do('listen', 'web', family_of(whole).wildcard, 80)
         client, heard = await asyncio.gather(b.do('accept', 'web', 'b'), a.do('connect', 'c', b.address, 80))
         assert (client[0], heard) == (a.address, 'b')
         await follow(peers)  # as new agents do

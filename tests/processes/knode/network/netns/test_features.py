@@ -59,7 +59,7 @@ async def test_a_missing_part_without_a_replacement_is_named(networks, name, wit
     with pytest.raises(NetworkError, match=r'^the kernel lacks CONFIG_NFT_TPROXY$'):
         await networks.probe()
     without('nat')
-    private = PodNetworks(Env.real(), name, IDS, Private('n', lambda: '', IPv4Network('10.1.0.0/16'), PODS))
+    private = PodNetworks(Env.real(), name, IDS, Private('n', lambda: '', [IPv4Network('10.1.0.0/16')], [PODS]))
     with pytest.raises(NetworkError, match=r'^the kernel lacks CONFIG_NFT_NAT$'):
         await private.prepare()
     private.close()

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Network
 
 import pytest
 
+from kcore.ip import ip_address
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.permits import Permit, merged
 from knode.network.policy.plan import Policy
@@ -17,7 +18,7 @@ REMOTE = '127.64.9.2'
 
 
 def spans(*texts):
-    return merged((int(IPv4Address(t.split('-')[0])), int(IPv4Address(t.split('-')[-1]))) for t in texts)
+    return merged((int(ip_address(t.split('-')[0])), int(ip_address(t.split('-')[-1]))) for t in texts)
 
 
 async def admits(networks, client):
@@ -55,7 +56,7 @@ async def test_firewall_rules_outlive_their_agent_until_the_next_one_installs_it
 @pytest.mark.needs('userns')
 async def test_a_policy_with_more_rules_than_fit_one_transaction_is_enforced(networks, pod):
     await (await pod(networks, A)).do('listen', 'web', '0.0.0.0', 80)
-    first = int(IPv4Address(REMOTE))
+    first = int(ip_address(REMOTE))
     even = Permit(tuple((n, n) for n in range(first, first + 20_000, 2)))
     permits = frozenset({even, *(Permit(spans('127.9.0.1'), 'TCP', ((p, p),)) for p in range(1, 1000))})
     everywhere = dict.fromkeys(map(str, PODS.hosts()), permits)
@@ -77,7 +78,8 @@ async def test_a_policy_with_more_rules_than_fit_one_transaction_is_enforced(net
 @pytest.mark.parametrize(
     ('cidr', 'exceptions', 'expected'),
     [('1.0.0.9/24', ['1.0.0.0/30', '1.0.0.128/25', '1.0.0.192/26'], ['1.0.0.4-1.0.0.127']),
-     ('0.0.0.0/0', [], ['0.0.0.0-255.255.255.255']), ('::/0', [], []), ('garbage', [], []),
+     ('0.0.0.0/0', [], ['0.0.0.0-255.255.255.255']), ('garbage', [], []),
+     ('::/64', ['::8000:0:0:0/65'], ['::1:0:0-::7fff:ffff:ffff:ffff']),
      ('2.0.0.0/8', ['1.0.0.0/9', '4.0.0.0/8'], ['2.0.0.0-2.255.255.255']), ('2.0.0.0/8', ['garbage'], [])],
 )  # fmt: skip
 def test_ip_blocks_become_address_ranges_even_if_they_were_stored_without_validation(cidr, exceptions, expected):

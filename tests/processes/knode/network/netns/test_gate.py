@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from kcore.env import Env
+from kcore.ip import IPV4
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.pool import awaited
 from knode.network.proxy.gate import Gate, may_reach
@@ -141,7 +142,7 @@ async def test_a_udp_flow_on_the_port_of_the_new_listener_does_not_block_the_age
         if sock.type == socket.SOCK_STREAM:
             bind(flow, sock.getsockname())
 
-    with await awaited(networks._pools[socket.SOCK_DGRAM].take) as flow:
+    with await awaited(networks._pools[IPV4, socket.SOCK_DGRAM].take) as flow:
         monkeypatch.setattr(socket.socket, 'bind', taken_for_udp)
         await networks.probe()
         assert flow.getsockname()[1]

@@ -13,6 +13,7 @@ import pytest
 
 from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.env import Env
+from kcore.ip import IPV4
 from kcore.tasks import start_detached, stop
 from knode.network.netns.aliases import API_CLIENT
 from knode.network.netns.networks import PodNetworks
@@ -33,7 +34,7 @@ pytestmark = pytest.mark.needs('userns')
 NODE = '10.0.0.1'
 A = '10.0.0.2'
 B = '10.0.0.3'
-RANGES = IPv4Network('10.0.0.0/16'), IPv4Network('10.96.0.0/16')
+RANGES = [IPv4Network('10.0.0.0/16')], [IPv4Network('10.96.0.0/16')]
 
 
 @pytest.fixture
@@ -132,7 +133,7 @@ async def test_a_nodes_network_outlives_its_agent_or_its_holder_and_with_a_pod_b
     assert os.fstat(await third.node.open()).st_ino == original
     await third.adopt(inmate.uid, NODE, inmate.process.pid)
     await third.remove(inmate.uid)
-    with await third.node.socket(socket.SOCK_STREAM) as sock:
+    with await third.node.socket(IPV4, socket.SOCK_STREAM) as sock:
         await asyncio.get_running_loop().sock_connect(sock, ('127.0.0.1', 80))
     assert (await inmate.do('accept', 'web', 'hello'))[0] == '127.0.0.1'
     assert await seen(third, inmate, A) == A, 'the end of a pod leaves the node reachable'
@@ -140,7 +141,7 @@ async def test_a_nodes_network_outlives_its_agent_or_its_holder_and_with_a_pod_b
 
 async def test_a_node_that_gets_another_pod_cidr_moves_its_network_and_its_way_out(name, pod):
     env = Env.real()
-    pool = AddressPool(RANGES[0])
+    pool = AddressPool(*RANGES[0])
     networks = PodNetworks(env, name, IDS, Private('n1', lambda: pool.node, *RANGES))
     await networks.prepare()
     work = Work(env.clock, lambda: 24, networks)

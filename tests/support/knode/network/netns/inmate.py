@@ -12,13 +12,15 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[5]))
 
+from kcore.ip import family_of
 from knode.network.netns.spaces import CLONE_NEWNET, CLONE_NEWUSER, NO_USER, enter
 
+IP_FREEBIND = 15
 sockets: dict[str, socket.socket] = {}
 
 
 def listen(name: str, address: str, port: int) -> list[object]:
-    sockets[name] = socket.create_server((address, port))
+    sockets[name] = socket.create_server((address, port), family=family_of(address).domain)
     return list(sockets[name].getsockname())
 
 
@@ -45,11 +47,19 @@ def hear(name: str) -> str:
 
 def ask(address: str, port: int, what: str) -> str:
     """Send a UDP datagram and return the answer."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+    with socket.socket(family_of(address).domain, socket.SOCK_DGRAM) as sock:
         sock.settimeout(5)
         sock.connect((address, port))
         sock.send(what.encode())
         return sock.recv(100).decode()
+
+
+def send_as(source: str, address: str, port: int) -> None:
+    """Send a datagram from any address."""
+    with socket.socket(family_of(address).domain, socket.SOCK_DGRAM) as sock:
+        sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+        sock.bind((source, 0))
+        sock.sendto(source.encode(), (address, port))
 
 
 def close(name: str) -> None:

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
+from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import key_of
-from knode.network.dns.zone import NO_DATA, UNKNOWN, Answer, Sources, Zone, cluster_ip, named_addresses
+from knode.network.dns.zone import NO_DATA, UNKNOWN, Answer, Sources, Zone, named_addresses
 
 D = 'cluster.local'
 SERVER = '127.96.0.10'
@@ -58,7 +59,7 @@ def zone() -> Zone:
     return Zone(
         Sources(
             service=services.get,
-            service_at=lambda ip: [s for s in SERVICES if ip in cluster_ip(s)],
+            service_at=lambda ip: [s for s in SERVICES if ip in cluster_ips(s)],
             slices=lambda key: [s for s in SLICES if f'ns/{s["metadata"]["name"]}' == f'{key}-1'],
             slices_at=lambda ip: [s for s in SLICES if ip in named_addresses(s)],
             namespace=lambda name: name == 'ns',

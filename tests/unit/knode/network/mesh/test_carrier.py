@@ -60,7 +60,7 @@ class Pair:
         self.offers = offers.Offers()
         self.nodes = {'near'}
         self.sock = stack.enter_context(socket.create_server(('127.0.0.1', 0)))
-        self.table = Table(NEAR, [Peer('far', FAR, *self.sock.getsockname())], ())
+        self.table = Table([NEAR], [Peer('far', FAR, *self.sock.getsockname())], ())
         tls = identity('system:node:near', 'system:nodes').client
         dialler = partial(Dialler, env=env, ports=self.ports, tls=tls, warn=lambda *event: None)
         self.near.remote = self.carrier = Carrier('10.99.0.1', self.table, self.near, dialler)
@@ -299,7 +299,7 @@ def test_a_malformed_offer_is_a_protocol_error(offer):
 
 def test_only_pod_addresses_of_other_machines_have_an_owner():
     peers = [Peer('far', FAR, '10.0.0.2'), Peer('beside', IPv4Network(f'{NET}.3.0/24'), '10.0.0.1')]
-    table = Table(NEAR, peers, {'10.0.0.1'})
+    table = Table([NEAR], peers, {'10.0.0.1'})
     asked = POD, CLIENT, f'{NET}.3.2', f'{NET}.4.2', '10.0.0.2'
     assert [table.owner(address) for address in asked] == ['far', None, None, '', None]
 

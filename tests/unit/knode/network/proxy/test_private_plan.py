@@ -17,7 +17,7 @@ FACTS = Facts(
     'n1',
     '127.128.0.1',
     reserved=frozenset({('127.0.0.1', 6443)}),
-    private=NODE,
+    private=(NODE,),
     agent_ports=(10250,),
     published=PUBLISHED,
 )
@@ -56,4 +56,4 @@ def test_a_host_port_of_a_private_node_takes_only_a_published_port_of_the_machin
 def test_the_agents_api_is_relayed_from_the_address_of_a_private_node():
     [(frontend, target)] = agent_ports(FACTS).targets.items()
     assert (frontend, target.backends) == (Frontend('TCP', NODE, 10250, True), (Backend('127.128.0.1', 10250),))
-    assert not agent_ports(replace(FACTS, private='')).targets
+    assert not agent_ports(replace(FACTS, private=())).targets
