@@ -28,6 +28,8 @@ class Case(BaseModel, frozen=True):
     names: Names
     plan: RunPlan
     controls: tuple[Record, ...]
+    pause_s: float = 0.0
+    """The longest pause within a step. A replay need not wait much longer for the earlier steps."""
 
 
 def store(directory: Path, setup: Setup, baseline: Baseline, group: Sequence[Alarm]) -> list[str]:
@@ -38,6 +40,7 @@ def store(directory: Path, setup: Setup, baseline: Baseline, group: Sequence[Ala
         setup=setup,
         steps=baseline.steps,
         names=baseline.names,
+        pause_s=baseline.pause_s,
         plan=alarm.plan,
         controls=tuple(replace(control, log=()) for control in alarm.controls),
     )

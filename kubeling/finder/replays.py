@@ -21,6 +21,7 @@ from kubeling.finder.running.actions import StepRefused
 from kubeling.finder.running.first_run import FirstRun, run_first
 from kubeling.finder.running.forks import run_plan
 from kubeling.finder.running.limits import RUN_S, OutOfTime, interruptible, run_within
+from kubeling.finder.running.operator import AS_EXPECTED, BRIEF, SETTLED, Quiet
 from kubeling.finder.running.trials import planned
 from kubeling.finder.search import OnProgress, require_program
 from kubeling.testing import UsageError
@@ -47,10 +48,12 @@ def replay(
 
     plan = case.plan
     steps = case.steps[: plan.start if case.controls else plan.start + len(plan.steps)]
+    quiet_s = case.pause_s + BRIEF.most_s
+    quiet = Quiet(quiet_s, quiet_s + AS_EXPECTED.least_s, 1) if case.controls else SETTLED
     try:
         with interruptible():
             report()
-            first = run_within(run_first(setup, steps, (), report))
+            first = run_within(run_first(setup, steps, (), report, quiet))
             result = _obstructed(case, first, len(steps)) or _judged(case, first)
     except OutOfTime:
         result = Result(verdict=Verdict.INCOMPLETE, reason=f'A run did not end within {RUN_S:g}s.')

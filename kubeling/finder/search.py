@@ -183,7 +183,8 @@ class _Search:
                 self._report()
         if self._runs < UNDISTURBED_RUNS:
             raise OutOfTime
-        return Baseline(tuple(first.steps), tuple(runs), learn_names([joined(records) for records in runs]))
+        names = learn_names([joined(records) for records in runs])
+        return Baseline(tuple(first.steps), tuple(runs), names, first.start.forbidden)
 
     def _findings(self) -> tuple[Finding, ...]:
         groups = grouped([*self._faultless, *self._tally.alarms])
@@ -237,7 +238,7 @@ def _gaps(baseline: Baseline) -> Iterator[str]:
             yield f'The operator wrote nothing in "{step.title}".'
         for _, address in record.dials[:1]:
             yield f'The operator could not reach {address}, because simulated pods run no program.'
-        for request in record.forbidden:
+        for request in baseline.forbidden + record.forbidden:
             yield f'The operator may not {request}.'
         for key in unsteady(baseline.controls(RunPlan(index, (index,))), baseline.names):
             yield f'{key} exists after "{step.title}" in only some undisturbed runs, so the operator may have a race.'

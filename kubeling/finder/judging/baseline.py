@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import pairwise
 
 from kubeling.finder.judging.names import Names
 from kubeling.finder.judging.records import Record, joined
@@ -17,9 +18,20 @@ class Baseline:
     steps: tuple[Step, ...]
     runs: tuple[tuple[Record, ...], ...]
     names: Names
+    forbidden: tuple[str, ...] = ()
+    """The requests that RBAC refuses at each start, and that the operator does without."""
+
+    @property
+    def pause_s(self) -> float:
+        """The longest time between two changes within a step."""
+        steps = ([e.time_s for e in record.events if not e.is_routine] for run in self.runs for record in run)
+        return max((later - earlier for times in steps for earlier, later in pairwise(times)), default=0.0)
 
     def controls(self, plan: RunPlan) -> list[Record]:
         """The parts of these runs that have the steps of a plan."""
+        return [replace(part, forbidden=part.forbidden + self.forbidden) for part in self._parts(plan)]
+
+    def _parts(self, plan: RunPlan) -> list[Record]:
         if plan.steps:
             return [joined([run[step] for step in plan.steps]) for run in self.runs if len(run) > plan.steps[-1]]
         ends = [run[plan.start - 1] for run in self.runs if len(run) >= plan.start]

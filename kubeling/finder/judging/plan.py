@@ -31,13 +31,19 @@ class _Candidate(NamedTuple):
 
 
 def plan_faults(baseline: Baseline, watched: Collection[str], kinds: Collection[FaultKind]) -> list[RunPlan]:
-    """All faults of these kinds. Within a rank the steps take turns, and a repeated fault comes late."""
+    """All faults of these kinds. Within a rank the steps take turns, and a repeated fault comes late.
+
+    A step that repeats an earlier one gets only its restarts again.
+    """
     ordered = []
     repeats: Counter[str] = Counter()
     for step, record in enumerate(baseline.runs[0]):
         turns: Counter[int] = Counter()
+        is_repeated = any(earlier.actions == baseline.steps[step].actions for earlier in baseline.steps[:step])
         for rank, plan in (*_of_writes(step, record, baseline.names), *_of_step(step, baseline, watched)):
             assert plan.fault is not None
+            if is_repeated and repeats[plan.fault.text] and not _is_plain_restart(plan.fault):
+                continue
             final = rank + min(repeats[plan.fault.text], 2) * 2
             ordered.append(((final, turns[final]), plan))
             repeats[plan.fault.text] += 1
@@ -72,6 +78,10 @@ def revision_of(moment: Moment, records: Sequence[Record], names: Names) -> int:
     return max((e.revision for e in record.events if moment.place == 'settled' or e.actor == 'scenario'), default=0)
 
 
+def _is_plain_restart(fault: Fault) -> bool:
+    return fault.kind in {FaultKind.CRASH, FaultKind.REST, FaultKind.PAST} and not fault.down_s
+
+
 def _of_writes(step: int, record: Record, names: Names) -> Iterator[_Candidate]:
     alike: Counter[object] = Counter()
     moves_until_s = max((event.time_s for event in record.events if event.actor == 'cluster'), default=0.0)
@@ -86,7 +96,8 @@ def _of_writes(step: int, record: Record, names: Names) -> Iterator[_Candidate]:
             (2, Fault(FaultKind.LOST_ANSWER, f'a lost answer to {write}', write, HTTPStatus.GATEWAY_TIMEOUT)),
             (2, Fault(FaultKind.REFUSAL, f'an error 500 instead of {write}', write, HTTPStatus.INTERNAL_SERVER_ERROR)),
         ]
-        if moves_until_s > event.time_s + 1:
+        is_unfinished = event.change == 'delete' or record.writes[-1].time_s > event.time_s + 1
+        if is_unfinished and moves_until_s > event.time_s + 1:
             text = f'a crash after {write}, with a restart {OUTAGE_S:g}s later'
             faults.append((2, Fault(FaultKind.CRASH, text, write, down_s=OUTAGE_S)))
         if write.verb == 'update':
@@ -107,8 +118,10 @@ def _of_step(step: int, baseline: Baseline, watched: Collection[str]) -> Iterato
         fault = Fault(FaultKind.PAST, f'a restart with a stale view from {text}', moment=moment)
         yield _Candidate(rank, RunPlan(step + 1, (), fault))
     changed = dict.fromkeys(short(event.key.resource) for event in record.events if event.change)
+    last = max((write.revision for write in record.writes), default=0)
+    heeded = {short(event.key.resource) for event in record.events if event.revision <= last}
     for resource in changed:
-        if resource in watched:
+        if resource in watched and resource in heeded:
             fault = Fault(FaultKind.LAG, f'events of {resource} that come {LAG_S:g}s late', resource=resource)
             yield _Candidate(1, RunPlan(step, (step,), fault))
     for text, script in TIMINGS.items() if 'pods' in changed else ():

@@ -12,7 +12,7 @@ from kubeling.finder.results import Finding, Severity, Trial, Verdict
 from kubeling.text.counts import counted
 
 INSISTS = 3
-"""An operator that tries something this often needs it. A single attempt may be a probe for an optional feature."""
+"""An operator that tries something this often needs it. One read, or one write at its start, may be optional."""
 LINES_SHOWN = 12
 
 
@@ -28,10 +28,9 @@ def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record])
     whole = joined([start, *records])
     has_progress = any(record.writes for record in records)
     refusals = Counter(request for request in whole.forbidden if not request.split()[1].startswith('events'))
+    writes = {request for record in records for request in record.forbidden if not request.startswith(('get', 'list'))}
     needed = [
-        request
-        for request, count in refusals.items()
-        if count >= INSISTS or not has_progress or not request.startswith(('get', 'list'))
+        request for request, count in refusals.items() if count >= INSISTS or request in writes or not has_progress
     ]
     if needed:
         return Obstacle(Verdict.LACKS_RIGHT, f'Its account may not {", ".join(needed)}. Add that to its role.')

@@ -167,7 +167,8 @@ def test_alarms_share_a_finding_until_a_run_without_the_fault_shows_their_effect
     ],
 )
 def test_an_operator_that_is_held_back_gets_its_verdict(record: Record, verdict: Verdict | None) -> None:
-    obstacle = obstacle_of(EMPTY, [STEP], [record])
+    optional = ('create validatingwebhookconfigurations',) if record.writes else ()
+    obstacle = obstacle_of(replace(EMPTY, forbidden=optional), [STEP], [record])
     assert (obstacle.verdict if obstacle else None) == verdict
 
 
