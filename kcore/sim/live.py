@@ -35,7 +35,7 @@ STUCK_S = 10.0
 """Real time after which a frozen clock without any work counts as a deadlock."""
 SHORT_NAPS = 3
 SHORT_NAP_S = 0.0002
-LONG_NAP_S = 0.01
+LONG_NAP_S = 0.02
 """The pauses between two looks at a follower that works. The first are shorter than a selector can wait."""
 
 Mode = Literal['real', 'frozen', 'unfrozen', 'forced']

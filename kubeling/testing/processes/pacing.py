@@ -16,7 +16,7 @@ UPTIME_S = 1_000.0
 SLACK_S = 0.002
 """How late a timer fires at least. Runtimes round their timeouts to milliseconds, and would otherwise wake twice."""
 SLACK_SHARE = 0.1
-"""With `timer_slack`, a timer is late by at most this share of the time since the cluster last changed."""
+"""With `timer_slack`, a timer is late by at most this share of the time since the start or the last change."""
 WORK_NS = NS // 10
 WORK_S = 0.01
 """For each WORK_NS of CPU time without a rest, WORK_S pass. Runtimes need timers to preempt a busy thread."""
@@ -58,9 +58,10 @@ class Threads:
 
     def sleep(self) -> bool:
         """Whether each thread slept when it was looked at. Raises OSError if one has ended."""
-        for descriptor in self._stats.values():
+        for tid, descriptor in reversed(self._stats.items()):
             fields = os.pread(descriptor, _STAT_BYTES, 0).rpartition(b') ')[2]
             if not (fields.startswith(b'S') or (fields.startswith(b'Z') and int(fields.split()[_THREAD_COUNT]) > 1)):
+                self._stats[tid] = self._stats.pop(tid)  # the next look begins with it
                 return False
         return True
 
@@ -77,6 +78,7 @@ class Pacer:
         self._limit = limit
         self._clock = clock
         self._loop = live_loop('virtual time')
+        self._started_at = self._loop.time()
         self._shared = memory.clock
         self._slack_s = slack_s
         self._wake = wake
@@ -129,7 +131,7 @@ class Pacer:
     def _set_timer(self) -> None:
         deadline = self._shared[DEADLINE]
         due = deadline / NS - UPTIME_S
-        quiet_s = due - self._clock.activity.changed_at
+        quiet_s = due - max(self._started_at, self._clock.activity.changed_at)
         when = due + max(SLACK_S, min(self._slack_s, SLACK_SHARE * quiet_s))
         if self._timer and self._timer.when() == when:
             return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import select
 import signal
@@ -105,6 +106,7 @@ async def test_the_clock_gives_up_on_a_process_that_never_rests_and_says_so(clus
 
 
 async def test_slack_delays_timers_only_in_a_quiet_cluster(cluster):
+    await asyncio.sleep(600)
     async with cluster.run(python('while True: print(); time.sleep(1)'), time='virtual', timer_slack='9s') as process:
         await cluster.clock.advance('10m')
     spans = seconds_between_lines(process)
