@@ -61,7 +61,10 @@ def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> CronJobPlan:
     if missed > MISSED_MAX:
         text = 'too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew'
         notes = (*notes, ('Warning', 'TooManyMissedTimes', text))
-    if due is None or any(_made_at(j) == due for j in jobs):
+    if due is not None and any(_made_at(j) == due for j in jobs):  # the pass that made the Job was cut off
+        status = status | {'lastScheduleTime': format_time(due)}
+        due = None
+    if due is None:
         return CronJobPlan(status, delete=old, recheck_s=wait, notes=notes)
     running = [j for j in jobs if not outcome(j) and _scheduled(cron, j)]
     return _start(cron, running, due.astimezone(schedule.zone), CronJobPlan(status, None, (), old, wait, notes))

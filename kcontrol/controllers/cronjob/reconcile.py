@@ -24,17 +24,15 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     step = plan(cron, c.owned(JOBS, cron), c.now())
     for kind, reason, message in step.notes:
         c.event(cron, 'Normal' if kind == 'Normal' else 'Warning', reason, message)
+    if step.create is None:  # before the deletions, which leave the status as the only record of a run
+        await c.patch_status(CRONJOBS, cron, step.status)
     for job in (*step.delete, *step.stop):
         await _delete(c, cron, job)
-    status = step.status
-    if step.create is not None:
-        made = await _create(c, cron, step.create, key)
-        if made is None:
-            return Result(step.recheck_s) if step.recheck_s is not None else None
+    made = await _create(c, cron, step.create, key) if step.create is not None else None
+    if made is not None:
         due = parse_time(annotations_of(made).get(SCHEDULED_AT) or format_time(c.now()))
         c.figures.observe(CRONJOB_SKEW_S, max(0.0, (c.now() - due).total_seconds()))
-        status = with_active(status, made)
-    await c.patch_status(CRONJOBS, cron, status)
+        await c.patch_status(CRONJOBS, cron, with_active(step.status, made))
     return Result(step.recheck_s) if step.recheck_s is not None else None
 
 
