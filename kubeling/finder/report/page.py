@@ -33,7 +33,7 @@ small { color: var(--dim); font: inherit; }
 .timeline { width: 100%; table-layout: fixed; font: 13px/1.4 ui-monospace, monospace; }
 .timeline th { position: sticky; top: 0; background: Canvas; }
 .when { display: inline-block; min-width: 17ch; }
-.detail { display: block; margin-left: min(17ch, 20%); }
+.detail { display: block; margin-left: min(17ch, 35%); }
 .cluster { color: var(--dim); }
 .scenario { background: #4285f422; font-weight: 600; }
 .differs { background: #f9ab0033; }
@@ -88,7 +88,9 @@ def _add_finding(section: Element, report: Report, finding: Finding) -> None:
 def _add_timelines(section: Element, finding: Finding) -> None:
     fold = _add_fold(section, 'Timelines (≠ marks a write that the other run lacks)')
     fold.set('open', '')
-    table = _add_table(fold, [['Undisturbed', 'With the finding']])
+    table = _add_table(
+        fold, [['Undisturbed' if finding.undisturbed else 'Undisturbed: nothing recorded', 'With the finding']]
+    )
     table.set('class', 'timeline')
     for pair in _side_by_side(finding.undisturbed[:ENTRIES_MAX], finding.faulted[:ENTRIES_MAX]):
         row = add(table, 'tr')

@@ -134,4 +134,6 @@ class Report:
 
 
 def described(trial: Trial) -> str:
+    if trial.step.startswith('after '):
+        return f'{trial.fault}, after the step "{trial.step.removeprefix("after ")}"'
     return f'{trial.fault}, in the step "{trial.step}"' if trial.step else trial.fault
