@@ -184,7 +184,8 @@ class _Search:
         if self._runs < UNDISTURBED_RUNS:
             raise OutOfTime
         names = learn_names([joined(records) for records in runs])
-        return Baseline(tuple(first.steps), tuple(runs), names, first.start.forbidden)
+        start_keys = {write.key for write in first.start.writes} - {write.key for write in joined(first.records).writes}
+        return Baseline(tuple(first.steps), tuple(runs), names, first.start.forbidden, frozenset(start_keys))
 
     def _findings(self) -> tuple[Finding, ...]:
         groups = grouped([*self._faultless, *self._tally.alarms])

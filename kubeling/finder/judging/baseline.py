@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from kubeling.finder.judging.names import Names
-from kubeling.finder.judging.records import Record, joined
+from kubeling.finder.judging.records import Key, Record, joined
 from kubeling.finder.model import RunPlan, Step
 from kubeling.finder.options import FaultKind
 
@@ -20,6 +20,8 @@ class Baseline:
     names: Names
     forbidden: tuple[str, ...] = ()
     """The requests that RBAC refuses at each start, and that the operator does without."""
+    start_keys: frozenset[Key] = frozenset()
+    """The objects that the operator writes only at its start, such as its own certificate."""
 
     @property
     def pause_s(self) -> float:
@@ -29,7 +31,10 @@ class Baseline:
 
     def controls(self, plan: RunPlan) -> list[Record]:
         """The parts of these runs that have the steps of a plan."""
-        return [replace(part, forbidden=part.forbidden + self.forbidden) for part in self._parts(plan)]
+        return [
+            replace(part, forbidden=part.forbidden + self.forbidden, masked=self.start_keys)
+            for part in self._parts(plan)
+        ]
 
     def _parts(self, plan: RunPlan) -> list[Record]:
         if plan.steps:

@@ -82,6 +82,8 @@ def compare(run: Record, controls: Sequence[Record], names: Names, kind: FaultKi
     if others and not run.is_cut:
         written = view.written.union(*(other.written for other in others))
         for key in sorted(others[0].touched | view.touched, key=lambda key: key not in written):
+            if key in controls[0].masked:
+                continue
             effects += _existence(key, view, others)
             effects += _lifecycle(key, view, others, kind)
             effects += _content(key, view, others)

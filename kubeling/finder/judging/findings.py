@@ -49,7 +49,8 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
     done = [index for index in extra if index >= fault]
     sentence, place = _first_difference(alarm, done, [control[index] for index in lacking], names)
     faulted = _timeline(events, extra)
-    further = list(dict.fromkeys(effect.text for effect in alarm.effects[1:]))
+    traces = [effect for effect in alarm.effects if effect.kind == 'trace']
+    further = list(dict.fromkeys(effect.text for effect in alarm.effects[1:] if effect not in traces[1:]))
     if len(further) > EFFECTS_MAX:
         further[EFFECTS_MAX:] = [f'and {len(further) - EFFECTS_MAX} more']
     around_s = None if place is None or worst.severity is Severity.EXIT else events[place].time_s
@@ -60,7 +61,7 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
         effects=tuple(further),
         trials=tuple(member.trial for member in group),
         first_difference=sentence,
-        causes=tuple(faulted[index] for index in _causes(events, place)),
+        causes=tuple(faulted[index] for index in _causes(events, place, alarm.controls)),
         log=_log(alarm.run, around_s),
         undisturbed=_timeline(control, lacking)[:TIMELINE_MAX],
         faulted=faulted[:TIMELINE_MAX],
@@ -109,12 +110,13 @@ def _first_difference(
     return f'Only the {"undisturbed" if place is None else "faulted"} run has: {write}', place
 
 
-def _causes(events: Sequence[Event], place: int | None) -> list[int]:
+def _causes(events: Sequence[Event], place: int | None, controls: Sequence[Record]) -> list[int]:
     """The positions of the step, the fault, and the events just before the fault and the differing write."""
     before = events[:place]
     found = [index for index, event in enumerate(before) if event.actor in {'scenario', 'fault'}][:CAUSES_MAX]
     fault = next((index for index in found if events[index].actor == 'fault'), len(before))
-    own = [index for index, event in enumerate(before) if event.actor == 'operator' and not event.is_routine]
+    usual = {event.text for control in controls for event in control.events if not event.change}
+    own = [index for index, e in enumerate(before) if e.actor == 'operator' and not (e.is_routine or e.text in usual)]
     found += [index for index in own if index < fault][-1:]
     found += [index for index in own if index > fault and not events[index].change][-1:]
     if place is not None:

@@ -110,6 +110,8 @@ class Record:
     """Its requests that RBAC refused, such as `create secrets`."""
     is_cut: bool = False
     """Whether the run was ended before it settled."""
+    masked: frozenset[Key] = frozenset()
+    """In a control, the objects that are not compared."""
 
     @property
     def writes(self) -> list[Event]:

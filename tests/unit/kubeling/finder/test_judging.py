@@ -16,7 +16,7 @@ from kubeling.finder.judging.names import Names, learn_names
 from kubeling.finder.judging.plan import named_writes, plan_faults
 from kubeling.finder.judging.records import Event, Item, Key, Record
 from kubeling.finder.judging.verdicts import obstacle_of, verdict_of
-from kubeling.finder.model import Step
+from kubeling.finder.model import RunPlan, Step
 from kubeling.finder.running.trials import Outcome
 from kubeling.finder.tally import Tally
 
@@ -78,6 +78,12 @@ def test_a_random_password_is_masked_when_it_is_made_but_not_when_it_is_replaced
     kept = [run(after=record) for record in made]
     assert effects(replaced, *kept) == ['lost data: data.password of secrets/db is replaced']
     assert 'third' not in repr(replaced)
+
+
+def test_a_certificate_that_each_start_renews_is_not_lost() -> None:
+    started = run(secret('first'))
+    baseline = Baseline((STEP,), ((run(after=started),),), Names(), start_keys=frozenset({started.events[0].key}))
+    assert effects(run(secret('second'), after=started), *baseline.controls(RunPlan(0, (0,)))) == []
 
 
 def test_a_random_field_must_still_be_set() -> None:
