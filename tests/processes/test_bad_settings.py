@@ -30,8 +30,8 @@ from knode.node.linux import userns
 from kstore import __main__ as kstore
 from kstore.standalone import launch as standalone
 from kstore.standalone import sources
+from kubeling.cluster.compat import flags as envtest
 from kubeling.cluster.compat.envtest import apiserver, etcd
-from kubeling.cluster.compat.envtest import flags as envtest
 from kubeling.cluster.directory import claims, processes
 from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.settings import components, configfile, network

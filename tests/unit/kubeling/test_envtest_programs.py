@@ -10,7 +10,7 @@ from kapi import app
 from kcore.env import Env
 from kubeling.cluster.compat.envtest import apiserver, assets
 from kubeling.cluster.compat.envtest.controllers import Controllers
-from kubeling.cluster.compat.envtest.flags import Flags, run
+from kubeling.cluster.compat.flags import Flags, run
 
 REQUIRED = ['--secure-port=1', '--etcd-servers=http://127.0.0.1:2', '--client-ca-file=ca']
 

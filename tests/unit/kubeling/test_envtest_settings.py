@@ -12,7 +12,7 @@ from kcore.features.gates import DEFAULT
 from kcore.tasks import BadSetting
 from kctl.main import main
 from kubeling.cluster.compat.envtest import apiserver
-from kubeling.cluster.compat.envtest.flags import Flags, run
+from kubeling.cluster.compat.flags import Flags, run
 
 USUAL = ['--secure-port=1', '--etcd-servers=http://127.0.0.1:2', '--client-ca-file=ca', '--kubernetes-version=1.34']
 

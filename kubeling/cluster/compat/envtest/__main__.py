@@ -17,7 +17,7 @@ if __name__ == '__main__':
         print(USAGE.format(name if name in PROGRAMS else ' and '.join(PROGRAMS)))
         sys.exit(0 if name in PROGRAMS else 2)
     with imports.quickly():
-        from kubeling.cluster.compat.envtest.flags import run
+        from kubeling.cluster.compat.flags import run
 
         program = import_module(PROGRAMS[name])
     sys.exit(run(name, program.main, arguments))

@@ -14,8 +14,8 @@ from kcore.ip import join_address
 from kcore.meta.times import duration_ns
 from kcore.tasks import BadSetting
 from kubeling.cluster.compat import nearest
-from kubeling.cluster.compat.envtest.flags import Flags
 from kubeling.cluster.compat.envtest.switches import highest
+from kubeling.cluster.compat.flags import Flags
 
 RENAMED = {
     'client-ca-file': 'client_ca',

@@ -7,7 +7,7 @@ from typing import Any
 from kcore import process
 from kstore import server
 from kstore.config import StoreConfig
-from kubeling.cluster.compat.envtest.flags import Flags
+from kubeling.cluster.compat.flags import Flags
 from kubeling.cluster.compat.nearest import Warn
 
 HARMLESS = ('advertise-client-urls', 'listen-peer-urls', 'unsafe-no-fsync')
