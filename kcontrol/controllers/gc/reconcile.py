@@ -75,8 +75,10 @@ class Collector:
             self._watch(resource)
         if self._found.failed:
             self._c.figures.count(GC_SYNC_ERRORS)
-            return  # a group that does not answer just now must not lose its objects
+        silent = {version.rpartition('/')[0] for version in self._found.failed}
         for resource in sorted(self._watched - served, key=str):
+            if resource.group in silent:  # a group that does not answer just now must not lose its objects
+                continue
             self._watched.discard(resource)
             await self._c.informers.drop(resource)
             for uid in [n.uid for n in self.graph.nodes.values() if n.resource == resource]:

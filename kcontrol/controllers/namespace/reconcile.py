@@ -15,6 +15,8 @@ from kcore.meta.objects import Obj, deleting, name_of, namespace_of, spec_of, st
 FINALIZER = 'kubernetes'
 PAGE = 500
 """The most objects that one request deletes."""
+METRICS_GROUPS = ('metrics.k8s.io', 'custom.metrics.k8s.io', 'external.metrics.k8s.io')
+"""The aggregated groups that store nothing. Unlike upstream, a namespace does not wait for their dead server."""
 RECHECK_S = 2.0
 """The interval of passes while content remains. The events of pods start a pass earlier."""
 
@@ -40,8 +42,9 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
                 failed[resource.qualified] = str(e)
         if failed or any(remaining.values()):
             break
+    unknown = {version: why for version, why in found.failed.items() if version.split('/')[0] not in METRICS_GROUPS}
     # Upstream 1.33 does not list what remains before the pods are gone.
-    wrong = problems({} if remaining.get(PODS) else remaining, failed, found.failed)
+    wrong = problems({} if remaining.get(PODS) else remaining, failed, unknown)
     status = {**status_of(ns), 'phase': 'Terminating', 'conditions': plan_conditions(ns, wrong, c.now())}
     if wrong or remaining.get(PODS):
         c.pace(key, sum(map(len, remaining.values())), weight=10)
