@@ -12,6 +12,7 @@ from pydantic_settings import SettingsConfigDict
 from kclient.election import Timing
 from kcontrol import aliases
 from kcore.config import Address, Config, IpAddress, Networks
+from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.private import NODE_PREFIX, node_capacity
 from kcore.ip import IPV4, family_of, ip_ranges, join_ranges
 
@@ -65,6 +66,7 @@ class ControlConfig(Config):
     cluster_cidr: Annotated[str, AfterValidator(_pod_ranges)] = Field(
         '127.64.0.0/16', description='Address range for pods. Dual stack: two ranges.'
     )
+    cluster_domain: str = Field(DOMAIN, description='Domain of Services, for backends of the type ExternalName.')
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     cluster_dns: IpAddress = Field('', description='Address of the Service kube-system/kube-dns; empty: there is none.')
     load_balancer_cidr: Annotated[str, AfterValidator(_cidr)] = Field(

@@ -116,6 +116,7 @@ class Proxies:
             *('--identity', self._identity(number)),
             *('--log-level', config.log_level),
             '--supervised',
+            *('--cluster-domain', config.cluster_domain),
             *('--private-ranges', ','.join(config.private_ranges)),
             *('--load-balancer-cidr', config.load_balancer_cidr),
         ]

@@ -12,7 +12,7 @@ import codecs
 import json
 import math
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
@@ -198,10 +198,13 @@ def load(text: bytes | str) -> Any:
     return next(load_all(text), None)
 
 
-def load_settings(text: bytes | str, *, as_text: bool = False) -> Any:
+def load_settings(
+    text: bytes | str, *, as_text: bool = False, on_second_document: Callable[[], None] | None = None
+) -> Any:
     """The one document of a file of settings, or None. Raises one of ERRORS, also if a part of it would be lost.
 
     as_text: leave numbers and booleans as they are written, so that `1.10` does not become 1.1.
+    on_second_document: is called instead of refusing further documents.
     """
     if len(text) > SETTINGS_BYTES_MAX:
         raise ValueError(f'is larger than {SETTINGS_BYTES_MAX >> 20} MiB')
@@ -215,6 +218,9 @@ def load_settings(text: bytes | str, *, as_text: bool = False) -> Any:
             raise yamltree.Refused(f'key "{key[:100]}" is repeated; line {first_line} has it too', event)
         if document.value is None:
             continue
+        if found is not None and on_second_document:
+            on_second_document()
+            break
         if found is not None:
             raise yamltree.Refused('a second document begins here, but the file may have only one', document.start)
         found = document.value

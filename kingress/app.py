@@ -29,7 +29,7 @@ async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-ingress/{config.identity}') as client:
         with closing(Dialer(env, client.config.servers, config.private_ranges, config.load_balancer_cidr)) as dialer:
             await dialer.prepare()
-            controller = Controller(client, config.identity, dialer.dial, connections_max)
+            controller = Controller(client, config.identity, dialer.dial, connections_max, domain=config.cluster_domain)
             controller.server.true_client = dialer.true_client
             try:
                 await first(controller.run(ready), *([_answer_pings()] if config.supervised else []))

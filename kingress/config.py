@@ -8,6 +8,7 @@ from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Config, Networks
+from kcore.contracts.clusterdns import DOMAIN
 
 
 class IngressConfig(Config):
@@ -17,6 +18,7 @@ class IngressConfig(Config):
 
     kubeconfig: Path = Field(description='Kubeconfig with the ClusterRole kubeling:ingress.')
     identity: str = Field(min_length=1, description='Unique name in the election of the process that writes statuses.')
+    cluster_domain: str = Field(DOMAIN, description='Domain of Services, for backends of the type ExternalName.')
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     load_balancer_cidr: str = Field(
         '127.192.0.0/16', description='Loopback range of load balancers, which locates traced pods.'

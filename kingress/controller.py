@@ -12,6 +12,7 @@ from kclient.election import LeaderElector
 from kclient.informer import InformerSet, Store, by_namespace, strip_managed_fields
 from kclient.progress import Wakeup
 from kcore.contracts import catchup, ingress
+from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.simulation import REAL_NODES
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTSLICES, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of
@@ -56,7 +57,10 @@ def _slim(obj: Obj) -> None:
 class Controller:
     """Keeps one process's routing tables current with the API."""
 
-    def __init__(self, client: Client, identity: str, dial: Dial, connections_max: int = CONNECTIONS_MAX) -> None:
+    def __init__(
+        self, client: Client, identity: str, dial: Dial, connections_max: int = CONNECTIONS_MAX, *, domain: str = DOMAIN
+    ) -> None:
+        self._domain = domain
         client = client.of_component(catchup.component(catchup.INGRESS, identity))
         self._client = client
         self._env = client.env
@@ -127,7 +131,14 @@ class Controller:
     def _empty_plan(self, shares: Shares) -> Plan:
         clock = self._env.clock
         return Plan(
-            self._stores, clock.wall(), self._env.new_uid, self._unbound, shares, clock.monotonic, self.server.ask
+            self._stores,
+            clock.wall(),
+            self._env.new_uid,
+            self._unbound,
+            shares,
+            clock.monotonic,
+            self.server.ask,
+            self._domain,
         )
 
     async def _new_plan(self) -> Plan:

@@ -6,9 +6,26 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from kcore.env import Disk
+from kcore.meta.objects import Obj, namespace_of
 from kcore.statefile import Damaged, read_state, write_state
 
 SUFFIX = '.json'
+BUILT_IN_IMAGE = 'kubeling.invalid/built-in:'
+"""The start of an image name that stands for a part of a component. The tag is the component's package."""
+STORAGE_NAMESPACE = 'local-path-storage'
+
+
+def package_behind(pod: Obj) -> str:
+    """The package of the component that does this pod's work, as the agent does that of CoreDNS; else empty.
+
+    Such a pod has no process. It shows the component's log, so only the cluster's own namespaces can have one.
+    """
+    if namespace_of(pod) not in ('kube-system', STORAGE_NAMESPACE):
+        return ''
+    match pod['spec'].get('containers'):
+        case [{'image': str(image)}] if image.startswith(BUILT_IN_IMAGE):
+            return image.removeprefix(BUILT_IN_IMAGE)
+    return ''
 
 
 @dataclass(slots=True)

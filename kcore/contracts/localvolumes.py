@@ -14,6 +14,8 @@ SNAPSHOTCONTENTS = Resource(
     'snapshot.storage.k8s.io', 'v1', 'volumesnapshotcontents', 'VolumeSnapshotContent', namespaced=False, optional=True
 )
 DRIVER = 'local.kubeling.dev'
+LOCAL_PATH = 'rancher.io/local-path'
+"""The name of kind's provisioner. The built-in one answers to it while a pod of the cluster stands for that."""
 STORE = 'storage.kubeling.dev/store'
 """The key for a volume store's id: a label on its nodes, an annotation on its volumes and on claims tied to it."""
 CAPACITY = 'storage.kubeling.dev/capacity'

@@ -144,7 +144,7 @@ class Authentication:
             return partial(served.find, frozenset(hosts_of(self._ingress) or [b'']))
         if not _HOST(host):
             raise ValueError('its host must be a name or an address, or $host with a port of the ingress')
-        key = service_key(host)
+        key = service_key(host, self._plan.domain)
         if key:
             if not key.startswith(f'{self._namespace}/'):
                 self._plan.check_external(self._namespace, f'Service {key} is in another namespace')

@@ -45,7 +45,7 @@ WIRES = {
     'kubernetes.io/wss': Wire(tls=True),
 }
 """The backend protocols, by a port's appProtocol or by the annotation backend-protocol."""
-_SERVICE_NAME = re.compile(rf'([^.]+)\.([^.]+)\.svc(?:\.{re.escape(DOMAIN)}\.?)?')
+_SERVICE_NAME = re.compile(r'([^.]+)\.([^.]+)\.svc(?:\.(.+?)\.?)?')
 
 
 class Unusable(ValueError):
@@ -72,10 +72,10 @@ class Port(NamedTuple):
     protocol: str = 'TCP'
 
 
-def service_key(host: str) -> str:
+def service_key(host: str, domain: str) -> str:
     """The key of the Service with this DNS name; empty for any other name."""
     found = _SERVICE_NAME.fullmatch(host)
-    return f'{found[2]}/{found[1]}' if found else ''
+    return f'{found[2]}/{found[1]}' if found and found[3] in (None, domain) else ''
 
 
 def machine_of(node: Obj) -> tuple[bool, list[str]]:
@@ -95,6 +95,7 @@ class Plan:
     shares: Shares
     clock: Callable[[], float]
     ask: Ask
+    domain: str = DOMAIN
 
     sites: dict[str, dict[Address, Site]] = field(default_factory=lambda: {'TCP': {}, 'UDP': {}})
     writes: dict[str, Write] = field(default_factory=dict)
@@ -180,8 +181,8 @@ class Plan:
         if spec_of(service).get('type') == 'ExternalName' and isinstance(number, int):
             name = service['spec']['externalName']
             self.check_external(namespace_of(service), f'Service {key} has the type ExternalName')
-            if alias and service_key(name):
-                return self.backend(service_key(name), number, alias=False)
+            if alias and service_key(name, self.domain):
+                return self.backend(service_key(name, self.domain), number, alias=False)
             return Backend(key, found.get('name', ''), external=(name, number), wire=wire)
         if not found:
             has = ', '.join(str(p) for p in islice(self._ports[key, protocol], 20) if isinstance(p, int)) or 'none'

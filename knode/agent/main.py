@@ -88,7 +88,7 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled or replaced by a new agent."""
     os.umask(0o022)  # the modes of what containers see must not depend on the shell that started the agent
     gitignore.make_directory(env.disk, config.data_dir)
-    if 'registry' in config.image_sources and not config.cgroup_root:
+    if config.expects_images and not config.cgroup_root:
         await delegation.take(env, config.data_dir.absolute())
     choice = await env.disk.offload(_choose_sandbox, config)
     config = config.model_copy(update={'sandbox': choice.kind.value})
@@ -167,7 +167,7 @@ def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPoo
 def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
     if config.cgroup_root:
         return Cgroups.of_machine(env, config.cgroup_root)
-    if 'registry' in config.image_sources:
+    if config.expects_images:
         return Cgroups.of_agent(env, config.data_dir)
     return None
 
@@ -310,6 +310,7 @@ class AgentParts:
             cluster_dns=cluster_dns,
             name_server=name_server,
             pod_dns=config.cluster_dns,
+            cluster_domain=config.cluster_domain,
             pod_network=config.pod_network,
             store=self._volumes.store,
             node_network=networks.node if networks else None,
@@ -324,7 +325,13 @@ class AgentParts:
             max_restart_period_s=config.max_container_restart_period_s,
         )
         self._manager = PodManager(
-            host, self._pods, self._statuses, self._mirrors, workers=self._workers, refusal=self._eviction.verdict
+            host,
+            self._pods,
+            self._statuses,
+            self._mirrors,
+            workers=self._workers,
+            refusal=self._eviction.verdict,
+            shows_components=config.components_dir is not None,
         )
         stats = StatsHandlers(config, env, self._workers, self._collector, host)
         self._server = NodeServer(
@@ -466,6 +473,7 @@ class Agent(AgentParts):
             from knode.pods.static.components import ComponentPods  # noqa: PLC0415 — few agents have them
 
             components = ComponentPods(self._env, folder, self._config.name, self._keeper.address, self._mirrors)
+            components.follow(self._pods)
             self._server.find_component = components.find
             tasks['component pods'] = components.run
         if self._csi is not None:

@@ -13,7 +13,7 @@ from prometheus_client import CollectorRegistry
 
 from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
-from kcore.contracts.clusterdns import DOMAIN, NAMESPACE, PORT, SERVICE
+from kcore.contracts.clusterdns import NAMESPACE, PORT, SERVICE
 from kcore.contracts.nat64 import in_family
 from kcore.env.net import connected
 from kcore.ip import IPV4, IPV6, families_of, family_of, ip_ranges, split_address
@@ -79,7 +79,9 @@ class NameService:
         )
         self._listen = split_address(config.dns_listen or '')
         address = config.cluster_dns or self._listen[0]
-        zone = Zone(sources, DOMAIN, address, ClusterSetZone(services.store, slices.store, sources, address))
+        zone = Zone(
+            sources, config.cluster_domain, address, ClusterSetZone(services.store, slices.store, sources, address)
+        )
         forwarder = Forwarder(self._servers_of_machine, self._connect)
         family = IPV4 if IPV4 in families_of(config.cluster_cidr) else IPV6
         machine = in_family(family, split_address(config.listen)[0])

@@ -319,4 +319,5 @@ class ServiceNetwork:
             agent_ports=(self._keeper.port, *read_only),
             published=self._published,
             api_address=api_address(self._pool.private[0]) if self._pool.private else '',
+            api_port=self._config.api_port,
         )

@@ -39,7 +39,18 @@ def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None
 
         hosted = Hosted(env.disk, shared, config.registry_port)
     registry = RegistryImages(
-        env, ImageSettings(shared, config.name, architecture(), hosts, docker_config, network, hosted, remote)
+        env,
+        ImageSettings(
+            shared,
+            config.name,
+            architecture(),
+            hosts,
+            docker_config,
+            network,
+            hosted,
+            remote,
+            config.registry_login_file,
+        ),
     )
     at_once = 1 if config.serialize_image_pulls else config.max_parallel_image_pulls
     return ImageStore(

@@ -15,6 +15,7 @@ from typing import Any, Literal
 
 import structlog
 
+from kcore.contracts.capabilities import NO_REGISTRY
 from kcore.env import Env
 from kcore.tasks import start_detached
 from knode.images import catalogue
@@ -138,7 +139,7 @@ class ImageStore:
     def refusal(self) -> str:
         """Why this node pulls no images from registries; empty if it does."""
         if self.registry is None or 'registry' not in self._sources:
-            return 'its settings name no registry'
+            return NO_REGISTRY
         return self.registry.refusal
 
     async def close(self) -> None:

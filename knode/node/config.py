@@ -11,6 +11,7 @@ from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Address, Config, IpAddress
 from kcore.contracts import nodemounts
+from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
 from kcore.contracts.programs import MachinePrograms
 from kcore.ip import IPV6, families_of
@@ -122,6 +123,12 @@ class NodeConfig(Config):
     cluster_dns: IpAddress = Field(
         '', description='DNS server for pods: the address of the Service kube-system/kube-dns.'
     )
+    cluster_domain: str = Field(
+        DOMAIN, pattern=r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$', description='Domain of Services and pods.'
+    )
+    api_port: int = Field(
+        0, ge=0, le=65535, description="Port of a private node's address at which pods reach the API; 0: none."
+    )
     api_balancer: Address | None = Field(
         None, description='IP:PORT of a balancer through which pods reach the API servers; default: none.'
     )
@@ -161,6 +168,9 @@ class NodeConfig(Config):
     )
     registry_names: Path | None = Field(
         None, description='A directory with a file for each registry of this machine: its name, holding its address.'
+    )
+    registry_login_file: Path | None = Field(
+        None, description="Logins for pulls in the form of Docker's config.json, tried before those of the user."
     )
     registry_agent: str = Field(
         '', description="HOST:PORT of the agent on the machine of the cluster's own registry, if that is another."
@@ -225,6 +235,11 @@ class NodeConfig(Config):
     def is_traced(self) -> bool:
         """Whether containers are traced. An agent replaces `auto` by its choice when it starts."""
         return self.sandbox == 'tracing'
+
+    @property
+    def expects_images(self) -> bool:
+        """Whether real images may run: pulled ones, or those that a cluster loads into its store."""
+        return 'registry' in self.image_sources or self.image_dir is not None
 
     @property
     def log_targets(self) -> dict[str, str]:

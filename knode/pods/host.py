@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from kclient.events import EventRecorder
 from kclient.release import Release
+from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.programs import MachinePrograms
 from kcore.env import Env
 from kcore.features.gates import Gates
@@ -103,6 +104,7 @@ class Host:
     """The address of the pods' name server, at port 53; empty if they use the machine's name servers."""
     pod_dns: str = ''
     """The name server's address for pods with their own network, where port 53 needs no privilege."""
+    cluster_domain: str = DOMAIN
     pod_network: Network = 'auto'
     node_network: NodeNetwork | None = None
     machine_programs: MachinePrograms = 'allow'

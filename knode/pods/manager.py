@@ -17,6 +17,7 @@ from typing import NoReturn
 import structlog
 
 from kclient.informer import Informer
+from kcore.contracts.components import package_behind
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of
 from kcore.tasks import start
 from knode.pods.admission import PREEMPTED, PREFIX, Judgement, cannot_preempt, judge, victims
@@ -57,8 +58,13 @@ class PodManager:
         *,
         workers: Workers,
         refusal: Callable[[Obj], Verdict | None],
+        shows_components: bool = False,
     ) -> None:
-        """refusal: returns why the node, in its present condition, does not admit a pod."""
+        """refusal: returns why the node, in its present condition, does not admit a pod.
+
+        shows_components: `ComponentPods` reports the pods that stand for a component, so they get no worker.
+        """
+        self._shows_components = shows_components
         self._host = host
         self._informer = informer
         self._statuses = statuses
@@ -171,7 +177,7 @@ class PodManager:
             self._resize(known)
         elif new['metadata'].get('deletionTimestamp'):
             self._statuses.finish_unknown(new)  # not running here: nothing to end
-        elif not is_pod_finished(new):
+        elif not is_pod_finished(new) and not (self._shows_components and package_behind(new)):
             self._admit(new)
 
     def _admit(self, pod: Obj) -> None:

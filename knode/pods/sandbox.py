@@ -118,7 +118,7 @@ class Sandboxes:
             str(state.paths.root),
             meta.get('annotations') or {},
             memory,
-            hostname=etc.hostname(pod, own_network=own_network),
+            hostname=etc.hostname(pod, own_network=own_network, domain=self._host.cluster_domain),
             host_pids=bool(pod['spec'].get('hostPID')),
             host_ipc=not isolation.wants_own_ipc(pod),
             address=state.address,

@@ -13,7 +13,7 @@ from dataclasses import astuple, dataclass
 
 import orjson
 
-from kcore.contracts.capabilities import NO_IMAGES, TRACED
+from kcore.contracts.capabilities import NO_IMAGES, NO_REGISTRY, TRACED
 from kcore.env import Disk
 from knode.node.linux.userns import Ids, available, subordinate
 from knode.runtime import delegation, remedies
@@ -63,10 +63,16 @@ def _for_namespaces(refusal: str, disk: Disk) -> str:
     return remedies.namespaces(disk) if refusal.endswith(NO_NAMESPACE) else ''
 
 
+def _without_pulls(can: Capabilities, why: str) -> str:
+    """The images of a node that pulls none."""
+    runs_loaded = why == NO_REGISTRY and can.ids is not None and 'images' not in can.refusals
+    return 'stand-ins and loaded images' if runs_loaded else NO_IMAGES
+
+
 def _traced_rows(can: Capabilities, images: str, disk: Disk, why: str) -> Iterator[Row]:
     remedy = _for_namespaces(why, disk) if why else TO_AUTO
     yield Row('sandbox', f'{TRACED} ({why or "on request"})', remedy)
-    yield Row('images', f'{NO_IMAGES} ({images})' if images else REAL_IMAGES)
+    yield Row('images', f'{_without_pulls(can, images)} ({images})' if images else REAL_IMAGES)
     yield _users(Ids.TRACED, can.kept_ids)
     yield Row(
         'network',
@@ -85,7 +91,7 @@ def _rows(can: Capabilities, images: str, disk: Disk, *, private: bool) -> Itera
     def own(what: str, have: str, without: str, why: str, remedy: str) -> Row:
         return Row(what, f'{without} ({why})', remedy) if why else Row(what, have)
 
-    yield own('images', REAL_IMAGES, NO_IMAGES, images, _for_namespaces(images, disk))
+    yield own('images', REAL_IMAGES, _without_pulls(can, images), images, _for_namespaces(images, disk))
     yield _users(can.ids, can.kept_ids) if can.ids is not None else Row('users', "only the agent's", unlock)
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
     network = 'each pod and each node has its own, with a private address' if private else 'each pod has its own'

@@ -40,8 +40,10 @@ from kcontrol.volumes import (
     class_of,
     size_of,
 )
+from kcore.contracts.components import STORAGE_NAMESPACE, package_behind
 from kcore.contracts.localvolumes import (
     DRIVER,
+    LOCAL_PATH,
     LOCALVOLUMES,
     SNAPSHOTCONTENTS,
     STORE,
@@ -80,6 +82,17 @@ def _waiting_claims(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]
     return (name for x in c.list(PERSISTENTVOLUMECLAIMS) if not x['spec'].get('volumeName') for name in _new_name(x))
 
 
+def _claims_of_provisioner(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    return _waiting_claims(c, old, new) if old is None and new is not None and package_behind(new) else ()
+
+
+def _is_ours(c: Ctx, provisioner: str | None) -> bool:
+    """Whether this controller serves a class. The real local-path provisioner takes its name back when installed."""
+    if provisioner == LOCAL_PATH:
+        return any(map(package_behind, c.in_namespace(PODS, STORAGE_NAMESPACE)))
+    return provisioner == DRIVER
+
+
 @controller(
     'volumeprovisioner',
     primary=PERSISTENTVOLUMES,
@@ -87,7 +100,8 @@ def _waiting_claims(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]
         Watching(PERSISTENTVOLUMECLAIMS, _volumes_of_claim),
         Watching(LOCALVOLUMES, own_key),
         *(Watching(r, _waiting_claims) for r in (STORAGECLASSES, SNAPSHOTS)),
-        *(Watching(r, no_keys) for r in (NODES, PODS, SNAPSHOTCONTENTS)),
+        *(Watching(r, no_keys) for r in (NODES, SNAPSHOTCONTENTS)),
+        Watching(PODS, _claims_of_provisioner),
     ],
 )
 async def reconcile(c: Ctx, name: str) -> Result | None:
@@ -109,7 +123,7 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
 
 async def _provision(c: Ctx, name: str, claim: Obj, local: Obj | None) -> Result | None:
     storage = c.get(STORAGECLASSES, class_of(claim))
-    if storage is None or storage.get('provisioner') != DRIVER:
+    if storage is None or not _is_ours(c, storage.get('provisioner')):
         return None
     if PROVISIONER not in annotations_of(claim) and derived(c, PERSISTENTVOLUMES, FreeVolumes).search(claim).best():
         return None  # it can bind to an existing volume
@@ -150,7 +164,8 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
             await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'annotations': {SELECTED_NODE: None}}})
         raise
     # The binder sets that annotation when no existing volume fits.
-    if annotations_of(claim).get(PROVISIONER) == DRIVER and (selected or storage.get('volumeBindingMode') != DELAYED):
+    is_asked = annotations_of(claim).get(PROVISIONER) == storage['provisioner']
+    if is_asked and (selected or storage.get('volumeBindingMode') != DELAYED):
         store = store_of_node(node)
         await order(c, name, store, name_of(node), new=True, size=size, owner=key_of(claim), source=name_of(source))
         usage(c).promise(name, store, size)

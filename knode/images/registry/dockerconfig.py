@@ -52,13 +52,14 @@ def helper_of(config: Obj, host: str) -> str:
     return f'docker-credential-{name}' if name else ''
 
 
-async def docker_logins(env: Env, directory: Path, hosts: Sequence[str]) -> Keyring:
+async def docker_logins(env: Env, directory: Path, hosts: Sequence[str], first: Path | None = None) -> Keyring:
     """The stored logins for these hosts: those of Docker, whose files are in `directory`, then those of Podman.
 
+    first: a further file, whose logins come before these.
     A broken file or helper is logged and skipped: public images need none.
     """
     entries = []
-    for file in (directory / 'config.json', *_podman_files()):
+    for file in filter(None, (first, directory / 'config.json', *_podman_files())):
         for key, login in (await _of_file(env, file, hosts)).entries:
             entries.append((HUB_KEY if key in HUB_NAMES else key, replace(login, file=str(file))))
     return Keyring(tuple(entries))

@@ -31,10 +31,10 @@ def mirrors_in(text: str) -> tuple[str, ...]:
     urls = [url for url, entry in hosts.items() if 'pull' in str(entry.get('capabilities', 'pull'))]
     if document.get('server'):
         urls.append(str(document['server']))
-    return tuple(map(_without_version, urls))
+    return tuple(map(without_version, urls))
 
 
-def _without_version(text: str) -> str:
+def without_version(text: str) -> str:
     """A URL as `--registry-mirror` has it, whose path follows `/v2`."""
     url = URL(text if '://' in text else f'https://{text}')
     return str(url.origin().with_path(f'{url.path}/'.removeprefix('/v2/').strip('/')))

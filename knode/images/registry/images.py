@@ -52,6 +52,8 @@ class ImageSettings:
     """The cluster's own registry, if it is on this machine."""
     remote: RemoteRegistry | None = None
     """The cluster's own registry, if it is on another machine."""
+    login_file: Path | None = None
+    """The node's own logins, beside those of its user."""
 
 
 class RegistryImages:
@@ -156,7 +158,7 @@ class RegistryImages:
                 puller = Puller(place.remote.session(self._env, direct), installer, place.architecture)
                 return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
-        keyring += await docker_logins(self._env, place.docker_config, hosts)
+        keyring += await docker_logins(self._env, place.docker_config, hosts, place.login_file)
         puller = Puller(RegistrySession(self._env, place.hosts, self._session()), installer, place.architecture)
         return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
 

@@ -86,12 +86,12 @@ def is_name(text: str) -> bool:
     return len(text) <= 253 and bool(_LABELS.fullmatch(text))
 
 
-def parse(files: Mapping[str, str], own: str = '') -> dict[str, Block]:
+def parse(files: Mapping[str, str], own: str = '', domain: str = DOMAIN) -> dict[str, Block]:
     """The blocks by their zones. files: the keys of both ConfigMaps. own: the address of cluster DNS.
 
     Raises CorefileError.
     """
-    reader = _Reader(files, own)
+    reader = _Reader(files, own, domain)
     for name in sorted(files):
         if name == COREFILE or name.endswith('.server'):
             reader.read_blocks(_lines(name, files[name]))
@@ -146,7 +146,8 @@ def _address(line: Line, text: str) -> IPAddress:
 class _Reader:
     """Turns the directives of a Corefile into blocks of rules."""
 
-    def __init__(self, files: Mapping[str, str], own: str) -> None:
+    def __init__(self, files: Mapping[str, str], own: str, domain: str) -> None:
+        self._domain = domain
         self._files = files
         self._own = own
         self.blocks: dict[str, Block] = {}
@@ -176,9 +177,10 @@ class _Reader:
                 case ['forward', zone, *servers]:
                     block.forwards.append(self._forward(line, zone, servers))
                 case ['kubernetes', *zones]:
-                    other = {_name(line, zone) for zone in zones} - {DOMAIN, 'in-addr.arpa', 'ip6.arpa'}
+                    # The built-in Corefile names the usual domain, whichever the cluster has.
+                    other = {_name(line, zone) for zone in zones} - {self._domain, DOMAIN, 'in-addr.arpa', 'ip6.arpa'}
                     if other:
-                        raise line.error(f'the cluster domain is {DOMAIN}; {min(other)} needs a rewrite')
+                        raise line.error(f'the cluster domain is {self._domain}; {min(other)} needs a rewrite')
                 case [plugin, *_] if plugin not in WITHOUT_EFFECT and not _imports_custom(line):
                     raise line.error(f'{plugin[:80]!r} is not supported in this form; hosts, rewrite and forward are')
             if max(len(block.rewrites), len(block.forwards)) > RULES_MAX:

@@ -52,6 +52,7 @@ class Settings:
         """nodes: the agent's watch of real nodes, if it has one. Else only their addresses are watched and kept."""
         self._names = names
         self._own = config.cluster_dns
+        self._domain = config.cluster_domain
         self._env = client.env
         self._events = EventRecorder(client, client.env, SERVICE, config.name)
         self._disk = client.env.disk
@@ -78,7 +79,7 @@ class Settings:
         try:
             state = read_state(self._disk, self._path)
             if state.get('version') == VERSION:
-                self._names.blocks = parse(state['files'], self._own)
+                self._names.blocks = parse(state['files'], self._own, self._domain)
                 self._names.set_nodes(state['nodes'])
                 self._state = state
         except FileNotFoundError:
@@ -113,7 +114,7 @@ class Settings:
         if files != self._tried:
             self._tried = files
             try:
-                self._names.blocks = await self._disk.offload(parse, files, self._own)
+                self._names.blocks = await self._disk.offload(parse, files, self._own, self._domain)
             except CorefileError as e:
                 log.warning('settings of the name server were refused', err=str(e))
                 culprit = next(obj for obj in reversed(maps) if e.file in (obj.get('data') or {}))

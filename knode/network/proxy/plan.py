@@ -90,6 +90,8 @@ class Facts:
     published: tuple[Published, ...] = ()
     api_address: str = ''
     """The private address that stands for the API servers of localhost; empty if the cluster has no private ones."""
+    api_port: int = 0
+    """The port of a private node's addresses that leads to the API, as on a control-plane node; 0 if none does."""
 
     def frontend(self, protocol: str, ip: str, port: int) -> Frontend:
         return Frontend(protocol, ip, port, on_node=ip in self.private)
@@ -228,6 +230,8 @@ class _Planner:
         if self._key == API_SERVICE:
             advertised = (b for b in inside.backends if b.ip == facts.api_address or is_translated(b.ip))
             found += [(b.ip, b.port, replace(inside, backends=(b,)), True) for b in advertised]
+            if facts.private and facts.api_port:
+                found += [(ip, facts.api_port, inside, True) for ip in (facts.address, *facts.private)]
         if spec.get('type') in EXTERNAL and entry.get('nodePort') and IPV4.is_address(facts.address):
             found += [
                 (ip, entry['nodePort'], outside, True) for ip in (facts.address, of_family(family, facts.private)) if ip

@@ -4,21 +4,25 @@ The labels and the priority are those of kubeadm's control plane. Source: cmd/ku
 
 `kubeling.cluster.directory.runs` writes the records, and `knode.server.componentlogs` serves the logs.
 A pod is Ready from the moment that its process serves until it ends. Each further start counts as a restart.
+
+A pod of the API can stand for a part of a component too (`package_behind`). It gets that component's status and log.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
 import orjson
 
+from kclient.informer import Informer
 from kcore import __version__
-from kcore.contracts.components import SUFFIX, Run, Runs
+from kcore.contracts.components import SUFFIX, Run, Runs, package_behind
 from kcore.env import Env
-from kcore.meta.objects import Obj, name_of
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, uid_of
 from knode.node.linux.inotify import DirectoryWatch
 from knode.pods.static.manifest import static_pod
 from knode.pods.static.mirrors import Mirrors
@@ -40,8 +44,38 @@ class ComponentPods:
         self._mirrors = mirrors
         self._shown: dict[str, tuple[Obj, Runs]] = {}
         """The pod and the record of each component, by the pod's name."""
+        self._parts: dict[str, Obj] = {}
+        """The pods of the API that stand for a part of a component, by key."""
+
+    def follow(self, pods: Informer) -> None:
+        """Report those of the node's pods that stand for a part of a component."""
+        pods.on_change(self._on_pod)
+
+    def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
+        known = self._parts.pop(key_of(new or old or {}), None)
+        if new is None or deleting(new) or is_pod_finished(new) or not package_behind(new):
+            return
+        self._parts[key_of(new)] = new
+        if known is None or uid_of(known) != uid_of(new):
+            self._report_part(new)
+
+    def _runs_behind(self, pod: Obj) -> Runs | None:
+        """The record of the component that does a pod's work. Of several it is one that serves."""
+        found = [runs for _, runs in self._shown.values() if runs.package == package_behind(pod)]
+        if not found:
+            return None
+        best = min(found, key=lambda runs: (not _serves(runs.latest), runs.name))
+        return replace(best, component=pod['spec']['containers'][0]['name'])
+
+    def _report_part(self, pod: Obj) -> None:
+        runs = self._runs_behind(pod)
+        if runs:
+            self._mirrors.push(pod, status(runs, self._address), finished=False)
 
     def find(self, namespace: str, name: str) -> Runs | None:
+        part = self._parts.get(f'{namespace}/{name}')
+        if part is not None:
+            return self._runs_behind(part)
         return self._shown[name][1] if namespace == NAMESPACE and name in self._shown else None
 
     async def run(self) -> NoReturn:
@@ -68,6 +102,13 @@ class ComponentPods:
                     self._mirrors.push(pod, status(runs, self._address), finished=False)
         for name in sorted(before.keys() - self._shown.keys()):
             self._mirrors.drop(before[name][0])
+        if [runs for _, runs in before.values()] != [runs for _, runs in self._shown.values()]:
+            for pod in self._parts.values():
+                self._report_part(pod)
+
+
+def _serves(run: Run) -> bool:
+    return bool(run.ready and not run.finished)
 
 
 def _manifest(runs: Runs) -> Obj:
@@ -84,7 +125,7 @@ def _manifest(runs: Runs) -> Obj:
 def status(runs: Runs, address: str) -> Obj:
     run = runs.latest
     last = runs.last_ended
-    is_ready = bool(run.ready and not run.finished)
+    is_ready = _serves(run)
     state: Obj = {'running': {'startedAt': run.started}}
     if run.finished:
         state = {'waiting': {'reason': 'CrashLoopBackOff'}} if run.exit_code else {'terminated': _terminated(run)}

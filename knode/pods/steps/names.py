@@ -47,15 +47,18 @@ class Names:
 
         They are written anew for each container, as upstream does.
         """
+        domain = self._host.cluster_domain
         addresses = self._host.pod_ips(state.address)
-        contents = {'hosts': etc.hosts(state.pod, addresses, self._of_machine('hosts'), own_network=state.own_network)}
+        hosts = etc.hosts(state.pod, addresses, self._of_machine('hosts'), own_network=state.own_network, domain=domain)
+        contents = {'hosts': hosts}
         of_machine = self._of_machine('resolv.conf')
         inherited = etc.without_local_servers(of_machine, cluster_dns) if state.own_network else of_machine
-        resolver = etc.resolver(state.pod, inherited, cluster_dns) or inherited
+        resolver = etc.resolver(state.pod, inherited, cluster_dns, domain) or inherited
         if own_root or resolver != of_machine:
             contents['resolv.conf'] = resolver
         if own_root:
-            contents['hostname'] = f'{etc.hostname(state.pod, own_network=state.own_network) or socket.gethostname()}\n'
+            hostname = etc.hostname(state.pod, own_network=state.own_network, domain=domain)
+            contents['hostname'] = f'{hostname or socket.gethostname()}\n'
         home, source = held.own_directory(self._host, state)
         for name, content in contents.items():
             file = f'.{name}'  # as no volume can be called

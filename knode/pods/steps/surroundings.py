@@ -13,7 +13,7 @@ from knode.runtime.driver import ContainerSpec
 
 
 async def surroundings(host: Host, state: PodState, container: Container, spec: ContainerSpec) -> Described:
-    hostname = etc.hostname(state.pod, own_network=state.own_network)
+    hostname = etc.hostname(state.pod, own_network=state.own_network, domain=host.cluster_domain)
     env = {'HOSTNAME': hostname or socket.gethostname(), 'POD_IP': state.address}
     addresses = host.pod_ips(state.address)
     if len(addresses) > 1:

@@ -26,32 +26,34 @@ LOCAL = (
 )
 
 
-def hostname(pod: Obj, *, own_network: bool = False) -> str:
+def hostname(pod: Obj, *, own_network: bool = False, domain: str = DOMAIN) -> str:
     """A pod's host name; empty if it uses the machine's. In the network of a private node it has the node's name."""
     if pod['spec'].get('hostNetwork'):
         return str(pod['spec'].get('nodeName', ''))[:HOSTNAME_CHARS_MAX] if own_network else ''
     given = pod['spec'].get('hostnameOverride') or pod['spec'].get('hostname') or pod['metadata']['name']
     name = str(given)[:HOSTNAME_CHARS_MAX].rstrip('-.')
-    return domain_name(pod) or name if pod['spec'].get('setHostnameAsFQDN') else name
+    return domain_name(pod, domain) or name if pod['spec'].get('setHostnameAsFQDN') else name
 
 
-def domain_name(pod: Obj) -> str:
+def domain_name(pod: Obj, domain: str) -> str:
     """A pod's full DNS name below its headless Service; empty without a subdomain, or with `hostnameOverride`."""
     spec = pod['spec']
     if not spec.get('subdomain') or spec.get('hostnameOverride'):
         return ''
     name = str(spec.get('hostname') or pod['metadata']['name'])[:HOSTNAME_CHARS_MAX]
-    return f'{name}.{spec["subdomain"]}.{pod["metadata"]["namespace"]}.svc.{DOMAIN}'
+    return f'{name}.{spec["subdomain"]}.{pod["metadata"]["namespace"]}.svc.{domain}'
 
 
-def hosts(pod: Obj, addresses: tuple[str, ...], of_machine: str, *, own_network: bool = False) -> str:
+def hosts(
+    pod: Obj, addresses: tuple[str, ...], of_machine: str, *, own_network: bool = False, domain: str = DOMAIN
+) -> str:
     """A pod's /etc/hosts. of_machine: the node's own file, on which that of a hostNetwork pod is based."""
     host_network = pod['spec'].get('hostNetwork')
     header = f'{MANAGED} (host network).' if host_network else f'{MANAGED}.'
     if host_network and not own_network:
         lines = [header, of_machine.rstrip('\n')]
     else:
-        names = [n for n in (domain_name(pod), hostname(pod, own_network=own_network)) if n]
+        names = [n for n in (domain_name(pod, domain), hostname(pod, own_network=own_network, domain=domain)) if n]
         lines = [header, *LOCAL, *('\t'.join([address, *dict.fromkeys(names)]) for address in addresses)]
     aliases = pod['spec'].get('hostAliases') or ()
     if aliases:
@@ -66,7 +68,7 @@ def asks_cluster(pod: Obj) -> bool:
     return policy == 'ClusterFirstWithHostNet' or (policy == 'ClusterFirst' and not pod['spec'].get('hostNetwork'))
 
 
-def resolver(pod: Obj, of_machine: str, cluster: str = '') -> str:
+def resolver(pod: Obj, of_machine: str, cluster: str = '', domain: str = DOMAIN) -> str:
     """A pod's resolv.conf; empty if it uses the machine's.
 
     cluster: the address of the cluster's name server. If it is empty, the policies that use it mean Default.
@@ -79,7 +81,7 @@ def resolver(pod: Obj, of_machine: str, cluster: str = '') -> str:
         return ''
     servers, searches, options = parse('' if alone else of_machine)
     if first:
-        domains = [f'{pod["metadata"]["namespace"]}.svc.{DOMAIN}', f'svc.{DOMAIN}', DOMAIN]
+        domains = [f'{pod["metadata"]["namespace"]}.svc.{domain}', f'svc.{domain}', domain]
         servers = [cluster]
         searches = [*domains, *(s for s in searches if s not in domains)]
         options = dict(NDOTS)

@@ -96,7 +96,7 @@ class Host:
         self._stopping = False
 
     async def run(self, config: Config, env: Env, ready: process.Ready) -> None:
-        if self._layout.settings.nodes and 'registry' in self._layout.settings.image_sources:
+        if self._layout.settings.nodes:
             from knode.runtime import delegation  # noqa: PLC0415 — a cluster without nodes needs none of the agent
 
             await delegation.share(env, self._layout.data)

@@ -61,6 +61,11 @@ def test_the_remedy_for_images_fits_the_reason():
     assert rows(None, NO_NAMESPACE, images='its settings name no registry', **UBUNTU)['images'][1] == ''
 
 
+def test_a_node_that_asks_no_registry_still_runs_loaded_images():
+    have, _ = rows(Ids.SINGLE, images='its settings name no registry')['images']
+    assert have.startswith('stand-ins and loaded images')
+
+
 def test_a_masked_proc_has_a_remedy_only_in_docker():
     found = rows(Ids.SINGLE, {'pids': 'refused', 'network': 'read-only'}, **IN_DOCKER)
     assert found['processes'][1] == found['network'][1] == f'(on the host) {DOCKER}'
