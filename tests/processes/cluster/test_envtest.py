@@ -17,6 +17,7 @@ import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from kclient.blocking.errors import Refused
@@ -182,3 +183,20 @@ def test_the_programs_that_release_0_2_1_has_written_run_this_release(tmp_path):
     assert '-m kctl.envtest' in Path(suite.variables['TEST_ASSET_ETCD']).read_text()
     with suite.etcd(), suite.server() as api:
         assert api.get('/version')['minor'] == '34'
+
+
+def test_a_program_ends_with_a_suite_that_is_killed(tmp_path):
+    suite = Suite(tmp_path)
+    suite.type(PLAIN)
+    flags = f'--listen-client-urls=http://127.0.0.1:{suite.etcd_port}', f'--data-dir={tmp_path}/etcd'
+    script = 'import subprocess, sys; subprocess.run(sys.argv[1:], process_group=0)'
+    argv = [sys.executable, '-c', script, suite.variables['TEST_ASSET_ETCD'], *flags]
+    with subprocess.Popen(argv, stderr=subprocess.PIPE, text=True) as parent:
+        assert '"ts"' in parent.stderr.readline()
+        [etcd] = psutil.Process(parent.pid).children()
+        parent.kill()
+        try:
+            parent.communicate(timeout=30)  # until etcd has closed the pipe too
+        except subprocess.TimeoutExpired:
+            etcd.kill()
+            raise

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 
 from kapi import app
 from kcore.env import Env
-from kubeling.cluster.compat.envtest import apiserver, assets
+from kubeling.cluster.compat.envtest import apiserver, assets, etcd
 from kubeling.cluster.compat.envtest.controllers import Controllers
 from kubeling.cluster.compat.flags import Flags, run
 
@@ -63,3 +64,9 @@ async def test_the_failure_of_the_server_is_not_lost_beside_controllers(tmp_path
     controllers = Controllers('gc', config, tmp_path / 'own', Env.real())
     with pytest.raises(OSError, match='the port is taken'):
         await controllers.run_with_server(controllers.api, Env.real(), pytest.fail)
+
+
+def test_the_programs_tell_their_versions(capsys):
+    assert run('kube-apiserver', apiserver.main, ['--kubernetes-version=1.34', '--with=gc', '--version']) == 0
+    assert run('etcd', etcd.main, ['--version']) == 0
+    assert re.match(r'Kubernetes v1\.34\.\d+\netcd Version: 3\.', capsys.readouterr().out)

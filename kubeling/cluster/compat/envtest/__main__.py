@@ -4,6 +4,7 @@ import sys
 from importlib import import_module
 
 from kcore import imports
+from kubeling.cluster.compat.envtest.suite import end_with_suite
 
 PROGRAMS = {
     'etcd': 'kubeling.cluster.compat.envtest.etcd',
@@ -16,6 +17,7 @@ if __name__ == '__main__':
     if name not in PROGRAMS or {'-h', '--help'} & {*arguments}:  # envtest asks for help before each start
         print(USAGE.format(name if name in PROGRAMS else ' and '.join(PROGRAMS)))
         sys.exit(0 if name in PROGRAMS else 2)
+    end_with_suite()
     with imports.quickly():
         from kubeling.cluster.compat.flags import run
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kcore import process
+from kcore import __version__, etcd, process
 from kstore import server
 from kstore.config import StoreConfig
 from kubeling.cluster.compat.flags import Flags
@@ -14,6 +14,9 @@ HARMLESS = ('advertise-client-urls', 'listen-peer-urls', 'unsafe-no-fsync')
 
 
 def main(flags: Flags, warn: Warn) -> int:
+    if flags.one('version', 'false') != 'false':
+        print(f'etcd Version: {etcd.VERSION}\nKubeling Version: {__version__}')
+        return 0
     listen, *others = flags.addresses('listen-client-urls')
     for address in others:
         warn(f'--listen-client-urls: {address} is ignored: the store listens at one address')
