@@ -270,7 +270,7 @@ def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
 @click.option('--signal', 'name', default='KILL', show_default=True, help='KILL, TERM, STOP, CONT …')
 @one_line_errors
 def kill(who: str, data_dir: Path, name: str) -> None:
-    """Send a signal to a component: store-2, node-1 …, or to store-leader, manager-leader, scheduler-leader.
+    """Send a signal to a component: store-2, a node's name …, or to store-leader, manager-leader, scheduler-leader.
 
     With --single-process, the name is `components`.
     """

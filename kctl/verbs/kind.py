@@ -27,7 +27,7 @@ from kctl.verbs.lib.suggestions import Commands
 from knode.node.errors import ImageError
 from kubeling import files
 from kubeling.cluster.compat import launchers, nearest, shell
-from kubeling.cluster.compat.kind import clusters, images, kubeconfig
+from kubeling.cluster.compat.kind import clusters, images, kubeconfig, releases
 from kubeling.cluster.container import placement
 from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.errors import ClusterError
@@ -80,20 +80,24 @@ KUBECONFIG = click.option(
     '--kubeconfig', 'file', metavar='FILE', default='', help='The file to change. Default: $KUBECONFIG, ~/.kube/config.'
 )
 NODES = click.option('--nodes', multiple=True, callback=flags.listed, help='Only these nodes, with commas.')
-
-
-def _refuse_internal(_ctx: click.Context, _option: click.Parameter, given: bool) -> None:
-    if given:
-        raise CommandError("--internal names an address in Docker's network, and these clusters have none")
-
-
-INTERNAL = click.option('--internal', is_flag=True, hidden=True, expose_value=False, callback=_refuse_internal)
+INTERNAL = click.option('--internal', is_flag=True, help='Name the address that pods use.')
 
 
 class _Command(Verb):
     def __init__(self, name: str, callback: Callable[..., Any], **options: Any) -> None:
         super().__init__(name, callback=one_line_errors(callback), **options)
         EVERYWHERE(self)
+
+
+def _verb_at(args: Sequence[str]) -> int | None:
+    """The place of the first word that is neither a flag nor its value. Source: stripFlags in cobra."""
+    is_value = False
+    for at, word in enumerate(args):
+        if not is_value and not word.startswith('-'):
+            return at
+        has_value = '=' in word or (len(word) > 2 and not word.startswith('--'))
+        is_value = not (is_value or has_value or word in ('-q', '--quiet'))
+    return None
 
 
 class _Group(Commands):
@@ -107,12 +111,15 @@ class _Group(Commands):
         EVERYWHERE(self)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        at = _verb_at(args)
+        if at is not None:  # a verb's flags may come before it
+            args = [args[at], *args[:at], *args[at + 1 :]]
         return super().parse_args(ctx, args if ctx.resilient_parsing else flags.for_click(ctx, args, until_word=True))
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if args[0] in ('build', 'completion'):
+        if args[0] == 'completion':
             raise CommandError(f"Kubeling's kind has no command `{args[0]}`; see `kctl help from-kind`")
         return super().resolve_command(ctx, args)
 
@@ -123,6 +130,7 @@ def command() -> None:
     """The commands of kind, on clusters of Kubeling. All take `--quiet` and `--verbosity`."""
 
 
+build = command.group('build', help='Name a node image.')(lambda: None)
 create = command.group('create', help='Create a cluster.')(lambda: None)
 delete = command.group('delete', help='Delete clusters.')(lambda: None)
 export = command.group('export', help="Export a cluster's kubeconfig or logs.")(lambda: None)
@@ -154,10 +162,20 @@ def version() -> None:
     say(VERSION if _is_quiet() else f'kind v{VERSION} kubeling-{__version__} {sys.platform}/{machine}')
 
 
+@build.command('node-image')
+@click.argument('source', default='')
+@click.option('--image', default='kindest/node:latest', help='The name for `create cluster --image`.')
+@click.option('--type', '--arch', '--base-image', hidden=True, expose_value=False)
+def build_node_image(source: str, image: str) -> None:
+    """Let the name of a node image stand for the release in a version or a URL. Nothing is built."""
+    release = releases.name_image(image, source, Env.real())
+    _remark(f'Image "{image}" stands for Kubernetes {release} now. Nothing was downloaded or built.')
+
+
 @create.command('cluster')
 @click.option('-n', '--name', default='', help=f'The name. Default: ${NAME_VARIABLE}, that of --config, or kind.')
 @click.option('--config', 'source', metavar='FILE', default='', help="kind's configuration file; - is standard input.")
-@click.option('--image', default='', help='A node image, such as kindest/node:v1.35.0. Its tag selects the release.')
+@click.option('--image', default='', help='A node image, such as kindest/node:v1.35.0. It selects the release.')
 @click.option('--retain', is_flag=True, help='Keep the data and logs of a cluster that fails to start.')
 @click.option('--wait', metavar='DURATION', default='0s', help='No effect: the command always waits for Ready nodes.')
 @KUBECONFIG
@@ -174,21 +192,21 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     require_outside()
     durations.seconds(wait)
     if source == '-':
-        read = config.parse(sys.stdin.buffer.read(config.BYTES_MAX + 1), 'standard input')
+        read = config.parse(sys.stdin.buffer.read(config.BYTES_MAX + 1), 'standard input', _warn)
     else:
-        read = config.parse(files.read(Path(source)) if source else config.DEFAULT, source)
+        read = config.parse(files.read(Path(source)) if source else config.DEFAULT, source, _warn)
     name = name or os.environ.get(NAME_VARIABLE) or read.name or DEFAULT_NAME
     data = clusters.data_of(name)
     target = kubeconfig.target(file)
     defaults = user_defaults()
     kubeconfig.check(target, data, env)
     planned = plan.plan(read, name, image, _warn)
-    gates = [f'{gate}={str(state).lower()}' for gate, state in read.feature_gates.items()]
-    apis = [f'{api}={state}' for api, state in read.runtime_config.items()]
-    requested = in_a_fork(partial(nearest.choice, planned.release or defaults.release.release, gates, apis, _warn))
+    release = planned.release or defaults.release.release
+    requested = in_a_fork(partial(nearest.choice, release, planned.gates, planned.apis, _warn))
     given = defaults.where(lambda setting: Command.KIND in setting.commands) | given
     engine = placement.engine_for(data, given, env)
-    given |= creation.settings_of(planned, _warn_always, given.values.sandbox, in_container=engine is not None)
+    of_file = creation.settings_of(planned, _warn_always, given.values.sandbox, in_container=engine is not None)
+    given = creation.combined(given, of_file)
     _remark(f'Creating cluster "{name}" ...')
     if engine:
         given |= override(feature_gates=requested.feature_gates or (), runtime_config=requested.runtime_config or ())
@@ -198,13 +216,17 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     else:
         progress = Progress(env, quiet=_is_quiet())
         layout = creation.create(data, planned, given, requested, env, progress=progress, retain=retain)
-    _select(target, layout, env)
+    try:
+        _select(target, layout, env)
+    except (ClusterError, OSError):
+        _warn_always(f'the cluster runs, but has no context yet; `kind export kubeconfig --name {name}` adds it')
+        raise
     where = f' --kubeconfig {shlex.quote(file)}' if file else ''
     _remark(f'You can now use your cluster with:\n\nkubectl cluster-info --context {kubeconfig.context(data)}{where}')
 
 
-def _select(path: Path, layout: Layout, env: Env) -> None:
-    kubeconfig.merge(path, layout, env)
+def _select(path: Path, layout: Layout, env: Env, *, internal: bool = False) -> None:
+    kubeconfig.merge(path, layout, env, internal=internal)
     _remark(f'Set kubectl context to "{kubeconfig.context(layout.data)}"')
 
 
@@ -277,20 +299,20 @@ def get_nodes(name: str, *, all_clusters: bool) -> None:
 @get.command('kubeconfig')
 @NAME
 @INTERNAL
-def get_kubeconfig(name: str) -> None:
+def get_kubeconfig(name: str, *, internal: bool) -> None:
     """Print a cluster's kubeconfig."""
     env = Env.real()
-    say(goyaml.dump(kubeconfig.document(clusters.find(name, env), env)))
+    say(goyaml.dump(kubeconfig.document(clusters.find(name, env), env, internal=internal)))
 
 
 @export.command('kubeconfig')
 @NAME
 @KUBECONFIG
 @INTERNAL
-def export_kubeconfig(name: str, file: str) -> None:
+def export_kubeconfig(name: str, file: str, *, internal: bool) -> None:
     """Add a cluster's context to your kubeconfig, and select it."""
     env = Env.real()
-    _select(kubeconfig.target(file), clusters.find(name, env), env)
+    _select(kubeconfig.target(file), clusters.find(name, env), env, internal=internal)
 
 
 @export.command('logs')

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlencode, urlsplit
 
 from kcore.contracts import simulation
+from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.private import api_address, node_capacity, pod_address
 from kcore.contracts.registry import NAMES_FOLDER
 from kcore.contracts.users import NODE_USER, NODES_GROUP
@@ -22,8 +23,8 @@ from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig
 from kubeling.cluster.settings.components import Component, everyone, name_of
-from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, Layout, Role, join
-from kubeling.cluster.settings.model import PRIVATE, ClusterSettings
+from kubeling.cluster.settings.layout import DNS_PORT, HEALTHZ_PORT, KIND_API_PORT, LOCALHOST, Layout, Role, join
+from kubeling.cluster.settings.model import OWN_ADDRESS, PRIVATE, ClusterSettings
 
 if TYPE_CHECKING:
     from kubeling.cluster.pki.certificates import Authority
@@ -40,6 +41,7 @@ TOKEN_KEY = 'sa'  # noqa: S105 — a name
 """Name of the key file of service account tokens."""
 SECRET_KEYS = 'encryption.keys'  # noqa: S105 — a name
 """Name of the file of keys that seal Secrets at rest."""
+LOGINS_FILE = 'registry-logins.json'
 STORE_CLIENT = Leaf('kube-apiserver-store-client', 'kube-apiserver-store-client')
 CERTIFIED_NODES = 256
 """The most podCIDRs of a family that a node's certificate covers."""
@@ -83,14 +85,37 @@ def node_flags(settings: ClusterSettings) -> dict[str, str]:
     }
     flags = {name: ','.join(items) for name, items in lists.items() if items}
     flags['sandbox'] = settings.sandbox
+    flags |= _domain_flag(settings)
     if settings.is_private:
         flags |= {'pod-network': PRIVATE, 'cluster-cidr': settings.pod_range, 'service-cidr': settings.service_range}
     return flags | _devices_flag(settings)
 
 
+def _further_flags(layout: Layout, role: Role, n: int) -> dict[str, str]:
+    flags = layout.settings.flags_of(role, n)
+    return {flag: value.replace(OWN_ADDRESS, layout.node_address(n)) for flag, value in flags.items()}
+
+
+def _kind_flags(layout: Layout, n: int) -> dict[str, str]:
+    """The flags of node `n` for the settings that only `kctl kind` gives."""
+    settings = layout.settings
+    flags = {}
+    if settings.is_kind and n == 1:
+        flags['api-port'] = str(KIND_API_PORT)
+    if settings.mounts_of(n):
+        flags['node-mounts'] = ','.join(settings.mounts_of(n))
+    if settings.registry_logins:
+        flags['registry-login-file'] = str(layout.pki / LOGINS_FILE)
+    return flags
+
+
 def arguments(flags: Mapping[str, str]) -> tuple[str, ...]:
     """Flags as the words of a command line. A flag with an empty value is a switch."""
     return tuple(part for flag, value in flags.items() for part in (f'--{flag}', value) if part)
+
+
+def _domain_flag(settings: ClusterSettings) -> dict[str, str]:
+    return {'cluster-domain': settings.cluster_domain} if settings.cluster_domain != DOMAIN else {}
 
 
 def _devices_flag(settings: ClusterSettings) -> dict[str, str]:
@@ -142,6 +167,15 @@ def _node_leaf(lay: Layout, n: int) -> Leaf:
         for node in range(min(node_capacity(pods), CERTIFIED_NODES))
     ]
     return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, lay.node_address(n), *inside))
+
+
+def _api_names(lay: Layout) -> tuple[str, ...]:
+    """The names and addresses for which the API servers are certified."""
+    names = ('localhost', LOCALHOST, 'kubernetes', 'kubernetes.default', 'kubernetes.default.svc')
+    cluster = (f'kubernetes.default.svc.{lay.settings.cluster_domain}', lay.kubernetes_service_ip)
+    inside = [api_address(ip_ranges(lay.cluster_cidr)[0])] if lay.settings.is_private else []
+    of_kind = (lay.node_name(1), *lay.settings.tls_sans) if lay.settings.is_kind else ()
+    return (*names, *cluster, *inside, *of_kind)
 
 
 def _open_authority(folder: Path, env: Env, **names: str) -> Authority:
@@ -201,6 +235,8 @@ class Plan:
             authority.ensure(leaf, anew=self._anew)
         self._authority.signing_key(TOKEN_KEY)
         self._authority.secret_keys(SECRET_KEYS)
+        if self._layout.settings.registry_logins:
+            self._env.disk.replace(self._pki / LOGINS_FILE, self._layout.settings.registry_logins.encode())
         self._write_kubeconfig(ADMIN, people=True)
         for leaf in self._clients():
             self._write_kubeconfig(leaf)
@@ -291,7 +327,7 @@ class Plan:
                 flags = {'data-dir': str(self._layout.data)}
             case 'registry':
                 flags = {'port': str(self._layout.address(role, n)[1]), 'image-dir': str(self._layout.data / 'images')}
-        return arguments(flags)
+        return arguments(flags | _further_flags(self._layout, role, n))
 
     def _store_flags(self, n: int) -> dict[str, str]:
         lay = self._layout
@@ -376,6 +412,7 @@ class Plan:
             'cluster-signing-cert-file': self._ca,
             'cluster-signing-key-file': str(lay.pki / 'ca.key'),
             **_private_flag(lay),
+            **_domain_flag(lay.settings),
             **({'controllers': '[]'} if 'controllers' in lay.settings.without else {}),
             **({'no-scheduler': ''} if 'scheduler' in lay.settings.without else {}),
         }
@@ -395,10 +432,11 @@ class Plan:
             'authorization-mode': 'Webhook',
             'healthz-listen': join((lay.node_address(n), lay.agent_port(HEALTHZ_PORT))),
             'pod-manifest-path': str(lay.manifests(n)),
-            **({'components-dir': str(lay.runs(n))} if lay.settings.component_pods else {}),
+            **({'components-dir': str(lay.runs(n))} if lay.settings.has_component_pods else {}),
             'cluster-dns': lay.cluster_dns,
             'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
             **node_flags(lay.settings),
+            **_kind_flags(lay, n),
             **_programs_flag(lay),
             'reserved-addresses': ','.join(dict.fromkeys(map(join, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),
@@ -411,11 +449,7 @@ class Plan:
         return self._authority.ensure(_node_leaf(self._layout, n))
 
     def _api(self, n: int) -> Leaf:
-        names = ('localhost', LOCALHOST, 'kubernetes', 'kubernetes.default', 'kubernetes.default.svc')
-        lay = self._layout
-        cluster = ('kubernetes.default.svc.cluster.local', lay.kubernetes_service_ip)
-        inside = [api_address(ip_ranges(lay.cluster_cidr)[0])] if lay.settings.is_private else []
-        return Leaf(name_of('api', n), 'kube-apiserver', serves=(*names, *cluster, *inside))
+        return Leaf(name_of('api', n), 'kube-apiserver', serves=_api_names(self._layout))
 
     def _store(self, n: int) -> Leaf:
         return Leaf(name_of('store', n), name_of('store', n), serves=('localhost', self._layout.address('store', n)[0]))

@@ -20,7 +20,7 @@ from kubeling.cluster.settings.layout import CONFIG_FILE
 ENV = Env.real()
 READERS = {
     'kubeling.yaml': lambda file: configfile.export(file.parent, ENV),
-    'kind': lambda file: config.parse(file.read_bytes(), str(file)),
+    'kind': lambda file: config.parse(file.read_bytes(), str(file), pytest.fail),
     'audit': lambda file: Policy.load(file, ENV),
     'scheduler': lambda file: read_policy(file, ENV),
     'devices': lambda file: declared.load([str(file)], ENV),

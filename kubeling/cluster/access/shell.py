@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from kcore import goyaml
-from kcore.contracts.clusterdns import DOMAIN
 from kcore.env import Env
 from kcore.ip import join_address
 from knode.network.netns.networks import PodNetworks
@@ -25,7 +24,6 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
 from kubeling.cluster.settings.sandbox import is_traced
 
-SEARCH = f'default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}'
 RESOLV_CONF = Path('/etc/resolv.conf')
 NSSWITCH_CONF = Path('/etc/nsswitch.conf')
 
@@ -75,7 +73,7 @@ def _use_cluster_dns(layout: Layout, env: Env) -> None:
     """Cover the resolver's files in a new mount namespace. systemd-resolved and mDNS must not be asked first."""
     kernel.unshare(kernel.CLONE_NEWNS)
     kernel.mount('', '/', flags=kernel.MS_REC | kernel.MS_SLAVE)
-    files = {RESOLV_CONF: f'nameserver {layout.cluster_dns}\nsearch {SEARCH}\noptions ndots:5\n'.encode()}
+    files = {RESOLV_CONF: f'nameserver {layout.cluster_dns}\nsearch {_search(layout)}\noptions ndots:5\n'.encode()}
     if env.disk.exists(NSSWITCH_CONF):
         files[NSSWITCH_CONF] = re.sub(rb'(?m)^\s*hosts:.*', b'hosts: files dns', env.disk.read(NSSWITCH_CONF))
     for path, content in files.items():
@@ -100,7 +98,7 @@ def environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[st
 
     With LOCALDOMAIN, glibc does not ask nscd (source: nscd/nscd_getai.c).
     """
-    found = {**outside, SHELL_VARIABLE: layout.context, 'LOCALDOMAIN': SEARCH}
+    found = {**outside, SHELL_VARIABLE: layout.context, 'LOCALDOMAIN': _search(layout)}
     if layout.is_server:
         found['KUBECONFIG'] = str(_kubeconfig(layout, env))
     if any(name.lower() in ('http_proxy', 'https_proxy', 'all_proxy') for name in outside):
@@ -109,8 +107,15 @@ def environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[st
             layout.settings.pod_range,
             layout.settings.service_range,
         )
-        found['no_proxy'] = found['NO_PROXY'] = ','.join(filter(None, (*direct, '.svc', f'.{DOMAIN}')))
+        found['no_proxy'] = found['NO_PROXY'] = ','.join(
+            filter(None, (*direct, '.svc', f'.{layout.settings.cluster_domain}'))
+        )
     return found
+
+
+def _search(layout: Layout) -> str:
+    domain = layout.settings.cluster_domain
+    return f'default.svc.{domain} svc.{domain} {domain}'
 
 
 def _kubeconfig(layout: Layout, env: Env) -> Path:

@@ -66,7 +66,7 @@ def for_cluster(settings: ClusterSettings) -> Iterator[Path]:
         settings.backup_copy_dir,
         settings.backup_passphrase_file,
         *settings.devices,
-        *(nodemounts.parse(text).machine for text in settings.mounts),
+        *(nodemounts.parse(text).machine for text in settings.all_mounts),
         *(value for _, value in parse_qsl(settings.storage.partition('?')[2])),
         *(value for name, value in os.environ.items() if name.startswith(COMPONENT_PREFIXES)),
     )

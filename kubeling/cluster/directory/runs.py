@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from kcore.contracts.components import SUFFIX, Run, Runs
@@ -22,6 +23,8 @@ NAMES: dict[Role, str] = {
     'registry': 'registry',
 }
 """The label `component` of each role: kubeadm's, where Kubernetes has the same part."""
+KIND_NAMES: dict[Role, tuple[str, ...]] = {'store': ('etcd',), 'manager': (NAMES['manager'], 'kube-scheduler')}
+"""The roles that scripts for kind know by other names. A component has a pod for each."""
 LOST = 255
 """The exit code of a process whose end no supervisor has seen, as containerd has it after a reboot."""
 
@@ -39,9 +42,9 @@ class Recorder:
         self._layout = layout
         self._env = env
         self._failed = failed
-        nodes = [c.number for c in components if c.role == 'node' and layout.settings.component_pods]
+        nodes = [c.number for c in components if c.role == 'node' and layout.settings.has_component_pods]
         self._first = min(nodes, default=0)
-        wanted = {self._path(c) for c in components}
+        wanted = {path for c in components for path in self._records(c)}
         for folder in map(layout.runs, nodes):
             env.disk.mkdir(folder)
             for path in {folder / name for name in env.disk.listdir(folder)} - wanted:
@@ -57,8 +60,7 @@ class Recorder:
             found = log.stat()
             run.log_inode = found.st_ino
             run.log_offset = found.st_size
-        name = title if component.number == 1 or component.role == 'node' else f'{title}-{component.number}'
-        runs = Runs(name, title, ENTRIES[component.role].package, str(log), 0, run)
+        runs = Runs(title, title, ENTRIES[component.role].package, str(log), 0, run)
         before = Runs.load(self._env.disk, self._path(component))
         if before:
             runs.restarts = before.restarts + 1
@@ -82,9 +84,18 @@ class Recorder:
 
     def _save(self, component: Component, runs: Runs) -> None:
         try:
-            runs.save(self._env.disk, self._path(component))
+            for path, title in self._records(component).items():
+                name = title if component.number == 1 or component.role == 'node' else f'{title}-{component.number}'
+                replace(runs, name=name, component=title).save(self._env.disk, path)
         except OSError as e:
             self._failed(component.name, str(e))
+
+    def _records(self, component: Component) -> dict[Path, str]:
+        """The file of each of a component's pods, with its label `component`."""
+        special = KIND_NAMES if self._layout.settings.is_kind else {}
+        first, *others = special.get(component.role, (NAMES[component.role],))
+        path = self._path(component)
+        return {path: first} | {path.with_stem(f'{path.stem}-{title}'): title for title in others}
 
     def _path(self, component: Component) -> Path:
         return self._layout.runs(component.number if component.role == 'node' else self._first) / (

@@ -52,11 +52,23 @@ def layout_for(data: Path, given: Overrides, env: Env, *, in_terminals: bool = F
     if 'storage' in given:
         given |= _external_store(given, before)
     wanted = base.changed(given)
+    if wanted.settings.is_kind:
+        wanted = wanted.changed(override(node_names=_with_new_workers(wanted.settings)))
     wanted = wanted.changed(_in_terminals() if in_terminals else _in_background(wanted.settings, given))
     network.check(wanted)
     _check_registry(wanted, before)
     network.require_published_ports(wanted, holder_of, but=base.settings.published)  # before `restart` stops anything
     return wanted
+
+
+def _with_new_workers(settings: ClusterSettings) -> tuple[str, ...]:
+    """The names of the nodes of a kind cluster that may have grown."""
+    names = list(settings.node_names)
+    while 0 < len(names) < settings.nodes:
+        worker = f'{names[0].removesuffix("-control-plane")}-worker'
+        count = sum(name.startswith(worker) for name in names)
+        names.append(f'{worker}{count + 1}' if count else worker)
+    return tuple(names)
 
 
 def _existing(data: Path, env: Env) -> Layout | None:

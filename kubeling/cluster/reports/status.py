@@ -30,7 +30,7 @@ from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.narration import holder_of
-from kubeling.cluster.settings.components import SHARED_PROCESS, Component, everyone, name_of
+from kubeling.cluster.settings.components import SHARED_PROCESS, Component, everyone, name_of, title_of
 from kubeling.cluster.settings.layout import Layout, join
 from kubeling.text.columns import aligned
 
@@ -137,12 +137,12 @@ def row(layout: Layout, component: Component, env: Env) -> tuple[str, str, str, 
     address = '' if component.role == 'simulator' else join(layout.address(component.role, component.number))
     process = running(layout, component.name, env)
     if process is None:
-        return component.name, 'down', '', '', '', address
+        return title_of(component, layout), 'down', '', '', '', address
     with process.oneshot():
         age = env.clock.wall().timestamp() - process.create_time()
         state = 'stopped' if process.status() == psutil.STATUS_STOPPED else 'running'
         memory = f'{process.memory_info().rss / 1e6:.0f} MB'
-    return component.name, state, str(process.pid), human_duration(age), memory, address
+    return title_of(component, layout), state, str(process.pid), human_duration(age), memory, address
 
 
 def signal_named(name: str) -> signal.Signals:
@@ -166,9 +166,10 @@ async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
         target = await lease_holder(layout, LEASE_OF[who], env)
     if target is None:
         raise ClusterError(f'no component is {who} at the moment.')
-    process = running(layout, target, env)
+    by_title = {title_of(c, layout): c.name for c in everyone(layout)}
+    process = running(layout, by_title.get(target, target), env)
     if process is None:
-        names = ', '.join(c.name for c in everyone(layout))
+        names = ', '.join(by_title)
         raise ClusterError(f'{target} does not run; there are {names}, store-leader, {", ".join(LEASE_OF)}.')
     process.send_signal(number)
     return f'{target} (process {process.pid}) got {number.name}'

@@ -82,6 +82,12 @@ def name_of(role: Role, n: int) -> str:
     return f'{role}-{n}'
 
 
+def title_of(component: Component, layout: Layout) -> str:
+    """The name that commands show and take. An agent has that of its node, if the cluster names its nodes."""
+    is_named = component.role == 'node' and layout.settings.node_names
+    return layout.node_name(component.number) if is_named else component.name
+
+
 def everyone(layout: Layout) -> list[Component]:
     """The components of a layout, without their flags."""
     shape: Iterable[tuple[Role, int]] = (

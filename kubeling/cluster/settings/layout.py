@@ -51,6 +51,8 @@ HEALTHZ_PORT = 10248
 DNS_PORT = 10053
 """The port of each node's name server, which pods reach at port 53 of the Service."""
 AGENT_PORTS = (KUBELET_PORT, HEALTHZ_PORT, DNS_PORT)
+KIND_API_PORT = 6443
+"""The port at which pods reach the API on the first node of `kctl kind`."""
 ADDRESS_BLOCKS = 32
 LOCALHOST = '127.0.0.1'
 CONFIG_FILE = 'kubeling.yaml'

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 from kcore.contracts import simulation
+from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
 from kcore.features.gates import DEFAULT
 from kcore.ip import IPV4, IPV6, Family, families_of
@@ -25,6 +26,8 @@ IP_FAMILIES = {'ipv4': (IPV4,), 'ipv6': (IPV6,), 'dual': (IPV4, IPV6)}
 PodNetwork = Literal['loopback', 'private']
 LOOPBACK: Final = 'loopback'
 PRIVATE: Final = 'private'
+OWN_ADDRESS = '{address}'
+"""Stands for the address of a node's agent in `component_flags`."""
 HERE = 'here'
 ENGINES = ('docker', 'podman')
 
@@ -35,7 +38,36 @@ _RELEASE = _LOCAL | Command.TERMINAL | Command.SERVER | Command.UPGRADE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClusterSettings:
+class _KindSettings:
+    """The settings that have no option. `kctl kind` derives them from its configuration file."""
+
+    is_kind: bool = setting(
+        False,
+        'The components have the pods, names and ports that they have in kind.',
+        commands=Command.NONE,
+        travels=True,
+    )
+    component_flags: tuple[str, ...] = setting(
+        (), 'Further flags of a role or of one component, such as api=event-ttl-s=60.', commands=Command.NONE
+    )
+    cluster_domain: str = setting(
+        DOMAIN, 'The domain of Services and pods.', commands=Command.NONE, fixed=True, travels=True
+    )
+    node_mounts: tuple[str, ...] = setting(
+        (), 'The mounts of single nodes, such as node-2=/data:/mnt.', commands=Command.NONE, restored=False
+    )
+    registry_logins: str = setting(
+        '', "Logins for the nodes' pulls, as the text of Docker's config.json.", commands=Command.NONE
+    )
+
+    def flags_of(self, role: str, n: int) -> dict[str, str]:
+        """The further flags of a component. One with an empty value is a switch."""
+        texts = _addressed_to(role, self.component_flags) + _addressed_to(f'{role}-{n}', self.component_flags)
+        return {flag: value for flag, _, value in (text.partition('=') for text in texts)}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterSettings(_KindSettings):
     """The settings that a data directory remembers. In a cluster of several machines, each has its own."""
 
     name: str = setting(
@@ -311,6 +343,23 @@ class ClusterSettings:
     def families(self) -> tuple[Family, ...]:
         """The IP families of pods and Services, the primary one first."""
         return families_of(self.pod_range)
+
+    @property
+    def has_component_pods(self) -> bool:
+        return self.component_pods or self.is_kind
+
+    @property
+    def all_mounts(self) -> tuple[str, ...]:
+        """The mounts that at least one node has."""
+        return (*self.mounts, *(text.partition('=')[2] for text in self.node_mounts))
+
+    def mounts_of(self, n: int) -> tuple[str, ...]:
+        """The mounts of node `n`."""
+        return (*self.mounts, *_addressed_to(f'node-{n}', self.node_mounts))
+
+
+def _addressed_to(name: str, entries: tuple[str, ...]) -> list[str]:
+    return [text.removeprefix(f'{name}=') for text in entries if text.startswith(f'{name}=')]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -178,15 +178,16 @@ def check(layout: Layout) -> None:
         if layout.settings.nodes > most:
             prefix = NODE_PREFIX[family_of(pods)]
             raise ClusterError(f'each node needs a /{prefix}, so {pods} is too small for more than {most}.')
-    if layout.settings.mounts and not layout.settings.is_private:
+    if layout.settings.all_mounts and not layout.settings.is_private:
         raise ClusterError("--mount needs --pod-network private; without it a hostPath is the machine's own path.")
-    for mount in map(nodemounts.parse, layout.settings.mounts):
+    for mount in map(nodemounts.parse, layout.settings.all_mounts):
         if not os.path.exists(mount.machine):
             raise ClusterError(f"--mount: {mount.machine} does not exist; create it, or drop all with --mount ''.")
-    if layout.settings.mounts:
+    of_nodes = map(layout.settings.mounts_of, range(1, max(layout.settings.nodes, 1) + 1))
+    for mounts in dict.fromkeys(filter(None, of_nodes)):
         from knode.runtime.node_root import misfit  # noqa: PLC0415 — slow to import, and few clusters have mounts
 
-        why = misfit([nodemounts.parse(text) for text in layout.settings.mounts])
+        why = misfit([nodemounts.parse(text) for text in mounts])
         if why:
             raise ClusterError(f'--mount: {why}.')
     targets: dict[tuple[str, int, str], int] = {}

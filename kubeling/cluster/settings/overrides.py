@@ -107,4 +107,6 @@ def with_user_defaults(given: Overrides, defaults: Overrides, *, is_copy: bool) 
 
 def with_implied(given: Overrides) -> Overrides:
     """Add the settings that follow from the given ones."""
+    if 'mounts' in given:  # they replace all earlier ones
+        given = override(node_mounts=()) | given
     return override(registry=True) | given if 'registry_port' in given else given

@@ -29,7 +29,7 @@ def adapted(given: Overrides, before: ClusterSettings, say: Callable[[str], None
     options = {
         '--api-processes': wanted.apis > 1,
         '--component-pods': wanted.component_pods,
-        '--mount': wanted.mounts,
+        '--mount': wanted.all_mounts,
         '--publish': wanted.published,
         '--registry': wanted.registry or wanted.registry_port,
         '--single-process': wanted.single_process,

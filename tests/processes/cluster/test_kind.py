@@ -47,5 +47,5 @@ def test_the_page_prints_what_it_shows(new_cluster, tmp_path):
         assert re.fullmatch(r'kind-worker: loaded docker.io/library/own:1 .*\n.*"no:1" not present.*\nfailed\n', loaded)
     finally:
         replay(delete + after, typed)
-    assert not list((tmp_path / 'home/.local/share/kubeling/kind').iterdir())
+    assert not list((tmp_path / 'home/.local/share/kubeling/kind').rglob('kind*'))
     assert 'kind-kind' not in (tmp_path / 'home/.kube/config').read_text()

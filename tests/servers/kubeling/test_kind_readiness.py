@@ -7,13 +7,18 @@ import shutil
 
 import pytest
 
+from kclient.api import Client
+from kclient.kubeconfig import load
 from kcore.env import Env
-from kcore.meta.gvk import NODES, SERVICEACCOUNTS
-from kubeling.cluster.compat.kind import create
+from kcore.meta.gvk import NODES, PODS, SERVICEACCOUNTS
+from kcore.meta.objects import is_pod_ready
+from kubeling.cluster.compat.kind import create, system
 from kubeling.cluster.compat.kind.plan import NodePlan, Plan
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.progress import Progress
+from kubeling.cluster.reports.waiting import Watcher
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import override
 from kubeling.testing import Cluster
 
 PLAN = Plan([NodePlan('node-1', {'disk': 'ssd'}, is_tainted=True)], None, {})
@@ -35,3 +40,16 @@ async def test_nodes_are_marked_and_the_account_of_the_default_namespace_is_awai
         node = await cluster.client.get(NODES, 'node-1')
     assert node['metadata']['labels']['disk'] == 'ssd'
     assert create.TAINT in node['spec']['taints']
+
+
+@pytest.mark.kubeling
+async def test_the_workloads_that_kind_would_install_are_awaited(tmp_path):
+    layout = Layout(tmp_path).changed(override(cluster_domain='c7.test'))
+    async with (
+        Cluster(nodes=2) as cluster,
+        Client(load(cluster.kubeconfig, Env.real()), Env.real(), user_agent='test') as client,
+    ):
+        await system.install(Watcher(client, Progress(Env.real())), layout, without=['kindnet'])
+        pods = (await client.list(PODS)).items
+    ready = sorted(pod['spec']['containers'][0]['name'] for pod in pods if is_pod_ready(pod))
+    assert ready == ['coredns', 'kube-proxy', 'kube-proxy', 'local-path-provisioner']

@@ -10,9 +10,9 @@ import pytest
 
 from kcore import goyaml
 from kubeling.cluster.compat.kind import clusters, config, create, kubeconfig
-from kubeling.cluster.compat.kind.plan import NO_BALANCERS, ROLE, plan
+from kubeling.cluster.compat.kind.plan import NO_BALANCERS, ROLE
 from kubeling.cluster.errors import ClusterError
-from tests.support.kubeling.kind import ENV, HEAD, kind
+from tests.support.kubeling.kind import ENV, kind, planned
 
 __all__ = ['kind']
 
@@ -37,11 +37,6 @@ THEIRS = {
     'contexts': [{'name': 'work', 'context': {'cluster': 'work', 'user': 'yes', 'namespace': '007'}}],
     'users': [{'name': 'yes', 'user': {'exec': {'command': 'login', 'args': ['1e3', '2026-01-01', 'é']}}}],
 }  # fmt: skip
-
-
-def planned(text: str, image: str = ''):
-    warnings: list[str] = []
-    return plan(config.parse((HEAD + text).encode(), 'kind.yaml'), 'k', image, warnings.append), warnings
 
 
 def test_a_configuration_becomes_nodes_and_options():
@@ -71,8 +66,8 @@ def test_a_single_node_takes_pods_and_the_flag_replaces_its_image():
 @pytest.mark.parametrize(
     ('text', 'named'),
     [
-        ('containerdConfigPatches: [x]', 'containerdConfigPatches'),
-        ('kubeadmConfigPatchesJSON6902: [{}]', 'kubeadmConfigPatchesJSON6902'),
+        ('containerdConfigPatches: [x = 1]', 'containerdConfigPatches: x is ignored'),
+        ('kubeadmConfigPatchesJSON6902: [{patch: "[{op: remove, path: /a}]"}]', 'JSON6902: remove of /a'),
         ('kubeadmConfigPatches: ["{kind: K, apiServer: {extraArgs: {v: 4}}}"]', 'apiServer.extraArgs.v of K'),
         ('networking: {disableDefaultCNI: true}', 'disableDefaultCNI'),
         ('networking: {kubeProxyMode: none}', 'kubeProxyMode'),
@@ -82,7 +77,7 @@ def test_a_single_node_takes_pods_and_the_flag_replaces_its_image():
         ('nodes: [{image: "n:v1.34.0"}, {image: "n:v1.35.0"}]', 'all nodes get that of n:v1.35.0'),
         ('nodes: [{extraPortMappings: [{containerPort: 80}]}]', 'no hostPort'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b, propagation: Bidirectional}]}]', 'propagation'),
-        ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b}]}, {}]', 'on all nodes'),
+        ('name: a\n---\nname: b', 'all but the first document'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /b, selinuxRelabel: true}]}]', 'selinuxRelabel'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /etc/containerd/certs.d/}]}]', '--registry-mirror'),
         ('nodes: [{extraMounts: [{hostPath: a, containerPath: /usr/local/share/ca-certificates/a.crt}]}]', 'SSL_CERT'),
@@ -250,6 +245,29 @@ def test_exported_logs_follow_no_link_of_a_pod(kind):
     os.mkfifo(pod / '2.log')
     assert kind('export logs out -n one').out == 'out\n'
     assert [str(path) for path in Path('out').rglob('*') if not path.is_dir()] == ['out/one-worker/pods/p/0.log']
+
+
+def test_a_context_that_leads_nowhere_is_replaced(kind):
+    Path('file').write_text('contexts: [{name: kind-one, context: {cluster: one, user: one}}]')
+    kind('export kubeconfig -n one --kubeconfig file')
+    assert goyaml.load(Path('file').read_bytes())['contexts'][0]['context']['cluster'] == 'kind-one'
+
+
+def test_no_cluster_is_created_for_a_kubeconfig_that_cannot_be_written(kind, monkeypatch):
+    monkeypatch.setattr(os, 'access', lambda path, mode: False)
+    monkeypatch.setattr(create, 'create', pytest.fail)
+    assert 'cannot be written in' in kind('create cluster --kubeconfig folder/file', 1).err
+
+
+@pytest.mark.parametrize('line', ['get --name one nodes', '-v4 -n one get -q nodes', '--name=one get nodes -v 4'])
+def test_flags_may_come_before_their_verb(kind, line):
+    assert kind(line).out == 'one-control-plane\none-worker\n'
+
+
+def test_a_built_node_image_stands_for_its_release(kind):
+    kind('build node-image --type url --image=mine https://example.test/v1.34.2-rc.0/server.tar.gz')
+    assert planned('', 'mine:latest')[0].release == '1.34'
+    assert 'cannot run a build of Kubernetes' in kind('build node-image ./kubernetes', 1).err
 
 
 def test_the_program_replaces_only_itself(kind):

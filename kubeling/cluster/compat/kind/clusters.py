@@ -30,8 +30,14 @@ def _home() -> Path:
 
 
 def registry_names() -> Path:
-    """The folder in which the nodes of all clusters look up registries."""
+    """The folder in which the nodes of all clusters look up registries, and each other."""
     return _home() / NAMES_FOLDER
+
+
+def introduce(layout: Layout, env: Env) -> None:
+    """Let the pods of the other clusters resolve this one's first node, at which they reach its API."""
+    env.disk.mkdir(registry_names())
+    env.disk.replace(registry_names() / layout.node_name(1), layout.node_address(1).encode())
 
 
 def data_of(name: str) -> Path:
@@ -70,6 +76,7 @@ def why_stopped(layout: Layout, env: Env) -> str:
 
 def delete(data: Path, env: Env) -> None:
     """Stop a cluster and delete its data, if there is one. Raises ClusterError."""
+    env.disk.remove(registry_names() / f'{data.name}-control-plane')
     record.discard(data, env)
     down(Layout.load_or_default(data, env), env, lambda _: None)
     if env.disk.exists(data):
@@ -77,7 +84,7 @@ def delete(data: Path, env: Env) -> None:
 
 
 def export_logs(layout: Layout, folder: Path) -> None:
-    """Copy the logs of the components, and for each node those of its pods. Raises OSError."""
+    """Copy the logs of the components, and for each node those of its agent and its pods. Raises OSError."""
     sources = {folder / 'components': layout.data / 'logs'}
     for n in range(1, layout.settings.nodes + 1):
         sources[folder / layout.node_name(n) / 'pods'] = layout.data / f'node-{n}' / 'log' / 'pods'
@@ -88,6 +95,9 @@ def export_logs(layout: Layout, folder: Path) -> None:
             below.mkdir(exist_ok=True)
             for file in files:
                 _copy(file, parent_fd, below / file)
+    for n in range(1, layout.settings.nodes + 1):
+        for log in list((folder / 'components').glob(f'node-{n}.log*')):
+            log.replace(folder / layout.node_name(n) / log.name.replace(f'node-{n}', 'kubelet'))
 
 
 def _copy(name: str, folder_fd: int, target: Path) -> None:

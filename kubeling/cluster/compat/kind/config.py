@@ -2,18 +2,30 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 from pydantic.alias_generators import to_camel
 
 from kcore import goyaml
+from kubeling.cluster.compat.nearest import Warn
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.model import NODES_MAX
 
 BYTES_MAX = goyaml.SETTINGS_BYTES_MAX
 CONTROL_PLANE = 'control-plane'
 _Text = Annotated[str, BeforeValidator(lambda given: '' if given is None else given)]
+_Switch = Annotated[bool, BeforeValidator(lambda given: given or False)]
+
+
+def _as_number(given: object) -> object:
+    """Read a number as Go's YAML does, which also takes `0x50` and `8e3`."""
+    number = goyaml.number(given) if isinstance(given, str) else None
+    return given if number is None else number
+
+
+_Number = Annotated[int, BeforeValidator(_as_number)]
 
 
 class _Part(BaseModel):
@@ -25,7 +37,9 @@ class _Part(BaseModel):
         """Drop the empty values, which mean the default in kind."""
         if not isinstance(given, dict):
             return given
-        return {key: value for key, value in given.items() if value not in (None, '')}
+        kept = {key: value for key, value in given.items() if value not in (None, '')}
+        lists = {key: value for key, value in kept.items() if isinstance(value, list)}
+        return kept | {key: [item for item in items if item is not None] for key, items in lists.items()}
 
 
 class Mount(_Part):
@@ -37,18 +51,25 @@ class Mount(_Part):
 
 
 class PortMapping(_Part):
-    container_port: int = Field(ge=1, le=65535)
-    host_port: int = Field(default=0, ge=-1, le=65535)
+    container_port: _Number = Field(ge=1, le=65535)
+    host_port: _Number = Field(default=0, ge=-1, le=65535)
     listen_address: str = ''
     protocol: Annotated[Literal['TCP', 'UDP', 'SCTP'], BeforeValidator(lambda v: str(v).upper())] = 'TCP'
 
 
-class _Patched(_Part):
+class JsonPatch(_Part):
+    group: str = ''
+    version: str = ''
+    kind: str = ''
+    patch: str = ''
+
+
+class Patched(_Part):
     kubeadm_config_patches: list[str] = []
-    kubeadm_json_patches: list[Any] = Field(default=[], alias='kubeadmConfigPatchesJSON6902')
+    kubeadm_json_patches: list[JsonPatch] = Field(default=[], alias='kubeadmConfigPatchesJSON6902')
 
 
-class Node(_Patched):
+class Node(Patched):
     role: Literal['control-plane', 'worker'] = 'control-plane'
     image: str = ''
     labels: dict[str, _Text] = {}
@@ -58,7 +79,7 @@ class Node(_Patched):
 
 class Networking(_Part):
     ip_family: Literal['ipv4', 'ipv6', 'dual'] = 'ipv4'
-    api_server_port: int = Field(default=0, ge=-1, le=65535)
+    api_server_port: _Number = Field(default=0, ge=-1, le=65535)
     api_server_address: str = '127.0.0.1'
     pod_subnet: str = ''
     service_subnet: str = ''
@@ -67,13 +88,13 @@ class Networking(_Part):
     dns_search: list[str] | None = None
 
 
-class Config(_Patched):
+class Config(Patched):
     kind: Literal['Cluster']
     api_version: Literal['kind.x-k8s.io/v1alpha4']
     name: str = ''
     nodes: list[Node] = Field(default=[], max_length=NODES_MAX)
     networking: Networking = Field(default_factory=Networking)
-    feature_gates: dict[str, bool] = {}
+    feature_gates: dict[str, _Switch] = {}
     runtime_config: dict[str, _Text] = {}
     containerd_config_patches: list[str] = []
     containerd_json_patches: list[str] = Field(default=[], alias='containerdConfigPatchesJSON6902')
@@ -82,10 +103,11 @@ class Config(_Patched):
 DEFAULT = b'{"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}'
 
 
-def parse(text: bytes, source: str) -> Config:
+def parse(text: bytes, source: str, warn: Warn) -> Config:
     """Read a configuration. Raises ClusterError that names the source and the field."""
-    try:
-        document = goyaml.load_settings(text, as_text=True)  # as in kind, a label `on: 1.10` stays as it is written
+    more = partial(warn, f'{source}: all but the first document is ignored, as in kind')
+    try:  # as in kind, a label `on: 1.10` stays as it is written
+        document = goyaml.load_settings(text, as_text=True, on_second_document=more)
     except goyaml.ERRORS as e:
         raise ClusterError(f'{goyaml.complaint(e, source)}.') from None
     if not isinstance(document, dict):

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from kclient.api import Client
-from kclient.errors import Conflict
+from kclient.errors import ClientError, Conflict
 from kclient.kubeconfig import load
 from kcore.contracts.balancer import PORT_SHIFT
 from kcore.contracts.private import Published
@@ -22,7 +22,7 @@ from kcore.ip import join_address
 from kcore.meta.gvk import NODES, SERVICEACCOUNTS
 from kcore.tasks import causes
 from kubeling.cluster import release
-from kubeling.cluster.compat.kind import clusters, mounts
+from kubeling.cluster.compat.kind import clusters, mounts, system
 from kubeling.cluster.compat.kind.plan import ROLE, NodePlan, Plan
 from kubeling.cluster.compat.nearest import Warn
 from kubeling.cluster.container import lifecycle as containers
@@ -44,6 +44,7 @@ from kubeling.cluster.settings.sandbox import has_sandbox
 TAINT = {'key': ROLE, 'effect': 'NoSchedule'}
 FIELDS = {
     '--publish': 'extraPortMappings',
+    '--tls-san': 'apiServer.certSANs',
     '--mount': 'extraMounts',
     '--port-base': 'networking.apiServerPort',
     '--ip-family': 'networking.ipFamily',
@@ -61,14 +62,15 @@ def settings_of(plan: Plan, warn: Warn, sandbox: str = 'auto', *, in_container: 
             given = systems.adapted(given, given.values, lambda text: warn(text.strip('! .')))
         warn('simulated nodes do not get the names, labels and taints of the configuration')
         return given.without('node_names') | override(pod_network=PRIVATE)
+    given |= override(is_kind=True)
     if given.values.published and not in_container:
         given |= override(published=tuple(_allowed_port(text, warn) for text in given.values.published))
     if in_container or has_sandbox(override(sandbox=sandbox).values):
-        for source in mounts.missing_sources(given.values.mounts):
+        for source in mounts.missing_sources(given.values.all_mounts):
             trap = '; variables are not expanded' if '$' in source else ''
             warn(f'extraMounts: {source} does not exist, and is created as an empty directory{trap}')
         return given | override(pod_network=PRIVATE)
-    if given.values.mounts:
+    if given.values.all_mounts:
         raise ClusterError('extraMounts need user namespaces, which this machine refuses; see `kctl help install`.')
     if 'ip_family' in given:
         raise ClusterError(
@@ -76,6 +78,15 @@ def settings_of(plan: Plan, warn: Warn, sandbox: str = 'auto', *, in_container: 
         )
     warn('this machine refuses user namespaces, so pods get loopback addresses; see `kctl help install`')
     return given.without('pod_range', 'service_range') | override(pod_network=LOOPBACK)
+
+
+def combined(options: Overrides, planned: Overrides) -> Overrides:
+    """The settings of the configuration with those of the user's options, whose mirrors are tried first."""
+    registries = override(
+        registry_mirrors=options.values.registry_mirrors + planned.values.registry_mirrors,
+        insecure_registries=options.values.insecure_registries + planned.values.insecure_registries,
+    )
+    return options | planned | registries
 
 
 def _allowed_port(text: str, warn: Warn) -> str:
@@ -105,13 +116,15 @@ def create(
         if not retain:
             cleanup.callback(removal.remove, data, env)
         with _in_kinds_words(retain=retain):
-            for source in mounts.missing_sources(given.values.mounts):
+            for source in mounts.missing_sources(given.values.all_mounts):
                 os.makedirs(source, exist_ok=True)
             layout = preparation.layout_for(data, given, env)
             release.leave(layout, requested, env, new=True)
             movable = 'port_base' not in given
             with launch.launched(layout, env, held, progress.say, owner=None, movable=movable) as (layout, reports):
                 asyncio.run(_finish(layout, plan, reports, env, progress))
+                if layout.settings.is_kind:
+                    clusters.introduce(layout, env)
         cleanup.pop_all()
     return layout
 
@@ -123,7 +136,7 @@ def create_in(engine: Engine, data: Path, plan: Plan, request: StartRequest, env
     with contextlib.ExitStack() as cleanup, _in_kinds_words(retain=retain):
         if not retain:
             cleanup.callback(clusters.delete, data, env)
-        for source in mounts.missing_sources(request.given.values.mounts):
+        for source in mounts.missing_sources(request.given.values.all_mounts):
             os.makedirs(source, exist_ok=True)
         layout = containers.start(engine, data, request, env, progress.say).layout
         asyncio.run(_prepare_for_pods(layout, plan, env, progress))
@@ -140,7 +153,7 @@ def _require_new(data: Path, env: Env) -> None:
 def _in_kinds_words(*, retain: bool) -> Iterator[None]:
     try:
         yield
-    except* ClusterError as e:
+    except* (ClusterError, ClientError) as e:
         text = re.sub(r", or [\w ]+ with --\w+ ''", '', str(causes(e)[0]))
         text = re.sub('|'.join(FIELDS), lambda option: FIELDS[option[0]], text)
         raise ClusterError(text if retain else re.sub(r'; see /.*', '; --retain keeps the logs.', text)) from e
@@ -156,7 +169,10 @@ async def _prepare_for_pods(layout: Layout, plan: Plan, env: Env, progress: Prog
         for node in plan.nodes[: layout.settings.nodes]:  # simulated nodes have other names
             while not await _mark(client, node):
                 pass
-        await Watcher(client, progress).until('the default ServiceAccount', SERVICEACCOUNTS, bool, namespace='default')
+        watcher = Watcher(client, progress)
+        if layout.settings.is_kind:
+            await system.install(watcher, layout, plan.absent_workloads)
+        await watcher.until('the default ServiceAccount', SERVICEACCOUNTS, bool, namespace='default')
 
 
 async def _mark(client: Client, node: NodePlan) -> bool:

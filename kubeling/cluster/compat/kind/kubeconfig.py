@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from functools import partial
 from pathlib import Path
 
 from kclient.kubefile import SECTIONS
 from kcore.env import Env
-from kcore.meta.objects import Obj
+from kcore.ip import join_address
+from kcore.meta.objects import Obj, get_path
 from kubeling.cluster.access import merging
 from kubeling.cluster.access.user_kubeconfig import of_cluster
 from kubeling.cluster.compat.kind import clusters
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.layout import KIND_API_PORT, Layout
 from kubeling.files import git_warning
 
 MARK = 'kubeling.dev/kind'
@@ -24,9 +26,18 @@ def context(data: Path) -> str:
     return f'kind-{data.name}'
 
 
-def document(layout: Layout, env: Env) -> Obj:
-    """The cluster's kubeconfig, with the credentials inline. Raises ClusterError."""
+def internal_url(layout: Layout) -> str:
+    """The address of the API for pods: kind's own where the first node has a network, and else the Service."""
+    if layout.settings.is_kind and layout.settings.is_private:
+        return f'https://{layout.node_name(1)}:{KIND_API_PORT}'
+    return f'https://{join_address(layout.kubernetes_service_ip, 443)}'
+
+
+def document(layout: Layout, env: Env, *, internal: bool = False) -> Obj:
+    """The cluster's kubeconfig, with the credentials inline. internal: it is for pods. Raises ClusterError."""
     own = of_cluster(layout, env)
+    if internal:
+        own['clusters'][0]['cluster']['server'] = internal_url(layout)
     name = context(layout.data)
     mark = {'name': MARK, 'extension': {'data': str(layout.data)}}
     return {
@@ -52,11 +63,18 @@ def target(given: str) -> Path:
 def check(path: Path, data: Path, env: Env) -> None:
     """Raise ClusterError if the file is unusable, or if another cluster has the name in it."""
     _require_free(path, data, env, merging.read(path, env))
+    folder = next(folder for folder in path.parents if os.path.exists(folder))
+    if path != Path(os.devnull) and not (folder.is_dir() and os.access(folder, os.W_OK)):
+        raise ClusterError(f'{path} cannot be written in {folder}; name another file with --kubeconfig.')
 
 
 def _require_free(path: Path, data: Path, env: Env, found: Obj) -> None:
     name = context(data)
-    if any(merging.entry(found, section, name) for section in SECTIONS):
+    # Scripts prepare a context that leads to no cluster. Replacing that loses nothing.
+    behind_context = get_path(merging.entry(found, 'contexts', name), 'context.cluster') or name
+    if merging.entry(found, 'users', name) or any(
+        merging.entry(found, 'clusters', one) for one in (name, behind_context)
+    ):
         owner = _owner(found, name)
         if owner is None or (owner != data and clusters.exists(owner, env)):
             raise ClusterError(
@@ -65,9 +83,10 @@ def _require_free(path: Path, data: Path, env: Env, found: Obj) -> None:
             )
 
 
-def merge(path: Path, layout: Layout, env: Env) -> None:
+def merge(path: Path, layout: Layout, env: Env, *, internal: bool = False) -> None:
     """Add the cluster to a file, and make it the current context. Raises ClusterError, OSError."""
-    merging.add(path, document(layout, env), context(layout.data), partial(_require_free, path, layout.data, env), env)
+    entries = document(layout, env, internal=internal)
+    merging.add(path, entries, context(layout.data), partial(_require_free, path, layout.data, env), env)
     for warning in git_warning(path, "an administrator's key"):
         print(warning, file=sys.stderr)
 

@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-import re
+import functools
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from kcore import goyaml
 from kcore.contracts.private import Published
 from kcore.meta import names
-from kubeling.cluster.compat import nearest
-from kubeling.cluster.compat.kind import mounts
+from kubeling.cluster.compat.kind import clusters, kubeadm
 from kubeling.cluster.compat.kind.config import CONTROL_PLANE, Config, Networking, Node
+from kubeling.cluster.compat.kind.containerd import Registries
+from kubeling.cluster.compat.kind.mounts import Mounts
+from kubeling.cluster.compat.kind.patches import as_text
+from kubeling.cluster.compat.kind.releases import release_of
 from kubeling.cluster.compat.nearest import Warn
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.settings.layout import LOCALHOST, PORTS
+from kubeling.cluster.settings.layout import LOCALHOST, PORTS, Layout
 from kubeling.cluster.settings.model import SETTINGS
 from kubeling.cluster.settings.overrides import Overrides, override
 
 ROLE = f'node-role.kubernetes.io/{CONTROL_PLANE}'
 NO_BALANCERS = 'node.kubernetes.io/exclude-from-external-load-balancers'
-_TAG = re.compile(r'[^@]*:v?1\.(\d{1,3})\b[^/]*')
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,88 +37,77 @@ class Plan:
     nodes: list[NodePlan]
     release: str | None
     settings: Overrides
+    gates: Sequence[str] = ()
+    apis: Sequence[str] = ()
+    absent_workloads: Sequence[str] = ()
+    """The workloads of `system` that kind would not install."""
 
 
 def plan(config: Config, name: str, image: str, warn: Warn) -> Plan:
-    """Plan the cluster `name`. `image` replaces the images of the nodes. Raises ClusterError."""
-    nodes = config.nodes or [Node()]
-    if all(node.role != CONTROL_PLANE for node in nodes):
+    """Plan the cluster `name`. `image` replaces the images of the nodes. Raises ClusterError, CommandError."""
+    warn = functools.cache(warn)  # a patch for all nodes gets its warnings once
+    nodes = sorted(config.nodes or [Node()], key=lambda node: node.role != CONTROL_PLANE)
+    if nodes[0].role != CONTROL_PLANE:
         raise ClusterError(f'nodes: there must be at least one {CONTROL_PLANE} node.')
-    if config.containerd_config_patches or config.containerd_json_patches:
-        warn('containerdConfigPatches are ignored; see --registry, --registry-mirror and --insecure-registry')
-    if config.kubeadm_json_patches or any(node.kubeadm_json_patches for node in nodes):
-        warn('kubeadmConfigPatchesJSON6902 are ignored: there is no kubeadm')
-    settings = override(published=_published(nodes, warn), mounts=mounts.plan(nodes, warn))
-    settings |= _network(config.networking, warn)
-    release = _release([image] if image else [node.image for node in nodes], warn)
-    return Plan(list(_nodes(config, nodes, name, warn)), release, settings)
+    mounts = Mounts(nodes, warn)
+    wishes = kubeadm.Reader(config, nodes, mounts, Layout(clusters.data_of(name)), warn).read()
+    settings = Registries(warn).read(config, mounts)
+    mounts.warn_of_unused(warn)
+    shared_mounts, own_mounts = _shared_and_own(mounts.as_options())
+    shared_flags, own_flags = _shared_and_own([node.flags for node in wishes.nodes])
+    settings |= override(
+        published=_published(nodes, warn),
+        mounts=shared_mounts,
+        node_mounts=own_mounts,
+        component_flags=(*wishes.flags, *(f'node={flag}' for flag in shared_flags), *own_flags),
+        cluster_domain=wishes.domain,
+        tls_sans=wishes.tls_sans,
+    )
+    settings = Overrides({setting: value for setting, value in settings.by_name.items() if value})
+    network = config.networking
+    subnets = {
+        'pod_subnet': wishes.pod_subnet or network.pod_subnet,
+        'service_subnet': wishes.service_subnet or network.service_subnet,
+    }
+    settings |= _network(network.model_copy(update=subnets), warn)
+    absent = {'kindnet': network.disable_default_cni, 'kube-proxy': network.kube_proxy_mode == 'none'}
+    return Plan(
+        list(_nodes(config, zip(nodes, wishes.nodes, strict=True), name)),
+        wishes.release or release_of([image] if image else [node.image for node in nodes], warn),
+        settings,
+        gates=_switches(config.feature_gates, wishes.gates),
+        apis=_switches(config.runtime_config, wishes.apis),
+        absent_workloads=[workload for workload, is_absent in absent.items() if is_absent],
+    )
 
 
-def _nodes(config: Config, nodes: Sequence[Node], cluster: str, warn: Warn) -> Iterator[NodePlan]:
+def _switches(configured: Mapping[str, object], patched: Sequence[str]) -> list[str]:
+    """Gates or APIs as `NAME=STATE`. Of those with one name the last counts."""
+    texts = [*(f'{name}={as_text(state)}' for name, state in configured.items()), *patched]
+    return list({text.partition('=')[0]: text for text in texts}.values())
+
+
+def _shared_and_own(of_nodes: Sequence[Sequence[str]]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The entries that all nodes have, which a later node gets too, and the others as `node-N=ENTRY`."""
+    shared = tuple(entry for entry in of_nodes[0] if all(entry in entries for entries in of_nodes))
+    own = (f'node-{n}={entry}' for n, entries in enumerate(of_nodes, 1) for entry in entries if entry not in shared)
+    return shared, tuple(own)
+
+
+def _nodes(config: Config, nodes: Iterable[tuple[Node, kubeadm.NodeWishes]], cluster: str) -> Iterator[NodePlan]:
     counts: Counter[str] = Counter()
-    shared = _patched_labels(config.kubeadm_config_patches, warn)
-    for index, node in enumerate(nodes):
+    for node, wishes in nodes:
         counts[node.role] += 1
         name = f'{cluster}-{node.role}{counts[node.role] if counts[node.role] > 1 else ""}'
-        step = 'InitConfiguration' if name == f'{cluster}-{CONTROL_PLANE}' else 'JoinConfiguration'
-        own = _patched_labels(node.kubeadm_config_patches, warn)
-        labels = node.labels | shared.get(step, {}) | own.get(step, {})
+        labels = node.labels | wishes.labels
         for what, complaint in names.labels(labels):
-            raise ClusterError(f'nodes[{index}].labels: {what!r}: {complaint}.')
+            raise ClusterError(f'nodes[{(config.nodes or [node]).index(node)}].labels: {what!r}: {complaint}.')
         complaints = names.dns_subdomain(name) or names.label_value(name)
         if complaints:
             raise ClusterError(f'{name} cannot be the name of a node: {complaints[0]}.')
-        is_tainted = node.role == CONTROL_PLANE and len(nodes) > 1
-        marks = [*([ROLE] if node.role == CONTROL_PLANE else ()), *([NO_BALANCERS] if is_tainted else ())]
-        yield NodePlan(name, labels | dict.fromkeys(marks, ''), is_tainted)
-
-
-def _patched_labels(patches: Sequence[str], warn: Warn) -> dict[str, dict[str, str]]:
-    """The kubelet's `node-labels` by the kind of patch. kind's guide to ingress sets a label this way."""
-    found: dict[str, dict[str, str]] = {}
-    for text in patches:
-        try:
-            patch = goyaml.load_settings(text)
-        except goyaml.ERRORS as e:
-            raise ClusterError(f'{goyaml.complaint(e, "kubeadmConfigPatches")}.') from None
-        if not isinstance(patch, dict):
-            raise ClusterError('kubeadmConfigPatches: each patch must be a map.')
-        kind = str(patch.pop('kind', 'a patch'))
-        for field, value in _leaves({key: value for key, value in patch.items() if key != 'apiVersion'}):
-            if field == 'nodeRegistration.kubeletExtraArgs.node-labels':
-                pairs = (pair.strip().partition('=') for pair in str(value).split(',') if pair.strip())
-                found[kind] = {key: label for key, _, label in pairs}
-            else:
-                warn(f'kubeadmConfigPatches: {field} of {kind} is ignored: there is no kubeadm')
-    return found
-
-
-def _leaves(tree: dict[Any, Any], depth: int = 3) -> Iterator[tuple[str, Any]]:
-    """The values of a patch by their paths. kubeadm's v1beta4 has lists of names and values in place of maps."""
-    for key, value in tree.items():
-        below = value
-        if isinstance(value, list) and value and all(isinstance(item, dict) and 'name' in item for item in value):
-            below = {str(item['name']): item.get('value', '') for item in value}
-        if isinstance(below, dict) and depth > 1:
-            yield from ((f'{key}.{path}', leaf) for path, leaf in _leaves(below, depth - 1))
-        else:
-            yield str(key), value
-
-
-def _release(images: Sequence[str], warn: Warn) -> str | None:
-    asked: dict[int, str] = {}
-    for image in filter(None, images):
-        found = _TAG.fullmatch(image)
-        if found:
-            asked.setdefault(int(found[1]), image)
-        else:
-            warn(f'the image {image} is ignored: its tag names no release of Kubernetes')
-    if not asked:
-        return None
-    minor = max(asked)
-    if len(asked) > 1:
-        warn(f'the images name several releases; all nodes get that of {asked[minor]}')
-    return nearest.release(minor, f'the image {asked[minor]}', warn)
+        is_reserved = node.role == CONTROL_PLANE and len(config.nodes) > 1
+        marks = [*([ROLE] if node.role == CONTROL_PLANE else ()), *([NO_BALANCERS] if is_reserved else ())]
+        yield NodePlan(name, labels | dict.fromkeys(marks, ''), is_reserved and not wishes.has_own_taints)
 
 
 def _published(nodes: Sequence[Node], warn: Warn) -> tuple[str, ...]:

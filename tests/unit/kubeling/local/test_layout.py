@@ -285,6 +285,8 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'devices': ('gpu=2',)},
         {'registry': True, 'registry_port': 5001, 'node_names': ('kind-control-plane',)},
         {'single_process': True},
+        {'is_kind': True, 'component_flags': ('node=pods=9',), 'cluster_domain': 'c.test'}
+        | {'node_mounts': ('node-1=/c:/d',), 'registry_logins': '{}'},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))

@@ -1,0 +1,157 @@
+"""What a configuration's patches for kubeadm ask of the cluster and its nodes. Every other field gets a warning."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import PurePosixPath
+
+from kcore.meta import names
+from kcore.meta.objects import Obj
+from kcore.meta.patch.merge import merge_patch
+from kcore.tasks import BadSetting
+from kubeling.cluster.compat import apiserver
+from kubeling.cluster.compat.flags import Flags
+from kubeling.cluster.compat.kind import components, patches
+from kubeling.cluster.compat.kind.config import Config, Node
+from kubeling.cluster.compat.kind.mounts import Mounts, through
+from kubeling.cluster.compat.kind.patches import CLUSTER, INIT, JOIN, KUBELET, SOURCE, Fields
+from kubeling.cluster.compat.nearest import Warn
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings import values
+from kubeling.cluster.settings.layout import Layout
+
+PKI = PurePosixPath('/etc/kubernetes/pki')
+PKI_FILES = {'ca.crt': 'ca.crt', 'front-proxy-ca.crt': 'front-proxy-ca.crt', 'sa.key': 'sa.key', 'sa.pub': 'sa.key'}
+"""The files that kubeadm makes in PKI, each with the one that has its content in the cluster's own directory."""
+_KUBELET_FLAGS = 'nodeRegistration.kubeletExtraArgs'
+
+
+@dataclass(frozen=True, slots=True)
+class NodeWishes:
+    labels: dict[str, str]
+    flags: list[str]
+    has_own_taints: bool
+    """Whether the patches replace the taint that kubeadm gives a control-plane node."""
+
+
+@dataclass(slots=True)
+class Wishes:
+    nodes: list[NodeWishes] = field(default_factory=list)
+    flags: list[str] = field(default_factory=list)
+    """The flags of the control plane, in the form of `component_flags`."""
+    gates: list[str] = field(default_factory=list)
+    apis: list[str] = field(default_factory=list)
+    release: str = ''
+    domain: str = ''
+    pod_subnet: str = ''
+    service_subnet: str = ''
+    tls_sans: tuple[str, ...] = ()
+
+
+class Reader:
+    """Reads the patches of one configuration. The first of the nodes is the one that kubeadm initialises."""
+
+    def __init__(self, config: Config, nodes: Sequence[Node], mounts: Mounts, layout: Layout, warn: Warn) -> None:
+        self._config = config
+        self._nodes = nodes
+        self._mounts = mounts
+        self._layout = layout
+        self._warn = warn
+        self._wishes = Wishes()
+
+    def read(self) -> Wishes:
+        """Raises ClusterError."""
+        shared = patches.merged(self._config, warn=self._warn)
+        of_nodes = [patches.merged(self._config, node, warn=self._warn) for node in self._nodes]
+        first = of_nodes[0]
+        for index, documents in enumerate(of_nodes):
+            step = JOIN if index else INIT
+            kubelet = first[KUBELET]  # kubeadm hands that of the first node to all
+            if documents[KUBELET] != shared[KUBELET]:
+                kubelet = merge_patch(kubelet, documents[KUBELET])
+            self._read_node(index, Fields(step, documents[step]), Fields(KUBELET, kubelet))
+            for kind, document in documents.items():
+                if kind not in (CLUSTER, INIT, JOIN, KUBELET):
+                    Fields(kind, document).warn_of_rest(self._warn)
+                elif kind not in (step, KUBELET) and document not in (shared[kind], first[CLUSTER]):
+                    Fields(kind, document).warn_of_rest(self._warn, 'kubeadm does not read it on that node')
+        self._read_cluster(Fields(CLUSTER, first[CLUSTER]))
+        return self._wishes
+
+    @contextlib.contextmanager
+    def _flags(self, fields: Fields, path: str) -> Iterator[tuple[Flags, Warn]]:
+        """Yield a component's flags, and a function that warns of one. Those that the block leaves get a warning."""
+        flags = fields.flags(path)
+        self._wishes.gates += [gate.removeprefix('kube:') for gate in flags.many('feature-gates')]
+        place = f'{SOURCE}: {"the kubelet" if path == _KUBELET_FLAGS else path}'
+        try:
+            yield flags, lambda text: self._warn(f'{place}: {text}')
+        except BadSetting as e:
+            raise ClusterError(f'{place}: {e}.') from None
+        for name in flags.left:
+            self._warn(f'{fields.place(f"{path}.{name}")} is ignored: Kubeling has no such setting')
+
+    def _read_cluster(self, fields: Fields) -> None:
+        wishes = self._wishes
+        wishes.domain = fields.text('networking.dnsDomain').removesuffix('.') or wishes.domain
+        for complaint in names.dns_subdomain(wishes.domain) if wishes.domain else ():
+            raise ClusterError(f'{SOURCE}: the domain {wishes.domain!r}: {complaint}.')
+        wishes.tls_sans = tuple(fields.items('apiServer.certSANs', str) or ())
+        with self._flags(fields, 'apiServer.extraArgs') as (flags, warn):
+            wishes.apis = flags.many('runtime-config')
+            wishes.release = apiserver.release(flags, warn)
+            wishes.service_subnet = flags.one('service-cluster-ip-range', fields.text('networking.serviceSubnet'))
+            if wishes.domain:
+                flags.left.setdefault('service-account-issuer', [f'https://kubernetes.default.svc.{wishes.domain}'])
+            locate = self._locator(fields, 'apiServer')
+            of_api = components.of_api_server(flags, locate, str(self._layout.log('audit')), warn)
+        with self._flags(fields, 'controllerManager.extraArgs') as (flags, warn):
+            wishes.pod_subnet = flags.one('cluster-cidr', fields.text('networking.podSubnet'))
+            of_manager = components.of_controller_manager(flags)
+        with self._flags(fields, 'scheduler.extraArgs') as (flags, warn):
+            of_manager += components.of_scheduler(flags, self._locator(fields, 'scheduler'), warn)
+        wishes.flags = [f'api={flag}' for flag in of_api] + [f'manager={flag}' for flag in of_manager]
+        fields.warn_of_rest(self._warn)
+
+    def _locator(self, fields: Fields, component: str) -> components.Locate:
+        """Follows a path through the component's `extraVolumes` and the first node's `extraMounts`."""
+        volumes = fields.items(f'{component}.extraVolumes', dict) or ()
+        sources = {str(volume.get('mountPath')): str(volume.get('hostPath')) for volume in volumes}
+
+        def locate(path: str) -> str | None:
+            on_node = PurePosixPath(through(sources, path) or path)
+            if on_node.parent == PKI and on_node.name in PKI_FILES:
+                return str(self._layout.pki / PKI_FILES[on_node.name])
+            return self._mounts.use(0, str(on_node))
+
+        return locate
+
+    def _read_node(self, index: int, registration: Fields, kubelet: Fields) -> None:
+        wishes = self._wishes
+        wishes.gates += [f'{gate}={patches.as_text(on)}' for gate, on in kubelet.below('featureGates').items()]
+        own_taints = registration.items('nodeRegistration.taints', dict)
+        taints = [*(own_taints or ()), *(kubelet.items('registerWithTaints', dict) or ())]
+        with self._flags(registration, _KUBELET_FLAGS) as (flags, warn):
+            wishes.domain = flags.one('cluster-domain', kubelet.text('clusterDomain')) or wishes.domain
+            labels = {key: value for key, _, value in (pair.partition('=') for pair in flags.many('node-labels'))}
+            found = components.of_kubelet(kubelet, flags, partial(self._mounts.use, index), warn)
+            found += _taint_flags([*map(_as_flag, taints), *flags.many('register-with-taints')])
+        wishes.nodes.append(NodeWishes(labels, found, own_taints is not None))
+        registration.warn_of_rest(self._warn)
+        kubelet.warn_of_rest(self._warn)
+
+
+def _as_flag(taint: Obj) -> str:
+    value = f'={patches.as_text(taint["value"])}' if taint.get('value') else ''
+    return f'{taint.get("key", "")}{value}:{taint.get("effect", "")}'
+
+
+def _taint_flags(taints: Sequence[str]) -> list[str]:
+    try:
+        checked = values.taints(tuple(dict.fromkeys(taints)))
+    except ValueError as e:
+        raise BadSetting(f'taints: {e}') from None
+    return [f'register-with-taints={",".join(checked)}'] if checked else []

@@ -1,0 +1,176 @@
+"""The patches and mounts of kind's configuration, as far as the settings with which the components start."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from kapi.config import ApiConfig
+from kcontrol.config import ControlConfig
+from knode.node.config import NodeConfig
+from kubeling.cluster.compat.kind import clusters, create
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.lifecycle.preparation import layout_for
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import ClusterSettings
+from kubeling.cluster.settings.overrides import override
+from tests.support.kubeling.kind import ENV, planned
+
+EVERYTHING = """
+featureGates: {A: true, B: true}
+networking: {serviceSubnet: 10.1.0.0/16}
+kubeadmConfigPatches:
+- |
+  kind: ClusterConfiguration
+  metadata: {name: config}
+  networking: {serviceSubnet: 10.0.0.0/16, podSubnet: 10.2.0.0/16, dnsDomain: c7.test}
+  apiServer:
+    certSANs: [api.test]
+    extraVolumes: [{name: a, hostPath: /etc/kubernetes/own, mountPath: /inner}]
+    extraArgs:
+    - {name: audit-policy-file, value: /inner/policy.yaml}
+    - {name: audit-log-path, value: /inner/audit.log}
+    - {name: service-account-signing-key-file, value: /etc/kubernetes/pki/sa.key}
+    - {name: oidc-required-claim, value: "a=b,c"}
+    - {name: oidc-required-claim, value: d=e}
+    - {name: anonymous-auth, value: "false"}
+    - {name: feature-gates, value: B=false}
+  controllerManager: {extraArgs: {node-monitor-grace-period: 1m30s}}
+  scheduler: {extraArgs: {config: /etc/kubernetes/own/scheduler.yaml}}
+  ---
+  kind: KubeletConfiguration
+  maxPods: 20
+  evictionHard: {memory.available: 1Gi, nodefs.available: 0%}
+  maxParallelImagePulls: 3
+  readOnlyPort: 10255
+  syncFrequency: 0s
+kubeadmConfigPatchesJSON6902:
+- kind: ClusterConfiguration
+  patch: |
+    - {op: add, path: /apiServer/certSANs/-, value: other.test}
+    - {op: add, path: /apiServer/extraArgs/-, value: {name: service-node-port-range, value: 80-90}}
+nodes:
+- role: worker
+  extraMounts: [{hostPath: /two, containerPath: /data}]
+  kubeadmConfigPatches:
+  - |
+    kind: JoinConfiguration
+    nodeRegistration: {taints: [{key: a, value: b, effect: NoSchedule}], kubeletExtraArgs: {max-pods: "30"}}
+- extraMounts: [{hostPath: /files, containerPath: /etc/kubernetes/own}, {hostPath: /one, containerPath: /data}]
+  kubeadmConfigPatches: ["{kind: InitConfiguration, nodeRegistration: {taints: []}}"]
+"""
+REGISTRIES = """
+containerdConfigPatches:
+- |
+  [plugins."io.containerd.grpc.v1.cri".registry]
+  config_path = "/etc/containerd/own"
+  mirrors."a.test:5000".endpoint = ["http://a.test:5000", "b.test/v2/cache/"]
+  configs."b.test" = {auth = {username = "me", password = "secret"}, tls = {insecure_skip_verify = true}}
+nodes:
+- extraMounts:
+  - {hostPath: hosts, containerPath: /etc/containerd/own}
+  - {hostPath: logins, containerPath: /var/lib/kubelet/config.json}
+"""
+
+
+def patched(patch: str, role: str = 'control-plane'):
+    nodes = [{'role': role, 'kubeadmConfigPatches': [patch]}, {}]
+    return planned(f'nodes: {json.dumps(nodes)}')
+
+
+def test_patches_reach_the_components(tmp_path):
+    found, warnings = planned(EVERYTHING)
+    assert warnings == []
+    assert found.gates == ['A=true', 'B=false']
+    assert [(node.name, node.is_tainted) for node in found.nodes] == [('k-control-plane', False), ('k-worker', False)]
+    layout = Layout(tmp_path).changed(found.settings | override(pod_network='private', stores=1, managers=1))
+    layout = layout.changed(override(image_sources=('catalogue',)))
+    assert layout.settings.tls_sans == ('api.test', 'other.test')
+    _, *components = Plan(layout, ENV).components()
+    models = zip((ApiConfig, ControlConfig, NodeConfig, NodeConfig), components, strict=True)
+    api, manager, first, worker = (model.load(component.flags, prog=component.name) for model, component in models)
+    assert (api.service_cidr, api.node_port_min, api.node_port_max) == ('10.0.0.0/16', 80, 90)
+    assert (api.audit_policy_file, api.audit_log_path) == (Path('/files/policy.yaml'), Path('/files/audit.log'))
+    assert api.service_account_signing_key_file == clusters.data_of('k') / 'pki/sa.key'
+    assert api.service_account_issuer == 'https://kubernetes.default.svc.c7.test'
+    assert (api.oidc_required_claim, api.anonymous_auth) == (('a=b,c', 'd=e'), False)
+    assert (manager.node_monitor_grace_period_s, manager.scheduler_config) == (90, Path('/files/scheduler.yaml'))
+    assert manager.cluster_domain == 'c7.test'
+    assert first.expects_images
+    assert (first.pods, first.node_mounts) == (20, ('/files:/etc/kubernetes/own', '/one:/data'))
+    assert (worker.pods, worker.node_mounts, worker.register_with_taints) == (30, ('/two:/data',), ('a=b:NoSchedule',))
+    assert (worker.eviction_hard, worker.max_parallel_image_pulls) == ('memory.available<1Gi', 3)
+    assert (worker.cluster_domain, worker.read_only_listen) == ('c7.test', f'{layout.node_address(2)}:10255')
+
+
+def test_mirrors_and_logins_come_from_patches_and_mounted_files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path('hosts/c.test').mkdir(parents=True)
+    Path('hosts/c.test/hosts.toml').write_text('[host."https://d.test"]\nskip_verify = true\nheader = {}')
+    Path('logins').write_text('{"auths": {"d.test": {"auth": "YTpi"}}}')
+    found, [warning] = planned(REGISTRIES)
+    assert 'hosts.toml: header is ignored' in warning
+    settings = create.combined(override(registry_mirrors=('https://mine.test',)), found.settings).values
+    assert settings.registry_mirrors == (
+        'https://mine.test',
+        'a.test:5000=http://a.test:5000',
+        'a.test:5000=https://b.test/cache',
+        'c.test=https://d.test',
+    )
+    assert settings.insecure_registries == ('a.test:5000', 'b.test', 'd.test')
+    logins = json.loads(settings.registry_logins)['auths']
+    assert logins == {'b.test': {'username': 'me', 'password': 'secret'}, 'd.test': {'auth': 'YTpi'}}
+
+
+@pytest.mark.parametrize(
+    ('patch', 'named'),
+    [
+        ('{kind: ClusterConfiguration, etcd: {local: {dataDir: /a}}}', 'etcd.local.dataDir of ClusterConfiguration'),
+        ('{kind: ClusterConfiguration, scheduler: {extraArgs: {v: 3}}}', 'scheduler.extraArgs.v of'),
+        ('{kind: ClusterConfiguration, apiServer: {extraArgs: {tls-cert-file: /a}}}', '--tls-cert-file is ignored'),
+        ('{kind: ClusterConfiguration, apiServer: {extraArgs: {token-auth-file: /a}}}', '/a is ignored: no extraM'),
+        ('{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-log-path: /a}}}', 'k/logs/audit.log'),
+        ('{kind: KubeletConfiguration, systemReserved: {cpu: 1}}', 'systemReserved.cpu of KubeletConfiguration'),
+        ('{kind: JoinConfiguration, nodeRegistration: {name: a}}', 'does not read it on that node'),
+        ('{kind: KubeProxyConfiguration, mode: ipvs}', 'mode of KubeProxyConfiguration'),
+    ],
+)
+def test_a_field_without_effect_is_named_once(patch, named):
+    [warning] = patched(patch)[1]
+    assert named in warning
+
+
+@pytest.mark.parametrize(
+    ('patch', 'said'),
+    [
+        ('{kind: KubeletConfiguration, maxPods: many}', 'the kubelet: .*pods: .*valid integer'),
+        ('{kind: KubeletConfiguration, syncFrequency: 5}', 'the kubelet: syncFrequency: '),
+        ('{kind: InitConfiguration, nodeRegistration: {taints: [a]}}', 'taints of InitConfiguration must be a list'),
+        ('{kind: InitConfiguration, nodeRegistration: {taints: [{key: a}]}}', 'must end with :NoSchedule'),
+        ('{kind: ClusterConfiguration, networking: {dnsDomain: a b}}', "the domain 'a b'"),
+        ('{kind: ClusterConfiguration, apiServer: {extraArgs: {event-ttl: x}}}', 'apiServer.extraArgs: --event-ttl'),
+    ],
+)
+def test_a_wrong_value_is_refused_before_anything_starts(patch, said):
+    with pytest.raises(ClusterError, match=said):
+        patched(patch)
+
+
+@pytest.mark.parametrize('name', ['docker.io/kindest/node', 'kindest/node:v1.35.0'])
+def test_a_digest_selects_its_release(name):
+    found, warnings = planned('', f'{name}@sha256:7416a61b42b1662ca6ca89f02028ac133a309a2a30ba309614e8ec94d976dc5a')
+    assert (found.release, warnings) == ('1.34', [])
+
+
+def test_the_file_may_have_the_numbers_and_gaps_that_go_takes():
+    found, _ = planned('featureGates: {A: , B: yes}\nnodes: [~, {}]\nnetworking: {apiServerPort: 0x2003}')
+    assert (found.gates, len(found.nodes), found.settings.values.port_base) == (['A=false', 'B=true'], 1, 0x2000)
+
+
+def test_further_nodes_are_named_as_workers(tmp_path):
+    Layout(tmp_path, ClusterSettings(is_kind=True, nodes=1, node_names=('k-control-plane',))).save(ENV)
+    grown = layout_for(tmp_path, override(nodes=3), ENV)
+    assert grown.settings.node_names == ('k-control-plane', 'k-worker', 'k-worker2')
