@@ -37,7 +37,13 @@ class Frontend:
             'apiVersion': 'v1',
             'kind': 'Service',
             'metadata': merge_patch(metadata, {'labels': LABELS}),
-            'spec': {'type': 'LoadBalancer', 'allocateLoadBalancerNodePorts': False, 'ports': numbered, **spec},
+            'spec': {
+                'type': 'LoadBalancer',
+                'allocateLoadBalancerNodePorts': False,
+                'ipFamilyPolicy': 'PreferDualStack',
+                'ports': numbered,
+                **spec,
+            },
         }
         self._plan = plan
         key = key_of(wanted)

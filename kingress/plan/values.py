@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from kcore.ip import ip_range
+from kcore.ip import ip_range, within
 from kingress.plan.model import WIRES
-from kingress.routing.table import Wire, within
+from kingress.routing.table import Wire
 
 
 def matching(pattern: str, text: str, what: str) -> re.Match[str]:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, TypeVar
 
-from kcore.ip import IPRange, ip_address
+from kcore.ip import IPRange, within
 from kingress.routing.certificates import Pair, ServerContext
 from kingress.routing.messages import NO_ORIGIN, Filter, Malformed, Origin, Request, Verifier, host_of
 from kingress.routing.patterns import Matcher, Pattern
@@ -195,11 +195,6 @@ def patterns(host: bytes, *, deep: bool = True) -> Iterator[bytes]:
 def most_specific(known: Mapping[bytes, T], host: bytes, *, deep: bool = True) -> T | None:
     """The value for the most specific name that matches a host."""
     return next((known[name] for name in patterns(host, deep=deep) if name in known), None)
-
-
-def within(address: str, networks: Networks) -> bool:
-    ip = ip_address(address)
-    return any(ip in network for network in networks)
 
 
 @dataclass

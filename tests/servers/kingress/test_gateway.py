@@ -70,6 +70,7 @@ def test_each_gateway_has_its_own_address_and_routes(lab: Lab):
 @covers('GatewayInfrastructure', 'GatewayInvalidParametersRef')
 def test_a_gateways_address_and_infrastructure_labels_reach_its_service(lab: Lab):
     gateway(lab, addresses=[{'value': f'{NET}.99'}], infrastructure={'labels': {'k': 'v'}, 'annotations': {'a': 'b'}})
+    assert lab.get(SERVICES, 'gw-kubeling')['spec']['ipFamilyPolicy'] == 'PreferDualStack'
     metadata = lab.get(SERVICES, 'gw-kubeling')['metadata']
     assert metadata['labels'].items() > {'k': 'v', f'{GROUP}/gateway-name': 'gw'}.items()
     assert (metadata['annotations'], fetch(address=f'{NET}.99').status) == ({'a': 'b'}, 404)
