@@ -29,7 +29,7 @@ SETTLE_S = 1_800.0
 """A step in which objects change for longer than this does not settle."""
 EXITS_MAX = 3
 BACKOFF_S = 10.0
-SLACK_S = 10.0
+SLACK_S = 60.0
 """How late the operator's timers may fire in a quiet cluster."""
 
 
