@@ -1,17 +1,18 @@
 """Kubeling's Python API. See `kctl help python-api`.
 
 `testing` runs a Kubernetes inside a test, `client` talks to any Kubernetes, `controller` declares and runs
-controllers, and `store` talks to the key-value store. All other modules and packages are internal.
+controllers, `finder` finds an operator's bugs, and `store` talks to the key-value store. All other modules and packages
+are internal.
 """
 
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-__all__ = ['__version__', 'client', 'controller', 'store', 'testing']
+__all__ = ['__version__', 'client', 'controller', 'finder', 'store', 'testing']
 
 if TYPE_CHECKING:
     from kcore import __version__
-    from kubeling import client, controller, store, testing
+    from kubeling import client, controller, finder, store, testing
 else:
 
     def __getattr__(name: str) -> object:
