@@ -157,7 +157,7 @@ class _Search:
         has_cause = any(record.problems for record in first.records)
         is_held_back = obstacle is not None and obstacle.verdict is not Verdict.NO_PROGRESS
         if first.refusals and (steps or not first.steps) and not (is_held_back or has_cause):
-            output = f'\nThe operator ran.{last_output(first.start)}' if 'calling webhook' in first.refusals[0] else ''
+            output = f'\nThe operator ran.{last_output(first.start)}' if 'webhook' in first.refusals[0] else ''
             raise UsageError(first.refusals[0] + output)
         self._obstacle = obstacle
         if obstacle and is_stuck and not any('ready' in script for script in setup.pods.values()):

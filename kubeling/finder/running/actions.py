@@ -36,6 +36,10 @@ async def _attempt(cluster: FinderCluster, action: Action) -> str:
     if action.verb == 'delete':
         await _delete(cluster, action)
         return ''
+    if action.verb != 'patch' and not await cluster.serves(action.body):
+        raise StepRefused(
+            f'it does not serve {action.body["kind"]} in {action.body["apiVersion"]}; add its CRD with -f'
+        )
     present = await cluster.list(action.target, namespace=namespace) if '/' in action.target else []
     if action.verb != 'patch' and any(map(deleting, present)):
         return f'{short(action.target)} is still being deleted'

@@ -62,7 +62,7 @@ class FinderCluster(Cluster):
 
     async def provide_namespace(self, name: str) -> None:
         if not await self.list(f'namespace/{name}'):
-            await self.apply({'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': name}})
+            await self._install([{'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': name}}], '')
 
     async def _install(self, objects: list[Obj], namespace: str) -> list[str]:
         remarks = []
