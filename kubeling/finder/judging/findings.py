@@ -53,7 +53,8 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
     further = list(dict.fromkeys(effect.text for effect in alarm.effects[1:] if effect not in traces[1:]))
     if len(further) > EFFECTS_MAX:
         further[EFFECTS_MAX:] = [f'and {len(further) - EFFECTS_MAX} more']
-    around_s = None if place is None or worst.severity is Severity.EXIT else events[place].time_s
+    is_exit = worst.severity is Severity.EXIT
+    around_s = None if place is None or is_exit else events[place].time_s
     return Finding(
         id=worst.id,
         severity=worst.severity,
@@ -62,7 +63,7 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
         trials=tuple(member.trial for member in group),
         first_difference=sentence,
         causes=tuple(faulted[index] for index in _causes(events, place, alarm.controls)),
-        log=_log(alarm.run, around_s),
+        log=_log(alarm.run.log if is_exit else _without_frames(alarm.run.log), around_s),
         undisturbed=_timeline(control, lacking)[:TIMELINE_MAX],
         faulted=faulted[:TIMELINE_MAX],
     )
@@ -133,10 +134,16 @@ def _timeline(events: Sequence[Event], differing: Sequence[int]) -> tuple[Entry,
     )
 
 
-def _log(run: Record, around_s: float | None) -> tuple[str, ...]:
+def _without_frames(log: Sequence[tuple[float, str]]) -> list[tuple[float, str]]:
+    """A log without Go's stack frames. Each has a line for its function, and an indented one for its file."""
+    files = {index for index, (_, text) in enumerate(log) if text.startswith('\t') and '.go:' in text}
+    return [line for index, line in enumerate(log) if not files & {index, index + 1}]
+
+
+def _log(log: Sequence[tuple[float, str]], around_s: float | None) -> tuple[str, ...]:
     """The operator's output until shortly after a time, or its end. A line that repeats is shown once."""
-    lines = [text for _, text in run.log]
+    lines = [text for _, text in log]
     if around_s is not None:
-        earlier = len([time_s for time_s, _ in run.log if time_s <= around_s])
+        earlier = len([time_s for time_s, _ in log if time_s <= around_s])
         del lines[earlier + LOG_LINES_AFTER :]
     return tuple(dict.fromkeys(lines))[-LOG_LINES_MAX:]

@@ -107,7 +107,8 @@ def _of_writes(step: int, record: Record, names: Names) -> Iterator[_Candidate]:
             faults.append((3, Fault(FaultKind.REFUSAL, text, write, HTTPStatus.TOO_MANY_REQUESTS)))
         delay = min(write.occurrence, 2) if event.change == 'update' else 0
         for rank, fault in faults:
-            yield _Candidate(rank + delay, RunPlan(step, (step,), fault))
+            is_final = is_last and fault.status == HTTPStatus.INTERNAL_SERVER_ERROR  # no later event may repair it
+            yield _Candidate(0 if is_final else rank + delay, RunPlan(step, (step,), fault))
 
 
 def _of_step(step: int, baseline: Baseline, watched: Collection[str]) -> Iterator[_Candidate]:

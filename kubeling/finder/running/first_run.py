@@ -85,7 +85,8 @@ async def run_first(
                 await chooser.follow(steps)
             else:
                 await chooser.derive(samples)
-            first.checkpoints.append(chooser.checkpoint())
+            if len(first.checkpoints) == len(first.steps):
+                first.checkpoints.append(chooser.checkpoint())
             return first
 
 
@@ -123,7 +124,11 @@ class _StepChooser:
             await self._add(derived.deletion(sample), first.remarks)
             await self._add(derived.creation(sample, again=True), first.remarks)
         for sample in chosen.values():
-            await self._delete_child(sample)
+            record = await self._delete_child(sample)
+            if record and not (record.writes or record.problems):  # a fault that restored the child would be no bug
+                first.records.pop()
+                first.remarks.append(f'The operator ignores "{first.steps.pop().title}", so that step has no faults.')
+                return
 
     async def _add(self, step: Step, refusals: list[str]) -> Record | None:
         if self._operator.is_cut:
@@ -161,10 +166,11 @@ class _StepChooser:
             name = short(target_of(sample))
             first.remarks.append(f'No step changes a {what} of {name}: those tried were refused or had no effect.')
 
-    async def _delete_child(self, sample: Obj) -> None:
+    async def _delete_child(self, sample: Obj) -> Record | None:
         state = self._operator.recorder.state
         own = {uid for uid, item in state.items() if item.creator == 'scenario' and item.key.name == name_of(sample)}
         children = [item.key for item in state.values() if own & set(item.owners) and item.key.resource in CHILDREN]
-        if children:
-            key = min(children, key=lambda key: CHILDREN.index(key.resource))
-            await self._add(derived.child_deletion(sample, key.resource, key.namespace), self._first.remarks)
+        if not children:
+            return None
+        key = min(children, key=lambda key: CHILDREN.index(key.resource))
+        return await self._add(derived.child_deletion(sample, key.resource, key.namespace), self._first.remarks)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -21,7 +22,7 @@ from kubeling.finder.running.recorder import Recorder
 from kubeling.testing import Process
 
 BATCH_S = 10
-"""How long a pod runs that is meant to finish, unless its script says so."""
+"""The least time for which a pod runs that is meant to finish, unless its script says so."""
 START_S = 200.0
 """The longest wait for a started operator to watch and to win its election. Leases of 137 s are common."""
 PRECONDITION_S = 120.0
@@ -156,7 +157,7 @@ class OperatorRun:
             await self._restart_if_due()
         for pod in list(recorder.batch_pods.values()):
             if not self._is_scripted_to_end(pod):
-                await self._script(pod, 'run-for', str(BATCH_S))
+                await self._script(pod, 'run-for', str(_batch_s(pod)))
         if self.is_disturbed() or not self.is_up:
             recorder.note_news()
 
@@ -186,6 +187,12 @@ class OperatorRun:
         patch = {'metadata': {'annotations': {PREFIX + key: value}}}
         with suppress(NotFound, ServerFailed):  # the pod is gone, or its webhook is down until a later tick
             await self.cluster.patch(f'pod/{name_of(pod)}', patch, namespace=namespace_of(pod), subresource='status')
+
+
+def _batch_s(pod: Obj) -> float:
+    """A running time that depends on the pod's name, so that pods end one by one, and in the same order in each run."""
+    name = pod['metadata'].get('generateName') or name_of(pod)
+    return BATCH_S + zlib.crc32(name.encode()) % 500 / 100
 
 
 def _longest_s(*pod_scripts: Mapping[str, str]) -> float:

@@ -121,7 +121,7 @@ class Recorder:
             tuple(events),
             (*self.problems, *lasting),
             restless,
-            tuple((line.time.timestamp(), line.text[:LOG_CHARS_MAX]) for line in lines),
+            tuple((line.time.timestamp(), _shortened(line.text)) for line in lines),
             tuple(self._dials),
             tuple(f'{call.verb} {call.resource}' for call in calls if _lacks_right(call)),
             self.is_cut.is_set(),
@@ -203,6 +203,13 @@ class Recorder:
         items = (*self._before.values(), *self.state.values())
         names = {item.key.name for item in items if item.key.resource in {'pods', 'services'}}
         return host.partition('.')[0] in names
+
+
+def _shortened(line: str) -> str:
+    """Both ends of a long line, because loggers put the error last. A stack trace in JSON is dropped."""
+    line = re.sub(r',"(?:stacktrace|errorVerbose)":"(?:[^"\\]|\\.)*"', '', line)
+    half = LOG_CHARS_MAX // 2
+    return line if len(line) <= LOG_CHARS_MAX else f'{line[:half]}…{line[-half:]}'
 
 
 def _lacks_right(call: Call) -> bool:

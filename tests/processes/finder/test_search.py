@@ -118,11 +118,15 @@ def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp
             started.update(set(psutil.Process().children(recursive=True)) - before)
             signal.raise_signal(signal.SIGTERM)
 
-    body = "await api.patch('databases/shop/status', {'status': {'phase': 'Ready'}})"
+    body = """
+    owner = {'apiVersion': 'example.com/v1', 'kind': 'Database', 'name': 'shop', 'uid': database['metadata']['uid']}
+    await api.create('configmaps', {'metadata': {'name': 'unwatched', 'ownerReferences': [owner]}})
+    """
     result = find(options(tmp_path, body, faults=tuple(FaultKind)), terminate)
     assert result.steps == ('create database/shop', 'delete database/shop', 'create database/shop again')
     assert (result.verdict, result.interrupted) == (Verdict.INCOMPLETE, True)
     assert {trial.outcome for trial in result.trials} == {'passed', 'not tried'}
+    assert 'ignores "delete one of the configmaps' in ' '.join(result.remarks)
     assert started
     assert survivors(started, 0) == []
 
