@@ -42,9 +42,9 @@ def replay(
     require_program(command)
     setup = replace(case.setup, command=tuple(command))
 
-    def report() -> None:
+    def report(step: str = '') -> None:
         if on_progress:
-            on_progress(Progress('faults', 0, 1, (), clock.monotonic() - began_s))
+            on_progress(Progress('faults', 0, 1, (), clock.monotonic() - began_s, step))
 
     plan = case.plan
     steps = case.steps[: plan.start if case.controls else plan.start + len(plan.steps)]

@@ -104,6 +104,8 @@ class Progress:
     total: int
     findings: tuple[Finding, ...]
     elapsed_s: float
+    step: str = ''
+    """During the first run, the step that has just begun."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -191,7 +191,7 @@ class _Search:
         groups = grouped([*self._faultless, *self._tally.alarms])
         return tuple(finding_of(group, self._tally.baseline.names) for group in groups)
 
-    def _report(self) -> None:
+    def _report(self, step: str = '') -> None:
         if self._on_progress is None:
             return
         trials = self._tally.trials
@@ -199,7 +199,7 @@ class _Search:
             done = len([trial for trial in trials if trial.outcome != 'not tried'])
             self._on_progress(Progress('faults', done, len(trials), self._findings(), self._elapsed_s()))
         else:
-            self._on_progress(Progress('undisturbed runs', self._runs, UNDISTURBED_RUNS, (), self._elapsed_s()))
+            self._on_progress(Progress('undisturbed runs', self._runs, UNDISTURBED_RUNS, (), self._elapsed_s(), step))
 
     def _elapsed_s(self) -> float:
         return self._clock.monotonic() - self._began_s
@@ -235,7 +235,7 @@ def _gaps(baseline: Baseline) -> Iterator[str]:
     for index, (step, record) in enumerate(zip(baseline.steps, baseline.runs[0], strict=True)):
         if not any(event.actor == 'scenario' for event in record.events) and step.actions[0].verb != 'wait':
             yield f'"{step.title}" changed no object.'
-        elif not record.writes:
+        elif not record.writes and step.actions[0].verb != 'delete':
             yield f'The operator wrote nothing in "{step.title}".'
         for _, address in record.dials[:1]:
             yield f'The operator could not reach {address}, because simulated pods run no program.'

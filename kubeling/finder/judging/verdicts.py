@@ -56,10 +56,14 @@ def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record])
 
 
 def _silence(steps: Sequence[Step], records: Sequence[Record]) -> Obstacle | None:
-    """The verdict on an operator that ignored most steps after its first reaction. A deletion needs none."""
+    """The verdict on an operator that ignored most steps after its first reaction.
+
+    A deletion needs no reaction, and neither does an object of a kind to which it never reacts.
+    """
     began = next(index for index, record in enumerate(records) if record.writes)
     later = list(zip(steps, records, strict=True))[began + 1 :]
-    asked = [(step, record) for step, record in later if _asks_for_work(record)]
+    heeded = {resource for record in records if record.writes for resource in _given(record)}
+    asked = [(step, record) for step, record in later if _given(record) & heeded]
     silent = [f'"{step.title}"' for step, record in asked if not record.writes]
     if len(silent) <= len(asked) / 2:
         return None
@@ -69,8 +73,9 @@ def _silence(steps: Sequence[Step], records: Sequence[Record]) -> Obstacle | Non
     )
 
 
-def _asks_for_work(record: Record) -> bool:
-    return any(event.actor == 'scenario' and (event.change == 'create' or event.paths) for event in record.events)
+def _given(record: Record) -> set[str]:
+    """The resources of the objects that a step creates or changes."""
+    return {e.key.resource for e in record.events if e.actor == 'scenario' and (e.change == 'create' or e.paths)}
 
 
 def last_output(record: Record) -> str:

@@ -51,7 +51,7 @@ class FirstRun:
 
 
 async def run_first(
-    setup: Setup, steps: Sequence[Step], samples: Sequence[Obj], on_step: Callable[[], None], quiet: Quiet = SETTLED
+    setup: Setup, steps: Sequence[Step], samples: Sequence[Obj], on_step: Callable[[str], None], quiet: Quiet = SETTLED
 ) -> FirstRun:
     """Install the operator, and run the steps, or else those that the samples give. Raises UsageError."""
     cluster = FinderCluster(
@@ -93,7 +93,7 @@ async def run_first(
 class _StepChooser:
     """Runs the steps of the first run, and adds them to the `FirstRun`."""
 
-    def __init__(self, operator: OperatorRun, first: FirstRun, on_step: Callable[[], None], quiet: Quiet) -> None:
+    def __init__(self, operator: OperatorRun, first: FirstRun, on_step: Callable[[str], None], quiet: Quiet) -> None:
         self._operator = operator
         self._first = first
         self._on_step = on_step
@@ -109,14 +109,13 @@ class _StepChooser:
                 return
 
     async def derive(self, samples: Sequence[Obj]) -> None:
-        """Create all samples, since they may refer to each other. Then exercise the first of each kind."""
+        """Create all samples, since they may refer to each other. Then exercise each kind's first with an effect."""
         first = self._first
         chosen: dict[str, Obj] = {}
         for sample in samples:
-            if await self._add(derived.creation(sample), first.refusals) and name_of(sample):
+            record = await self._add(derived.creation(sample), first.refusals)
+            if record and record.writes and name_of(sample):
                 chosen.setdefault(sample['kind'], sample)
-        if not any(record.writes for record in first.records):
-            return
         for sample in chosen.values():
             await self._change(sample, int)
             await self._change(sample, bool)
@@ -127,12 +126,13 @@ class _StepChooser:
             record = await self._delete_child(sample)
             if record and not (record.writes or record.problems):  # a fault that restored the child would be no bug
                 first.records.pop()
-                first.remarks.append(f'The operator ignores "{first.steps.pop().title}", so that step has no faults.')
+                first.remarks.append(f'The operator restores nothing after "{first.steps.pop().title}".')
                 return
 
     async def _add(self, step: Step, refusals: list[str]) -> Record | None:
         if self._operator.is_cut:
             return None
+        self._on_step(step.title)
         checkpoint = self.checkpoint()
         try:
             record = await self._operator.run_step(step, self._quiet)
@@ -142,7 +142,6 @@ class _StepChooser:
         self._first.steps.append(step)
         self._first.records.append(record)
         self._first.checkpoints.append(checkpoint)
-        self._on_step()
         return record
 
     async def _change(self, sample: Obj, kind: type[int]) -> None:

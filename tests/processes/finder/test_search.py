@@ -126,7 +126,7 @@ def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp
     assert result.steps == ('create database/shop', 'delete database/shop', 'create database/shop again')
     assert (result.verdict, result.interrupted) == (Verdict.INCOMPLETE, True)
     assert {trial.outcome for trial in result.trials} == {'passed', 'not tried'}
-    assert 'ignores "delete one of the configmaps' in ' '.join(result.remarks)
+    assert 'restores nothing after "delete one of the configmaps' in ' '.join(result.remarks)
     assert started
     assert survivors(started, 0) == []
 

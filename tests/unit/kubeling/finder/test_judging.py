@@ -179,7 +179,7 @@ def test_an_operator_that_is_held_back_gets_its_verdict(record: Record, verdict:
 
 
 def test_an_operator_that_reacts_only_to_the_first_step_made_no_progress() -> None:
-    created = run('services/a')
+    created = replace(EMPTY, events=(Event(0, 'scenario', '', change='create'), *run('services/a').events))
     deleted = replace(EMPTY, events=(Event(0, 'scenario', '', change='delete'),))
     changed = replace(EMPTY, events=(Event(0, 'scenario', '', change='update', paths=('spec.size',)),))
     assert obstacle_of(EMPTY, [STEP] * 2, [created, deleted]) is None
