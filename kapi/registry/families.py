@@ -27,7 +27,8 @@ def complete(spec: Obj, before: Obj, configured: Sequence[str]) -> list[Invalid]
     if spec.get('type') == 'ExternalName' or _still_prefers(spec, before):
         return []
     default = REQUIRE if _is_manual(spec) else SINGLE
-    policy: str = spec.setdefault('ipFamilyPolicy', before.get('ipFamilyPolicy') or default)
+    spec.setdefault('ipFamilyPolicy', before.get('ipFamilyPolicy') or default)
+    policy: str = spec['ipFamilyPolicy']
     errors = [*_fit_to_policy(spec, before), *_infer_families(spec, configured)]
     if errors:
         return errors

@@ -113,7 +113,8 @@ class Authentication:
             raise ValueError('must be http://HOST/PATH or https://HOST/PATH')
         headers = dict(forwardauth.HEADERS)
         headers['x-auth-request-redirect'] = self._take('auth-request-redirect', str, '$request_uri')
-        headers |= self._take('auth-proxy-set-headers', self._listed_headers, {})
+        listed: dict[str, str] = self._take('auth-proxy-set-headers', self._listed_headers, {})
+        headers |= listed
         parameter = self._take('auth-signin-redirect-param', str, 'rd')
         return forwardauth.ForwardAuth(
             ask=self._plan.ask,

@@ -184,7 +184,7 @@ def documents(cache: Cache, named: Mapping[Image, Sequence[Reference]]) -> dict[
 
     Each comes after those that it names.
     """
-    blobs = {}
+    blobs: dict[str, bytes] = {}
     index = []
     for_docker = []
     for image, names in named.items():

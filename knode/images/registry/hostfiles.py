@@ -1,6 +1,6 @@
 """Settings for registries that change while a node runs: containerd's hosts.toml, and the names of local registries.
 
-Source: containerd's docs/hosts.md.
+Source: containerd's manual, hosts.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The mirrors and logins that a configuration gives containerd and the kubelet, in patches and in mounted files.
 
-All nodes get them, and the files are read once. Source: containerd, docs/cri/registry.md and docs/hosts.md.
+All nodes get them, and the files are read once. Source: containerd's manual, cri/registry.md and hosts.md.
 """
 
 from __future__ import annotations
