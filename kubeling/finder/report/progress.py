@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from typing import TextIO
 
 from kcore.meta.times import human_duration
@@ -30,9 +31,11 @@ class Display:
                 self._write(printable(f'Found: [{finding.severity}] {finding.title}\n'))
         line = f'{progress.phase.capitalize()}: {progress.done} of {progress.total}'
         line += f', {counted(len(progress.findings), "finding")}, {human_duration(progress.elapsed_s)}'
+        if progress.step:
+            line += printable(f' ({progress.step})')
         last = self._logged
         if self._is_terminal:
-            self._write(line)
+            self._write(line.replace('\n', ' ')[: shutil.get_terminal_size().columns - 1])
         elif last is None or last.phase != progress.phase or progress.elapsed_s >= last.elapsed_s + LOG_INTERVAL_S:
             self._logged = progress
             self._write(f'{line}\n')

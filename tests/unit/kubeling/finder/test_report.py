@@ -108,6 +108,17 @@ def test_a_log_gets_each_finding_once_and_few_lines_of_progress():
     ]
 
 
+def test_a_terminal_gets_one_line_that_fits_and_is_erased_at_the_end(monkeypatch):
+    monkeypatch.setenv('COLUMNS', '50')
+    monkeypatch.setenv('TERM', 'xterm')
+    terminal = io.StringIO()
+    terminal.isatty = lambda: True
+    display = Display(terminal)
+    display(Progress('undisturbed runs', 0, 3, (), 1, step='create site/web'))
+    display.close()
+    assert terminal.getvalue().split('\r\x1b[K') == ['', 'Undisturbed runs: 0 of 3, 0 findings, 1s (create ', '']
+
+
 def test_the_file_of_accepted_findings_has_one_id_on_a_line(tmp_path):
     path = tmp_path / 'accepted'
     path.write_text('# known\n\na  # harmless\r\nb\n')
