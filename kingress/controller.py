@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from typing import NoReturn
 
@@ -38,6 +39,8 @@ REFERENCED = SERVICES, SECRETS, NAMESPACES
 REST_FACTOR = 4
 """The pause between two plans, as a multiple of the time that the first one took."""
 REBIND_S = 2.0
+CONFIG_MAPS_S = 10.0
+"""How long planning waits for the first list of ConfigMaps. After that, only their users stay closed."""
 
 
 def _slim(obj: Obj) -> None:
@@ -154,7 +157,8 @@ class Controller:
     async def _watch_config_maps(self) -> None:
         """Start the cache of ConfigMaps. Most clusters refer to none, and save its memory."""
         informer = self._informers.get(CONFIGMAPS)
-        await informer.synced()
+        with suppress(TimeoutError):
+            await asyncio.wait_for(informer.synced(), CONFIG_MAPS_S)
         informer.on_change(partial(self._on_change, CONFIGMAPS))
         self._stores[CONFIGMAPS] = informer.store
         self._has_config_maps = True

@@ -13,14 +13,15 @@ from typing import TypeVar
 
 from kcore.meta.objects import Obj, annotations_of, namespace_of
 from kingress.plan import guards, values
-from kingress.plan.auth import COMPANIONS, Authentication, Served
+from kingress.plan.auth import COMPANIONS, Authentication
 from kingress.plan.model import Plan
+from kingress.plan.served import Served
+from kingress.plan.specs import PREFIX
 from kingress.routing import filters
 from kingress.routing.messages import Filter
 from kingress.routing.table import Limits
 
 T = TypeVar('T')
-PREFIX = 'nginx.ingress.kubernetes.io/'
 SOURCE_RANGES = {'denylist-source-range': False, 'whitelist-source-range': True, 'allowlist-source-range': True}
 """The annotations with client addresses, and whether these are the allowed ones."""
 CORS_METHODS = 'GET, PUT, POST, DELETE, PATCH, OPTIONS'

@@ -6,8 +6,8 @@ Source: kubernetes/ingress-nginx, docs/user-guide/nginx-configuration/annotation
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import SplitResult, urlsplit
@@ -16,11 +16,12 @@ from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj, namespace_of
 from kingress.plan import values
 from kingress.plan.model import Plan, service_key
-from kingress.plan.tls import hosts_of
+from kingress.plan.served import Served
+from kingress.plan.specs import hosts_of
 from kingress.routing import certificates, filters, forwardauth, paths, variables
 from kingress.routing.clients import NGINX_MODES, ClientCheck
-from kingress.routing.messages import METHODS, Request, Verifier
-from kingress.routing.table import Backend, Limits, Paths, Rule, Wire, patterns
+from kingress.routing.messages import METHODS, Verifier
+from kingress.routing.table import Backend, Limits, Rule, Wire, patterns
 
 T = TypeVar('T')
 HEADERS_MAX = 64
@@ -41,26 +42,6 @@ COMPANIONS = {
 """The annotations that refine another one."""
 _OWN_HOST = re.compile(r'\$\{?(host|http_host|best_http_host)\}?').fullmatch
 _HOST = re.compile(r'[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\.?|[0-9a-f:]+').fullmatch
-
-
-@dataclass(frozen=True)
-class Served:
-    """What the ingress itself serves. An `auth-url` with such a host needs neither DNS nor a connection."""
-
-    namespaces: Mapping[bytes, Collection[str]]
-    """The namespaces that have rules for each host."""
-    ports: Collection[int]
-    hosts: Mapping[bytes, Paths]
-    """The routing table. It is complete before the first request."""
-
-    def find(self, trusted: Collection[bytes], request: Request) -> Rule | None:
-        """The rule of the request's most specific host, if that is a trusted one.
-
-        Any other host may answer 200 to everything, and with `$host` the client would choose it.
-        """
-        paths.normalise(request)
-        host = next((name for name in patterns(request.host, deep=False) if name in self.hosts), None)
-        return self.hosts[host].find(request.path, request) if host is not None and host in trusted else None
 
 
 class Authentication:
@@ -141,8 +122,9 @@ class Authentication:
         host = url.hostname or ''
         port = url.port or filters.USUAL_PORTS[url.scheme]
         wire = Wire(tls=url.scheme == 'https')
+        own = frozenset(hosts_of(self._ingress) or [b''])
         if _OWN_HOST(host) and port in served.ports:
-            return partial(served.find, frozenset(hosts_of(self._ingress) or [b'']))
+            return partial(served.find, trusted=own, own=own)
         if not _HOST(host):
             raise ValueError('its host must be a name or an address, or $host with a port of the ingress')
         key = service_key(host, self._plan.domain)
@@ -151,9 +133,9 @@ class Authentication:
                 self._plan.check_external(self._namespace, f'Service {key} is in another namespace')
             return _always(replace(self._plan.backend(key, port), wire=wire), limits)
         names = filter(None, patterns(host.encode(), deep=False)) if port in served.ports else ()
-        known = next((name for name in names if name in served.namespaces), None)
-        if known and (self._namespace in served.namespaces[known] or not self._plan.allows_external(self._namespace)):
-            return partial(served.find, {known})
+        known = next((name for name in names if name in served.claims), None)
+        if known and (self._namespace in served.claims[known] or not self._plan.allows_external(self._namespace)):
+            return partial(served.find, trusted={known}, own=own)
         self._plan.check_external(self._namespace, f'{host} is neither NAME.NAMESPACE.svc nor the host of an Ingress')
         return _always(Backend(host, external=(host, port), wire=wire), limits)
 

@@ -8,20 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from kcore.meta.objects import Obj, get_path, key_of, namespace_of, spec_of, uid_of
-from kingress.plan.annotations import PREFIX, Annotations
+from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, uid_of
+from kingress.plan.annotations import Annotations
 from kingress.plan.model import Plan
-from kingress.plan.tls import hosts_of
+from kingress.plan.specs import PREFIX, hosts_of, paths_of
 from kingress.routing.clients import ClientCheck
 from kingress.routing.messages import Verifier
 from kingress.routing.table import Stream, Wire
 
 Annotated = tuple[Obj, Annotations]
-
-
-def paths_of(ingress: Obj) -> list[tuple[bytes, Obj]]:
-    rules = spec_of(ingress).get('rules') or ()
-    return [(rule.get('host', '').encode(), path) for rule in rules for path in get_path(rule, 'http.paths') or ()]
 
 
 class HostSettings:

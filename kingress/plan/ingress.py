@@ -12,10 +12,11 @@ from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of, uid_of
 from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
-from kingress.plan.auth import Served
-from kingress.plan.hosts import HostSettings, paths_of
+from kingress.plan.hosts import HostSettings
 from kingress.plan.model import Plan, Port, Unusable
-from kingress.plan.tls import Certificates, Contexts, hosts_of
+from kingress.plan.served import Served
+from kingress.plan.specs import SPECIAL, hosts_of, paths_of
+from kingress.plan.tls import Certificates, Contexts
 from kingress.routing import certificates, filters, variables
 from kingress.routing.messages import Filter, Request
 from kingress.routing.paths import decoded
@@ -27,7 +28,6 @@ NGINX = 'nginx'
 """The class name of ingress-nginx. It is served unless another controller has an IngressClass of this name."""
 KINDS: dict[str, PathKind] = {'Exact': 'exact', 'Prefix': 'prefix', 'ImplementationSpecific': 'start'}
 ACME = '/.well-known/acme-challenge/'
-SPECIAL = frozenset('*+?()[]{}|^$\\')
 CLOSED = Rule((Backend(filters=(filters.refuse(503, 'the Ingress cannot be served as written; see its events'),)),))
 
 
@@ -111,7 +111,7 @@ class _Table:
     async def fill(self, ingresses: list[Obj]) -> Contexts:
         plan = self._plan
         served = []
-        own = self._own_hosts(ingresses)
+        own = Served(ingresses, {80, 443, self._frontend.port(80), self._frontend.port(443)}, self.hosts)
         for ingress in ingresses:
             await plan.pause()
             with plan.alone(ingress):
@@ -137,13 +137,6 @@ class _Table:
                 unmatched = filters.refuse(404, 'no rule matches this host and path')
                 self.hosts[host].add('prefix', b'/', _answering(check, unmatched))
         return contexts
-
-    def _own_hosts(self, ingresses: list[Obj]) -> Served:
-        namespaces = defaultdict(set)
-        for ingress in ingresses:
-            for host in hosts_of(ingress):
-                namespaces[host].add(namespace_of(ingress))
-        return Served(namespaces, {80, 443, self._frontend.port(80), self._frontend.port(443)}, self.hosts)
 
     def _survey(self, ingress: Obj, notes: Annotations) -> None:
         namespace = namespace_of(ingress)

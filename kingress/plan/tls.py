@@ -10,15 +10,12 @@ from collections.abc import Sequence
 
 from kcore.meta.objects import Obj, namespace_of, spec_of
 from kingress.plan.model import Plan
+from kingress.plan.specs import hosts_of
 from kingress.routing import certificates
 from kingress.routing.table import patterns
 
 Contexts = dict[bytes, certificates.ServerContext]
 ROUTED, COVERED, LISTED = range(3)
-
-
-def hosts_of(ingress: Obj) -> list[bytes]:
-    return [*dict.fromkeys(rule.get('host', '').encode() for rule in spec_of(ingress).get('rules') or ())]
 
 
 class Certificates:

@@ -96,6 +96,19 @@ def test_a_client_cannot_choose_the_service_of_another_host(lab: Lab):
     assert [fetch(f'{host}/admin').outcome for host in ('x.test', 'lax.test')] == ['a', 500]
 
 
+def test_another_namespace_cannot_answer_in_place_of_the_service(lab: Lab):
+    lab.ingress('x.test/oauth2 b', 'id.test/ b', name='oauth2')
+    for host, rogue, outcome in (
+        ('$host', 'x.test/ a', 'a'),
+        ('$host', 'x.test/oauth2/auth a Exact', 500),
+        ('$host', 'x.test/(oauth2)/auth a ImplementationSpecific', 500),
+        ('id.test', 'id.test/oauth2/auth a', 500),
+    ):
+        lab.ingress('x.test/app a', nginx={'auth-url': f'https://{host}/oauth2/auth'})
+        lab.ingress(rogue, name='other/rogue', nginx={'use-regex': 'true'})
+        assert fetch('x.test/app').outcome == outcome, rogue
+
+
 def test_other_namespaces_and_addresses_need_an_administrators_consent(lab: Lab):
     for consent, expected in (({'kubeling.dev/ingress-external-names': 'true'}, 'a'), ({}, 503)):
         lab.put(NAMESPACES, 'other', labels={'team': 'blue'}, annotations=consent)
