@@ -15,7 +15,7 @@ from kcore.contracts.nat64 import untranslated
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.env.net import connected
-from kcore.ip import IPV4, ip_address
+from kcore.ip import IPV4, family_of, ip_address
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.gate import may_reach
 from knode.network.proxy.sockets import lowest_port, toward
@@ -49,7 +49,8 @@ class Dialer:
 
     def __init__(self, env: Env, servers: Sequence[str], private: Sequence[str] = (), balancers: str = '') -> None:
         """private: the private ranges of pods and Services. balancers: the cluster's range of load balancers."""
-        self._map = loopback.AddressMap(loopback.block_of(balancers), private) if balancers else loopback.AddressMap()
+        traced = [cidr for cidr in private if family_of(cidr) is IPV4]  # traced pods have no IPv6
+        self._map = loopback.AddressMap(loopback.block_of(balancers), traced) if balancers else loopback.AddressMap()
         self._private = PrivateRanges(private)
         self._networks = PodNetworks(env, short_hash(min(servers)), userns.available())
         self._lowest_port = 0
