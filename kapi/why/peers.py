@@ -44,7 +44,7 @@ async def include(reader: Inquiry, peers: Iterable[Peer], part: Obj) -> bool:
     for policy, peer in peers:
         block = peer.get('ipBlock')
         if block:
-            if peer is ANYWHERE or _in_block(block, status_of(part)['podIP']):
+            if _in_block(block, status_of(part)['podIP']):
                 return True
             continue
         group = Group.of(peer, namespace_of(policy))
@@ -114,7 +114,8 @@ def described(peer: Obj) -> str:
 def rules_described(policies: Sequence[Obj], direction: str) -> Iterator[str]:
     for policy in policies:
         for peers, ports in rules_of(policy, direction):
-            yield f'{listed(map(described, peers))}, on {listed(map(_port_described, ports)) or "all ports"}'
+            who = 'all addresses' if peers == [*ANYWHERE] else listed(map(described, peers))
+            yield f'{who}, on {listed(map(_port_described, ports)) or "all ports"}'
 
 
 def _port_described(port: Obj) -> str:

@@ -25,8 +25,8 @@ LABEL = 'kubeling.dev/policy-peers'
 OWN_NETWORK = 'kubeling.dev/OwnNetwork'
 """Pod condition. The agent sets it to False when a policy selects a pod on the machine's network."""
 NOT_ENFORCED = 'NetworkPolicyNotEnforced'
-ANYWHERE: Obj = {'ipBlock': {'cidr': '0.0.0.0/0'}}
-"""The peer of a rule that names none. Unlike a user's equal block, this very object also matches all of IPv6."""
+ANYWHERE: tuple[Obj, ...] = ({'ipBlock': {'cidr': '0.0.0.0/0'}}, {'ipBlock': {'cidr': '::/0'}})
+"""The peers of a rule that names none."""
 NAMED_PAIRS_MAX = 1000
 """The most pairs of a peer and a named port in a policy's egress rules. A peer counts once for each KiB."""
 
@@ -83,7 +83,7 @@ def named_pairs(egress: Iterable[Obj] | None) -> int:
 
 
 def rules_of(policy: Obj, direction: str) -> Iterator[tuple[list[Obj], list[Obj]]]:
-    """Peers and ports of each rule for `Ingress` or `Egress`. A rule without peers gets one that matches all.
+    """Peers and ports of each rule for `Ingress` or `Egress`. A rule without peers gets ANYWHERE.
 
     An older Kubeling may have stored a policy past NAMED_PAIRS_MAX. Its named egress ports permit nothing.
     """
@@ -92,7 +92,7 @@ def rules_of(policy: Obj, direction: str) -> Iterator[tuple[list[Obj], list[Obj]
     for rule in rules:
         ports = [port for port in rule.get('ports') or () if not (too_many and is_named(port))]
         if ports or not rule.get('ports'):
-            yield rule.get('from') or rule.get('to') or [ANYWHERE], ports
+            yield rule.get('from') or rule.get('to') or [*ANYWHERE], ports
 
 
 def groups_of(policy: Obj) -> Iterator[Group]:

@@ -158,9 +158,8 @@ def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPoo
         return TracedNetwork(config, pool)
     private = None
     if pool.private:
-        private = Private(
-            config.name, lambda: pool.node, pool.private, ip_ranges(config.service_cidr), pool.addresses_of
-        )
+        services = ip_ranges(config.service_cidr)
+        private = Private(config.name, lambda: pool.node, pool.private, services, pool.addresses_of)
     return PodNetworks(env, short_hash(min(client.config.servers)), userns.in_use(), private)
 
 

@@ -18,6 +18,7 @@ import structlog
 from kclient.api import Client
 from kclient.informer import IndexFn, Informer
 from kclient.reflector import Begin, Commit, Delete, Put
+from kcore.meta.addresses import pod_ips
 from kcore.meta.objects import Obj, is_pod_ready, spec_of, status_of
 from kcore.statefile import Damaged, read_state, seal
 from kcore.tasks import start
@@ -51,11 +52,12 @@ def _node(node: Obj) -> Obj:
 def _pod(pod: Obj) -> Obj:
     """The parts of a pod that are needed to serve its ports. The rest is not saved: it may hold secrets."""
     containers = [_pick(container, 'ports') for container in spec_of(pod)['containers']]
+    addresses = ('podIP', 'podIPs') if len(pod_ips(pod)) > 1 else ('podIP',)
     ready = {'type': 'Ready', 'status': str(is_pod_ready(pod))}
     return {
         'metadata': _pick(pod['metadata'], 'name', 'namespace', 'uid'),
         'spec': _pick(spec_of(pod), 'hostNetwork') | {'containers': containers},
-        'status': _pick(status_of(pod), 'podIP', 'podIPs', 'phase') | {'conditions': [ready]},
+        'status': _pick(status_of(pod), *addresses, 'phase') | {'conditions': [ready]},
     }
 
 

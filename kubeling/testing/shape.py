@@ -47,13 +47,13 @@ class Shape:
     def __post_init__(self) -> None:
         for name, value in self.overrides.by_name.items():
             _check(SETTINGS[name], value)
+        has_ipv6 = self.ip_family != 'ipv4'
         problems = {
             f'time must be "virtual" or "real", not {self.time!r}': self.time not in {None, 'virtual', 'real'},
             f'pods must be "simulated" or "process", not {self.pods!r}': self.pods not in {'simulated', 'process'},
             'pods="process" needs real time': self.pods == 'process' and (self.time == 'virtual' or self.start),
             f'kubernetes must be a text such as "1.35", not {self.kubernetes!r}': not isinstance(self.kubernetes, str),
-            f'ip_family="{self.ip_family}" needs pod_network="private"': self.ip_family != 'ipv4'
-            and self.pod_network != PRIVATE,
+            f'ip_family="{self.ip_family}" needs pod_network="private"': has_ipv6 and self.pod_network != PRIVATE,
             'start needs a time zone': self.start and self.start.tzinfo is None,
             'controllers must be a list of names': isinstance(self.controllers, str),
         }

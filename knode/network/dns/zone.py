@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 
-from kcore.ip import IPV4, IPV6, IPAddress, IPRange, canonical, family_of, parse_ip
+from kcore.ip import IPV4, IPV6, IPAddress, IPRange, canonical, family_of, parse_ip, within
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of
 
@@ -240,9 +240,8 @@ class Zone:
             yield from _ready(piece)
 
     def _pieces(self, service: Obj) -> Iterable[Obj]:
-        return sorted(
-            (s for s in self._of.slices(key_of(service)) if s.get('addressType') in _RECORD_OF_SLICE), key=name_of
-        )
+        of_addresses = (s for s in self._of.slices(key_of(service)) if s.get('addressType') in _RECORD_OF_SLICE)
+        return sorted(of_addresses, key=name_of)
 
     def _name(self, service: Obj) -> str:
         return f'{name_of(service)}.{namespace_of(service)}.svc.{self.domain}'
@@ -263,10 +262,8 @@ class Zone:
                 )
                 targets += [f'{e["hostname"]}.{base}' for e in named]
         if not targets:
-            ours = (address.is_loopback and ip not in {'127.0.0.1', '::1'}) or any(
-                address in one for one in self._of.ranges
-            )
-            return UNKNOWN if ours else None
+            of_loopback_cluster = address.is_loopback and ip not in {'127.0.0.1', '::1'}
+            return UNKNOWN if of_loopback_cluster or within(ip, self._of.ranges) else None
         records = tuple(Record(name, 'PTR', f'{t}.') for t in dict.fromkeys(targets))
         return Answer(records=records) if kind == 'PTR' else NO_DATA
 

@@ -27,7 +27,7 @@ MACHINE = IPV4.range('241.0.0.0/16')
 API_CLIENT = '127.255.255.3'
 """The client of the connections that an agent makes for the API server. NetworkPolicies admit it as the node."""
 UNKNOWN_CLIENT = '127.255.255.2'
-"""Stands for a client whose own address a server cannot be shown."""
+"""Stands for a client whose own address a server cannot be shown. The kernel would show 127.0.0.1."""
 TABLE = 'aliases'
 CHAIN = 'translate'
 DISGUISE = 'disguise'

@@ -72,9 +72,8 @@ class Listening:
         self._before: list[list[bytes]] = []
         own = packed(address)
         self._is_ipv4 = family_of(address) is IPV4
-        self._reached = (
-            {bytes(16), own + bytes(12), bytes(10) + b'\xff\xff' + own} if self._is_ipv4 else {bytes(16), own}
-        )
+        spellings = (own + bytes(12), bytes(10) + b'\xff\xff' + own) if self._is_ipv4 else (own,)
+        self._reached = {bytes(16), *spellings}
         """Local addresses, as the kernel writes them, of sockets that answer at the pod's address."""
 
     def changed(self, *, anyway: bool = False) -> frozenset[Port] | None:

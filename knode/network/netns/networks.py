@@ -86,6 +86,7 @@ class PodNetworks:
         self.node = NodeNamespace(self._holder, private) if private else None
         """The node's own network; None if it has the machine's."""
         self.families = [*map(family_of, private.pods)] if private else [IPV4]
+        """The IP families of this node's pods."""
         self.features = Features()
         self.pods: dict[str, Pod] = {}
         """This agent's pods, by uid."""

@@ -318,6 +318,11 @@ def first_of_tcp() -> bytes:
     return protocol(socket.IPPROTO_TCP) + flags
 
 
+def plain_tcp(family: Family) -> bytes:
+    """Of TCP packets, matches those without an IPv6 extension header."""
+    return payload(Header.NETWORK, 6, 1) + equal(bytes([socket.IPPROTO_TCP])) if family is IPV6 else b''
+
+
 def _match(name: str, revision: int, settings: bytes) -> bytes:
     """A match of iptables. Source: linux/netfilter/nf_tables_compat.h."""
     return _expression('match', text(1, name), _number(2, revision), attribute(3, settings))
@@ -333,9 +338,8 @@ def to_local(*, iptables: bool = False) -> bytes:
 
 def from_wrong_link() -> bytes:
     """Matches packets whose source has no route through the link by which they came."""
-    return _expression('fib', _number(1, REGISTER), _number(2, FIB_LINK), _number(3, FIB_SOURCE_AND_LINK)) + equal(
-        bytes(4)
-    )
+    link = _expression('fib', _number(1, REGISTER), _number(2, FIB_LINK), _number(3, FIB_SOURCE_AND_LINK))
+    return link + equal(bytes(4))
 
 
 def to_socket(*, iptables: bool = False) -> bytes:

@@ -4,6 +4,8 @@ The router treats all such addresses as local. Its rules for a node hold each fi
 and then give the connection to one listening socket, which sees the original destination. Of UDP only the first
 datagram of each flow arrives this way. Without an agent the kernel refuses the pod. The rules are a table of their own,
 which the node's next agent replaces.
+
+A packet with an IPv6 extension header is not held. The agent judges its connection once the socket has accepted it.
 """
 
 from __future__ import annotations
@@ -85,7 +87,7 @@ def _table(pods: IPRange, number: int, udp_port: int, features: Features, *, mes
     for traffic, local in _taken(pods, features.to_local(), meshed=meshed):
         tcp = traffic + nft.first_of_tcp() + local
         udp = traffic + nft.protocol(socket.IPPROTO_UDP)
-        yield nft.rule(table, 'ask', tcp, nft.queue(number))
+        yield nft.rule(table, 'ask', tcp, nft.plain_tcp(table.family), nft.queue(number))
         yield nft.rule(table, 'take', tcp, unmarked, nft.tproxy(table.family, number))
         yield nft.rule(table, 'take', udp, features.to_socket(), nft.accept())
         yield nft.rule(table, 'take', udp, local, nft.tproxy(table.family, udp_port))

@@ -95,7 +95,7 @@ def _parse(body: bytes) -> Packet:
     if data[0] >> 4 == 4:
         client, server = struct.unpack_from('12x4s4s', data)
         ports = struct.unpack_from('>HH', data, 4 * (data[0] & 15))
-    else:  # after an extension header these are no ports; the accepted socket tells the true ones
+    else:  # the outlet queues no packet with an extension header
         client, server = struct.unpack_from('8x16s16s', data)
         ports = struct.unpack_from('>HH', data, IPV6_HEADER_BYTES)
     return Packet(number, (unpacked(client), ports[0]), (unpacked(server), ports[1]))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import NoReturn
 
 from kclient.informer import Informer, by_namespace
@@ -187,7 +188,8 @@ class Enforcer:
     def _policy(self, key: str) -> Policy | None:
         policy = self._policies.store.get(key)
         if key not in self._resolved and policy is not None:
-            self._resolved[key] = Policy(policy, lambda group: self._slices.store.by_index(peers.LABEL, group))
+            slices = partial(self._slices.store.by_index, peers.LABEL)
+            self._resolved[key] = Policy(policy, slices, self._pool.families)
         return self._resolved.get(key)
 
     def _on_policy(self, old: Obj | None, new: Obj | None) -> None:

@@ -5,11 +5,11 @@ Source: the field descriptions in k8s.io/api/networking/v1/types.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
-from kcore.contracts.peers import ANYWHERE, Group, is_named, named_ports, protocol_of, rules_of, selector_of
-from kcore.ip import IPV4, IPV6, family_of, ip_address
+from kcore.contracts.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
+from kcore.ip import IPV4, IPV6, Family, family_of, ip_address
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from knode.network.netns.permits import NUMBERS, Permit, Permits, Ranges, clipped, contains, merged, span_of, without
 
@@ -22,7 +22,9 @@ PORT_MAX = 65_535
 class Policy:
     """A NetworkPolicy whose peers are resolved to addresses."""
 
-    def __init__(self, policy: Obj, slices: Slices) -> None:
+    def __init__(self, policy: Obj, slices: Slices, families: Collection[Family] = (IPV4,)) -> None:
+        """families: those of the pods. The machine has IPv4 in any case."""
+        self._families = {IPV4, *families}
         self._slices = slices
         self._namespace = namespace_of(policy)
         self.selector = selector_of(policy)
@@ -59,11 +61,9 @@ class Policy:
                     yield Permit(found, group.protocol, _ports(piece.get('ports') or ()))
 
     def _addresses(self, peer: Obj) -> Iterable[tuple[int, int]]:
-        if peer is ANYWHERE:
-            return NUMBERS.values()
         block = peer.get('ipBlock')
         if block:
-            return _block(block)
+            return _block(block) if family_of(block.get('cidr') or '') in self._families else ()
         group = Group.of(peer, self._namespace)
         if group not in self._members:
             self._members[group] = merged(span for piece in self._slices_of(group) for span in _members(piece))

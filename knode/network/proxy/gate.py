@@ -137,6 +137,8 @@ class Gate:
             self._outlet.refuse(packet)
             return
         route.keep(client_of(packet.client[0]), backend, self._work)
+        if ends in self._answered:  # the pod has sent its first packet again
+            self._forget(ends)
         self._answered[ends] = sink, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
         self._outlet.queue.accept(packet)
 

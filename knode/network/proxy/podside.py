@@ -98,9 +98,8 @@ class PodSide:
                 dnats: dict[Family, Dnat | None] = {}
                 gates: list[Gate] = []
                 for pods in ip_ranges(cidrs):
-                    dnats[family_of(pods)] = await self._dnat(
-                        opened.enter_context(await self.networks.netfilter()), pods
-                    )
+                    rules = opened.enter_context(await self.networks.netfilter())
+                    dnats[family_of(pods)] = await self._dnat(rules, pods)
                     outlet = await self.networks.outlet(pods)
                     gates.append(Gate(outlet, self.networks.between, ports.route, work, self._egress))
                     opened.callback(gates[-1].close)

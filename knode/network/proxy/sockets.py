@@ -23,8 +23,6 @@ Then = Callable[[socket.socket | None], None]
 BACKLOG = 1024
 """The connections that may wait to be accepted. The kernel drops further ones."""
 PRIVILEGED_PORTS = 1024
-OUTSIDE = UNKNOWN_CLIENT
-"""The source address shown for clients of other machines. Left to the kernel, they would arrive as 127.0.0.1."""
 SO_ATTACH_REUSEPORT_CBPF = 51
 SO_DETACH_REUSEPORT_BPF = 68
 IP_BIND_ADDRESS_NO_PORT = 24
@@ -86,10 +84,10 @@ def gather(sock: socket.socket, *, on: bool) -> None:
 
 
 def toward(kind: socket.SocketKind, client: str, backend: str) -> socket.socket:
-    """Create a socket for dialling a backend. A loopback backend sees a loopback client's address, or else OUTSIDE."""
+    """Create a socket for dialling a backend. A loopback backend sees a loopback client, or else UNKNOWN_CLIENT."""
     if not backend.startswith(IPV4_LOOPBACK_PREFIX):
         return from_source(kind, '', family_of(backend))
-    return from_source(kind, client if client.startswith(IPV4_LOOPBACK_PREFIX) else OUTSIDE)
+    return from_source(kind, client if client.startswith(IPV4_LOOPBACK_PREFIX) else UNKNOWN_CLIENT)
 
 
 def from_source(kind: socket.SocketKind, source: str, family: Family | None = None) -> socket.socket:

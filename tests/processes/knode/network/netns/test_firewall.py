@@ -7,7 +7,7 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from kcore.ip import ip_address
+from kcore.ip import FAMILIES, ip_address
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.permits import Permit, merged
 from knode.network.policy.plan import Policy
@@ -84,5 +84,5 @@ async def test_a_policy_with_more_rules_than_fit_one_transaction_is_enforced(net
 )  # fmt: skip
 def test_ip_blocks_become_address_ranges_even_if_they_were_stored_without_validation(cidr, exceptions, expected):
     spec = {'policyTypes': ['Ingress'], 'ingress': [{'from': [{'ipBlock': {'cidr': cidr, 'except': exceptions}}]}]}
-    policy = Policy({'metadata': {'namespace': 'd'}, 'spec': spec}, lambda group: ())
+    policy = Policy({'metadata': {'namespace': 'd'}, 'spec': spec}, lambda group: (), FAMILIES)
     assert [*policy.permits('Ingress', ())] == [Permit(spans(*expected))]

@@ -114,6 +114,21 @@ async def test_the_agent_relays_to_pods_and_to_translated_addresses_but_not_to_l
             relay.abort()
 
 
+async def test_a_connection_with_an_extension_header_is_judged_by_its_true_port(networks, pods):
+    _, a, b = pods
+    work = Work(Env.real().clock, lambda: 24, networks)
+    ports = Ports(work, lambda *why: pytest.fail(str(why)))
+    ports.set('s', Plan({Frontend('TCP', SERVICE, n): Target('s', 's', (Backend(B, 80),)) for n in (80, 81)}, {}))
+    outlet = await networks.outlet(PODS)
+    with closing(Gate(outlet, networks.between, ports.route, work, lambda dialled, *_: dialled.port == 80)):
+        with pytest.raises(ConnectionResetError):
+            await a.do('connect_with_options', SERVICE, 81)
+        _, greeting = await asyncio.gather(b.do('accept', 'web', 'hi'), a.do('connect_with_options', SERVICE, 80))
+        assert greeting == 'hi'
+        for relay in [*work.relays]:
+            relay.abort()
+
+
 async def test_the_firewall_knows_relayed_clients_of_both_families(networks, pods):
     permitted = merged((n, n) for n in (int(ip_address(ip)) for ip in (REMOTE, INGRESS_CLIENT, B)))
     with await networks.netfilter() as sock:

@@ -37,6 +37,15 @@ def connect(name: str, address: str, port: int) -> str:
     return sockets[name].recv(100).decode()
 
 
+def connect_with_options(address: str, port: int) -> str:
+    """Return the greeting of a connection whose packets have an IPv6 extension header."""
+    with socket.socket(socket.AF_INET6) as sock:
+        sock.settimeout(5)
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_DSTOPTS, bytes([0, 0, 1, 4, 0, 0, 0, 0]))
+        sock.connect((address, port))
+        return sock.recv(100).decode()
+
+
 def say(name: str, what: str) -> None:
     sockets[name].sendall(what.encode())
 

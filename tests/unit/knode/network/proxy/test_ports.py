@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from kcore.env import Env
+from knode.network.netns.aliases import UNKNOWN_CLIENT
 from knode.network.proxy import sockets
 from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
@@ -413,7 +414,7 @@ async def test_a_client_of_another_machine_does_not_arrive_as_localhost(proxy, k
     made = []
     proxy.work.toward(kind, '198.51.100.1', backend(10).address, made.append)
     with made[0] as sock:
-        assert sock.getsockname()[0] == sockets.OUTSIDE
+        assert sock.getsockname()[0] == UNKNOWN_CLIENT
 
 
 @pytest.mark.parametrize('kind', [socket.SOCK_STREAM, socket.SOCK_DGRAM])
