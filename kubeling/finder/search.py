@@ -19,7 +19,7 @@ from kubeling.finder.judging.comparison import problems_of, unsteady
 from kubeling.finder.judging.findings import Alarm, finding_of, grouped
 from kubeling.finder.judging.names import Names, learn_names
 from kubeling.finder.judging.plan import plan_faults, plan_undisturbed
-from kubeling.finder.judging.records import joined
+from kubeling.finder.judging.records import Record, joined
 from kubeling.finder.judging.verdicts import Obstacle, last_output, obstacle_of, verdict_of
 from kubeling.finder.model import RunPlan, Setup, Step
 from kubeling.finder.options import Options
@@ -173,7 +173,11 @@ class _Search:
     def _baseline(self, first: FirstRun) -> Baseline:
         runs = [tuple(first.records)]
         self._report()
-        with Workers(lambda number: run(run_again(first, number)), self._workers) as workers:
+
+        def repeat(number: int) -> tuple[Record, ...]:
+            return run(run_again(first, number))
+
+        with Workers(repeat, self._workers) as workers:
             for _, records in workers.results(range(1, UNDISTURBED_RUNS), self._is_over):
                 if isinstance(records, Failure):
                     self._obstacle = Obstacle(Verdict.INCOMPLETE, f'An undisturbed run failed: {records.text}')

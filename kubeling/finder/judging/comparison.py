@@ -17,6 +17,8 @@ from kubeling.text.counts import counted
 
 DATA = frozenset({'persistentvolumeclaims', 'persistentvolumes', 'namespaces'})
 """The resources whose deletion loses data. That of a Secret does so only if its content does not come back."""
+WORK = frozenset({'pods', 'jobs.batch'})
+"""The resources of which even a passing object does something twice."""
 _PROSE = re.compile(r'^status\b.*(message|reason|error|history|duration|elapsed|retries|attempts)', re.IGNORECASE)
 _ZERO = frozenset({'', '0', 'false'})
 _Values = frozenset[str]
@@ -141,8 +143,9 @@ def _lifecycle(key: Key, run: _View, controls: Sequence[_View], kind: FaultKind 
     elif run.created[key] > most and run.count(key) <= max(control.count(key) for control in controls):
         # An operator with a stale cache cannot know that a child is no longer wanted.
         is_stale = kind in {FaultKind.PAST, FaultKind.LAG, FaultKind.MISSED_STATE} and not most
+        is_harmless = not run.count(key) and key.resource not in WORK
         text = f'{key} is created {counted(run.created[key], "time")} instead of {most}'
-        yield Effect(Severity.NOTE if is_stale else severity, 'recreated', text, key)
+        yield Effect(Severity.NOTE if is_stale or is_harmless else severity, 'recreated', text, key)
 
 
 def _content(key: Key, run: _View, all_controls: Sequence[_View]) -> Iterator[Effect]:

@@ -40,7 +40,7 @@ class FinderCluster(Cluster):
     def script_pods(self, setup: Setup, timing: Mapping[str, str]) -> None:
         """Give the new containers their scripts."""
         common = POD_DEFAULTS | setup.pods.get('*', {})
-        for image, script in ({'*': {}} | setup.pods).items():
+        for image, script in {**setup.pods, '*': common}.items():
             self.image(image, None, **{**common, **script, **timing})
 
     async def install(self, setup: Setup) -> list[str]:

@@ -128,10 +128,15 @@ def test_a_difference_from_before_the_run_is_not_due_to_its_fault() -> None:
     assert effects(ours, run(site(color='blue', size=2), after=run(site(color='blue')))) == []
 
 
-@pytest.mark.parametrize(('kind', 'severity'), [(FaultKind.PAST, 'note'), (FaultKind.CRASH, 'churn')])
-def test_a_stale_cache_excuses_a_passing_child(kind: FaultKind, severity: str) -> None:
-    found = effects(run('services/a', '-services/a'), EMPTY, kind=kind)
-    assert found == [f'{severity}: services/a is created 1 time instead of 0']
+@pytest.mark.parametrize(
+    ('kind', 'child', 'severity'),
+    [(FaultKind.PAST, 'pods/a', 'note'), (FaultKind.CRASH, 'pods/a', 'churn'), (FaultKind.CRASH, 'secrets/a', 'note')],
+)
+def test_a_passing_child_counts_if_it_runs_and_the_cache_was_current(
+    kind: FaultKind, child: str, severity: str
+) -> None:
+    found = effects(run(child, f'-{child}'), EMPTY, kind=kind)
+    assert found == [f'{severity}: {child} is created 1 time instead of 0']
 
 
 def test_the_plan_begins_with_a_crash_in_each_step_and_puts_repeats_off() -> None:
