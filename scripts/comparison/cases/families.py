@@ -101,7 +101,7 @@ def types_change(api: Session) -> None:
         with api.temporary():
             stored = api.given(_service(**_EXTERNAL))
             api.update(_service(**wish))
-            api.patch(stored, {'spec': {'type': 'NodePort'}})
+            api.patch(stored, {'spec': {'type': 'NodePort', 'externalName': None}})
             api.patch(stored, {'spec': _EXTERNAL})
 
 
