@@ -97,6 +97,7 @@ class MutualConnection:
         self._incoming = incoming
         self._outgoing = outgoing
         self._errors: list[str] = []
+        self._failure: str | None = None
         self._has_input = False
         self._openssl = SSL.Connection(context.openssl)
         self._openssl.set_app_data((context.verifier, self._errors))
@@ -123,8 +124,17 @@ class MutualConnection:
             self._has_input = True
 
     def do_handshake(self) -> None:
+        if self._failure is not None:
+            raise ssl.SSLError(self._failure)
         self._take_input()
-        self._call(self._openssl.do_handshake)
+        try:
+            self._call(self._openssl.do_handshake)
+        except ssl.SSLWantReadError:
+            raise
+        except ssl.SSLError as e:
+            # The error is put off, because uvloop would drop the alert that tells the client what is wrong.
+            self._failure = str(e)
+            raise ssl.SSLWantReadError from None
         try:
             presented = self._openssl.get_peer_certificate(as_cryptography=True)
             self.certificate = described(self._verifier, presented, self._errors)

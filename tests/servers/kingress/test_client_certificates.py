@@ -13,7 +13,7 @@ from cryptography import x509
 
 from kcore.meta.gvk import CONFIGMAPS
 from tests.support.kingress.authorities import ANN, CA, CA_REF, OTHER_CA, START, STRANGER, Certificate
-from tests.support.kingress.gateways import WEB, gateway, https, listeners, route, rule
+from tests.support.kingress.gateways import WEB, address_of, gateway, https, listeners, route, rule
 from tests.support.kingress.lab import HTTPS, INGRESS, PATIENCE_S, Lab, ask, connect, fetch, to
 
 covers = pytest.mark.routing
@@ -48,6 +48,8 @@ def test_a_gateway_verifies_clients_by_port(lab: Lab):
     route(lab, rule('a'))
     assert [result(client, get) for client in CLIENTS] == ['SUCCESS', 'closed', 'closed', 'closed']
     assert [result(client, get, port=18443) for client in CLIENTS] == ['SUCCESS', 'NONE', 'FAILED', 'FAILED']
+    with connect(address_of(lab), tls='x.test') as sock, pytest.raises(ssl.SSLError, match='certificate required'):
+        sock.recv(1)
 
 
 @covers('GatewayFrontendInvalidDefaultClientCertificateValidation', 'GatewayInvalidFrontendClientCertificateValidation')
