@@ -150,5 +150,4 @@ class Engine:
         t = self._threads.pop(tid, None)
         if t:
             self._report('gone', tid)
-            if t.steps:
-                t.steps.close()
+            t.close()

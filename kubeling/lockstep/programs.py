@@ -95,7 +95,7 @@ def prepare(t: Thread, *, virtual: bool) -> Steps:
     number = t.registers[CALL]
     yield from _map_memory(t)
     if pointer:
-        _overwrite(t, pointer, _WORD.pack(t.base))
+        t.write(pointer, _WORD.pack(t.base))
     t.registers[COUNTER] -= CALL_BYTES  # it makes that call again, so the result is what the register held before
     return t.arguments[0] if AARCH64 else number
 
@@ -149,15 +149,10 @@ def _patch(t: Thread, vdso: int) -> int:
     _, table, size, link = {section[0]: section for section in sections}[_SHT_DYNSYM]
     names = image[sections[link][1] :]
     symbols = {names[at:].partition(b'\0')[0]: value for at, value in _SYMBOL.iter_unpack(image[table : table + size])}
-    _overwrite(t, vdso + headers, code)
+    t.write(vdso + headers, code)
     for name in _FUNCTIONS:
         old = symbols[f'__vdso_{name}'.encode()]
         lines_before = X86_CLOCK.partition(f' {name}:')[0].rpartition('\n')[0]
         new = headers + len(machine_code(lines_before))
-        _overwrite(t, vdso + old, _JUMP.pack(0xE9, new - old - _JUMP.size))
+        t.write(vdso + old, _JUMP.pack(0xE9, new - old - _JUMP.size))
     return int(vdso + headers + len(code))
-
-
-def _overwrite(t: Thread, address: int, data: bytes) -> None:
-    with open(f'/proc/{t.tid}/mem', 'r+b', buffering=0) as memory:
-        os.pwrite(memory.fileno(), data, address)

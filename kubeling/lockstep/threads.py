@@ -6,7 +6,6 @@ import errno
 import os
 from collections.abc import Callable, Generator, Mapping
 
-from knode.runtime.shim import kernel
 from knode.runtime.shim.registers import ARGUMENTS, CALL, CALL_BYTES, COUNTER, NUMBER, RESULT, arguments_of
 from knode.runtime.shim.syscalls import NAMES, NUMBERS
 from knode.runtime.shim.tracing import Tracee
@@ -37,6 +36,20 @@ class Thread(Tracee):
         self.is_suspended = False
         """Whether job control has stopped it."""
         self._used = 0
+        self._file = -1
+
+    def close(self) -> None:
+        """Release what is held for a thread that has ended."""
+        if self.steps:
+            self.steps.close()
+        if self._file >= 0:
+            os.close(self._file)
+
+    def _memory_file(self) -> int:
+        """The descriptor of its process's memory. Docker denies process_vm_readv(2)."""
+        if self._file < 0:
+            self._file = os.open(f'/proc/{self.tid}/mem', os.O_RDWR)
+        return self._file
 
     def enter(self) -> None:
         """Read the call that the thread is entering."""
@@ -46,13 +59,17 @@ class Thread(Tracee):
         self._used = 0
 
     def read(self, address: int, size: int) -> bytes:
-        return kernel.read_memory(self.tid, address, size)
+        """Read its memory. From the first page that is not mapped on, the result has zeros."""
+        data = os.pread(self._memory_file(), size, address)
+        if not data:
+            raise ProcessLookupError(errno.ESRCH, 'the thread has ended')
+        return data.ljust(size, b'\0')
 
     def read_path(self, address: int) -> bytes:
-        return self.read(address, _PAGE).partition(b'\0')[0]  # a read ends early at a page that is not mapped
+        return self.read(address, _PAGE).partition(b'\0')[0]
 
     def write(self, address: int, data: bytes) -> None:
-        self.write_without_proc(address, data)
+        os.pwrite(self._memory_file(), data, address)
 
     def put(self, data: bytes) -> int:
         """Store an argument for the present call, and return its address in the thread's process."""

@@ -39,6 +39,22 @@ def change_monitor(monkeypatch, statements):
     monkeypatch.setattr(execution, '_MONITOR', execution._MONITOR.replace('main()', f'{statements}; main()'))
 
 
+def deny(monkeypatch, *calls):
+    change_monitor(
+        monkeypatch,
+        'from knode.runtime.shim import kernel, seccomp as s; from knode.node.linux import host; '
+        'host.prctl(host.PR_SET_NO_NEW_PRIVS, 1); '
+        f'kernel.filter_calls(s.program(s.answer({calls}, s.ERRNO | 1), foreign=s.ALLOW))',
+    )
+
+
+async def test_it_needs_no_call_that_docker_denies(cluster, monkeypatch):
+    deny(monkeypatch, 'process_vm_readv', 'process_vm_writev', 'pidfd_getfd', 'unshare')
+    async with cluster.run(['sh', '-c', 'sleep 3600; date -u +%R'], time='virtual') as process:
+        await process.wait()
+    assert lines(process) == ['01:00']
+
+
 @pytest.mark.parametrize('vdso', ['patched', 'hidden'])
 async def test_each_kind_of_wait_takes_its_hour_of_the_cluster(cluster, monkeypatch, vdso):
     if vdso == 'hidden':
@@ -169,12 +185,7 @@ async def test_mistakes_are_named(cluster):
 
 
 async def test_without_ptrace_a_process_runs_in_real_time_and_says_so(cluster, monkeypatch):
-    change_monitor(
-        monkeypatch,
-        'from knode.runtime.shim import kernel, seccomp as s; from knode.node.linux import host; '
-        'host.prctl(host.PR_SET_NO_NEW_PRIVS, 1); '
-        'kernel.filter_calls(s.program(s.answer(["ptrace"], s.ERRNO | 1), foreign=s.ALLOW))',
-    )
+    deny(monkeypatch, 'ptrace')
     cluster.clock.set(datetime(2100, 6, 1, tzinfo=UTC))
     async with cluster.run(['date', '+%Y'], time='virtual') as process:
         await process.wait()
