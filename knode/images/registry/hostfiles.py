@@ -13,6 +13,7 @@ from pathlib import Path
 from yarl import URL
 
 from kcore.env import Disk
+from kcore.meta.objects import Obj
 from knode.images.registry.hosts import Endpoint, Hosts
 from knode.node.errors import ImageError
 
@@ -24,14 +25,20 @@ ANY_HOST = '_default'
 
 def mirrors_in(text: str) -> tuple[str, ...]:
     """The URLs from which a hosts.toml lets a node pull, in order. Raises ValueError."""
+    return tuple(servers_in(text))
+
+
+def servers_in(text: str, host: str = '') -> dict[str, Obj]:
+    """Those URLs, each with its settings. host: the server of a file that names none. Raises ValueError."""
     document = tomllib.loads(text)
-    hosts = document.get('host', {})
+    hosts = document.pop('host', {})
     if not isinstance(hosts, dict) or not all(isinstance(entry, dict) for entry in hosts.values()):
         raise ValueError('each mirror needs a table [host."URL"]')
-    urls = [url for url, entry in hosts.items() if 'pull' in str(entry.get('capabilities', 'pull'))]
-    if document.get('server'):
-        urls.append(str(document['server']))
-    return tuple(map(without_version, urls))
+    servers = {url: entry for url, entry in hosts.items() if 'pull' in str(entry.get('capabilities', 'pull'))}
+    last = document and (document.pop('server', '') or host)
+    if last:
+        servers.setdefault(str(last), document)
+    return {without_version(url): entry for url, entry in servers.items()}
 
 
 def without_version(text: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import Any, get_origin
 
 from kapi.config import ApiConfig
 from kcore.meta.times import duration_ns
@@ -46,7 +46,7 @@ def translate(flags: Flags, warn: nearest.Warn) -> dict[str, Any]:
         setting = RENAMED.get(name, name.replace('-', '_'))
         field = ApiConfig.model_fields.get(setting)
         if field:
-            found[setting] = flags.many(name) if str(field.annotation).startswith('tuple[') else flags.one(name, '')
+            found[setting] = flags.many(name) if get_origin(field.annotation) is tuple else flags.one(name, '')
     if not found.get('audit_log_path') and found.pop('audit_policy_file', ''):
         warn('--audit-policy-file is ignored without --audit-log-path')
     return {name: value for name, value in found.items() if value not in ('', [])}

@@ -14,6 +14,7 @@ from kubeling.cluster.compat.kind import clusters, create
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import layout_for
 from kubeling.cluster.plan import Plan
+from kubeling.cluster.settings import stored
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
@@ -123,6 +124,16 @@ def test_mirrors_and_logins_come_from_patches_and_mounted_files(tmp_path, monkey
     assert settings.insecure_registries == ('a.test:5000', 'b.test', 'd.test')
     logins = json.loads(settings.registry_logins)['auths']
     assert logins == {'b.test': {'username': 'me', 'password': 'secret'}, 'd.test': {'auth': 'YTpi'}}
+
+
+def test_logins_stay_in_private_files_of_their_cluster(tmp_path):
+    layout = Layout(tmp_path, ClusterSettings(stores=1, nodes=1, registry_logins='hidden'))
+    plan = Plan(layout, ENV)
+    plan.prepare()
+    layout.save(ENV)
+    holders = [file for file in tmp_path.rglob('*.json') if 'hidden' in file.read_text()]
+    assert [file.stat().st_mode & 0o777 for file in holders] == [0o600, 0o600]
+    assert 'hidden' not in str((plan.components(), stored.travelling(layout.settings)))
 
 
 @pytest.mark.parametrize(

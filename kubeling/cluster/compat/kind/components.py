@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from typing import Any
+from pathlib import Path
+from typing import Any, get_args
 
 from pydantic import ValidationError
 
@@ -150,7 +151,8 @@ def _with_files(model: type[Config], settings: Settings, locate: Locate, warn: W
     """The settings with the files of this machine in the place of a node's."""
     found = dict(settings)
     for name, value in settings.items():
-        if 'Path' not in str(model.model_fields[name].annotation):
+        annotation = model.model_fields[name].annotation
+        if Path not in (annotation, *get_args(annotation)):
             continue
         del found[name]
         for path in value if isinstance(value, list) else [value]:

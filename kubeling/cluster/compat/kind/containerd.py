@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from kcore.meta.objects import Obj
 from kcore.meta.patch.merge import merge_patch
-from knode.images.registry.hostfiles import FILE, without_version
+from knode.images.registry.hostfiles import FILE, servers_in, without_version
 from kubeling import files
 from kubeling.cluster.compat.kind import patches
 from kubeling.cluster.compat.kind.config import Config
@@ -47,7 +47,7 @@ class Registries:
         """Raises ClusterError, CommandError."""
         document: Obj = {'plugins': {name: {'registry': {'mirrors': {}, 'configs': {}}} for name in _PLUGINS}}
         for text in config.containerd_config_patches:
-            document = merge_patch(document, _toml(text, SOURCE))
+            document = merge_patch(document, _toml(text))
         for text in config.containerd_json_patches:
             document = patches.with_json_patch(document, text, f'{SOURCE}JSON6902', self._warn)
         for path, value in patches.leaves(document):
@@ -99,15 +99,12 @@ class Registries:
             self._insecure.append(urlsplit(url).netloc)
 
     def _read_hosts(self, host: str, file: Path) -> None:
-        """Read a hosts.toml. Its own `server` is tried last."""
-        document = _toml(files.read(file).decode(errors='replace'), file)
-        entries = document.pop('host', {})
-        if not isinstance(entries, dict) or not all(isinstance(entry, dict) for entry in entries.values()):
-            raise ClusterError(f'{file}: each host must be a table.')
-        server = [(str(document.pop('server', host)), document)] if document else []
-        for url, entry in (*entries.items(), *server):
-            if 'pull' in str(entry.get('capabilities', 'pull')):
-                self._add_mirror(file, host, url, is_unverified=entry.get('skip_verify') is True)
+        try:
+            servers = servers_in(files.read(file).decode(), host)
+        except ValueError as e:
+            raise ClusterError(f'{file}: {e}.') from None
+        for url, entry in servers.items():
+            self._add_mirror(file, host, url, is_unverified=entry.get('skip_verify') is True)
             for key in sorted(entry.keys() - {'capabilities', 'override_path', 'skip_verify'}):
                 self._ignore(file, key)
 
@@ -118,8 +115,8 @@ class Registries:
             raise ClusterError(f"extraMounts: {file} does not have the form of Docker's config.json.") from None
 
 
-def _toml(text: str, source: object) -> Obj:
+def _toml(text: str) -> Obj:
     try:
         return tomllib.loads(text)
     except (tomllib.TOMLDecodeError, RecursionError) as e:
-        raise ClusterError(f'{source}: {e}.') from None
+        raise ClusterError(f'{SOURCE}: {e}.') from None

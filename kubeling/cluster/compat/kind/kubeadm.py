@@ -30,7 +30,7 @@ _KUBELET_FLAGS = 'nodeRegistration.kubeletExtraArgs'
 
 
 @dataclass(frozen=True, slots=True)
-class NodeWishes:
+class PatchedNode:
     labels: dict[str, str]
     flags: list[str]
     has_own_taints: bool
@@ -38,8 +38,8 @@ class NodeWishes:
 
 
 @dataclass(slots=True)
-class Wishes:
-    nodes: list[NodeWishes] = field(default_factory=list)
+class PatchedCluster:
+    nodes: list[PatchedNode] = field(default_factory=list)
     flags: list[str] = field(default_factory=list)
     """The flags of the control plane, in the form of `component_flags`."""
     gates: list[str] = field(default_factory=list)
@@ -60,9 +60,9 @@ class Reader:
         self._mounts = mounts
         self._layout = layout
         self._warn = warn
-        self._wishes = Wishes()
+        self._patched = PatchedCluster()
 
-    def read(self) -> Wishes:
+    def read(self) -> PatchedCluster:
         """Raises ClusterError."""
         shared = patches.merged(self._config, warn=self._warn)
         of_nodes = [patches.merged(self._config, node, warn=self._warn) for node in self._nodes]
@@ -79,13 +79,13 @@ class Reader:
                 elif kind not in (step, KUBELET) and document not in (shared[kind], first[CLUSTER]):
                     Fields(kind, document).warn_of_rest(self._warn, 'kubeadm does not read it on that node')
         self._read_cluster(Fields(CLUSTER, first[CLUSTER]))
-        return self._wishes
+        return self._patched
 
     @contextlib.contextmanager
     def _flags(self, fields: Fields, path: str) -> Iterator[tuple[Flags, Warn]]:
         """Yield a component's flags, and a function that warns of one. Those that the block leaves get a warning."""
         flags = fields.flags(path)
-        self._wishes.gates += [gate.removeprefix('kube:') for gate in flags.many('feature-gates')]
+        self._patched.gates += [gate.removeprefix('kube:') for gate in flags.many('feature-gates')]
         place = f'{SOURCE}: {"the kubelet" if path == _KUBELET_FLAGS else path}'
         try:
             yield flags, lambda text: self._warn(f'{place}: {text}')
@@ -95,25 +95,25 @@ class Reader:
             self._warn(f'{fields.place(f"{path}.{name}")} is ignored: Kubeling has no such setting')
 
     def _read_cluster(self, fields: Fields) -> None:
-        wishes = self._wishes
-        wishes.domain = fields.text('networking.dnsDomain').removesuffix('.') or wishes.domain
-        for complaint in names.dns_subdomain(wishes.domain) if wishes.domain else ():
-            raise ClusterError(f'{SOURCE}: the domain {wishes.domain!r}: {complaint}.')
-        wishes.tls_sans = tuple(fields.items('apiServer.certSANs', str) or ())
+        patched = self._patched
+        patched.domain = fields.text('networking.dnsDomain').removesuffix('.') or patched.domain
+        for complaint in names.dns_subdomain(patched.domain) if patched.domain else ():
+            raise ClusterError(f'{SOURCE}: the domain {patched.domain!r}: {complaint}.')
+        patched.tls_sans = tuple(fields.items('apiServer.certSANs', str) or ())
         with self._flags(fields, 'apiServer.extraArgs') as (flags, warn):
-            wishes.apis = flags.many('runtime-config')
-            wishes.release = apiserver.release(flags, warn)
-            wishes.service_subnet = flags.one('service-cluster-ip-range', fields.text('networking.serviceSubnet'))
-            if wishes.domain:
-                flags.left.setdefault('service-account-issuer', [f'https://kubernetes.default.svc.{wishes.domain}'])
+            patched.apis = flags.many('runtime-config')
+            patched.release = apiserver.release(flags, warn)
+            patched.service_subnet = flags.one('service-cluster-ip-range', fields.text('networking.serviceSubnet'))
+            if patched.domain:
+                flags.left.setdefault('service-account-issuer', [f'https://kubernetes.default.svc.{patched.domain}'])
             locate = self._locator(fields, 'apiServer')
             of_api = components.of_api_server(flags, locate, str(self._layout.log('audit')), warn)
         with self._flags(fields, 'controllerManager.extraArgs') as (flags, warn):
-            wishes.pod_subnet = flags.one('cluster-cidr', fields.text('networking.podSubnet'))
+            patched.pod_subnet = flags.one('cluster-cidr', fields.text('networking.podSubnet'))
             of_manager = components.of_controller_manager(flags)
         with self._flags(fields, 'scheduler.extraArgs') as (flags, warn):
             of_manager += components.of_scheduler(flags, self._locator(fields, 'scheduler'), warn)
-        wishes.flags = [f'api={flag}' for flag in of_api] + [f'manager={flag}' for flag in of_manager]
+        patched.flags = [f'api={flag}' for flag in of_api] + [f'manager={flag}' for flag in of_manager]
         fields.warn_of_rest(self._warn)
 
     def _locator(self, fields: Fields, component: str) -> components.Locate:
@@ -130,16 +130,16 @@ class Reader:
         return locate
 
     def _read_node(self, index: int, registration: Fields, kubelet: Fields) -> None:
-        wishes = self._wishes
-        wishes.gates += [f'{gate}={patches.as_text(on)}' for gate, on in kubelet.below('featureGates').items()]
+        patched = self._patched
+        patched.gates += [f'{gate}={patches.as_text(on)}' for gate, on in kubelet.below('featureGates').items()]
         own_taints = registration.items('nodeRegistration.taints', dict)
         taints = [*(own_taints or ()), *(kubelet.items('registerWithTaints', dict) or ())]
         with self._flags(registration, _KUBELET_FLAGS) as (flags, warn):
-            wishes.domain = flags.one('cluster-domain', kubelet.text('clusterDomain')) or wishes.domain
+            patched.domain = flags.one('cluster-domain', kubelet.text('clusterDomain')) or patched.domain
             labels = {key: value for key, _, value in (pair.partition('=') for pair in flags.many('node-labels'))}
             found = components.of_kubelet(kubelet, flags, partial(self._mounts.use, index), warn)
             found += _taint_flags([*map(_as_flag, taints), *flags.many('register-with-taints')])
-        wishes.nodes.append(NodeWishes(labels, found, own_taints is not None))
+        patched.nodes.append(PatchedNode(labels, found, own_taints is not None))
         registration.warn_of_rest(self._warn)
         kubelet.warn_of_rest(self._warn)
 

@@ -50,33 +50,33 @@ def plan(config: Config, name: str, image: str, warn: Warn) -> Plan:
     if nodes[0].role != CONTROL_PLANE:
         raise ClusterError(f'nodes: there must be at least one {CONTROL_PLANE} node.')
     mounts = Mounts(nodes, warn)
-    wishes = kubeadm.Reader(config, nodes, mounts, Layout(clusters.data_of(name)), warn).read()
+    patched = kubeadm.Reader(config, nodes, mounts, Layout(clusters.data_of(name)), warn).read()
     settings = Registries(warn).read(config, mounts)
     mounts.warn_of_unused(warn)
     shared_mounts, own_mounts = _shared_and_own(mounts.as_options())
-    shared_flags, own_flags = _shared_and_own([node.flags for node in wishes.nodes])
+    shared_flags, own_flags = _shared_and_own([node.flags for node in patched.nodes])
     settings |= override(
         published=_published(nodes, warn),
         mounts=shared_mounts,
         node_mounts=own_mounts,
-        component_flags=(*wishes.flags, *(f'node={flag}' for flag in shared_flags), *own_flags),
-        cluster_domain=wishes.domain,
-        tls_sans=wishes.tls_sans,
+        component_flags=(*patched.flags, *(f'node={flag}' for flag in shared_flags), *own_flags),
+        cluster_domain=patched.domain,
+        tls_sans=patched.tls_sans,
     )
     settings = Overrides({setting: value for setting, value in settings.by_name.items() if value})
     network = config.networking
     subnets = {
-        'pod_subnet': wishes.pod_subnet or network.pod_subnet,
-        'service_subnet': wishes.service_subnet or network.service_subnet,
+        'pod_subnet': patched.pod_subnet or network.pod_subnet,
+        'service_subnet': patched.service_subnet or network.service_subnet,
     }
     settings |= _network(network.model_copy(update=subnets), warn)
     absent = {'kindnet': network.disable_default_cni, 'kube-proxy': network.kube_proxy_mode == 'none'}
     return Plan(
-        list(_nodes(config, zip(nodes, wishes.nodes, strict=True), name)),
-        wishes.release or release_of([image] if image else [node.image for node in nodes], warn),
+        list(_nodes(config, zip(nodes, patched.nodes, strict=True), name)),
+        patched.release or release_of([image] if image else [node.image for node in nodes], warn),
         settings,
-        gates=_switches(config.feature_gates, wishes.gates),
-        apis=_switches(config.runtime_config, wishes.apis),
+        gates=_switches(config.feature_gates, patched.gates),
+        apis=_switches(config.runtime_config, patched.apis),
         absent_workloads=[workload for workload, is_absent in absent.items() if is_absent],
     )
 
@@ -94,12 +94,12 @@ def _shared_and_own(of_nodes: Sequence[Sequence[str]]) -> tuple[tuple[str, ...],
     return shared, tuple(own)
 
 
-def _nodes(config: Config, nodes: Iterable[tuple[Node, kubeadm.NodeWishes]], cluster: str) -> Iterator[NodePlan]:
+def _nodes(config: Config, nodes: Iterable[tuple[Node, kubeadm.PatchedNode]], cluster: str) -> Iterator[NodePlan]:
     counts: Counter[str] = Counter()
-    for node, wishes in nodes:
+    for node, patched in nodes:
         counts[node.role] += 1
         name = f'{cluster}-{node.role}{counts[node.role] if counts[node.role] > 1 else ""}'
-        labels = node.labels | wishes.labels
+        labels = node.labels | patched.labels
         for what, complaint in names.labels(labels):
             raise ClusterError(f'nodes[{(config.nodes or [node]).index(node)}].labels: {what!r}: {complaint}.')
         complaints = names.dns_subdomain(name) or names.label_value(name)
@@ -107,7 +107,7 @@ def _nodes(config: Config, nodes: Iterable[tuple[Node, kubeadm.NodeWishes]], clu
             raise ClusterError(f'{name} cannot be the name of a node: {complaints[0]}.')
         is_reserved = node.role == CONTROL_PLANE and len(config.nodes) > 1
         marks = [*([ROLE] if node.role == CONTROL_PLANE else ()), *([NO_BALANCERS] if is_reserved else ())]
-        yield NodePlan(name, labels | dict.fromkeys(marks, ''), is_reserved and not wishes.has_own_taints)
+        yield NodePlan(name, labels | dict.fromkeys(marks, ''), is_reserved and not patched.has_own_taints)
 
 
 def _published(nodes: Sequence[Node], warn: Warn) -> tuple[str, ...]:
