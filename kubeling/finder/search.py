@@ -84,7 +84,8 @@ class _Search:
         options = self._options
         first = self._first = self._first_run(*self._read())
         has_progress = any(record.writes for record in first.records)
-        if first.is_cut or not has_progress:
+        lacks_right = self._obstacle is not None and self._obstacle.verdict is Verdict.LACKS_RIGHT
+        if first.is_cut or lacks_right or not has_progress:
             self._tally = Tally(Baseline(tuple(first.steps), (tuple(first.records),), Names()), ())
             self._faultless = list(_faultless_alarms(first, self._tally.baseline, self._obstacle))
             return

@@ -10,6 +10,7 @@ from http import HTTPStatus
 
 from kcore.meta.objects import Obj, annotations_of, status_of
 from kubeling.finder.judging.records import Actor, Effect, Event, Key, Record, State
+from kubeling.finder.model import short
 from kubeling.finder.results import Severity
 from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.objects import Tracker, is_election
@@ -20,6 +21,8 @@ LOOP_WINDOW_S = 30.0
 LOOP_REQUESTS = {'update': 150, 'patch': 150, 'delete': 150, 'create': 400}
 LOOP_READS = 1_000
 """So many equal requests within the window are a hot loop. Creates count as equal whatever their names."""
+LOOP_STREAK = 35
+"""So many changes of one object within the window are a hot loop, if no other object changes between them."""
 LOOP_CREATIONS = 50
 """So many objects of one name within a step are a loop at any speed."""
 LOOK_GAP_S = 2.0
@@ -180,8 +183,18 @@ class Recorder:
         most = LOOP_REQUESTS.get(call.verb, LOOP_READS)
         arrivals = self._arrivals.setdefault((call.verb, key), deque(maxlen=most))
         arrivals.append(time_s)
-        if len(arrivals) == most and time_s - arrivals[0] < LOOP_WINDOW_S:
+        is_frequent = len(arrivals) == most and time_s - arrivals[0] < LOOP_WINDOW_S
+        if is_frequent or (len(arrivals) > LOOP_STREAK and self._continues_streak(call)):
             self.cut(Effect(Severity.HOT_LOOP, 'loop', f'the operator repeats {call.verb} {key} without a pause', key))
+
+    def _continues_streak(self, call: Call) -> bool:
+        if call.verb in _READS or call.resource in {'leases', 'events'}:
+            return False
+        latest = self._cluster.writes_from(-LOOP_STREAK)
+        written = {(short(write.resource), write.namespace, write.name) for write in latest}
+        if len(latest) < LOOP_STREAK or written != {(call.resource.partition('/')[0], call.namespace, call.name)}:
+            return False
+        return (call.time - latest[0].time).total_seconds() < LOOP_WINDOW_S
 
     def _refusals(self) -> Iterator[Event]:
         """The operator's writes that failed. Each is shown once."""
