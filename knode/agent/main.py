@@ -316,6 +316,7 @@ class AgentParts:
             logs=self._logs.collector,
             root=platform.root,
             machine_programs=config.machine_programs,
+            trust_traced_pods=config.trust_traced_pods,
             log_directory=platform.log_directory,
             node_root=platform.node_root,
             csi=self._csi,

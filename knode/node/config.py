@@ -100,6 +100,10 @@ class NodeConfig(Config):
     node_mounts: tuple[str, ...] = Field(
         (), description="Paths of the machine in a private node's root directory: MACHINE_PATH:NODE_PATH[:ro],..."
     )
+    trust_traced_pods: bool = Field(
+        default=False,
+        description='Run traced containers, which are not isolated, also in baseline and restricted namespaces.',
+    )
     machine_programs: MachinePrograms = Field(
         'allow', description="Whether host:, py:// and venv: images run, and stand-ins see the machine's files."
     )

@@ -48,7 +48,8 @@ class Confinement:
 
     async def read_level(self) -> None:
         state = self._state
-        level = 'privileged' if self._exempt else await self._enforced()
+        is_trusted = self._host.default_driver.capabilities.is_traced and self._host.trust_traced_pods
+        level = 'privileged' if self._exempt or is_trusted else await self._enforced()
         if level and level != state.checkpoint.level:
             state.checkpoint = replace(state.checkpoint, level=level)
             state.unsaved |= state.handle is not None
@@ -88,7 +89,8 @@ class Confinement:
             return
         status = 'Run it on a node that has namespaces (`kctl cluster status` shows how to get them)'
         if can.is_traced:
-            raise self._refusal('the container would be traced and not isolated', status)
+            trust = 'start a cluster that has only your own pods with KNODE_TRUST_TRACED_PODS=true'
+            raise self._refusal('the container would be traced and not isolated', f'{status}, {trust}')
         if not can.isolates_pids and not spec.get('hostPID'):
             raise self._refusal("the container would see the machine's processes", status)
         if state.has_forbidden_network:

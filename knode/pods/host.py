@@ -108,6 +108,7 @@ class Host:
     pod_network: Network = 'auto'
     node_network: NodeNetwork | None = None
     machine_programs: MachinePrograms = 'allow'
+    trust_traced_pods: bool = False
     name_server: str = ''
     """HOST:PORT of a name server of the cluster, for pods whose resolv.conf cannot name it; empty: there is none."""
     store: Store | None = None

@@ -16,6 +16,7 @@ from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.store import ImageStore
 from knode.node.errors import ContainerConfigError, ImageError, RunError
+from knode.node.linux.userns import Ids
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.confinement import Confinement
 from knode.pods.paths import Paths
@@ -28,7 +29,7 @@ STATIC = {'annotations': {'kubernetes.io/config.source': 'file'}}
 
 @pytest.fixture
 def node(env, tmp_path):
-    async def make(level, *, saved='', can=ISOLATING, own_network=True, programs='allow', meta=None):
+    async def make(level, *, saved='', can=ISOLATING, own_network=True, programs='allow', meta=None, trust=False):
         """Build a `Confinement`. level: the namespace's; None if the API does not answer."""
 
         async def read(*_):
@@ -44,6 +45,7 @@ def node(env, tmp_path):
             default_driver=driver,
             objects=SimpleNamespace(read=read),
             machine_programs=programs,
+            trust_traced_pods=trust,
             images=ImageStore(env, tmp_path, registry=RegistryImages(env, place)),
         )
         pod = {'metadata': {'name': 'p', 'namespace': 'team', 'uid': 'u', **(meta or {})}, 'spec': {}}
@@ -105,3 +107,12 @@ async def test_a_pull_gets_no_more_rights_than_its_container(node):
     assert free.pull_rights({'image': 'venv:/r.txt', 'securityContext': only_chown}) == (0,)
     with pytest.raises(ImageError, match='pip would run as root'):
         free.pull_rights({'image': 'venv:/r.txt', 'securityContext': {'runAsUser': os.geteuid() + 1}})
+
+
+async def test_trust_in_traced_pods_must_be_asked_for_and_changes_nothing_on_other_nodes(node):
+    traced = Capabilities(ids=Ids.TRACED)
+    with pytest.raises(ContainerConfigError, match='KNODE_TRUST_TRACED_PODS=true'):
+        (await node('restricted', can=traced)).check('app:1')
+    (await node('restricted', can=traced, trust=True)).check('app:1')
+    with pytest.raises(ContainerConfigError, match='level "restricted"'):
+        (await node('restricted', trust=True)).check('host:/bin/sh')
