@@ -1,0 +1,1 @@
+"""Runs `kctl test-operator` on the built-in controllers."""
