@@ -12,7 +12,7 @@ from kclient.blocking.errors import CommandError
 from kcore import imports
 from kctl.verbs.image_local import AS_DOCKER, FORMAT
 from kctl.verbs.lib.session import Verb, say, warn
-from kctl.verbs.lib.summaries import SummarizedGroup
+from kctl.verbs.lib.suggestions import Commands
 from kubeling.build.errors import at
 from kubeling.cluster.compat.docker import engine, refusals
 from kubeling.cluster.errors import ClusterError
@@ -27,8 +27,10 @@ def _places(module: str, names: str) -> dict[str, str]:
     return {word.partition('=')[0]: f'{module}:{word.rpartition("=")[2]}' for word in names.split()}
 
 
-class _Group(SummarizedGroup):
+class _Group(Commands):
     """A group that imports a command when it is asked for, and refuses Docker's other commands by name."""
+
+    is_suggested = False  # `kctl stop` means a cluster
 
     def __init__(self, name: str, summary: str, places: Mapping[str, str]) -> None:
         super().__init__(name, help=summary)

@@ -68,6 +68,9 @@ HABITS = {
 class Commands(SummarizedGroup):
     """A group that answers an unknown word with advice. Click's own would offer `rotate` for `restart`."""
 
+    is_suggested = True
+    """Whether its commands are offered for a word that was typed without a group."""
+
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
@@ -102,7 +105,7 @@ class Commands(SummarizedGroup):
 def _subcommands(root: click.Group, ctx: click.Context) -> Iterator[tuple[str, str]]:
     for name in root.list_commands(ctx):
         group = root.get_command(ctx, name)
-        if isinstance(group, click.Group):
+        if isinstance(group, Commands) and group.is_suggested:
             yield from ((name, below) for below in group.list_commands(ctx))
 
 

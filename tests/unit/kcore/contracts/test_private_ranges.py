@@ -8,6 +8,7 @@ import random
 import pytest
 
 from kcore.contracts.private import PrivateRanges, Published, check_ranges, on_machine
+from kcore.ip import ip_ranges
 
 
 def test_a_published_port_is_on_localhost_and_tcp_unless_it_says_otherwise():
@@ -45,7 +46,7 @@ def test_ranges_that_the_nodes_cannot_serve_are_refused(pods, services, why):
 
 def test_the_ingress_recovers_a_pods_address_from_its_loopback_address():
     ranges = PrivateRanges(['172.20.16.0/20', '10.96.0.0/16'])
-    assert ranges.true_client(on_machine('172.20.17.5')) == '172.20.17.5'
+    assert ranges.true_client(on_machine('172.20.17.5', ip_ranges('172.20.16.0/20'))) == '172.20.17.5'
     for other in ('127.0.0.1', '127.255.255.2', '192.0.2.1'):
         assert ranges.true_client(other) == other
     assert PrivateRanges().true_client('127.255.1.1') == '127.255.1.1'

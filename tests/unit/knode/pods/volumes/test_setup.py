@@ -155,6 +155,8 @@ async def test_the_name_server_is_in_the_environment_where_resolv_conf_cannot_na
     env, make_pod, make_state, tmp_path, *, isolates, cluster_dns, spec, told
 ):
     host = SimpleNamespace(env=env, memory=Memory(), cluster_dns=cluster_dns, name_server='127.128.0.1:10053')
+    host.cluster_domain = 'cluster.local'
+    host.pod_ips = lambda address: (address,)
     state = make_state(make_pod(**spec), can=Capabilities(isolates_fs=isolates))
     state.paths.root.mkdir(parents=True)
     started = ContainerSpec(
