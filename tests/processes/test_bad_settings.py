@@ -31,6 +31,7 @@ from kstore import __main__ as kstore
 from kstore.standalone import launch as standalone
 from kstore.standalone import sources
 from kubeling.cluster.compat import flags as envtest
+from kubeling.cluster.compat.apiserver import DURATIONS
 from kubeling.cluster.compat.envtest import apiserver, etcd
 from kubeling.cluster.directory import claims, processes
 from kubeling.cluster.lifecycle import launch, preparation
@@ -282,7 +283,7 @@ def test_a_wrong_value_in_the_file_of_a_component_is_taken_or_refused(trials, do
 def test_the_programs_for_envtest_take_or_refuse_their_flags(trials):
     usual = ['--secure-port=1', '--etcd-servers=http://127.0.0.1:2', '--client-ca-file=ca', '--cert-dir=folder']
     upstream = ['service-node-port-range', 'service-cluster-ip-range', 'emulated-version', 'with', 'bind-address']
-    names = [f'--{name}' for name in (*settings_of(ApiConfig), *apiserver.DURATIONS, *upstream * 3)]
+    names = [f'--{name}' for name in (*settings_of(ApiConfig), *DURATIONS, *upstream * 3)]
     for _ in range(150 * SCALE):
         trials.run(lambda words: envtest.run('api', apiserver.main, [*usual, *words]), trials.flags(names))
     for text in TEXTS:

@@ -175,7 +175,7 @@ async def _count(admin: Client, reason: str) -> bool:
 @pytest.mark.parametrize(
     ('changes', 'words'),
     [
-        ({'cluster_dns': 'x'}, 'cluster_dns\n.*must be an IPv4 address'),
+        ({'cluster_dns': 'x'}, 'cluster_dns\n.*must be an IP address'),
         ({'dns_listen': '127.0.0.1:0'}, 'dns_listen must name a port'),
         ({'dns_listen': '127.0.0.1:53', 'proxy_mode': 'none'}, 'need proxy_mode userspace'),
     ],
