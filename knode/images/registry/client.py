@@ -163,9 +163,13 @@ class Repository:
         if answer.status != 401:
             return answer
         asked = challenges(answer.headers.getall('WWW-Authenticate', []))
-        async with self._authorizing:
-            if self._authorizations.get(origin) == used and not await self._authorize(url, asked):
-                return answer
+        try:
+            async with self._authorizing:
+                if self._authorizations.get(origin) == used and not await self._authorize(url, asked):
+                    return answer
+        except BaseException:
+            answer.release()
+            raise
         answer.release()
         return await send()
 
@@ -286,8 +290,8 @@ class Repository:
             answer = await send(url)
             if answer.status not in _MOVED or 'Location' not in answer.headers:
                 return answer
-            url = url.join(URL(answer.headers['Location'], encoded=True))
             answer.release()
+            url = url.join(URL(answer.headers['Location'], encoded=True))
             await self._check_target(url)
         raise RegistryRefused(f'{origin} redirected more than {REDIRECTS_MAX} times')
 

@@ -179,6 +179,19 @@ async def test_an_insecure_network_does_not_let_a_registry_lead_to_the_nodes_own
         await repository.request('GET', 'manifests/1', {})
 
 
+@pytest.mark.parametrize(
+    ('status', 'header', 'value'),
+    [(401, 'WWW-Authenticate', 'Bearer realm="ftp://r.test/token"'), (302, 'Location', 'http://[')],
+)
+async def test_an_answer_that_leads_nowhere_is_released(status, header, value):
+    answer = Mock(status=status, headers=CIMultiDict({header: value}))
+    web = RegistrySession(Env.real(), Hosts(), SimpleNamespace(request=AsyncMock(return_value=answer)))
+    repository = Repository(web, Endpoint.of('r.test', 'https'), 'app', None, Keyring())
+    with pytest.raises(RegistryRefused):
+        await repository.request('GET', 'manifests/1', {})
+    answer.release.assert_called_once()
+
+
 async def test_a_busy_registry_is_retried_after_its_retry_after_time(node, served):
     served.content.image('app', '1', FILES)
     served.manners.answers = [(429, {'Retry-After': '1'}), (503, {})]
