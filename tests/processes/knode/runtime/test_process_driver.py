@@ -10,6 +10,7 @@ import signal
 from itertools import pairwise
 from pathlib import Path
 
+import psutil
 import pytest
 
 from knode.node.errors import ShimError
@@ -166,9 +167,11 @@ def saved(handle):
     return {c['id']: c['exit_code'] for c in state['containers']}
 
 
-async def test_a_container_inherits_no_descriptor_of_its_shim(rig):
+async def test_a_container_inherits_no_descriptor_of_its_shim(rig, eventually):
     handle = await rig.open()
-    r = await rig.start(handle, 'sleep', '1000')
+    r = await rig.start(handle, 'sh', '-c', 'kill -STOP $$; :')
+    # Until then the program opens files of its own, such as its libraries.
+    await eventually(lambda: psutil.Process(r.pid).status() == psutil.STATUS_STOPPED)
     assert sorted(os.listdir(f'/proc/{r.pid}/fd')) == ['0', '1', '2']
 
 
