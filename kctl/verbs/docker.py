@@ -30,7 +30,7 @@ def _places(module: str, names: str) -> dict[str, str]:
 class _Group(Commands):
     """A group that imports a command when it is asked for, and refuses Docker's other commands by name."""
 
-    is_suggested = False  # `kctl stop` means a cluster
+    is_suggested = False  # a mistyped `start` or `stop` is meant for a cluster
 
     def __init__(self, name: str, summary: str, places: Mapping[str, str]) -> None:
         super().__init__(name, help=summary)
