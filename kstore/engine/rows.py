@@ -59,13 +59,19 @@ def change(txn: lmdb.Transaction, db: lmdb._Database, records: Iterable[tuple[by
     added = 0
     trailer = _CRC.pack
     with txn.cursor(db) as cursor:
+        last = cursor.key() if cursor.last() else b''
         for key, value in records:
             if value is None:
                 old = cursor.pop(key)
             else:
                 crc = crc32c(key + value)
-                old = cursor.replace(key, value + trailer(crc))
+                row = value + trailer(crc)
                 added += _ROW + crc
+                # An append leaves a full page full. Any other put splits it, which wastes up to half of each page.
+                if key > last and cursor.put(key, row, append=True):
+                    last = key
+                    continue
+                old = cursor.replace(key, row)
             if old is not None:
                 added -= _ROW + int.from_bytes(old[-4:], 'little')
     return added

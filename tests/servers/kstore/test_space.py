@@ -277,3 +277,16 @@ def test_a_full_log_raises_the_alarm_until_there_is_space():
             await alarms(client, [])
 
     sim.world.run(main())
+
+
+@pytest.mark.parametrize('rows_in_a_page', [2, 3])
+async def test_new_versions_fill_their_pages(tmp_path: Path, rows_in_a_page: int):
+    page = resource.getpagesize()
+    value = bytes(page // (rows_in_a_page + 1))
+    backend = LmdbBackend(tmp_path)
+    with contextlib.closing(Engine(backend)) as engine:
+        for batch in range(1, 7):
+            for number in range(100):
+                engine.put(Table.LOG, b'%d/%03d' % (batch, number), value)
+            await engine.flush(batch)
+        assert backend.used_bytes < 1.05 * page * 600 / rows_in_a_page
