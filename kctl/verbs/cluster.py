@@ -155,7 +155,7 @@ def _start(
 ) -> None:
     with imports.quickly():
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
-        from kubeling.cluster.container import lifecycle, placement  # noqa: PLC0415
+        from kubeling.cluster.container import placement  # noqa: PLC0415
         from kubeling.cluster.directory import hints  # noqa: PLC0415
         from kubeling.cluster.lifecycle.start import start_cluster  # noqa: PLC0415
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
@@ -167,6 +167,8 @@ def _start(
     if engine and with_parent:
         raise ClusterError('--with-parent needs --in here: a container cannot follow a process of this machine.')
     if engine:
+        from kubeling.cluster.container import lifecycle  # noqa: PLC0415
+
         layout, found_pid = lifecycle.start(engine, data, request, env, progress.say, restart=restart)
     else:
         with request.template(data) as template:

@@ -5,7 +5,6 @@ Source: containerd's manual, hosts.md.
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -30,6 +29,8 @@ def mirrors_in(text: str) -> tuple[str, ...]:
 
 def servers_in(text: str, host: str = '') -> dict[str, Obj]:
     """Those URLs, each with its settings. host: the server of a file that names none. Raises ValueError."""
+    import tomllib  # noqa: PLC0415 — few nodes have such a file
+
     document = tomllib.loads(text)
     hosts = document.pop('host', {})
     if not isinstance(hosts, dict) or not all(isinstance(entry, dict) for entry in hosts.values()):

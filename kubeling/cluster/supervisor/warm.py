@@ -10,6 +10,8 @@ import contextlib
 import gc
 import importlib
 import io
+import mimetypes
+import sys
 from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -25,6 +27,20 @@ LIBRARIES = ('uvloop', 'aiohttp.web', 'kcore.config', 'kcore.metrics')
 """Libraries that several roles use, also if no role is imported before the first fork."""
 PRIVATE_NODES = ('knode.runtime.node_root', 'knode.pods.csi.volumes')
 """The modules that each private node would otherwise import for itself."""
+COMMAND_LINE = frozenset(('kctl', 'click'))
+
+
+def unload_command_line() -> None:
+    """In a fork of `kctl` that never returns to it: free its modules, which each component would otherwise inherit.
+
+    They are emptied, because the callers' frames still refer to them. Later imports reuse the memory.
+    """
+    if not sys.modules.keys() >= COMMAND_LINE:
+        return
+    for name in [name for name in sys.modules if name.partition('.')[0] in COMMAND_LINE]:
+        vars(sys.modules.pop(name)).clear()
+    gc.unfreeze()
+    gc.collect()
 
 
 def shared(components: Sequence[Component]) -> list[Component]:
@@ -42,6 +58,7 @@ class Warm:
 
         A fork with bad settings parses them again, and logs the mistake itself.
         """
+        mimetypes.knownfiles.clear()  # aiohttp would read these tables, and no component serves files by their suffix
         with imports.quickly():
             for name in LIBRARIES:
                 importlib.import_module(name)
