@@ -20,6 +20,7 @@ from typing import Any
 
 import pytest
 
+from kubeling import _PACKAGES
 from kubeling.seeds import SEEDS
 
 _RUNNER = '_kubeling_runner'
@@ -58,6 +59,16 @@ def releases(text: str) -> tuple[str, ...]:
         return tuple(dict.fromkeys(gates_of(name).release for name in named))
     except BadSetting as e:
         raise argparse.ArgumentTypeError(str(e).partition(': ')[2]) from None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """Keep pytest from rewriting the assertions of our packages, which it does in every distribution with a plugin.
+
+    It would ignore their installed bytecode and compile a thousand modules. pytest has no public way to refuse that.
+    """
+    rewriter = getattr(early_config.pluginmanager, 'rewrite_hook', None)
+    getattr(rewriter, '_must_rewrite', set()).difference_update(_PACKAGES)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

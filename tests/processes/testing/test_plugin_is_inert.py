@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.imports import ROOT
+from scripts.imports import PACKAGES, ROOT
 
 OLD = {
     'pytest 6': 'del pytest.StashKey, pytest.FixtureDef, pytest.Parser, pytest.Config, pytest.TestReport',
@@ -33,6 +33,14 @@ def test_their_fixture(cluster):
     ours = {name for name in sys.modules if name.startswith(('kubeling.', 'kctl', 'kcore'))}
     assert ours == {'kubeling.pytest_plugin', 'kubeling.seeds'}
 """
+NOT_REWRITTEN = """
+from importlib.machinery import SourceFileLoader
+from importlib.util import find_spec
+
+def test_only_their_assertions_are_rewritten():
+    names = ['other', *{modules}]
+    assert [name for name in names if not isinstance(find_spec(name).loader, SourceFileLoader)] == ['other']
+"""
 
 
 def run(folder: Path, plugin: str, tests: str) -> str:
@@ -55,3 +63,11 @@ def test_with_an_old_release_only_our_fixtures_fail_and_say_why(tmp_path: Path, 
     said = run(tmp_path, OTHER_PLUGIN + OLD[release], THEIR_TESTS + 'def test_ours(shared_cluster): pass')
     assert said.splitlines()[-1].startswith('1 passed, 1 error in '), said
     assert said.count("Kubeling's fixtures need pytest 7 and pluggy 1.2") == 1
+
+
+def test_pytest_uses_the_bytecode_of_our_installed_packages(tmp_path: Path) -> None:
+    """pytest marks the packages of a plugin's distribution for rewriting, as the other plugin does here."""
+    marking = f'import pytest\npytest.register_assert_rewrite(*{PACKAGES})'
+    modules = ['kubeling.store' if package == 'kubeling' else package for package in PACKAGES]
+    said = run(tmp_path, marking, NOT_REWRITTEN.format(modules=modules))
+    assert said.splitlines()[-1].startswith('1 passed in '), said
