@@ -104,7 +104,7 @@ def run(settings: Settings) -> None:
     for fixture in fixtures:
         progress.step(f'the fixture {fixture}')
         under_pytest(fixture, 2 if settings.smoke else 10)
-    gc.freeze()  # as the plugin does
+    gc.freeze()  # or a collection over all modules would count for one cluster
     progress.step('many clusters')
     testing.run(many(2 if settings.smoke else 50))
     gc.collect()

@@ -11,7 +11,7 @@ import gc
 import os
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
@@ -24,12 +24,6 @@ def quickly() -> Iterator[None]:
     It is meant for Kubeling's own programs: if the block imports aiohttp, its default TLS context lacks the CA bundle.
     """
     with ExitStack() as restore:
-
-        def wrap(owner: object, name: str, wrapper: Callable[..., object]) -> None:
-            original = getattr(owner, name)
-            setattr(owner, name, lambda *args, **options: wrapper(original, *args, **options))
-            restore.callback(setattr, owner, name, original)
-
         if gc.isenabled():  # also false in a nested block
             gc.disable()
             restore.callback(gc.enable)
@@ -38,13 +32,54 @@ def quickly() -> Iterator[None]:
             if 'rich' not in sys.modules:  # structlog imports it if it is installed, which costs each process 5 MB
                 sys.modules['rich'] = None  # type: ignore[assignment]
                 restore.callback(sys.modules.pop, 'rich')
-            if sys.version_info < (3, 13):
-                wrap(dataclasses, '_create_fn', _Method)
-                wrap(dataclasses, '_process_class', _skip_signature)
+            restore.enter_context(_deferred_dataclasses(lambda _: True))
         known = len(sys.modules)
         yield
         if len(sys.modules) > known:
             gc.freeze()  # modules stay, so the collector need not walk over them
+
+
+@contextmanager
+def as_library(packages: Container[str]) -> Iterator[None]:
+    """Like `quickly`, for the program of a user. It defers only work of these packages, and freezes no objects."""
+    if not gc.isenabled():  # as in a nested block
+        yield
+        return
+    gc.disable()
+    try:
+        with _deferred_dataclasses(lambda module: module.partition('.')[0] in packages):
+            yield
+        if not gc.get_freeze_count():
+            gc.freeze()
+            gc.unfreeze()  # the modules are now in the oldest generation, and no collection had to walk over them
+    finally:
+        gc.enable()
+
+
+@contextmanager
+def _deferred_dataclasses(is_chosen: Callable[[str], bool]) -> Iterator[None]:
+    """Within the block, dataclasses of the modules with the chosen names get a `_Method` for each generated method."""
+    if sys.version_info >= (3, 13):
+        yield
+    else:
+        internals = vars(dataclasses)
+        create = internals['_create_fn']
+        process = internals['_process_class']
+
+        def create_later(*args: Any, **options: Any) -> Any:
+            module = (options.get('globals') or {}).get('__name__', '')
+            return _Method(create, *args, **options) if is_chosen(module) else create(*args, **options)
+
+        def process_without_signature(cls: type, *args: Any) -> Any:
+            if is_chosen(cls.__module__):  # a missing docstring is made of the signature, which compiles `__init__`
+                cls.__doc__ = cls.__doc__ or cls.__name__
+            return process(cls, *args)
+
+        internals.update(_create_fn=create_later, _process_class=process_without_signature)
+        try:
+            yield
+        finally:
+            internals.update(_create_fn=create, _process_class=process)
 
 
 @contextmanager
@@ -63,12 +98,6 @@ def _without_ca_bundle() -> Iterator[None]:
             del os.environ['SSL_CERT_FILE']
         else:
             os.environ['SSL_CERT_FILE'] = bundle
-
-
-def _skip_signature(process: Callable[..., type], cls: type, *args: Any) -> type:
-    """Keep `dataclass` from making a missing docstring of the signature of `__init__`, which would compile it."""
-    cls.__doc__ = cls.__doc__ or cls.__name__
-    return process(cls, *args)
 
 
 class _Method:

@@ -1,15 +1,19 @@
 """A whole Kubernetes inside a test, with time and faults under control. See `kctl help testing-your-operator`."""
 
-from knode.runtime.scripts import Container
-from kubeling.testing.calls import Call, Calls
-from kubeling.testing.core import Cluster
-from kubeling.testing.errors import ClusterFailed, CommandFailed, UsageError
-from kubeling.testing.journal import Write
-from kubeling.testing.local import LocalCluster, local_cluster
-from kubeling.testing.parts import Snapshot
-from kubeling.testing.processes.process import LogLine, Process
-from kubeling.testing.runner import run
-from kubeling.testing.synchronous import SyncCluster
+from kcore import imports
+from kubeling import _PACKAGES
+
+with imports.as_library(_PACKAGES):
+    from knode.runtime.scripts import Container
+    from kubeling.testing.calls import Call, Calls
+    from kubeling.testing.core import Cluster
+    from kubeling.testing.errors import ClusterFailed, CommandFailed, UsageError
+    from kubeling.testing.journal import Write
+    from kubeling.testing.local import LocalCluster, local_cluster
+    from kubeling.testing.parts import Snapshot
+    from kubeling.testing.processes.process import LogLine, Process
+    from kubeling.testing.runner import run
+    from kubeling.testing.synchronous import SyncCluster
 
 __all__ = [
     'Call',

@@ -39,3 +39,8 @@ The finders of `kcore` and `knode` are the one exception. They answer only for o
 
 def test_importing_the_fixture_changes_no_setting_and_no_function_of_another_module():
     assert subprocess.check_output([sys.executable, '-c', PROGRAM], text=True) == '[]\n'
+
+
+def test_importing_the_fixture_leaves_frozen_what_the_user_has_frozen():
+    program = 'import gc; mine = []; gc.freeze(); import kubeling.testing; print(id(mine) in map(id, gc.get_objects()))'
+    assert subprocess.check_output([sys.executable, '-c', program], text=True) == 'False\n'

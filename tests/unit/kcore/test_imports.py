@@ -91,3 +91,24 @@ def test_a_failed_import_restores_all_that_was_patched(monkeypatch, fresh_proces
     with pytest.raises(ImportError), imports.quickly(), imports.quickly():
         raise ImportError
     assert (vars(dataclasses), os.environ.get('SSL_CERT_FILE'), gc.isenabled()) == before
+
+
+@pytest.mark.parametrize('is_ours', [True, False])
+def test_a_library_defers_only_its_own_dataclasses(is_ours):
+    with imports.as_library({__name__.partition('.')[0] if is_ours else 'other'}):
+        base, _ = define({})
+    assert inspect.isfunction(vars(base)['__init__']) == (sys.version_info >= (3, 13) or not is_ours)
+    assert base(a=1) == base(a=1, b=())
+
+
+@pytest.mark.parametrize('collects', [True, False])
+def test_a_library_whose_import_fails_leaves_the_collector_and_dataclasses_as_they_were(collects):
+    before = dict(vars(dataclasses))
+    if not collects:
+        gc.disable()
+    try:
+        with pytest.raises(ImportError), imports.as_library(()):
+            raise ImportError
+        assert (vars(dataclasses), gc.isenabled()) == (before, collects)
+    finally:
+        gc.enable()
