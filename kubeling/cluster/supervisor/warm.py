@@ -41,6 +41,7 @@ def unload_command_line() -> None:
         vars(sys.modules.pop(name)).clear()
     gc.unfreeze()
     gc.collect()
+    gc.freeze()
 
 
 def shared(components: Sequence[Component]) -> list[Component]:
