@@ -11,8 +11,8 @@ from bench.common import now
 from bench.figures import Figures, emit
 from bench.images.lab import Lab, children_cpu_s
 from knode.images.reference import parse
-from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
+from knode.images.registry.progress import Progress
 
 
 async def measure(lab: Lab) -> None:

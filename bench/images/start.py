@@ -14,8 +14,8 @@ from bench.images.lab import Lab, processes_cpu_s, report_starts
 from bench.pods import BenchError
 from kcore.env import Env
 from knode.images.reference import parse
-from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
+from knode.images.registry.progress import Progress
 from knode.runtime.driver import ContainerSpec, Root, Sandbox
 from knode.runtime.process import ProcessDriver
 from tests.support.registry.recipes import busybox

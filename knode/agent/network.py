@@ -99,7 +99,7 @@ class ServiceNetwork:
         pods: Informer,
         registry: CollectorRegistry,
         networks: AnyNetworks | None = None,
-        listeners: Listeners,
+        listeners: Listeners | None,
         workers: Workers,
     ) -> None:
         """networks: the pods' own networks; None if no pod has one."""
@@ -107,7 +107,7 @@ class ServiceNetwork:
         if isinstance(networks, TracedNetwork):  # to the mesh, it is a node whose kernel gives no namespaces
             networks = PodNetworks(env, '', None)
         self._networks = networks
-        self._listeners = listeners
+        self._listeners = listeners = Listeners() if listeners is None else listeners
         self._config = config
         self._env = env
         self._keeper = keeper

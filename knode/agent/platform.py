@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from knode.images.store import ImageStore
+from aiohttp import web
+
+from kcore.ip import families_of, ip_ranges
+from knode.images.store import ImageStore, InUse
 from knode.logs.directory import LogDirectory
+from knode.node.addresses import AddressPool
+from knode.node.config import NodeConfig
+from knode.node.linux.loopback import AddressMap
 from knode.node.status import Machine
 from knode.node.thresholds import Level
 from knode.pods.checkpoint import Checkpoints
@@ -16,6 +22,7 @@ from knode.pods.stats.collector import ReadHost, read_host
 from knode.runtime.driver import RuntimeDriver
 
 if TYPE_CHECKING:
+    from knode.network.traced import AnyNetworks
     from knode.runtime.node_root import NodeRoot
 
 
@@ -27,6 +34,7 @@ class Platform:
     drivers: Mapping[str, RuntimeDriver]
     images: ImageStore
     checkpoints: Checkpoints
+    pool: AddressPool
     read_host: ReadHost = read_host
     disk_level: Callable[[], Level] | None = None
     """A function that measures a simulated disk; None to measure the real file system and process table."""
@@ -34,3 +42,15 @@ class Platform:
     """The directory that stands for `/` in host paths."""
     log_directory: LogDirectory | None = None
     node_root: NodeRoot | None = None
+    networks: AnyNetworks | None = None
+    """The pods' own networks; None if no pod has one."""
+    address_map: AddressMap = field(default_factory=AddressMap)
+    """The real addresses of traced pods."""
+    image_routes: Callable[[InUse], Iterable[web.RouteDef]] = lambda _: ()
+    """A function that gives the routes of the kubelet API for OCI images."""
+
+
+def address_pool(config: NodeConfig) -> AddressPool:
+    if config.pod_network == 'private':
+        return AddressPool(*ip_ranges(config.cluster_cidr))
+    return AddressPool(families=families_of(config.cluster_cidr))

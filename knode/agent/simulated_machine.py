@@ -15,7 +15,7 @@ from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.contracts.programs import is_machine_program
 from kcore.env import Clock, Env
 from kcore.meta.objects import Obj
-from knode.agent.platform import Platform
+from knode.agent.platform import Platform, address_pool
 from knode.images.catalogue import Image
 from knode.images.reference import parse
 from knode.images.store import ImageStore
@@ -25,7 +25,7 @@ from knode.node.status import SIMULATED_DISK_BYTES, simulated_machine
 from knode.node.thresholds import Level
 from knode.pods.checkpoint import Checkpoint, Checkpoints
 from knode.pods.stats.model import Reading
-from knode.runtime.registry import DEFAULT
+from knode.runtime.driver import DEFAULT
 from knode.runtime.scripts import Program, program_of
 from knode.runtime.simulated import SavedPod, SimulatedDriver
 
@@ -83,6 +83,7 @@ class SimulatedMachine:
             dict.fromkeys((DEFAULT, self.driver.name), self.driver),
             _Images(self._env, config.data_dir / 'images', self._programs),
             self._checkpoints,
+            address_pool(config),
             _idle_host,
             lambda: Level(0 if self.disk_full else SIMULATED_DISK_BYTES, SIMULATED_DISK_BYTES),
             config.data_dir / 'root',

@@ -29,7 +29,8 @@ from knode.images.layers.stream import CHUNK_BYTES
 from knode.images.reference import parse
 from knode.images.registry import manifests
 from knode.images.registry.download import check_free_space
-from knode.images.registry.installer import Incoming, Progress
+from knode.images.registry.installer import Incoming
+from knode.images.registry.progress import Progress
 from knode.images.registry.records import StoredImage
 from knode.images.store import ImageOnDisk, ImageStore, InUse
 from knode.node.errors import BadRequestError, ImageError, NotFoundError

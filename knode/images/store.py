@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import structlog
 
@@ -23,10 +23,12 @@ from knode.images.arrivals import Arrivals
 from knode.images.catalogue import NAMED, Image
 from knode.images.environments import ID_PREFIX, SCHEME, Capabilities, Environments
 from knode.images.reference import parse
-from knode.images.registry.images import RegistryImages
-from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
+from knode.images.registry.progress import Progress
 from knode.node.errors import ImageError, InvalidImageName
+
+if TYPE_CHECKING:
+    from knode.images.registry.images import RegistryImages
 
 log = structlog.get_logger('knode.images')
 

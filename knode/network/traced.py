@@ -51,17 +51,6 @@ def real_endpoint(addresses: AddressMap, kind: int, server: Endpoint) -> Endpoin
     return address, addresses.real_port(kind, address, server[1])
 
 
-def listeners_of(addresses: AddressMap, pod: str, of_machine: Sequence[Endpoint]) -> list[Endpoint] | None:
-    """A traced pod's listeners among the machine's, as the pod names them; None if the port of one cannot be told."""
-    real = addresses.real(pod)
-    names = {real: pod} | {address: name for name, address in loopback.localhosts(real).items()}
-    own = [(names[address], port) for address, port in of_machine if address in names]
-    if any(port in loopback.HIGH_SUBSTITUTES for _, port in own):
-        return None
-    low = {loopback.substitute(port): port for port in range(loopback.PRIVILEGED_PORTS)}
-    return [(name, low.get(port, port)) for name, port in own]
-
-
 class RouteLinks:
     """The backends of TCP frontends, for the tracers of a node's pods, which connect to them without the agent.
 

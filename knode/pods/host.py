@@ -33,8 +33,7 @@ from knode.pods.metrics import KubeletMetrics
 from knode.pods.model import BACKOFF_CAP_S
 from knode.pods.probe_metrics import ProbeMetrics
 from knode.pods.watches import OnChange, Ref
-from knode.runtime.driver import RuntimeDriver
-from knode.runtime.registry import DEFAULT
+from knode.runtime.driver import DEFAULT, RuntimeDriver
 
 if TYPE_CHECKING:
     from knode.pods.csi.volumes import CsiVolumes

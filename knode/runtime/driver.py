@@ -17,6 +17,8 @@ from knode.runtime.facts import Facts
 
 NS = 1_000_000_000
 LOCALHOST = '127.0.0.1'
+DEFAULT = 'process'
+"""The driver of pods without a RuntimeClass."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -381,3 +383,16 @@ class RuntimeDriver(Protocol):
 
         It is slow, so only for doubtful cases.
         """
+
+
+def features(drivers: Mapping[str, RuntimeDriver]) -> dict[str, Any]:
+    """The runtime handlers (the nameless one first) and the features that the node's status lists."""
+    handlers = {name: d.capabilities for name, d in {'': drivers[DEFAULT], **drivers}.items()}
+    return {
+        'runtimeHandlers': [
+            {'name': n, 'features': {'recursiveReadOnlyMounts': can.has_mounts, 'userNamespaces': can.isolates_users}}
+            for n, can in handlers.items()
+        ],
+        # An agent that cannot change groups cannot shed its own either.
+        'features': {'supplementalGroupsPolicy': drivers[DEFAULT].capabilities.change_user},
+    }

@@ -15,7 +15,7 @@ from kcore.contracts.users import NODE_USER
 from kcore.ip import split_address
 from kcore.meta.objects import Obj, key_of, status_of, uid_of
 from knode.agent import simulated_machine
-from knode.agent.main import Agent
+from knode.agent.core import Agent
 from knode.pods.metrics import KubeletMetrics
 from knode.runtime.driver import ContainerSpec
 from kubeling.testing.errors import ClusterFailed

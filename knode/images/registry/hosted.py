@@ -24,7 +24,8 @@ from kcore.env import Disk
 from kcore.ip import join_address
 from knode.images.reference import Reference
 from knode.images.registry import manifests
-from knode.images.registry.installer import Incoming, Installer, Progress
+from knode.images.registry.installer import Incoming, Installer
+from knode.images.registry.progress import Progress
 from knode.images.registry.records import StoredImage
 from knode.images.registry.resolver import resolve
 from knode.node.errors import ImageError, os_text

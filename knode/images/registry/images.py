@@ -18,8 +18,9 @@ from knode.images.reference import Reference
 from knode.images.registry.client import RegistrySession
 from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.installer import Installer, Progress
+from knode.images.registry.installer import Installer
 from knode.images.registry.keyring import Keyring
+from knode.images.registry.progress import Progress
 from knode.images.registry.puller import Puller
 from knode.images.registry.reach import Reach
 from knode.images.registry.records import Records, StoredImage

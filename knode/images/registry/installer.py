@@ -16,28 +16,11 @@ from kcore.env import is_full
 from kcore.tasks import causes, start
 from knode.images.layers.store import RECORDS, Layer, LayerStore
 from knode.images.reference import Reference
+from knode.images.registry.progress import Progress
 from knode.images.registry.records import Records, StoredImage
 from knode.node.errors import ImageError
 
 log = structlog.get_logger('knode.images')
-
-MB = 1_000_000
-
-
-@dataclass(slots=True)
-class Progress:
-    """Packed bytes and layer counts of one pull or load. Layers that were already present do not count."""
-
-    total: int = 0
-    done: int = 0
-    layers: int = 0
-    unpacked: int = 0
-
-    def add(self, count: int) -> None:
-        self.done += count
-
-    def __str__(self) -> str:
-        return f'{self.done // MB} of {self.total // MB} MB, {self.unpacked} of {self.layers} layers unpacked'
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,8 +15,9 @@ from knode.images.reference import Reference
 from knode.images.registry import manifests
 from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.download import download
-from knode.images.registry.installer import Incoming, Installer, Progress
+from knode.images.registry.installer import Incoming, Installer
 from knode.images.registry.keyring import Keyring, Login
+from knode.images.registry.progress import Progress
 from knode.images.registry.records import StoredImage
 from knode.images.registry.resolver import Resolved, current_digest, resolve
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable

@@ -20,14 +20,13 @@ from knode.network.netns import nft
 from knode.network.netns.netlink import Message
 from knode.network.netns.permits import NUMBERS, Ranges, clipped, merged, span_of, without
 from knode.network.netns.router import GATEWAYS
+from knode.node.linux.loopback import UNKNOWN_CLIENT
 
 ALIASES = {IPV4: IPV4.range('241.0.0.0/8'), IPV6: IPV6.range('f100::/8')}
 PRIVATE = {IPV4: IPV4.range('242.0.0.0/8'), IPV6: IPV6.range('f200::/8')}
 MACHINE = IPV4.range('241.0.0.0/16')
 API_CLIENT = '127.255.255.3'
 """The client of the connections that an agent makes for the API server. NetworkPolicies admit it as the node."""
-UNKNOWN_CLIENT = '127.255.255.2'
-"""Stands for a client whose own address a server cannot be shown. The kernel would show 127.0.0.1."""
 TABLE = 'aliases'
 CHAIN = 'translate'
 DISGUISE = 'disguise'

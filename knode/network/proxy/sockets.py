@@ -16,8 +16,8 @@ import struct
 from collections.abc import Callable
 
 from kcore.ip import IPV4_LOOPBACK_PREFIX, Family, family_of
-from knode.network.netns.aliases import UNKNOWN_CLIENT
 from knode.network.proxy.model import Address
+from knode.node.linux.loopback import UNKNOWN_CLIENT
 
 Then = Callable[[socket.socket | None], None]
 BACKLOG = 1024

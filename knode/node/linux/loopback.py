@@ -26,6 +26,9 @@ SERVICES = 96
 NODES = 128
 BALANCERS = 192
 """The second octets of the first blocks; see `kubeling.cluster.settings.layout`."""
+UNKNOWN_CLIENT = '127.255.255.2'
+"""Stands for a client whose own address a server cannot be shown. The kernel would show 127.0.0.1."""
+
 PRIVILEGED_PORTS = 1024
 LOW_SUBSTITUTES = 63_000
 HIGH_SUBSTITUTES = range(64_100, 65_509)

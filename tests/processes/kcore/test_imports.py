@@ -20,6 +20,9 @@ UNUSED = {
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
     'kstore.__main__': 'rich',
     'kubeling.testing': 'time_machine kstore h2 jsonschema_rs',
+    'knode.agent.core, knode.agent.simulated_machine': (
+        'knode.agent.network knode.runtime.process knode.network.netns.nft knode.images.registry.images'
+    ),
 }
 REPORT = """
 import sys

@@ -20,8 +20,8 @@ from knode.images.collector import GcPolicy, ImageCollector
 from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
-from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring, Login
+from knode.images.registry.progress import Progress
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError
 from knode.node.linux.asroot import COMMAND

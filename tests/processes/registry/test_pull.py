@@ -17,8 +17,8 @@ from yarl import URL
 from kcore.env import Env
 from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.hosts import Endpoint, Hosts
-from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring, Login
+from knode.images.registry.progress import Progress
 from knode.images.registry.tokens import basic
 from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 from tests.support.registry.content import DOCKER_MANIFEST, Entry, digest_of, tar

@@ -8,8 +8,8 @@ from kcore.env import Env
 from knode.images.reference import parse
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
-from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
+from knode.images.registry.progress import Progress
 
 
 @pytest.fixture

@@ -13,8 +13,9 @@ from knode.images.layers.store import LayerStore
 from knode.images.reference import parse
 from knode.images.registry.client import RegistrySession
 from knode.images.registry.hosts import Hosts
-from knode.images.registry.installer import Installer, Progress
+from knode.images.registry.installer import Installer
 from knode.images.registry.keyring import Keyring
+from knode.images.registry.progress import Progress
 from knode.images.registry.puller import Puller
 from knode.images.registry.records import Records
 from knode.node.linux.userns import Ids

@@ -11,10 +11,10 @@ import pytest
 
 from kcore.env import Env
 from knode.node.errors import ShimError
-from knode.runtime.driver import ContainerSpec, Handle, Limits, Record, RuntimeDriver, Sandbox
+from knode.runtime.driver import ContainerSpec, Handle, Limits, Record, RuntimeDriver, Sandbox, features
 from knode.runtime.facts import Facts
 from knode.runtime.process import ProcessDriver
-from knode.runtime.registry import features, make_drivers
+from knode.runtime.registry import make_drivers
 from knode.runtime.scripts import PREFIX
 from knode.runtime.shim.contract import MARK
 from knode.runtime.simulated import SimulatedDriver

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from kcore.env import Env
-from knode.network.netns.aliases import UNKNOWN_CLIENT
 from knode.network.proxy import sockets
 from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import CHUNK_BYTES, Work
+from knode.node.linux.loopback import UNKNOWN_CLIENT
 from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
