@@ -11,7 +11,7 @@ from scripts.imports import PACKAGES
 
 LAUNCHER = 'import kctl.main, kctl.verbs.cluster, kubeling.cluster.lifecycle.start\n'
 UNLOAD = 'from kubeling.cluster.supervisor.warm import unload_command_line\nunload_command_line()\n'
-MODULES_MAX = {'store': 250, 'node': 530}
+MODULES_MAX = {'store': 220, 'node': 505}
 """How many of our modules a fork may have. The number of other modules depends on the release of Python."""
 
 
