@@ -20,7 +20,7 @@ UNUSED = {
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
     'kstore.__main__': 'rich',
     'kubeling.testing': 'time_machine kstore h2 jsonschema_rs',
-    'knode.agent.core, knode.agent.simulated_machine': (
+    'kubeling.testing.nodes': (
         'knode.agent.network knode.runtime.process knode.network.netns.nft knode.images.registry.images'
     ),
 }
