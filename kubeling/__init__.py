@@ -9,8 +9,6 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 __all__ = ['__version__', 'client', 'controller', 'finder', 'store', 'testing']
-_PACKAGES = frozenset({'kapi', 'kclient', 'kcontrol', 'kcore', 'kctl', 'kingress', 'knode', 'kstore', 'kubeling'})
-"""The top-level packages of the distribution."""
 
 if TYPE_CHECKING:
     from kcore import __version__

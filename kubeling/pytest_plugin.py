@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from kubeling import _PACKAGES
+from kubeling.packages import PACKAGES
 from kubeling.seeds import SEEDS
 
 _RUNNER = '_kubeling_runner'
@@ -68,7 +68,7 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     It would ignore their installed bytecode and compile a thousand modules. pytest has no public way to refuse that.
     """
     rewriter = getattr(early_config.pluginmanager, 'rewrite_hook', None)
-    getattr(rewriter, '_must_rewrite', set()).difference_update(_PACKAGES)
+    getattr(rewriter, '_must_rewrite', set()).difference_update(PACKAGES)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

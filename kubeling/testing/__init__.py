@@ -1,9 +1,9 @@
 """A whole Kubernetes inside a test, with time and faults under control. See `kctl help testing-your-operator`."""
 
 from kcore import imports
-from kubeling import _PACKAGES
+from kubeling.packages import PACKAGES
 
-with imports.as_library(_PACKAGES):
+with imports.as_library(PACKAGES):
     from knode.runtime.scripts import Container
     from kubeling.testing.calls import Call, Calls
     from kubeling.testing.core import Cluster

@@ -31,7 +31,7 @@ import sys
 def test_their_fixture(cluster):
     assert cluster == 'their own'
     ours = {name for name in sys.modules if name.startswith(('kubeling.', 'kctl', 'kcore'))}
-    assert ours == {'kubeling.pytest_plugin', 'kubeling.seeds'}
+    assert ours == {'kubeling.packages', 'kubeling.pytest_plugin', 'kubeling.seeds'}
 """
 NOT_REWRITTEN = """
 from importlib.machinery import SourceFileLoader
