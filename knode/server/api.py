@@ -30,8 +30,7 @@ from knode.logs.live.records import LogOptions
 from knode.network.netns.node import NodeNetwork
 from knode.node.config import NodeConfig
 from knode.node.errors import BadRequestError, NotFoundError, ProtocolRefused
-from knode.node.linux import loopback
-from knode.node.linux.loopback import AddressMap, Endpoint
+from knode.node.linux.loopback import AddressMap
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.stats.network import SOCKETS_MAX, listening
@@ -207,7 +206,7 @@ class NodeServer:
         found = await asyncio.to_thread(listening, state.handle.pid)
         if not state.driver.capabilities.is_traced:
             return web.json_response(found)
-        own = _listeners_of(self._address_map, state.address, found) if 0 < len(found) < SOCKETS_MAX else None
+        own = self._address_map.listeners_of(state.address, found) if 0 < len(found) < SOCKETS_MAX else None
         if own is None:
             raise NotFoundError('the sockets of this traced pod are not known')
         return web.json_response(own)
@@ -343,14 +342,3 @@ def _waiting(state: PodState, container: str) -> str:
     if wait.reason == 'InvalidImageName':
         return 'image name is invalid'
     return wait.reason
-
-
-def _listeners_of(addresses: AddressMap, pod: str, of_machine: Sequence[Endpoint]) -> list[Endpoint] | None:
-    """A traced pod's listeners among the machine's, as the pod names them; None if the port of one cannot be told."""
-    real = addresses.real(pod)
-    names = {real: pod} | {address: name for name, address in loopback.localhosts(real).items()}
-    own = [(names[address], port) for address, port in of_machine if address in names]
-    if any(port in loopback.HIGH_SUBSTITUTES for _, port in own):
-        return None
-    low = {loopback.substitute(port): port for port in range(loopback.PRIVILEGED_PORTS)}
-    return [(name, low.get(port, port)) for name, port in own]

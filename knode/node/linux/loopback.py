@@ -90,6 +90,16 @@ class AddressMap:
                 return _text(private + offset)
         return address
 
+    def listeners_of(self, pod: str, of_machine: Sequence[Endpoint]) -> list[Endpoint] | None:
+        """A traced pod's listeners among the machine's, as the pod names them; None if a port cannot be told."""
+        real = self.real(pod)
+        names = {real: pod} | {address: name for name, address in localhosts(real).items()}
+        own = [(names[address], port) for address, port in of_machine if address in names]
+        if any(port in HIGH_SUBSTITUTES for _, port in own):
+            return None
+        low = {substitute(port): port for port in range(PRIVILEGED_PORTS)}
+        return [(name, low.get(port, port)) for name, port in own]
+
     def _is_traced(self, address: str) -> bool:
         return (owner_of(address) == PODS and self.shown(address) != address) or is_marked(address)
 
