@@ -44,6 +44,15 @@ class HostSettings:
         if self.streams:
             self.streams = dict.fromkeys(by_host) | self.streams
 
+    def is_protected_by_others(self, ingress: Obj, notes: Annotations) -> bool:
+        """Whether another Ingress demands client certificates for one of this one's hosts, or closes one."""
+        for host in hosts_of(ingress):
+            key = namespace_of(ingress), host
+            is_checked = self.checks.get(key, notes.client_check) is not notes.client_check
+            if is_checked or self.closed_by.get(key, ingress) is not ingress:
+                return True
+        return False
+
     def _add(self, host: bytes, ingress: Obj, notes: Annotations, sharing: Sequence[Annotated]) -> None:
         key = namespace_of(ingress), host
         check = notes.client_check

@@ -189,11 +189,14 @@ class _Table:
             self.hosts[host].add('pattern', pattern or any_case(path), rule)
 
     async def _add_fallbacks(self, ingress: Obj, notes: Annotations) -> None:
-        """Add the default backends, after all paths. For unknown hosts, that of an Ingress without hosts wins."""
+        """Add the default backends, after all paths. For unknown hosts, that of an Ingress without hosts wins.
+
+        One that another Ingress protects at its hosts gets no unknown hosts, since they lack that protection.
+        """
         hosts = hosts_of(ingress)
         default = spec_of(ingress).get('defaultBackend')
         if default:
-            for host in {*hosts, b''}:
+            for host in hosts if self.settings.is_protected_by_others(ingress, notes) else {*hosts, b''}:
                 await self._plan.pause()
                 self.hosts[host].add('prefix', b'/', self._rule(ingress, notes, host, {'backend': default}))
         for host in hosts:
@@ -211,11 +214,13 @@ class _Table:
         return filters.redirect(308, scheme, self._frontend.port(filters.USUAL_PORTS[scheme]), host.decode())
 
     def _filters(self, ingress: Obj, notes: Annotations, host: bytes, path: str) -> list[Filter]:
-        """The filters of a path. As in ingress-nginx, the path of an ACME solver needs no log-in."""
+        """The filters of a path. As in nginx, an ACME solver needs no log-in, and a certificate only with TLS."""
+        of_host = self.settings.checks.get((namespace_of(ingress), host))
+        checks = dict.fromkeys(filter(None, (of_host, notes.client_check)))
         if path.startswith(ACME) and SPECIAL.isdisjoint(path):
-            return [one for one in notes.filters if one is not notes.forward_auth]
-        checks = self.settings.checks.get((namespace_of(ingress), host)), notes.client_check
-        return [*dict.fromkeys(filter(None, checks)), *notes.filters]
+            others = (one for one in notes.filters if one is not notes.forward_auth)
+            return [*(check.only_with_tls() for check in checks), *others]
+        return [*checks, *notes.filters]
 
     def _rule(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj, groups: Any = None) -> Rule:
         """Build the rule for `entry`, which is a path with its backend, or only a backend."""

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from kingress.routing import paths, variables
 from kingress.routing.filters import replace_trusted
-from kingress.routing.messages import ClientCertificate, Request, Response, Verifier, answer
+from kingress.routing.messages import ClientCertificate, Filter, Request, Response, Verifier, answer
 
 NGINX_MODES = 'on', 'off', 'optional', 'optional_no_ca'
 ANY = 'any'
@@ -72,6 +72,11 @@ class ClientCheck:
         values = _outcome(found), found.subject, found.issuer, found.pem if self.passes_certificate else b''
         replace_trusted(request, [*zip(_HEADERS, values, strict=True)])
         return None
+
+    def only_with_tls(self) -> Filter:
+        """This check for a path that plain HTTP must reach. The backend learns that such a client is not verified."""
+        plain = ClientCheck(self.verifier, 'off')
+        return lambda request: self(request) if request.tls else plain(request)
 
     def _problem(self, found: ClientCertificate) -> str:
         if not found.pem:

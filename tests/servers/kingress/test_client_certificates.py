@@ -12,6 +12,7 @@ import pytest
 from cryptography import x509
 
 from kcore.meta.gvk import CONFIGMAPS
+from kingress.routing.certificates import as_file
 from tests.support.kingress.authorities import ANN, CA, CA_REF, OTHER_CA, START, STRANGER, Certificate
 from tests.support.kingress.gateways import WEB, address_of, gateway, https, listeners, route, rule
 from tests.support.kingress.lab import HTTPS, INGRESS, PATIENCE_S, Lab, ask, connect, fetch, to
@@ -112,6 +113,39 @@ def test_no_other_way_leads_to_a_protected_host(lab: Lab):
     assert [fetch('x.test/app', tls=name, client=STRANGER.pair).status for name in ('y.test', 'z.test')] == [421] * 2
     urls = 'x.test/app', 'unknown.test/', 'y.test/', 'x.test/.well-known/acme-challenge/t'
     assert [fetch(url).outcome for url in urls] == [400, 400, 'b', 'c']
+
+
+def test_the_path_of_an_acme_solver_is_open_only_without_tls(lab: Lab):
+    url = 'x.test/.well-known/acme-challenge/t'
+    protect(lab, f'{url} c')
+    assert [result(client, url=url) for client in CLIENTS] == ['SUCCESS', 400, 400, 400]
+    assert fetch(url, {'ssl-client-verify': 'SUCCESS'}).seen['ssl-client-verify'] == 'NONE'
+
+
+@pytest.mark.parametrize(('secret', 'refusal'), [('ca', 400), ('missing', 503)])
+def test_an_unknown_host_does_not_lead_to_the_default_backend_of_a_protected_one(lab: Lab, secret: str, refusal: int):
+    lab.ingress('x.test/sibling b', name='open', defaultBackend=to('c'))
+    assert fetch('unknown.test/').outcome == 'c'
+    protect(lab, 'x.test/app a', secret=secret)
+    assert [fetch(url).outcome for url in ('x.test/', 'unknown.test/')] == [refusal, 404]
+
+
+@pytest.mark.parametrize('version', [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+def test_a_session_is_not_resumed_at_a_protected_host(lab: Lab, version: ssl.TLSVersion):
+    lab.ingress('y.test/ b', name='open')
+    protect(lab, verify_client='optional_no_ca')
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    context.maximum_version = version
+    with as_file(STRANGER.pair) as path:
+        context.load_cert_chain(path)
+    session = None
+    for host in ('y.test', 'x.test', 'x.test'):
+        with context.wrap_socket(connect(port=HTTPS), server_hostname=host, session=session) as sock:
+            seen = ask(sock, f'{host}/').seen
+            session = sock.session
+        assert seen.get('ssl-client-verify', '').startswith('FAILED') == (host == 'x.test')
 
 
 def test_an_open_connection_does_not_outlive_the_trust_in_its_authority(lab: Lab):
