@@ -7,12 +7,14 @@ import socket
 import ssl
 import struct
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 
 import pytest
 
 from kcore.contracts.ingress import INGRESSES, STREAMROUTES
 from kingress.proxy import datagrams
+from kingress.proxy.hello import HELLO_BYTES_MAX
 from tests.support.kingress.gateways import address_of, backends, gateway, https, listeners, route, rule
 from tests.support.kingress.lab import HTTP, HTTPS, PATIENCE_S, PODS, Lab, connect, fetch
 from tests.support.ports import free_port
@@ -149,17 +151,39 @@ def test_one_port_passes_tls_through_terminates_it_and_serves_https_by_server_na
     assert get('x.test/', tls='web.test').status == 421
 
 
-def test_a_client_hello_in_pieces_reaches_the_backend_unchanged(lab: Lab, raw):
-    lab.ingress('x.test/ raw', nginx=PASS)
+def client_hello(host: str) -> bytes:
     sent = ssl.MemoryBIO()
     with pytest.raises(ssl.SSLWantReadError):
-        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, server_hostname='x.test').do_handshake()
-    hello = sent.read()
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, server_hostname=host).do_handshake()
+    return sent.read()
+
+
+def in_records(message: bytes, size: int) -> bytes:
+    """A handshake message in TLS records of this size."""
+    pieces = (message[at : at + size] for at in range(0, len(message), size))
+    return b''.join(b'\x16\x03\x01' + len(piece).to_bytes(2) + piece for piece in pieces)
+
+
+@pytest.mark.parametrize('record_size', [10, 16_000])
+def test_a_client_hello_in_pieces_reaches_the_backend_unchanged(lab: Lab, raw, record_size: int):
+    lab.ingress('x.test/ raw', nginx=PASS)
+    hello = in_records(client_hello('x.test')[5:], record_size)
     with connect(port=HTTPS) as client:
         client.sendall(hello[:20])
         assert outcome(fetch, 'y.test') == 404
         send_and_end(client, hello[20:])
         assert read_to_end(raw()) == hello
+
+
+def test_a_connection_without_a_client_hello_is_closed_before_any_timeout(lab: Lab, monkeypatch):
+    monkeypatch.setattr('kingress.proxy.server.HANDSHAKE_S', 2 * PATIENCE_S)
+    lab.ingress('x.test/ secure', nginx=PASS)
+    too_long = in_records(b'\x01' + (100_000).to_bytes(3) + bytes(HELLO_BYTES_MAX), 16_000)
+    for garbage in (b'GET / HTTP/1.1\r\nHost: x.test\r\n\r\n', in_records(b'\x01\0\0\x02no', 9), too_long):
+        with connect(port=HTTPS) as client, suppress(ConnectionError):
+            client.sendall(garbage)
+            assert read_to_end(client) == b''
+    assert outcome(fetch, 'x.test') == 'secure'
 
 
 def test_ssl_passthrough_takes_its_host_alone_and_keeps_source_ranges(lab: Lab):
