@@ -96,6 +96,10 @@ class Facts:
     def frontend(self, protocol: str, ip: str, port: int) -> Frontend:
         return Frontend(protocol, ip, port, on_node=ip in self.private)
 
+    def stands_for_api(self, server: Backend) -> bool:
+        """Whether the agent must relay this endpoint of the API. Pods reach their own machine's server without that."""
+        return server.ip == self.api_address or (is_translated(server.ip) and not self.is_reserved(*server.address))
+
     def is_reserved(self, ip: str, port: int) -> bool:
         """Whether a component of the cluster listens at the address.
 
@@ -228,7 +232,7 @@ class _Planner:
         cluster_ip = self._cluster_ips[family]
         found = [(cluster_ip, port, inside, True)] if family.is_address(cluster_ip) else []
         if self._key == API_SERVICE:
-            advertised = (b for b in inside.backends if b.ip == facts.api_address or is_translated(b.ip))
+            advertised = filter(facts.stands_for_api, inside.backends)
             found += [(b.ip, b.port, replace(inside, backends=(b,)), True) for b in advertised]
             if facts.private and facts.api_port:
                 found += [(ip, facts.api_port, inside, True) for ip in (facts.address, *facts.private)]

@@ -1,5 +1,7 @@
 """The pure parts of a node's network with two IP families."""
 
+from dataclasses import replace
+
 import pytest
 
 from kcore.contracts.private import PrivateRanges, on_machine
@@ -53,6 +55,15 @@ def test_no_spelling_of_localhost_is_open_to_pods(localhost):
 def test_of_the_hosts_with_ipv4_only_the_machine_is_translated():
     addresses = '64:ff9b:1::c000:201', '64:ff9b:1::c000:202', '2001:db8::1', 'fe80::1', 'ff02::1'
     assert [ip for ip in addresses if may_reach(ip, '192.0.2.1')] == ['64:ff9b:1::c000:201', '2001:db8::1']
+
+
+def test_a_translated_api_server_is_relayed_on_other_machines_and_is_no_warning_on_its_own():
+    api = service(clusterIP=CLUSTER_IPS[1]) | {'metadata': {'namespace': 'default', 'name': 'kubernetes'}}
+    server = '64:ff9b:1::c000:201'
+    slices = [piece({'addresses': [server]}, kind='IPv6', port=6443)]
+    assert [*leads(plan(api, slices, FACTS))] == [CLUSTER_IPS[1], server]
+    own = plan(api, slices, replace(FACTS, reserved=frozenset({('192.0.2.1', 6443)})))
+    assert ([*leads(own)], own.warnings) == ([CLUSTER_IPS[1]], ())
 
 
 def test_the_ingress_knows_a_pod_by_its_primary_address_in_either_family():
