@@ -406,6 +406,21 @@ def test_an_agent_inherits_settings_and_follows_changes_of_address(tmp_path):
         until('the pod', lambda: cluster.kctl(km1, 'logs', 'p', check=False) == 'moved\n')
 
 
+def test_pods_with_only_ipv6_reach_each_other_and_the_api_on_machines_without_it(tmp_path):
+    with Lab(tmp_path) as lab:
+        cluster = LabCluster(lab)
+        km1, km2 = cluster.form(1, 1, '--ip-family=ipv6', '--network=carrier')
+        with cluster.api(km1) as api:
+            for name, machine in (('a', km1), ('b', km2)):
+                api.call('POST', f'{APPS}/statefulsets', body=workload('StatefulSet', name, 1, nodeName=machine.name))
+                service = {'metadata': {'name': name}, 'spec': {'selector': {'app': name}, 'ports': [{'port': 8080}]}}
+                created = api.call('POST', '/api/v1/namespaces/default/services', body=service)
+                assert created['spec']['ipFamilies'] == ['IPv6']
+        for pod in ('a-0', 'b-0'):
+            ask = partial(cluster.kctl, km1, 'exec', pod, '--', sys.executable, '-c', ASK, 'a', 'b', check=False)
+            until(f'the answers to {pod}', lambda ask=ask: ask().split() == ['a-0', 'b-0'])
+
+
 @pytest.mark.needs('history')
 def test_a_server_takes_over_a_directory_of_the_first_release(tmp_path):
     archive = subprocess.run(['git', '-C', ROOT, 'archive', '7cb9d41', 'k*'], capture_output=True, check=True)
