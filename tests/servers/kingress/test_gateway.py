@@ -90,6 +90,19 @@ def test_a_gateway_answers_at_all_its_addresses_and_reports_one_that_it_cannot_h
     assert (verdict(lab), [fetch(address=one).outcome for one in addresses]) == ({}, ['a', 'a'])
 
 
+def test_a_gateway_is_programmed_once_its_unsupported_and_unusable_addresses_are_removed(lab: Lab):
+    usable = {'type': 'IPAddress', 'value': f'{NET}.99'}
+    addresses = [{'type': 'example.com/odd', 'value': 'no address'}, {'value': '127.3.0.1'}, usable]
+    gateway(lab, addresses=addresses)
+    assert verdict(lab) == {'Accepted': 'UnsupportedAddress', 'Programmed': 'Invalid'}
+    gateway(lab, addresses=addresses[1:])
+    assert verdict(lab) == {'Programmed': 'AddressNotUsable'}
+    gateway(lab, addresses=[usable])
+    until_sync(lambda: verdict(lab) == {})  # the address moves from the Gateway's second Service to its first
+    assert lab.get(GATEWAYS, 'gw')['status']['addresses'] == [usable]
+    assert listeners(lab) == {'web': (0, {})}
+
+
 def test_experimental_fields_of_a_rule_are_named():
     assert ignored_fields({'spec': {'rules': [rule('a'), {'retry': {}}]}}) == 'not supported, and ignored: retry'
     assert not ignored_fields({'spec': {'rules': [rule('a')]}})
