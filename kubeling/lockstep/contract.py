@@ -27,7 +27,9 @@ SLOT_BYTES = 8192
 """The shared memory has slots of this size. The first holds the clock, and each other the arguments of one thread."""
 MEMORY_BYTES = 16_384 * SLOT_BYTES
 
-Topic = Literal['started', 'failed', 'untraced', 'limit', 'thread', 'gone', 'bound', 'dialled', 'refused', 'exited']
+Topic = Literal[
+    'started', 'failed', 'untraced', 'limit', 'thread', 'suspended', 'gone', 'bound', 'dialled', 'refused', 'exited'
+]
 """The first item of a report, which is a JSON list on one line."""
 Report = Callable[[Topic, object], None]
 

@@ -73,7 +73,7 @@ class Engine:
             self._forked(t)
         elif event == tracing.PAUSE and number != signal.SIGTRAP:
             t.is_suspended = True
-            self._report('gone', t.tid)
+            self._report('suspended', t.tid)
             t.stay_stopped()
         else:
             self._go_on(t, 0 if event else number)

@@ -177,6 +177,8 @@ class Execution:
                 self._pacer.ports.add(port)
             case 'thread', (tid, pid) if self._pacer:
                 self._pacer.threads.add(tid, pid)
+            case 'suspended', tid if self._pacer:
+                self._pacer.threads.suspended.add(tid)
             case 'gone', tid if self._pacer:
                 self._pacer.threads.remove(tid)
 

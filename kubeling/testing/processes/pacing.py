@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
 
+from knode.node.linux import host
 from kubeling.lockstep.contract import DEADLINE, NEVER, NOW, NS, WALL_OFFSET, Memory
 from kubeling.testing.clock import Clock, live_loop
 
@@ -35,6 +37,8 @@ class Threads:
         self._stats: dict[int, int] = {}
         self.processes: dict[int, int] = {}
         """The process of each thread."""
+        self.suspended: set[int] = set()
+        """The threads that job control has stopped. Any other stopped thread waits for the monitor."""
 
     def add(self, tid: int, pid: int) -> None:
         self.remove(tid)
@@ -45,6 +49,7 @@ class Threads:
         self.processes[tid] = pid
 
     def remove(self, tid: int) -> None:
+        self.suspended.discard(tid)
         if self.processes.pop(tid, None):
             os.close(self._stats.pop(tid))
 
@@ -60,10 +65,18 @@ class Threads:
         """Whether each thread slept when it was looked at. Raises OSError if one has ended."""
         for tid, descriptor in reversed(self._stats.items()):
             fields = os.pread(descriptor, _STAT_BYTES, 0).rpartition(b') ')[2]
-            if not (fields.startswith(b'S') or (fields.startswith(b'Z') and int(fields.split()[_THREAD_COUNT]) > 1)):
+            rests = fields.startswith(b'S') or (fields.startswith(b't') and self._stays_suspended(tid))
+            if not (rests or (fields.startswith(b'Z') and int(fields.split()[_THREAD_COUNT]) > 1)):
                 self._stats[tid] = self._stats.pop(tid)  # the next look begins with it
                 return False
         return True
+
+    def _stays_suspended(self, tid: int) -> bool:
+        """Whether job control holds a thread. After SIGCONT it stops once more, just before the monitor wakes up."""
+        if tid not in self.suspended:
+            return False
+        pending = host.read_file(f'/proc/{tid}/status').partition(b'\nShdPnd:')[2].split()[0]
+        return not int(pending, 16) >> (signal.SIGCONT - 1) & 1
 
 
 class Pacer:

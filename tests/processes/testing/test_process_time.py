@@ -97,6 +97,16 @@ async def test_signals_neither_shorten_nor_lengthen_a_wait(cluster):
     assert seconds_between_lines(process) == [pytest.approx(100.1, abs=0.1)]
 
 
+async def test_the_clock_waits_for_a_process_that_job_control_continues(cluster):
+    async with cluster.run(['sh', '-c', 'while :; do echo; kill -STOP $$; done'], time='virtual') as process:
+        for _ in range(20):
+            await asyncio.sleep(1)
+            os.kill(process.pid, signal.SIGCONT)
+        await asyncio.sleep(1)
+        process.kill()
+    assert seconds_between_lines(process) == [pytest.approx(1, abs=0.1)] * 20
+
+
 async def test_readings_differ_on_a_frozen_clock_and_follow_one_that_is_set(cluster):
     source = 'print(len({time.time_ns() for _ in range(100)})); time.sleep(0.001); print(time.gmtime().tm_year)'
     with cluster.clock.freeze():
