@@ -111,7 +111,10 @@ class Report:
 
     def coverage(self) -> list[list[str]]:
         """A table, with its header, that counts the outcomes for each kind of fault."""
-        counts = Counter((trial.kind, str(trial.outcome)) for trial in self.result.trials)
+        notes = {finding.id for finding in self.result.findings if finding.severity == Severity.NOTE}
+        counts = Counter(
+            (trial.kind, 'note' if trial.finding in notes else str(trial.outcome)) for trial in self.result.trials
+        )
         outcomes = list(dict.fromkeys([*_USUAL_OUTCOMES, *sorted(outcome for _, outcome in counts)]))
         rows = [['fault', *outcomes]]
         for kind in (None, *FaultKind):

@@ -153,3 +153,12 @@ def test_a_report_replaces_only_an_earlier_report(tmp_path):
 def test_a_wrong_command_line_is_refused(words, message, capsys):
     assert main(['test-operator', *words.split()]) == 1
     assert message in capsys.readouterr().err
+
+
+def test_a_fault_that_leads_only_to_a_note_is_not_counted_as_an_alarm():
+    note = replace(FINDING, id='note-trace', severity=Severity.NOTE)
+    result = replace(RESULT, findings=(FINDING, note), trials=(ALARM, replace(ALARM, finding=note.id)))
+    assert Report(result).coverage() == [
+        ['fault', 'passed', 'alarm', 'not reached', 'note'],
+        ['crash', '0', '1', '0', '1'],
+    ]
