@@ -59,7 +59,7 @@ def change(txn: lmdb.Transaction, db: lmdb._Database, records: Iterable[tuple[by
     added = 0
     trailer = _CRC.pack
     with txn.cursor(db) as cursor:
-        last = cursor.key() if cursor.last() else b''
+        last = bytes(cursor.key()) if cursor.last() else b''
         for key, value in records:
             if value is None:
                 old = cursor.pop(key)
