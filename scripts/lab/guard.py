@@ -58,6 +58,8 @@ GRACE_S = 90.0
 ECHO_S = 1.0
 """The time within which signals count as one, because `timeout` signals the command and then its group."""
 RETRY_S = 0.05
+REPEAT_S = 1.0
+"""The interval at which the keeper repeats a stop. Python misses a signal that comes just before a blocking call."""
 
 
 @dataclass
@@ -173,10 +175,14 @@ def _supervise(script: int) -> tuple[int | None, signal.Signals | None]:
     while (code := _reap(script)) is None:
         if stop is None:
             received = signal.sigwaitinfo(awaited)
-        else:
-            received = signal.sigtimedwait(awaited, max(0.0, stopped_at + GRACE_S - time.monotonic()))
-        if received is None:
+        elif time.monotonic() > stopped_at + GRACE_S:
             break
+        else:
+            in_time = signal.sigtimedwait(awaited, REPEAT_S)
+            if in_time is None:
+                os.kill(script, stop)
+                continue
+            received = in_time
         number = signal.Signals(received.si_signo)
         if number == AT_ONCE:
             return None, stop or number

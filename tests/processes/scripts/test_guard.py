@@ -85,6 +85,21 @@ def test_a_paused_daemon_ends_with_the_command(number, last_words, tmp_path):
     assert command.output() == f'ready\n{last_words}\n'
 
 
+def test_a_script_that_has_missed_the_signal_gets_it_again(tmp_path):
+    steps = (
+        'signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])',
+        "print('ready', flush=True)",
+        'signal.sigwait([signal.SIGTERM])',
+        'signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])',
+        'signal.pause()',
+    )
+    with started(['-c', SCRIPT.format(work='; '.join(steps))], tmp_path) as command:
+        command.wait_for('ready')
+        command.process.terminate()
+        command.assert_nothing_is_left()
+    assert 'result so far' in command.output()
+
+
 @pytest.mark.parametrize('victim', ['keeper', 'script'])
 def test_nothing_is_left_if_another_process_of_the_guard_is_killed(victim, tmp_path):
     with started(['-c', WAITING], tmp_path) as command:
