@@ -69,7 +69,8 @@ def test_an_old_directory_keeps_its_release_until_it_is_moved_while_its_pods_run
     cluster.down()
 
     cluster.up()
-    cluster.kctl('rollout', 'status', 'deployment/web')
+    # The Deployment's status may still be that of before the stop.
+    cluster.kctl('wait', '--for=jsonpath={.status.containerStatuses[0].restartCount}=1', 'pods', '--all')
     assert 'The cluster serves Kubernetes 1.33.' in cluster.kctl('cluster', 'status', *where).stdout
     newest = f'--kubernetes-version={DEFAULT.release}'
     assert '`kctl upgrade` with these options' in cluster.up(newest, check=False).stderr
@@ -81,7 +82,7 @@ def test_an_old_directory_keeps_its_release_until_it_is_moved_while_its_pods_run
     cluster.kctl('rollout', 'status', 'deployment/web')
     after = running(cluster)
     assert len(after) == 3
-    assert all(one in after for one in before)
+    assert [one for one in before if one not in after] == [], after
 
     assert (
         'cannot move down'
