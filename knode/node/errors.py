@@ -58,6 +58,10 @@ class ContainerConfigError(NodeError):
     """A container cannot be described: a missing ConfigMap or Secret, a broken reference."""
 
 
+class SecurityLevelUnknown(ContainerConfigError):
+    """A container waits until the API has told the Pod Security level of its namespace."""
+
+
 class RunError(NodeError):
     """A container cannot be started as its spec demands (unsupported user, capability)."""
 

@@ -25,7 +25,7 @@ from knode.images.confined import confined, installed
 from knode.images.environments import SCHEME
 from knode.images.reference import parse
 from knode.images.registry.hosts import is_local
-from knode.node.errors import ContainerConfigError, ImageError, RunError, os_text
+from knode.node.errors import ContainerConfigError, ImageError, RunError, SecurityLevelUnknown, os_text
 from knode.pods import security
 from knode.pods.host import Host
 from knode.pods.state import PodState
@@ -100,7 +100,7 @@ class Confinement:
     def pull_rights(self, container: Obj) -> tuple[int, ...] | None:
         """The capabilities for building the container's image; None: the agent's.
 
-        Raises ImageError if it may not pull.
+        Raises ImageError if it may not pull, and SecurityLevelUnknown if that cannot be decided yet.
         """
         reference = container['image']
         registry = self._host.images.registry
@@ -120,7 +120,10 @@ class Confinement:
             host = parse(reference).host
             if is_local(URL(f'//{host}').host or '') and host not in registry.place.hosts.insecure:
                 remedy = "Have it listed in the node's --insecure-registries"
-                raise ImageError(str(self._refusal(f"registry {host} is the machine's localhost", remedy)))
+                refusal = self._refusal(f"registry {host} is the machine's localhost", remedy)
+                if isinstance(refusal, SecurityLevelUnknown):  # no pull has failed, so its back-off does not apply
+                    raise refusal
+                raise ImageError(str(refusal))
         return None
 
     def image(self, image: Image) -> Image:
@@ -149,7 +152,7 @@ class Confinement:
         namespace = self._state.pod['metadata']['namespace']
         level = self._state.checkpoint.level
         if not level:
-            return ContainerConfigError(
+            return SecurityLevelUnknown(
                 f'{problem}, and this node has not read the Pod Security level of namespace "{namespace}" yet; '
                 'it tries again until an API server answers'
             )

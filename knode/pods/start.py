@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kclient.errors import ClientError
-from knode.node.errors import ContainerConfigError, NodeError, RunError
+from knode.node.errors import ContainerConfigError, NodeError, RunError, SecurityLevelUnknown
 from knode.pods.confinement import Confinement
 from knode.pods.host import Host
 from knode.pods.logs import collect_log, finish_logs, link_log
@@ -20,6 +20,8 @@ from knode.runtime.shim.contract import MARK
 
 RETRY_S = 5.0
 """Pause before a container with a broken configuration is tried again."""
+API_RETRY_S = 0.1
+"""The first pause after a start for which the API gave no answer. It doubles up to RETRY_S."""
 
 
 class Starter:
@@ -31,6 +33,8 @@ class Starter:
         self._pulls = pulls
         self._confinement = confinement
         self._steps = steps(host)
+        self._api_pauses_s: dict[str, float] = {}
+        """The next pause of each container that waits for the API."""
 
     async def start(self, action: Start) -> Record | None:
         """Start a container and return the attempt, which may have failed; None if it waits (see `PodState.waits`)."""
@@ -50,12 +54,13 @@ class Starter:
             container = Container(action.container, action.kind, self._confinement.image(found[0]), found[1])
             spec, notes = await self._describe(action, container)
         except ClientError as e:
-            self._wait(name, 'CreateContainerConfigError', f'cannot read configuration: {e}')
+            self._wait(name, 'CreateContainerConfigError', f'cannot read configuration: {e}', self._api_pause_s(name))
             return None
         except NodeError as e:
             self._refuse(action, e)
             return None
         state.waits.pop(name, None)
+        self._api_pauses_s.pop(name, None)
         for note in notes:
             self._emit(action, note.level, note.reason, note.message)
         if action.attempt:  # the shim is about to delete the logs of old attempts
@@ -98,7 +103,9 @@ class Starter:
     def _refuse(self, action: Start, error: NodeError) -> None:
         reason = 'CreateContainerConfigError' if isinstance(error, ContainerConfigError) else 'CreateContainerError'
         self._host.metrics.container_started(action.kind, reason)
-        self._wait(action.container['name'], reason, str(error))
+        name = action.container['name']
+        pause_s = self._api_pause_s(name) if isinstance(error, SecurityLevelUnknown) else RETRY_S
+        self._wait(name, reason, str(error), pause_s)
         self._emit(action, 'Warning', 'Failed', f'Error: {error}')
 
     def _announce(self, action: Start, record: Record) -> None:
@@ -114,8 +121,13 @@ class Starter:
     def _now(self) -> float:
         return self._host.env.clock.wall().timestamp()
 
-    def _wait(self, name: str, reason: str, message: str) -> None:
-        self._state.waits[name] = Wait(reason, message, self._now() + RETRY_S)
+    def _api_pause_s(self, name: str) -> float:
+        pause_s = self._api_pauses_s.get(name, API_RETRY_S)
+        self._api_pauses_s[name] = min(2 * pause_s, RETRY_S)
+        return pause_s
+
+    def _wait(self, name: str, reason: str, message: str, pause_s: float) -> None:
+        self._state.waits[name] = Wait(reason, message, self._now() + pause_s)
 
     def _emit(self, action: Start, level: str, reason: str, message: str) -> None:
         name = action.container['name']

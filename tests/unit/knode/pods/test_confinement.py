@@ -15,7 +15,7 @@ from knode.images.registry.hosted import Hosted
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import ImageSettings, RegistryImages
 from knode.images.store import ImageStore
-from knode.node.errors import ContainerConfigError, ImageError, RunError
+from knode.node.errors import ContainerConfigError, ImageError, RunError, SecurityLevelUnknown
 from knode.node.linux.userns import Ids
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.confinement import Confinement
@@ -66,8 +66,12 @@ async def test_without_the_api_the_saved_security_level_holds_and_an_unknown_one
             confinement.check('host:/bin/sh')
     unknown = await node(None)
     unknown.check('app:1')
-    for attempt in (lambda: unknown.check('venv:/r.txt'), lambda: unknown.image(stand_in('busybox'))):
-        with pytest.raises(ContainerConfigError, match='has not read the Pod Security level'):
+    for attempt in (
+        lambda: unknown.check('venv:/r.txt'),
+        lambda: unknown.image(stand_in('busybox')),
+        lambda: unknown.pull_rights({'image': '127.0.0.1:8080/app'}),
+    ):
+        with pytest.raises(SecurityLevelUnknown, match='has not read the Pod Security level'):
             attempt()
 
 
