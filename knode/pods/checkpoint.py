@@ -6,9 +6,8 @@ was ended is synced: a power cut ends every container anyway, and `salvage` rebu
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass, replace
+from dataclasses import astuple, dataclass
 from pathlib import Path
-from typing import Any
 
 import orjson
 import structlog
@@ -118,7 +117,3 @@ class Checkpoints:
             await self._env.disk.offload(remove_tree, self.directory(uid))
         except OSError as e:  # the next agent tries again
             log.error('pod directory not removed', uid=uid, err=str(e))
-
-
-def renewed(checkpoint: Checkpoint, **changes: Any) -> Checkpoint:
-    return replace(checkpoint, **changes)

@@ -77,7 +77,6 @@ class Meta(IntEnum):
     IIF = 4
     OIF = 5
     L4PROTO = 16
-    IIFGROUP = 21
 
 
 class Header(IntEnum):

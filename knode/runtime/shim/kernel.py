@@ -250,11 +250,6 @@ def trace(request: int, tid: int, address: int = 0, data: int | bytearray = 0) -
     _done(_syscall(NUMBERS['ptrace'], ctypes.c_long(request), ctypes.c_long(tid), ctypes.c_long(address), argument))
 
 
-def trace_set(request: int, tid: int, which: int, registers: bytearray) -> None:
-    """Call ptrace(2) for a set of registers. Raises OSError."""
-    trace(request, tid, which, _vector(ctypes.addressof(_buffer(registers)), len(registers)))
-
-
 def read_memory(tid: int, address: int, size: int) -> bytes:
     """Read the memory of another process. Raises OSError."""
     found = bytearray(size)

@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 import struct
 
-import structlog
 from aiohttp import web
 
 from kcore.tasks import start_detached, stop
@@ -19,8 +18,6 @@ from knode.node.errors import BadRequestError
 from knode.server.streams.channels import Socket
 from knode.server.streams.podports import PodPorts
 from knode.server.streams.portforward import Relay
-
-log = structlog.get_logger('knode.portforward')
 
 PORTS_MAX = 64
 """Most ports of one request. Channel numbers are one byte, and each port takes two channels."""
