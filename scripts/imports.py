@@ -13,8 +13,9 @@ from collections.abc import Container, Iterator, Mapping
 from importlib.util import resolve_name
 from pathlib import Path
 
+from kubeling.packages import PACKAGES
+
 ROOT = Path(__file__).resolve().parent.parent
-PACKAGES = ('kcore', 'kstore', 'kclient', 'kapi', 'kcontrol', 'knode', 'kingress', 'kctl', 'kubeling')
 
 Graph = Mapping[str, set[str]]
 

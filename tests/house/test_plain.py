@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from scripts.imports import PACKAGES, ROOT
+from kubeling.packages import PACKAGES
+from scripts.imports import ROOT
 from tests.support.sources import Source, read
 
 Rule = Callable[[Source], Iterator[int]]

@@ -17,7 +17,8 @@ import pytest
 import kcore.released
 import kctl
 import knode
-from scripts.imports import PACKAGES, ROOT, Graph, circles, folder_of, imported, part_graph
+from kubeling.packages import PACKAGES
+from scripts.imports import ROOT, Graph, circles, folder_of, imported, part_graph
 from tests.support.modules import ALL
 from tests.support.sources import Source, read
 

@@ -21,7 +21,6 @@ from tests.support.kubectl import KUBECTL, KUBECTLS
 from tests.support.paths import ROOT
 from tests.support.ports import port_base
 
-PACKAGED = ('kapi', 'kclient', 'kcontrol', 'kcore', 'kctl', 'kingress', 'knode', 'kstore', 'kubeling')
 COMMAND_TIMEOUT_S = 90
 CLIENT_PORTS = 32768
 """The kernel's ephemeral ports begin here. A UDP socket on such a port is a client that waits for answers."""

@@ -12,7 +12,8 @@ import os
 import coverage
 import pytest
 
-from scripts.imports import PACKAGES, ROOT
+from kubeling.packages import PACKAGES
+from scripts.imports import ROOT
 
 IS_WORKER = 'PYTEST_XDIST_WORKER' in os.environ
 MEASURED = coverage.Coverage(

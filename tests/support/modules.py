@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from scripts.imports import PACKAGES, ROOT, module_files
+from kubeling.packages import PACKAGES
+from scripts.imports import ROOT, module_files
 
 ALL = {name: path for package in PACKAGES for name, path in module_files(ROOT, package).items()}
 """The file of each module, by the module's name."""

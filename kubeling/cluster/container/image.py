@@ -15,10 +15,10 @@ from kcore.env import Env
 from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.container.sharing import CODE, HOME
 from kubeling.cluster.errors import ClusterError
+from kubeling.packages import PACKAGES
 
 DEFAULT_BASE = f'docker.io/library/python:3.{sys.version_info.minor}-slim'
 REPOSITORY = 'localhost/kubeling'
-PACKAGES = ('kapi', 'kclient', 'kcontrol', 'kcore', 'kctl', 'kingress', 'knode', 'kstore', 'kubeling')
 ROOT = Path(__file__).resolve().parents[3]
 """The checkout, or the site-packages of an installed wheel."""
 DOCKERFILE = """\

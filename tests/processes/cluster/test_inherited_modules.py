@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from scripts.imports import PACKAGES
+from kubeling.packages import PACKAGES
 
 LAUNCHER = 'import kctl.main, kctl.verbs.cluster, kubeling.cluster.lifecycle.start\n'
 UNLOAD = 'from kubeling.cluster.supervisor.warm import unload_command_line\nunload_command_line()\n'

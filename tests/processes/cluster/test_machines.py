@@ -20,8 +20,8 @@ from kclient.blocking.errors import Refused, Unreachable
 from kcore import __version__
 from kcore.features.gates import DEFAULT
 from kcore.meta.objects import deleting, is_pod_ready, name_of
+from kubeling.packages import PACKAGES
 from scripts.chaos_runs.machines import Writer, failed, meanwhile
-from scripts.imports import PACKAGES
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import ROOT, Lab
 from tests.support.clusters import MODE

@@ -17,7 +17,8 @@ import pytest
 from packaging.requirements import Requirement
 
 from kcore import __version__
-from tests.support.clusters import PACKAGED, LocalCluster
+from kubeling.packages import PACKAGES
+from tests.support.clusters import LocalCluster
 from tests.support.manual.pages import DOCS, blocks
 from tests.support.manual.shell import replay
 from tests.support.paths import ROOT
@@ -58,7 +59,7 @@ def provide(site: Path, requirements: list[str], extra: str = '') -> None:
 @pytest.fixture(scope='module')
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp('source')
-    for name in PACKAGED:
+    for name in PACKAGES:
         shutil.copytree(ROOT / name, folder / name, symlinks=True, ignore=shutil.ignore_patterns('__pycache__'))
     shutil.copytree(DOCS, folder / 'docs')
     for name in ('pyproject.toml', 'README.md', 'CHANGELOG.md', 'LICENSE', '.gitignore'):

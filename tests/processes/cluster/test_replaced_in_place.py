@@ -12,7 +12,8 @@ from functools import cache, partial
 import pytest
 
 from kcore import __version__
-from scripts.imports import PACKAGES, ROOT
+from kubeling.packages import PACKAGES
+from scripts.imports import ROOT
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab
 from tests.support.releases import check_out

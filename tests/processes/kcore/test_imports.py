@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from scripts.imports import PACKAGES
+from kubeling.packages import PACKAGES
 
 UNUSED = {
     'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kubeling.cluster.lifecycle.down': (

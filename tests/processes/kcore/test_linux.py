@@ -17,7 +17,8 @@ from kcore import linux
 from kingress.routing import certificates
 from knode.node.linux import host
 from knode.runtime import remains
-from scripts.imports import PACKAGES, ROOT
+from kubeling.packages import PACKAGES
+from scripts.imports import ROOT
 
 LACKING = {
     'os': r'memfd_create|pidfd_open|copy_file_range|P_PIDFD|MFD_\w+|RWF_\w+',

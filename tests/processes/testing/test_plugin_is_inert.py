@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from scripts.imports import PACKAGES, ROOT
+from kubeling.packages import PACKAGES
+from scripts.imports import ROOT
 
 OLD = {
     'pytest 6': 'del pytest.StashKey, pytest.FixtureDef, pytest.Parser, pytest.Config, pytest.TestReport',

@@ -9,7 +9,8 @@ import pytest
 import kcore.released
 import kctl
 import knode
-from scripts.imports import PACKAGES, ROOT, module_files
+from kubeling.packages import PACKAGES
+from scripts.imports import ROOT, module_files
 
 RELEASED = {
     'kcore.contracts': """

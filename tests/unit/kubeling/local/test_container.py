@@ -17,7 +17,6 @@ from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
-from scripts.imports import PACKAGES
 
 ENV = Env.real()
 
@@ -75,7 +74,6 @@ def test_a_request_arrives_as_it_was_sent(tmp_path):
 
 
 def test_the_image_of_an_installed_wheel_has_its_code_and_its_dependencies(tmp_path, monkeypatch):
-    assert set(image.PACKAGES) == set(PACKAGES)
     for name in ('kctl/main.py', 'kctl/__pycache__/main.pyc', 'orjson/orjson.so'):
         (tmp_path / name).parent.mkdir()
         (tmp_path / name).touch()
