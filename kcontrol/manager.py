@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 
 from kclient.api import Client
+from kclient.batching import BatchingClient
 from kclient.discovery import discover
 from kclient.election import LeaderElector
 from kclient.errors import ClientError
@@ -56,8 +57,8 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
     seen = manager.metrics.requested
     agent = f'kubeling-{{}}/{config.identity}'
     async with (
-        Client(client_config, env, user_agent=agent.format('controller-manager'), observe=seen) as client,
-        Client(scheduler_config, env, user_agent=agent.format('scheduler'), observe=seen) as scheduler_client,
+        BatchingClient(client_config, env, user_agent=agent.format('controller-manager'), observe=seen) as client,
+        BatchingClient(scheduler_config, env, user_agent=agent.format('scheduler'), observe=seen) as scheduler_client,
         asyncio.TaskGroup() as group,
     ):
         manager.metrics.release = client.release

@@ -13,6 +13,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from kclient.api import Client
+from kclient.batching import BatchingClient
 from kclient.catchup import answer_questions
 from kclient.following import following
 from kclient.informer import Informer, InformerSet, strip_managed_fields
@@ -34,7 +35,8 @@ if TYPE_CHECKING:
 
 
 async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
-    async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-simulator/{config.number}') as client:
+    user_agent = f'kubeling-simulator/{config.number}'
+    async with BatchingClient(load(config.kubeconfig, env), env, user_agent=user_agent) as client:
         await following(client, lambda: simulate(config, client, ready))
 
 
