@@ -86,6 +86,8 @@ class Context:
     """The reply in JSON, if the audit log wants it and could not read the one that is sent."""
     admitted: bool = False
     """Whether the request has passed authentication and flow control."""
+    is_cache_fresh: bool = False
+    """Whether the cache is known to have every write that was answered before the request came."""
     is_long_poll: bool = False
     seat: Seat | None = None
     on_exit: list[Callable[[], None]] = field(default_factory=list)

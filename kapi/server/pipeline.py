@@ -24,7 +24,7 @@ from kapi.flow.deadlines import Deadline
 from kapi.flow.levels import Refused
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
-from kapi.server import audit, browsers, causes, faults
+from kapi.server import audit, browsers, causes, faults, siblings
 from kapi.server.accounting import account, count_long_running
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
@@ -202,6 +202,7 @@ def negotiate(ctx: Context) -> None:
 
 
 PIPELINE: tuple[Stage, ...] = (
+    siblings.see_earlier_writes,
     authenticate,
     audit.audit,
     same_origin,
