@@ -28,7 +28,7 @@ from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from kubeling.cluster.plan import MANAGER, SCHEDULER
 from scripts.comparison.scenarios import play, stage
 from scripts.comparison.scenarios.metrics import APISERVICES, serving
-from scripts.comparison.sides import START_S, Side, both
+from scripts.comparison.sides import START_S, Side, add_api_processes, both
 from scripts.lab import guard
 
 PROGRAMS = {'kube-controller-manager': MANAGER, 'kube-scheduler': SCHEDULER}
@@ -57,11 +57,12 @@ def main(arguments: list[str]) -> int:
     parser.add_argument('--bin', type=Path, metavar='DIR', help="where upstream's programs are; default: the PATH")
     parser.add_argument('--seconds', type=float, default=600, help='how long scenarios are started (600)')
     parser.add_argument('--short', action='store_true', help='no scenario waits for a timer, and races do not count')
+    add_api_processes(parser)
     args = parser.parse_args(arguments)
     guard.begin('twin')
     chosen = [s for s in play.SCENARIOS if not (s.alone or (args.short and s.slow))]
     random.Random(1).shuffle(chosen)
-    with both(args.bin) as sides:
+    with both(args.bin, api_processes=args.api_processes) as sides:
         chosen = [s for s in chosen if s.runs_with(sides[0].gates)]
         tally = Tally()
         with guard.on_stop(lambda: _report(sides, tally, short=args.short)):

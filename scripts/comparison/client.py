@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import http.client
+import itertools
 import json
 import select
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -55,20 +56,23 @@ class Answer:
 
 
 class Client:
-    """One connection to the API server of a kubeconfig."""
+    """One connection to the API server of a kubeconfig, or one to each of `addresses`, which take turns."""
 
-    def __init__(self, path: Path, gates: Gates = DEFAULT) -> None:
+    def __init__(self, path: Path, gates: Gates = DEFAULT, addresses: Sequence[str] = ()) -> None:
         self.gates = gates
         config = kubeconfig.load(path, Env.real())
-        url = urlsplit(config.servers[0])
-        self._connection = http.client.HTTPSConnection(url.netloc, context=config.ssl_context(), timeout=TIMEOUT_S)
+        self._connections = [
+            http.client.HTTPSConnection(address, context=config.ssl_context(), timeout=TIMEOUT_S)
+            for address in addresses or [urlsplit(config.servers[0]).netloc]
+        ]
+        self._turns = itertools.cycle(self._connections)
         self._headers = {'Accept': JSON, 'Content-Type': JSON, 'User-Agent': 'twin'}
         if config.token:
             self._headers['Authorization'] = f'Bearer {config.token}'
 
     def send(self, request: Request) -> Answer:
         """Send a request, without the headers whose value is empty. Raises OSError and HTTPException."""
-        connection = self._connection
+        connection = next(self._turns)
         if connection.sock and select.select([connection.sock], [], [], 0)[0]:  # the server has closed it
             connection.close()
         headers = {name: value for name, value in {**self._headers, **request.headers}.items() if value}
@@ -92,9 +96,11 @@ class Client:
 
     def read(self, path: str, media: str) -> bytes:
         """The body of a GET, which is not decoded."""
-        self._connection.close()  # the server may have closed it
-        self._connection.request('GET', path, headers={**self._headers, 'Accept': media})
-        return self._connection.getresponse().read()
+        connection = next(self._turns)
+        connection.close()  # the server may have closed it
+        connection.request('GET', path, headers={**self._headers, 'Accept': media})
+        return connection.getresponse().read()
 
     def close(self) -> None:
-        self._connection.close()
+        for connection in self._connections:
+            connection.close()

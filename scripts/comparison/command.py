@@ -97,6 +97,8 @@ def _publish(options: argparse.Namespace, report: Report, release: str, version:
         flags += ' --corpus DIR'
     if options.emulate:
         flags += f' --emulate {options.emulate}'
+    if options.api_processes > 1:
+        flags += f' --api-processes {options.api_processes}'
     lines = [
         release,
         '',
@@ -124,7 +126,14 @@ def main(arguments: list[str]) -> int:
     options = parse(arguments)
     guard.begin('twin')
     gates = options.feature_gates.split(',')
-    pair = sides.both(options.bin, options.real, release=options.emulate, gates=gates, services=options.service_cidr)
+    pair = sides.both(
+        options.bin,
+        options.real,
+        release=options.emulate,
+        gates=gates,
+        services=options.service_cidr,
+        api_processes=options.api_processes,
+    )
     with pair as (real, ours):
         catalog = Catalog(real.client())
         version = real.client().send(Request('GET', '/version')).body['gitVersion']

@@ -1,4 +1,7 @@
-"""Starts the two API servers on loopback: the real one with its etcd, and ours with its storage in memory."""
+"""Starts the two API servers on loopback: the real one with its etcd, and ours with its storage in memory.
+
+With `--api-processes`, ours is several processes that share a port and a store member.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +25,7 @@ from kcore.features.gates import DEFAULT, Gates, gates_of
 from kcore.tasks import BadSetting
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf, kubeconfig
+from kubeling.cluster.settings.model import API_PROCESSES_MAX
 from scripts.comparison.client import Client, Request
 from tests.support.ports import free_port
 
@@ -49,6 +53,8 @@ class Side:
         self.service_cidr = SERVICE_CIDR
         self.gates = DEFAULT
         """The release and the gates that the side serves."""
+        self.api_addresses: list[str] = []
+        """If several API processes share the kubeconfig's port: a further address of each, which it has alone."""
         self._stack = stack
         self._programs = programs
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
@@ -78,8 +84,8 @@ class Side:
                 raise SetupError(f'{name} of the side "{self.name}" ended with {process.returncode}:\n{log}')
 
     def client(self) -> Client:
-        """A new connection, which is closed when the comparison ends."""
-        return self._stack.enter_context(contextlib.closing(Client(self.kubeconfig, self.gates)))
+        """A new client, which is closed when the comparison ends. Each request goes to the next API process."""
+        return self._stack.enter_context(contextlib.closing(Client(self.kubeconfig, self.gates, self.api_addresses)))
 
     def serving(self) -> tuple[int, Path, Path]:
         """A port, a certificate and a key for the API server. The kubeconfig is written for them."""
@@ -93,10 +99,11 @@ class Side:
         client = self.client()
         deadline = time.monotonic() + START_S
         paths = ('/readyz', '/api/v1/namespaces/default/services/kubernetes')
+        processes = len(self.api_addresses) or 1
         while time.monotonic() < deadline:
             self.check()
             with contextlib.suppress(OSError, http.client.HTTPException):
-                if all(client.send(Request('GET', path)).ok for path in paths):
+                if all(client.send(Request('GET', path)).ok for path in paths for _ in range(processes)):
                     return
             time.sleep(0.2)
         raise SetupError(f'the API server of the side "{self.name}" is not ready after {START_S:.0f} s')
@@ -173,13 +180,12 @@ def start_api_server(side: Side, etcd_servers: str, *flags: str) -> None:
     )
 
 
-def _start_ours(side: Side, service_cidr: str) -> None:
+def start_ours(side: Side, service_cidr: str, processes: int = 1) -> None:
+    """Start our API server."""
     port, certificate, key = side.serving()
-    side.start(
-        'api',
+    command: tuple[str | Path, ...] = (
         sys.executable,
         *('-m', 'kapi'),
-        *('--storage', 'memory://'),
         *('--listen', f'127.0.0.1:{port}'),
         *('--tls-cert', certificate),
         *('--tls-key', key),
@@ -191,6 +197,15 @@ def _start_ours(side: Side, service_cidr: str) -> None:
         *('--kubernetes-version', side.gates.release),
         *_gate_flags(side.gates),
     )
+    if processes == 1:
+        side.start('api', *command, '--storage=memory://')
+        return
+    store = f'127.0.0.1:{free_port()}'
+    side.start('store', sys.executable, '-m', 'kstore', f'--listen={store}', f'--data-dir={side.folder / "store"}')
+    command += (f'--storage=kstore://{store}', '--permit-port-sharing')
+    side.api_addresses = [f'127.0.0.1:{free_port()}' for _ in range(processes)]
+    for number, address in enumerate(side.api_addresses, 1):
+        side.start(f'api-{number}', *command, f'--common-listen={address}')
 
 
 def service_cidr(side: Side) -> str:
@@ -206,6 +221,19 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument('--emulate', default='', metavar='1.NN', help='let kube-apiserver emulate an earlier release')
     parser.add_argument('--feature-gates', default='', metavar='A=true,…', help='gates for both API servers')
+    add_api_processes(parser)
+
+
+def add_api_processes(parser: argparse.ArgumentParser) -> None:
+    """Add the flag `--api-processes`."""
+
+    def number(text: str) -> int:
+        if not 1 <= int(text) <= API_PROCESSES_MAX:
+            raise argparse.ArgumentTypeError(f'it takes 1 to {API_PROCESSES_MAX}')
+        return int(text)
+
+    about = "processes that share the port of Kubeling's API server (1)"
+    parser.add_argument('--api-processes', type=number, default=1, metavar='N', help=about)
 
 
 @contextlib.contextmanager
@@ -217,6 +245,7 @@ def both(
     release: str = '',
     gates: Sequence[str] = (),
     services: str = SERVICE_CIDR,
+    api_processes: int = 1,
 ) -> Iterator[tuple[Side, Side]]:
     """Yield the real API server and ours, ready and without controllers.
 
@@ -241,7 +270,7 @@ def both(
         if calibrate:
             _start_real(ours)
         else:
-            _start_ours(ours, service_cidr(real) if existing else services)
+            start_ours(ours, service_cidr(real) if existing else services, api_processes)
         for side in (real, ours):
             side.wait_until_ready()
         yield real, ours

@@ -19,7 +19,7 @@ from scripts.comparison.scenarios.metrics import serving
 from scripts.comparison.scenarios.play import SCENARIOS, Scenario
 from scripts.comparison.scenarios.record import Pair, differences, pairs
 from scripts.comparison.scenarios.stage import Outcome, perform
-from scripts.comparison.sides import SetupError, Side, both
+from scripts.comparison.sides import SetupError, Side, add_api_processes, both
 from scripts.lab import guard
 
 NODE_PERIOD_S = 1
@@ -37,11 +37,13 @@ def main(arguments: list[str]) -> int:
     parser.add_argument('--at-least', type=float, default=99, metavar='PERCENT', help='needed for exit code 0 (99)')
     parser.add_argument('--save', type=Path, metavar='FILE', help='write the objects that differ as JSON')
     parser.add_argument('--feature-gates', default='', metavar='A=true,…', help='gates for both control planes')
+    add_api_processes(parser)
     args = parser.parse_args(arguments)
     guard.begin('twin')
     chosen = [s for s in SCENARIOS if re.search('|'.join(args.patterns), s.name)]
     chosen = [s for s in chosen if not (args.short and (s.alone or s.slow))]
-    with both(args.bin, calibrate=args.calibrate, gates=args.feature_gates.split(',')) as (real, ours):
+    gates = args.feature_gates.split(',')
+    with both(args.bin, calibrate=args.calibrate, gates=gates, api_processes=args.api_processes) as (real, ours):
         chosen = [s for s in chosen if s.runs_with(real.gates)]
         if not chosen:
             raise SetupError(f'no scenario matches on Kubernetes {real.gates.release}')
