@@ -40,7 +40,7 @@ from scripts.chaos_runs.history import Witness
 from scripts.chaos_runs.record import COUNTER, Record, State, count, follow, judge, write
 from scripts.chaos_runs.report import Report
 from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster, Died
-from scripts.comparison.sides import SetupError
+from scripts.comparison.sides import SetupError, add_api_processes
 from scripts.lab import guard, progress
 from scripts.lab.machines import LabError
 
@@ -137,7 +137,9 @@ def break_things(args: argparse.Namespace) -> Report:
     if args.machines:
         return machines.run(directory, args.machines, args.seconds, args.seed)
     if args.cluster:
-        return chaos_cluster.run(directory, args.stores, args.seconds, args.seed, args.only)
+        return chaos_cluster.run(
+            directory, args.stores, args.seconds, args.seed, args.only, api_processes=args.api_processes
+        )
     return break_store(args, directory)
 
 
@@ -152,6 +154,7 @@ def parse() -> argparse.Namespace:
     whole.add_argument('--machines', type=int, choices=(3, 5), help='servers in network namespaces; needs root')
     whole.add_argument('--cluster', action='store_true', help='a whole cluster on a file system of its own; needs root')
     whole.add_argument('--kubernetes', action='store_true', help='the real kube-apiserver and its controllers write')
+    add_api_processes(parser)
     add('--bin', type=Path, metavar='DIR', help='where kube-apiserver is; default: the PATH')
     add('--only', default='', metavar='WORD', help='the faults whose name contains this')
     add('--writers', type=int, default=4, help='clients that write all the time (4)')
@@ -168,6 +171,8 @@ def parse() -> argparse.Namespace:
         parser.error('--machines has no choice of faults')
     if args.bin and not args.kubernetes:
         parser.error('--bin needs --kubernetes')
+    if args.api_processes > 1 and not args.cluster:
+        parser.error('--api-processes needs --cluster')
     if args.data_dir:
         try:
             args.data_dir.mkdir(parents=True, exist_ok=True)

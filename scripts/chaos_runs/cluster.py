@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import random
+import re
 import shutil
 import time
 from collections import Counter
@@ -28,6 +29,7 @@ from scripts.chaos_runs.disk import Disk
 from scripts.chaos_runs.machines import meanwhile
 from scripts.chaos_runs.report import Report
 from scripts.lab import guard
+from scripts.lab.cluster import until
 from scripts.lab.machines import Lab, LabError, Machine, unavailable
 from tests.support.registry.server import RegistryServer
 
@@ -55,10 +57,11 @@ WRONG_CLOCK_S = 8.0
 class Site:
     """One machine with its disk, its registry and its cluster."""
 
-    def __init__(self, machine: Machine, stores: int) -> None:
+    def __init__(self, machine: Machine, stores: int, api_processes: int) -> None:
         self.machine = machine
         self.disk = Disk(machine)
         self._stores = stores
+        self._api_processes = api_processes
         self._data = self.disk.inside / 'cluster'
         for node in NODES:  # the disk will cover these; the guard finds the nodes' control groups by them
             (self._data / node).mkdir(parents=True)
@@ -99,7 +102,7 @@ class Site:
         return done.stdout + done.stderr if done.returncode else ''
 
     def up(self, *prefix: str) -> str:
-        return self.cluster('up', f'--stores={self._stores}', prefix=prefix)
+        return self.cluster('up', f'--stores={self._stores}', f'--api-processes={self._api_processes}', prefix=prefix)
 
     def begin_up(self) -> None:
         self.machine.start('kctl', 'cluster', 'up', '--data-dir', self._data, env=self._environment, log='up.log')
@@ -110,6 +113,32 @@ class Site:
         with self.machine.network(), contextlib.closing(Http(access, ())) as http:
             yield http
 
+    @contextlib.contextmanager
+    def each_api(self) -> Iterator[dict[str, Http]]:
+        """A connected client of each API process, by the process's name. Raises LabError."""
+        clients: dict[str, Http] = {}
+        with contextlib.ExitStack() as stack:
+
+            def reaches_all() -> bool:
+                before = _own_ports()
+                client = stack.enter_context(self.api())
+                client.get('/version')
+                (port,) = _own_ports() - before
+                clients.setdefault(self._server_of(port), client)
+                return len(clients) == self._api_processes
+
+            stack.enter_context(self.machine.network())
+            until('a connection to each API process', reaches_all)
+            yield clients
+
+    def _server_of(self, port: int) -> str:
+        """The name of the API process to which Linux has given the connection from this port. Raises LabError."""
+        sockets = self.shell(f'ss --no-header --tcp --numeric --processes dport = :{port}')
+        found = re.search(r'"(api-\d+)', sockets)
+        if not found:
+            raise LabError(f'no API process has the connection from the port {port}: {sockets}')
+        return found[1]
+
     def count(self, command: tuple[str, ...]) -> int:
         """The number of processes with this command line."""
         found = 0
@@ -119,13 +148,18 @@ class Site:
         return found
 
 
+def _own_ports() -> set[int]:
+    """The local ports of this process's connections, but for those of the registry."""
+    return {connection.laddr.port for connection in psutil.Process().net_connections('tcp')} - {REGISTRY_PORT}
+
+
 class Trials:
     """The faults of a whole cluster. Each leaves the cluster running."""
 
     def __init__(self, site: Site, rng: random.Random) -> None:
         self._site = site
         self._rng = rng
-        self.contents = Contents(site.api, site.shell)
+        self.contents = Contents(site.api, site.each_api, site.shell)
         self.problems: list[str] = []
         self.faults: dict[str, Callable[[], None]] = {
             'power cut': partial(self._cut_power, twice=False),
@@ -210,13 +244,13 @@ def must(failure: str) -> None:
         raise LabError(failure)
 
 
-def run(directory: Path, stores: int, seconds: float, seed: int, only: str) -> Report:
+def run(directory: Path, stores: int, seconds: float, seed: int, only: str, *, api_processes: int) -> Report:
     """Inflict faults on a whole cluster, and check its contents after each. Raises LabError, Refused, Unreachable."""
     rng = random.Random(seed)
     struck = Counter[str]()
     began = time.monotonic()
     must(unavailable() or ('' if shutil.which('faketime') else 'wrong clocks need the package faketime'))
-    with Lab(directory) as lab, Site(lab.machine(), stores) as site:
+    with Lab(directory) as lab, Site(lab.machine(), stores, api_processes) as site:
         trials = Trials(site, rng)
         deck = deal(trials.faults, only, rng)
         must(site.up())

@@ -23,6 +23,8 @@ KEEPER = ('sleep', '86401')
 CANARY = b'CANARY'
 """A marker in every value, so that a flipped bit can be aimed at values."""
 WRITE_PAUSE_S = 0.02
+WRITES_PER_CONNECTION = 3
+"""The writer then connects again, which may lead it to another API process."""
 LINES = 20
 VERSIONS = 3
 
@@ -49,16 +51,27 @@ class Contents:
     Each `check_` method yields a sentence for everything that is lost or wrong.
     """
 
-    def __init__(self, api: Callable[[], contextlib.AbstractContextManager[Http]], shell: Callable[[str], str]) -> None:
-        """shell: runs a line on the machine and returns its output."""
+    def __init__(
+        self,
+        api: Callable[[], contextlib.AbstractContextManager[Http]],
+        each_api: Callable[[], contextlib.AbstractContextManager[dict[str, Http]]],
+        shell: Callable[[str], str],
+    ) -> None:
+        """Set up the checks.
+
+        each_api: gives a client of each API process, by the process's name.
+        shell:    runs a line on the machine and returns its output.
+        """
         self._api = api
+        self._each_api = each_api
         self._shell = shell
         self.acknowledged: set[tuple[str, str]] = set()
         self._writes = self._rounds = 0
         self._files = ''
-        self.versions: set[str] = set()
-        """Objects' earlier versions that the history has shown. `lines` is the same for the log store."""
+        self.versions: dict[str, set[str]] = {}
+        """Objects' earlier versions that the history of each API process has shown."""
         self.lines: set[str] = set()
+        """The lines that the log store has shown."""
 
     def install(self) -> None:
         """Create a StatefulSet whose pod has a file on its volume, and the ConfigMap whose history is checked."""
@@ -83,6 +96,8 @@ class Contents:
         with self._api() as api, contextlib.suppress(Unreachable, OSError):
             while not done.wait(WRITE_PAUSE_S):
                 self._writes += 1
+                if self._writes % WRITES_PER_CONNECTION == 0:
+                    api.close()
                 name = f'write-{self._writes}'
                 kind, field = ('secrets', 'stringData') if self._writes % 2 else ('configmaps', 'data')
                 try:
@@ -95,8 +110,13 @@ class Contents:
 
     def check(self) -> list[str]:
         self._rounds += 1
+        problems: list[str] = []
+        with self._each_api() as clients:
+            for process, api in clients.items():
+                found = (*self._check_objects(api), *self._check_history(api, process))
+                problems += (f'{problem} (at {process})' for problem in found)
         with self._api() as api:
-            return [*self._check_objects(api), *self._check_history(api), *self._check_files(), *self._check_logs(api)]
+            return [*problems, *self._check_files(), *self._check_logs(api)]
 
     def _check_objects(self, api: Http) -> Iterator[str]:
         due = set(self.acknowledged)
@@ -110,9 +130,9 @@ class Contents:
                         yield f'wrong: {kind}/{name} holds {item.get("data")}'
         yield from (f'lost: {kind}/{name}' for kind, name in sorted(due))
 
-    def _check_history(self, api: Http) -> Iterator[str]:
+    def _check_history(self, api: Http, process: str) -> Iterator[str]:
         for n in range(VERSIONS):
-            key = f'{self._rounds}.{n}'
+            key = f'{self._rounds}.{process}.{n}'
             api.call('PUT', f'{CORE}/configmaps/past', body={'metadata': {'name': 'past'}, 'data': {key: _value(key)}})
 
         def versions() -> list[dict[str, str]]:
@@ -122,9 +142,9 @@ class Contents:
 
         found = {pair for data in until('the newest version in the history', versions) for pair in data.items()}
         yield from (f'wrong: the history has {key}: {value}' for key, value in found if value != _value(key))
-        before = self.versions
-        self.versions = {key for key, _ in found}
-        yield from (f'lost: version {key} of the history' for key in sorted(before - self.versions))
+        before = self.versions.get(process, set())
+        self.versions[process] = {key for key, _ in found}
+        yield from (f'lost: version {key} of the history' for key in sorted(before - self.versions[process]))
 
     def _check_files(self) -> Iterator[str]:
         if self._digest() != self._files:

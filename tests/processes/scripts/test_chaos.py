@@ -32,9 +32,9 @@ def test_a_store_survives_power_cuts_and_flipped_bits(fault):
 
 
 @pytest.mark.needs('root', 'lab', 'loop-devices', 'e2fsprogs', 'mount', 'faketime')
-@pytest.mark.parametrize('fault', ['power cut during a start', 'clock -2d'])
-def test_a_whole_cluster_keeps_its_contents_under_chaos(fault):
-    assert fault in chaos('--cluster', '--seconds', '0', '--stores', '1', '--only', fault)
+@pytest.mark.parametrize(('fault', 'processes'), [('power cut during a start', '2'), ('clock -2d', '1')])
+def test_a_whole_cluster_keeps_its_contents_under_chaos(fault, processes):
+    assert fault in chaos('--cluster', '--seconds', '0', '--stores', '1', '--api-processes', processes, '--only', fault)
 
 
 def test_a_signal_ends_the_faults_and_the_run_so_far_is_judged(tmp_path):
