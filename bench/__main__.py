@@ -83,6 +83,9 @@ def settings_of(args: argparse.Namespace) -> Settings:
         against=args.against,
         kubernetes=args.vs == 'kubernetes',
         programs=args.bin,
+        objects=args.objects,
+        cores=args.cores or (),
+        api_processes=args.api_processes or (1,),
         watches=[shapes.chosen(n, args.writers, args.value_bytes) for n in args.watchers] if args.is_short else (),
     )
     if args.endpoints:

@@ -70,6 +70,12 @@ class Settings:
     """Whether Kubernetes is the peer."""
     programs: Path | None = None
     """The folder of Kubernetes' programs; None for the PATH."""
+    cores: Sequence[int] = ()
+    """The numbers of cores on which `control-plane` measures; empty for the whole machine."""
+    api_processes: Sequence[int] = (1,)
+    """The numbers of API processes with which `control-plane` measures Kubeling."""
+    objects: int | None = None
+    """How many objects of each kind `control-plane` reads and changes; None for its default."""
     watches: Sequence[Case] = ()
     """The cases of `watch`, if the user has chosen them."""
     rehearsal: bool = False

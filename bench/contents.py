@@ -42,6 +42,12 @@ _WIRES = ('start', 'deployments', '*/json-*', '*/protobuf-http2', 'create-pods/*
 
 In the other rows, protobuf over HTTP/1.1 is no better for either side than these wires.
 """
+_ON_CORES = {f'{row}/json-http1': ROWS[row] for row in ('get-pods', 'create-pods')}
+_SETUPS = {
+    f'{case}, {setup}': f'{label}, {setup}'
+    for case, label in _ON_CORES.items()
+    for setup in ('1 core', '2 cores', '2 cores, 2 API processes')
+}
 _ONE = '1 clients'
 _HUNDRED = '100 clients'
 _THOUSAND = '1000 clients'
@@ -61,6 +67,10 @@ TABLES = {
         [f'control-plane --vs kubernetes --seconds 1.7 {_only(*_WIRES)}'],
         View('ops_per_s cpu_us p99_ms client_go_per_s generator_percent', ROWS),
         View('start_s idle_mb', flat=True),
+    ),
+    'cores': _table(
+        [f'control-plane --vs kubernetes --cores 1 2 --api-processes 1 2 --objects 500 {_only(*_ON_CORES)}'],
+        View('ops_per_s cpu_us api_us generator_percent', _SETUPS),
     ),
     'watch': _table(
         [f'watch {_ETCD}'],

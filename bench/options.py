@@ -10,9 +10,12 @@ from bench import catalogue, shapes, store
 from bench.contents import TABLES
 from bench.drivers import Endpoints
 from kcore.config import split_address
+from kubeling.cluster.settings.model import API_PROCESSES_MAX
 
 SECONDS_MAX = 3600
 BESIDE_MAX = 256
+OBJECTS = range(50, 100_001)
+"""The values of --objects. With fewer, the 50 clients would change the same objects at once."""
 DESCRIPTION = f"""\
 Measure Kubeling. Each benchmark starts its own servers, and removes them.
 A terminal gets a table. A pipe or a file gets one JSON object for each figure.
@@ -35,6 +38,7 @@ def parse() -> argparse.Namespace:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     _add_common(parser)
+    _add_control_plane(parser)
     _add_watch(parser)
     args = parser.parse_args()
     if args.name == 'all' and args.vs == 'etcd' and not (args.smoke or args.beside):
@@ -48,7 +52,7 @@ def parse() -> argparse.Namespace:
         args.writers = shapes.SHORT_WRITERS
     if args.value_bytes is None:
         args.value_bytes = shapes.VALUE_BYTES
-    mistake = _mistake(args) or _mistake_of_watch(args)
+    mistake = _mistake(args) or _mistake_of_control_plane(args) or _mistake_of_watch(args)
     if mistake:
         parser.error(mistake)
     return args
@@ -68,6 +72,13 @@ def _add_common(parser: argparse.ArgumentParser) -> None:
     add('--against', type=Path, metavar='CHECKOUT', help='compare with another checkout')
     add('--beside', type=int, default=0, metavar='N', help='run N busy loops meanwhile')
     add('--redraw', action='store_true', help='page only: write the stored results, measure nothing')
+
+
+def _add_control_plane(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument_group('options of control-plane', 'Several numbers are measured in turn.').add_argument
+    add('--cores', type=int, nargs='+', metavar='N', help='cores for each side and its load (all)')
+    add('--api-processes', type=int, nargs='+', metavar='N', help="Kubeling's API processes (1)")
+    add('--objects', type=int, metavar='N', help='objects of each kind that are read and changed (3500)')
 
 
 def _add_watch(parser: argparse.ArgumentParser) -> None:
@@ -118,6 +129,18 @@ def _mistake(args: argparse.Namespace) -> str:
         return f'--protocol is an option of store, {", ".join(store.PARTS)}'
     if (args.plot or args.name == 'page') and importlib.util.find_spec('matplotlib') is None:
         return "the pictures need matplotlib: pip install '.[bench]'"
+    return ''
+
+
+def _mistake_of_control_plane(args: argparse.Namespace) -> str:
+    if (args.cores or args.api_processes or args.objects) and args.name != 'control-plane':
+        return '--cores, --api-processes and --objects are options of control-plane'
+    if args.objects is not None and args.objects not in OBJECTS:
+        return f'--objects takes {OBJECTS[0]} to {OBJECTS[-1]}'
+    if any(count < 1 for count in args.cores or ()):
+        return '--cores takes positive numbers'
+    if any(not 1 <= count <= API_PROCESSES_MAX for count in args.api_processes or ()):
+        return f'--api-processes takes 1 to {API_PROCESSES_MAX}'
     return ''
 
 

@@ -2,7 +2,8 @@
 
 A row is measured on each of its wires, as the case ROW/WIRE. The case ROW has each side's best figures. `cpu_us` is
 the time of all processes for one operation, and `writes` counts the store's revisions for one. `--case` takes
-patterns, such as `get-pods`, `*-custom` or `*/json-http1`.
+patterns, such as `get-pods`, `*-custom` or `*/json-http1`. `--cores` and `--api-processes` take several numbers, which
+are measured in turn.
 """
 
 from __future__ import annotations
@@ -11,12 +12,15 @@ import contextlib
 import functools
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from http.client import HTTPException
+from typing import NamedTuple
 
 from bench.common import CannotRun, Settings
 from bench.control_plane import planes
 from bench.control_plane.objects import CUSTOM, PODS
+from bench.control_plane.setups import Setup, combinations
 from bench.control_plane.wires import JSON_1, JSON_2, PROTOBUF_1, PROTOBUF_2, WrongAnswer
 from bench.control_plane.work import Measured, Sizes, Work
 from bench.figures import Figures, emit
@@ -59,6 +63,16 @@ CASES: dict[str, Callable[[Work], Measured]] = {
 Start = Callable[[], contextlib.AbstractContextManager[planes.Plane]]
 
 
+class Side(NamedTuple):
+    """A control plane in one setup."""
+
+    name: str
+    setup: Setup
+
+    def __str__(self) -> str:
+        return self.setup.name(self.name)
+
+
 def chosen(patterns: Sequence[str]) -> list[str]:
     """The cases that match, in the order of their measurement. Raises CannotRun."""
 
@@ -84,22 +98,31 @@ def best(wires: Sequence[Figures]) -> Figures:
     return Figures(values)
 
 
-def _sides(settings: Settings) -> dict[str, Start]:
-    if settings.kubernetes:
-        upstream = planes.Upstream.find(settings.programs)
-        return {OURS: lambda: planes.kubeling(upstream.gates), upstream.name: upstream.start}
-    sides: dict[str, Start] = {OURS: lambda: planes.kubeling(DEFAULT)}
-    other = settings.against
-    if other:
-        sides[str(other)] = lambda: planes.kubeling(DEFAULT, other.resolve())
-    return sides
+def _sides(settings: Settings) -> tuple[dict[Side, Start], dict[Side, Side]]:
+    """How each side is started, and the peer of each of our sides. Raises CannotRun, SetupError."""
+    upstream = planes.Upstream.find(settings.programs) if settings.kubernetes else None
+    gates = upstream.gates if upstream else DEFAULT
+    starts: dict[Side, Start] = {}
+    peers: dict[Side, Side] = {}
+    for setup in combinations(settings.cores, settings.api_processes):
+        ours = Side(OURS, setup)
+        starts[ours] = functools.partial(planes.kubeling, gates, api_processes=setup.api_processes)
+        if upstream:
+            peers[ours] = Side(upstream.name, Setup(setup.cores))  # its one process uses all cores
+            starts[peers[ours]] = upstream.start
+        elif settings.against:
+            peers[ours] = Side(str(settings.against), setup)
+            starts[peers[ours]] = functools.partial(starts[ours], checkout=settings.against.resolve())
+    return starts, peers
 
 
-def _measure(side: str, start: Start, cases: Sequence[str], settings: Settings) -> Iterator[tuple[str, Measured]]:
+def _measure(side: Side, start: Start, cases: Sequence[str], settings: Settings) -> Iterator[tuple[str, Measured]]:
     """Measure the cases once on a fresh control plane, and yield each with its figures."""
     sizes = Sizes(objects=60, watchers=5, replicas=1, idle_s=0) if settings.smoke else Sizes()
+    if settings.objects:
+        sizes = replace(sizes, objects=settings.objects)
     progress.step(f'starting {side}')
-    with start() as plane:
+    with side.setup.pinned(), start() as plane:
         work = Work(plane, sizes, settings.seconds)
         if 'start' in cases:
             yield 'start', {'start_s': work.start_s, 'idle_mb': work.idle_mb()}
@@ -111,14 +134,14 @@ def _measure(side: str, start: Start, cases: Sequence[str], settings: Settings) 
 
 def run(settings: Settings) -> None:
     cases = chosen([case for _, case in settings.cases] if settings.cases else ['*'])
-    found: dict[str, dict[str, Figures]] = {case: defaultdict(Figures) for case in cases}
-    side = ''
+    found: dict[str, dict[Side, Figures]] = {case: defaultdict(Figures) for case in cases}
+    side = None
     try:
-        sides = _sides(settings)
+        sides, peers = _sides(settings)
         for _ in range(settings.runs * len(sides)):
             progress.plan(1, 25)
             progress.plan(len(CASES.keys() & cases), settings.seconds + 1)
-        with guard.on_stop(lambda: _emit(found)):
+        with guard.on_stop(lambda: _emit(found, peers)):
             for _ in range(settings.runs):
                 for side, start in sides.items():
                     for case, measured in _measure(side, start, cases, settings):
@@ -133,9 +156,12 @@ def run(settings: Settings) -> None:
             if as_client_go:
                 for side, figures in found[row].items():
                     figures.values['client_go_per_s'] = as_client_go[side].values['ops_per_s']
-    _emit(found)
+    _emit(found, peers)
 
 
-def _emit(found: Mapping[str, dict[str, Figures]]) -> None:
-    for case, figures in found.items():
-        emit(NAME, case, figures.pop(OURS, Figures()), next(iter(figures.items()), None))
+def _emit(found: Mapping[str, Mapping[Side, Figures]], peers: Mapping[Side, Side]) -> None:
+    for case, measured in found.items():
+        for side, figures in measured.items():
+            if side.name == OURS:
+                peer = peers.get(side)
+                emit(NAME, side.setup.name(case), figures, (peer.name, measured[peer]) if peer in measured else None)

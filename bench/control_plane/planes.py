@@ -90,7 +90,7 @@ def wait_for(what: str, look: Callable[[], T]) -> T:
 
 
 @contextlib.contextmanager
-def kubeling(gates: Gates, checkout: Path = localcluster.ROOT) -> Iterator[Plane]:
+def kubeling(gates: Gates, checkout: Path = localcluster.ROOT, *, api_processes: int = 1) -> Iterator[Plane]:
     """The cluster of `kctl cluster up`, without node agents."""
     with localcluster.directory(checkout) as data:
         began = now()
@@ -99,6 +99,7 @@ def kubeling(gates: Gates, checkout: Path = localcluster.ROOT) -> Iterator[Plane
             '--with-parent',
             '--nodes=0',
             f'--stores={MEMBERS}',
+            f'--api-processes={api_processes}',
             f'--kubernetes-version={gates.release}',
             checkout=checkout,
             KCONTROL_NODE_MONITOR_GRACE_PERIOD_S=str(NODE_GRACE_S),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 
 from bench import control_plane, goals, store
 from bench.common import CannotRun, Settings
+from bench.control_plane.setups import Setup
 from bench.figures import Figures, Result
 from tests.support.paths import ROOT
 
@@ -46,6 +48,14 @@ def test_the_benchmark_of_the_control_plane_counts_the_writes_of_each_operation(
     assert writes.keys() == set(cases)
     assert writes['deployments'] >= 3, 'a pod is created, is bound, and gets an Event'
     assert writes['watch-pods/protobuf-http2'] >= 0.2, 'five watchers share a write'
+
+
+def test_a_setup_pins_the_processes_that_start_in_it():
+    before = os.sched_getaffinity(0)
+    with Setup(cores=1).pinned():
+        cores = subprocess.check_output([sys.executable, '-c', 'import os; print(len(os.sched_getaffinity(0)))'])
+    assert int(cores) == 1
+    assert os.sched_getaffinity(0) == before
 
 
 def test_a_comparison_without_the_programs_of_kubernetes_says_how_to_install_them(tmp_path: Path):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 from types import SimpleNamespace
 
@@ -12,6 +13,7 @@ from bench import control_plane, goals
 from bench.common import CannotRun
 from bench.contents import ROWS
 from bench.control_plane.load import Audience, Caller, Watcher
+from bench.control_plane.setups import combinations
 from bench.control_plane.wires import JSON_1, PROTOBUF_1, Call, Compressor, Http1, Http2, WrongAnswer
 from bench.figures import Figures
 from kcore.network.http2 import frames
@@ -97,3 +99,13 @@ def test_the_page_shows_every_row_and_each_has_its_three_targets():
     for row in ROWS:
         found = [goals.matching(goals.KUBERNETES, 'control-plane', row, m) for m in ('ops_per_s', 'cpu_us', 'p99_ms')]
         assert [goal.ratio for [goal] in found] == [5 if row.startswith('watch') else 4, 0.2, 1]
+
+
+def test_no_setup_has_more_api_processes_than_cores_or_more_cores_than_the_machine(monkeypatch):
+    monkeypatch.setattr(os, 'sched_getaffinity', lambda pid: {0, 1}, raising=False)
+    names = [setup.name('get') for setup in combinations([2, 1], [1, 2])]
+    assert names == ['get, 1 core', 'get, 2 cores', 'get, 2 cores, 2 API processes']
+    with pytest.raises(CannotRun, match='at most 2 on this machine'):
+        combinations([3], [1])
+    with pytest.raises(CannotRun, match='each API process a core'):
+        combinations([1], [1, 2])
