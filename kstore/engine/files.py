@@ -1,7 +1,9 @@
 """The file of the tables before a member uses it: created, verified in full, or converted from an earlier version.
 
-LMDB trusts its pages and may crash on a damaged one, so `lmdb.verify` first reads them without it. A new file is
-written under `draft/` and then renamed, so a crash leaves the old file or the whole new one.
+LMDB trusts its pages and may crash on a damaged one, so `pages.py` first reads them without it. A file that it
+cannot prove sound is judged by `lmdb.verify` and by a search for each row.
+
+A new file is written under `draft/` and then renamed, so a crash leaves the old file or the whole new one.
 
 Version 1 had no checksums and no summary, and kept the applied index in `Table.META`.
 """
@@ -22,7 +24,7 @@ from lmdb.verify import VerifyError, verify
 
 from kcore.env import DISK_FULL
 from kcore.env.disk import full_sync
-from kstore.engine import rows
+from kstore.engine import pages, rows
 from kstore.engine.layers import LAYER_BYTES_MAX, Records, Table
 from kstore.engine.rows import NAMES, SUMMARY, Databases, Rows, Summary
 from kstore.errors import Corrupt
@@ -47,7 +49,9 @@ def prepare(directory: Path, converting: Callable[[], None]) -> bool:
         _rewrite(directory, 0, lambda _: iter(()))
         return False
     fail = partial(_fail, file)
-    free_list_sound = _verify_pages(file)
+    _read_ahead(file)
+    digests = pages.verified_digests(file)
+    free_list_sound = digests is not None or _verify_pages(file)
     try:
         with lmdb.open(str(directory), map_size=file.stat().st_size, max_dbs=len(NAMES), mode=0o600) as env:
             _fill_up(file, size_bytes(env))
@@ -57,6 +61,8 @@ def prepare(directory: Path, converting: Callable[[], None]) -> bool:
                     return True
                 dbs = open_databases(env, txn)
                 summary = Summary.read(txn, dbs, fail)
+                if digests is not None and summary.digests == tuple(digests.get(NAMES[table]) for table in Table):
+                    return False
                 found = Rows(txn, dbs, summary, fail)
                 if free_list_sound:
                     _verify_rows(file, found, dbs)
@@ -79,7 +85,6 @@ def _verify_pages(file: Path) -> bool:
 
     LMDB itself can leave it larger than `verify` allows: see `mdb_freelist_save` in mdb.c.
     """
-    _read_ahead(file)
     try:
         problems = verify(str(file))  # type: ignore[no-untyped-call]
     except VerifyError as e:

@@ -23,10 +23,10 @@ SUMMARY = b'summary'
 """Name of the database that holds the summary, and its key there."""
 NAMES = (*(table.name.lower().encode() for table in Table), SUMMARY)
 
-_CRC = Struct('<I')
-_SOUND = crc32c(_CRC.pack(0))
+CRC = Struct('<I')
+SOUND_CRC = crc32c(CRC.pack(0))
 """The CRC that any bytes have when their own CRC is appended."""
-_ROW = 1 << 32
+ROW_WEIGHT = 1 << 32
 """The weight of one row in a digest, which is the sum of the rows' CRCs plus this for each row."""
 _SUMMARY = Struct(f'>BQ{len(Table)}q')
 
@@ -43,7 +43,7 @@ class Summary(NamedTuple):
     @classmethod
     def read(cls, txn: lmdb.Transaction, dbs: Databases, fail: Fail) -> Summary:
         row = txn.get(SUMMARY, db=dbs[-1])
-        if row is None or crc32c(SUMMARY + row) != _SOUND:
+        if row is None or crc32c(SUMMARY + row) != SOUND_CRC:
             fail('the summary of the tables is damaged')
         if row[0] != VERSION:
             raise Refused(f'a newer release wrote these tables: they have version {row[0]}, this one reads {VERSION}')
@@ -57,7 +57,7 @@ class Summary(NamedTuple):
 def change(txn: lmdb.Transaction, db: lmdb._Database, records: Iterable[tuple[bytes, bytes | None]]) -> int:
     """Put each record, or delete it if its value is None. Returns what that adds to the table's digest."""
     added = 0
-    trailer = _CRC.pack
+    trailer = CRC.pack
     with txn.cursor(db) as cursor:
         last = bytes(cursor.key()) if cursor.last() else b''
         for key, value in records:
@@ -66,14 +66,14 @@ def change(txn: lmdb.Transaction, db: lmdb._Database, records: Iterable[tuple[by
             else:
                 crc = crc32c(key + value)
                 row = value + trailer(crc)
-                added += _ROW + crc
+                added += ROW_WEIGHT + crc
                 # An append leaves a full page full. Any other put splits it, which wastes up to half of each page.
                 if key > last and cursor.put(key, row, append=True):
                     last = key
                     continue
                 old = cursor.replace(key, row)
             if old is not None:
-                added -= _ROW + int.from_bytes(old[-4:], 'little')
+                added -= ROW_WEIGHT + int.from_bytes(old[-4:], 'little')
     return added
 
 
@@ -95,14 +95,14 @@ class Rows:
             found = cursor.set_range(key)
             if found:
                 at, row = cursor.item()
-                if at < key or crc32c(at + row) != _SOUND:
+                if at < key or crc32c(at + row) != SOUND_CRC:
                     self._damaged(table)
                 if at == key:
                     value: bytes = row[:-4]
                     return value
             if cursor.prev() if found else cursor.last():
                 at, row = cursor.item()
-                if at >= key or crc32c(at + row) != _SOUND:
+                if at >= key or crc32c(at + row) != SOUND_CRC:
                     self._damaged(table)
         except lmdb.Error as e:
             self._damaged(table, str(e))
@@ -118,12 +118,12 @@ class Rows:
         try:
             with self.txn.cursor(self._dbs[table]) as cursor:
                 for key, row in cursor.iternext() if cursor.set_range(start) else ():
-                    if key <= previous or crc32c(key + row) != _SOUND:
+                    if key <= previous or crc32c(key + row) != SOUND_CRC:
                         self._damaged(table)
                     if end is not None and key >= end:
                         return
                     if whole:
-                        digest += _ROW + int.from_bytes(row[-4:], 'little')
+                        digest += ROW_WEIGHT + int.from_bytes(row[-4:], 'little')
                     previous = key
                     yield key, row[:-4]
         except lmdb.Error as e:

@@ -12,13 +12,16 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import lmdb
 import pytest
+from lmdb.verify import verify
 
 from kcore.env import Env
 from kcore.tasks import EXIT_DAMAGED
 from kstore import datadir
+from kstore.engine import files, pages, rows
 from kstore.engine.disk import LmdbBackend
-from kstore.engine.layers import Engine, Table
+from kstore.engine.layers import Engine, Layer, Table
 from kstore.errors import Corrupt, Refused, StoreError
 from kstore.ops import backup
 from kubeling.cluster.directory.intact import has_data
@@ -140,6 +143,72 @@ async def test_a_flipped_bit_anywhere_in_the_tables_is_refused_or_harmless(tmp_p
             assert dict(backend.scan(Table.KEYS, b'', None)) == expected
             assert {key: backend.get(Table.KEYS, key) for key in expected} == expected
     assert flips / 10 < refused < flips
+
+
+async def test_the_quick_check_accepts_no_flipped_bit_that_lmdbs_own_check_finds(tmp_path: Path):
+    whole = await tables(tmp_path)
+    path = tmp_path / 'data.mdb'
+    rng = random.Random(1)
+    accepted = 0
+    with path.open('r+b', 0) as file:
+        for page in range(0, len(whole), PAGE):
+            nodes = int.from_bytes(whole[page + 14 : page + 16], sys.byteorder) % (PAGE - 80)  # `mp_upper` in mdb.c
+            for at in (*range(page, page + 160), *range(page + nodes, page + nodes + 80)):
+                os.pwrite(file.fileno(), bytes([whole[at] ^ 1 << rng.randrange(8)]), at)
+                if pages.verified_digests(path) is not None:
+                    accepted += 1
+                    assert verify(str(path)) == [], f'byte {at}'
+                os.pwrite(file.fileno(), whole[at : at + 1], at)
+    assert accepted > 0
+
+
+@pytest.mark.parametrize('shift', [-3, 1])
+async def test_a_key_in_a_branch_that_would_mislead_a_search_prevents_the_start(tmp_path: Path, shift: int):
+    data = bytearray(await tables(tmp_path))
+    for page in range(0, len(data), PAGE):
+        if data[page + 10] == 1:  # a branch: `MDB_page` in mdb.c
+            second_node = page + int.from_bytes(data[page + 18 : page + 20], sys.byteorder)
+            at = data.index(b'/key/', second_node) + len(b'/key/')
+            data[at : at + 4] = b'%04d' % (int(data[at : at + 4]) + shift)
+    (tmp_path / 'data.mdb').write_bytes(data)
+    with pytest.raises(Corrupt, match='a search misses one of its rows'):
+        LmdbBackend(tmp_path)
+
+
+async def test_an_earlier_row_with_a_right_checksum_prevents_the_start(tmp_path: Path):
+    await tables(tmp_path)
+    with lmdb.open(str(tmp_path), max_dbs=len(rows.NAMES)) as env, env.begin(write=True) as txn:
+        rows.change(txn, files.open_databases(env, txn)[Table.KEYS], [(b'/big', b'earlier')])
+    with pytest.raises(Corrupt, match='not those that were written'):
+        LmdbBackend(tmp_path)
+
+
+async def test_sound_tables_never_need_the_slow_checks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.delattr(files, '_verify_pages')
+    monkeypatch.delattr(files, '_verify_rows')
+    rng = random.Random(1)
+    for applied in range(30):
+        layer = Layer()
+        for _ in range(rng.choice([1, 2_000])):
+            value = rng.choice([None, None, b'', bytes(100), bytes(rng.randrange(3 * PAGE))])
+            layer.set(rng.choice([Table.KEYS, Table.LOG]), b'%0200d' % rng.randrange(2_000), value)
+        with contextlib.closing(LmdbBackend(tmp_path)) as backend:
+            assert backend.applied == applied
+            if applied == 20:
+                await backend.clear()
+            await backend.write([layer], applied + 1)
+            if applied == 10:
+                await backend.compact()
+
+
+async def test_a_large_value_that_shrank_within_one_flush_is_no_damage(tmp_path: Path):
+    layers = [Layer(), Layer()]
+    layers[0].set(Table.SESSIONS, b'client', bytes(5 * PAGE))
+    layers[1].set(Table.SESSIONS, b'client', bytes(PAGE))
+    with contextlib.closing(LmdbBackend(tmp_path)) as backend:
+        await backend.write(layers, 1)
+    with contextlib.closing(LmdbBackend(tmp_path)) as backend:
+        assert backend.get(Table.SESSIONS, b'client') == bytes(PAGE)
 
 
 async def test_a_damaged_list_of_free_pages_costs_no_data(tmp_path: Path):
