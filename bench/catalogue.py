@@ -12,6 +12,7 @@ BENCHMARKS: Mapping[str, str] = {
     'cas': 'compare-and-swap of one key by contending clients',
     'lease': 'renewals of leases per second',
     'failover': "the pause in writes when the store's leader dies or hangs",
+    'restart': "a store member's space, and its restart after kill -9",
     'schedule': 'pods scheduled per second, on up to 5,000 nodes',
     'authz': 'decisions of authentication and authorization per second',
     'chain': 'the time of each stage of a request in the API server',

@@ -49,7 +49,8 @@ class Side:
 
     name: str
     kind: str
-    start: Callable[[], contextlib.AbstractContextManager[Target]]
+    start: Callable[..., contextlib.AbstractContextManager[Target]]
+    """Provides the store. Those that start a fresh one take its number of `members`."""
 
 
 @dataclass(frozen=True)
@@ -111,6 +112,8 @@ class Target:
     pids: list[int]
     data: Path
     tls: ClientTls = None
+    restart: Callable[[], int] | None = None
+    """Kills the last member, starts it again, and returns its new pid."""
 
     async def open(self) -> Driver:
         return await OPEN[self.kind](self.endpoints, self.tls)
@@ -133,7 +136,7 @@ def kstore(members: int = MEMBERS, checkout: Path | None = None) -> Iterator[Tar
                 )
             endpoints = [('127.0.0.1', p) for p in ports]
             asyncio.run(_wait_for_kstore(endpoints))
-            yield Target('kubeling', endpoints, [p.pid for p in start.children], Path(directory))
+            yield Target('kubeling', endpoints, [p.pid for p in start.children], Path(directory), restart=start.again)
 
 
 async def _wait_for_kstore(endpoints: Endpoints) -> None:
@@ -147,20 +150,20 @@ async def _wait_for_kstore(endpoints: Endpoints) -> None:
 
 
 @contextlib.contextmanager
-def kstore_as_etcd() -> Iterator[Target]:
+def kstore_as_etcd(members: int = MEMBERS) -> Iterator[Target]:
     """A fresh store that is loaded through etcd's protocol."""
-    with kstore() as target:
+    with kstore(members) as target:
         asyncio.run(_wait_for_etcd(target.endpoints))
         yield replace(target, kind='etcd')
 
 
 @contextlib.contextmanager
-def etcd(binary: str) -> Iterator[Target]:
-    """A fresh etcd of MEMBERS processes, with its own defaults."""
+def etcd(binary: str, members: int = MEMBERS) -> Iterator[Target]:
+    """A fresh etcd of `members` processes, with its own defaults."""
     with tempfile.TemporaryDirectory(prefix='bench-') as directory:
-        ports = free_ports(2 * MEMBERS)
-        clients = ports[:MEMBERS]
-        peers = ports[MEMBERS:]
+        ports = free_ports(2 * members)
+        clients = ports[:members]
+        peers = ports[members:]
         cluster = ','.join(f'm{i}=http://127.0.0.1:{p}' for i, p in enumerate(peers))
         with _processes() as start:
             for i, (client, peer) in enumerate(zip(clients, peers, strict=True)):
@@ -182,7 +185,7 @@ def etcd(binary: str) -> Iterator[Target]:
                 )
             endpoints = [('127.0.0.1', p) for p in clients]
             asyncio.run(_wait_for_etcd(endpoints))
-            yield Target('etcd', endpoints, [p.pid for p in start.children], Path(directory))
+            yield Target('etcd', endpoints, [p.pid for p in start.children], Path(directory), restart=start.again)
 
 
 async def _wait_for_etcd(endpoints: Endpoints) -> None:
@@ -213,8 +216,16 @@ class _Starter:
         self.children: list[subprocess.Popen[bytes]] = []
 
     def __call__(self, argv: Sequence[str], log: Path, cwd: Path | None = None) -> None:
-        with log.open('wb') as out:
+        self._last = (argv, log, cwd)
+        with log.open('ab') as out:
             self.children.append(subprocess.Popen(argv, stdout=out, stderr=out, cwd=cwd, start_new_session=True))
+
+    def again(self) -> int:
+        """Kill the process that was started last, start it again, and return the new pid."""
+        self.children[-1].kill()
+        self.children.pop().wait()
+        self(*self._last)
+        return self.children[-1].pid
 
 
 @contextlib.contextmanager

@@ -28,7 +28,10 @@ def bench(*argv: str) -> list[dict[str, object]]:
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
-NAMES = 'put watch get cas lease failover schedule authz chain definitions fairness cluster footprint scale proxy logs'
+NAMES = (
+    'put watch get cas lease failover restart '
+    'schedule authz chain definitions fairness cluster footprint scale proxy logs'
+)
 
 
 @pytest.mark.parametrize('name', NAMES.split())
