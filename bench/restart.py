@@ -20,7 +20,9 @@ from kcore.env import Env
 from kcore.etcd.client import Client
 from scripts.lab.usage import cpu_s
 
-KEYS = (100_000, 1_000_000)
+KEYS = 100_000
+MANY_KEYS = 1_000_000
+"""The size of a case that runs only if `--case` names it, because it takes many minutes to fill."""
 VALUE_BYTES = 1_000
 CLIENTS = 200
 RESTARTS = 3
@@ -90,6 +92,7 @@ def measure(keys: int, target: Target) -> Figures:
 
 def run(settings: Settings) -> None:
     ours, *peers = (replace(side, start=partial(side.start, members=1)) for side in settings.sides)
-    alone = replace(settings, ours=ours, peers=tuple(peers))
-    for keys in (1_000,) if settings.smoke else KEYS:
-        compare(alone, 'restart', f'{keys} keys', partial(measure, keys), 'cpu_ms', each_s=6 + keys / 10_000)
+    alone = replace(settings, ours=ours, peers=tuple(peers), runs=1)  # each run restarts several times
+    sizes = (KEYS,) if settings.cases is None else (KEYS, MANY_KEYS)
+    for keys in (1_000,) if settings.smoke else sizes:
+        compare(alone, 'restart', f'{keys} keys', partial(measure, keys), 'cpu_ms', each_s=6 + keys / 4_000)

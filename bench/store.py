@@ -18,7 +18,7 @@ from bench.figures import Result
 from bench.goals import ETCD_PROTOCOL, STORE, Goal
 from scripts.lab import progress
 
-PARTS = ('put', 'get', 'watch', 'cas', 'lease', 'failover')
+PARTS = ('put', 'get', 'watch', 'cas', 'lease', 'failover', 'restart')
 HEADINGS = ('work', 'figure', 'target', 'Kubeling', 'etcd', 'ratio', 'met')
 
 
