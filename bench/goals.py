@@ -76,6 +76,8 @@ STORE = (
     Goal('failover', FAILOVER, 'median_ms', most=500),
     Goal('put', '100000 keys', 'rss_mb', 1),
     Goal('put', '100000 keys', 'disk_mb', 1),
+    Goal('restart', '100000 keys', 'cpu_ms', 1),
+    Goal('restart', '100000 keys', 'tables_mb', 1.1),
 )
 ETCD_PROTOCOL = (
     Goal('put', '100 clients', 'ops_per_s', 1),
