@@ -21,7 +21,8 @@ _Shelf = dict[tuple[str, ...], list[tuple[Decimal, str]]]
 """The sizes and names of volumes in order, by their access modes."""
 _ALL = ('all',)
 _ANYWHERE = ('anywhere',)
-_NODE_KEYS = _NAME, _HOSTNAME = 'metadata.name', 'kubernetes.io/hostname'
+_NAME = 'metadata.name'
+_NODE_KEYS = (_NAME, 'kubernetes.io/hostname')
 
 
 class FreeVolumes:

@@ -207,8 +207,8 @@ def require_namespaces(layout: Layout) -> None:
         require_ipv6(layout)
     if not has_sandbox(settings):
         raise ClusterError(
-            '--pod-network private needs user namespaces, which this machine refuses; `kctl help install` shows how to '
-            'allow them. A cluster with --sandbox tracing or --pod-network loopback runs without.'
+            '--pod-network private needs user namespaces, which this machine refuses; `kctl help containers` shows '
+            'how to allow them. A cluster with --sandbox tracing or --pod-network loopback runs without.'
         )
 
 

@@ -35,7 +35,7 @@ def require_ipv6(layout: Layout) -> None:
     from knode.network.netns.router import why_no_ipv6  # noqa: PLC0415 — few clusters have IPv6
 
     if userns.available() is None:
-        why = 'this machine refuses the namespaces for it, and `kctl help install` shows how to allow them'
+        why = 'this machine refuses the namespaces for it, and `kctl help containers` shows how to allow them'
     elif layout.settings.sandbox == SandboxKind.TRACING or is_traced(layout):
         why = 'traced pods have no network namespace, and --sandbox namespaces gives them one'
     else:
