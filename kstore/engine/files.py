@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import shutil
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -34,6 +35,8 @@ log = structlog.get_logger('kstore.engine')
 DATA = 'data.mdb'
 DRAFT = 'draft'
 _APPLIED_OF_1 = b'\xffapplied'
+_ABOUT_SPACE = re.compile(r'freeDB|header mp_pages|overflow pages, record says')
+"""Matches the findings of `lmdb.verify` that concern no read."""
 
 
 def prepare(directory: Path, converting: Callable[[], None]) -> bool:
@@ -51,7 +54,7 @@ def prepare(directory: Path, converting: Callable[[], None]) -> bool:
     fail = partial(_fail, file)
     _read_ahead(file)
     digests = pages.verified_digests(file)
-    free_list_sound = digests is not None or _verify_pages(file)
+    is_space_sound = digests is not None or _verify_pages(file)
     try:
         with lmdb.open(str(directory), map_size=file.stat().st_size, max_dbs=len(NAMES), mode=0o600) as env:
             _fill_up(file, size_bytes(env))
@@ -64,10 +67,10 @@ def prepare(directory: Path, converting: Callable[[], None]) -> bool:
                 if digests is not None and summary.digests == tuple(digests.get(NAMES[table]) for table in Table):
                     return False
                 found = Rows(txn, dbs, summary, fail)
-                if free_list_sound:
+                if is_space_sound:
                     _verify_rows(file, found, dbs)
                 else:
-                    log.warning('tables are rewritten, because their list of free pages is unsound', file=str(file))
+                    log.warning('tables are rewritten, because their record of free space is unsound', file=str(file))
                     _rewrite(directory, summary.applied, lambda table: found.scan(table, b'', None))
     except lmdb.Error as e:
         fail(f'the tables cannot be opened: {e}')
@@ -79,17 +82,16 @@ def _fail(file: Path, why: str) -> NoReturn:
 
 
 def _verify_pages(file: Path) -> bool:
-    """Verify the file's pages, and return whether the list of free pages is sound too.
+    """Verify the file's pages, and return whether its records of used and free space are sound too.
 
-    That list holds no data, so it is no reason to give up a member.
-
-    LMDB itself can leave it larger than `verify` allows: see `mdb_freelist_save` in mdb.c.
+    Those hold no data, so they are no reason to give up a member. LMDB itself can leave them other than `verify`
+    allows: a list of free pages may be larger (`mdb_freelist_save` in mdb.c), and a value that shrinks keeps its pages.
     """
     try:
         problems = verify(str(file))  # type: ignore[no-untyped-call]
     except VerifyError as e:
         problems = [str(e)]
-    fatal = [problem for problem in problems if 'freeDB' not in problem]
+    fatal = [problem for problem in problems if not _ABOUT_SPACE.search(problem)]
     if fatal:
         _fail(file, f'the tables cannot be opened: {fatal[0]}')
     return not problems

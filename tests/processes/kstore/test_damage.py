@@ -201,7 +201,10 @@ async def test_sound_tables_never_need_the_slow_checks(tmp_path: Path, monkeypat
                 await backend.compact()
 
 
-async def test_a_large_value_that_shrank_within_one_flush_is_no_damage(tmp_path: Path):
+@pytest.mark.parametrize('check', ['quick', 'slow'])
+async def test_a_large_value_that_shrank_within_one_flush_is_no_damage(tmp_path: Path, monkeypatch, check: str):
+    if check == 'slow':
+        monkeypatch.setattr(pages, 'verified_digests', lambda file: None)
     layers = [Layer(), Layer()]
     layers[0].set(Table.SESSIONS, b'client', bytes(5 * PAGE))
     layers[1].set(Table.SESSIONS, b'client', bytes(PAGE))
