@@ -53,7 +53,7 @@ STORE = (
     Goal('put', '1 clients', 'ops_per_s', 1),
     Goal('put', '100 clients', 'ops_per_s', 1),
     Goal('put', '100 clients', 'p99_ms', 1),
-    Goal('put', '1000 clients', 'ops_per_s', 1),
+    Goal('put', '1000 clients', 'ops_per_s', 2),
     Goal('get', '100 clients', 'ops_per_s', 1.5),
     Goal('get-serializable', '100 clients', 'ops_per_s', 1.5),
     Goal('watch', '1 watchers', 'events_per_s', 1),
@@ -63,7 +63,7 @@ STORE = (
         for watchers in (100, 1000)
         for connections in ('', ', own connections')
         for writers, metric, ratio in (
-            ('', 'events_per_s', 1),  # the time of a put bounds one writer
+            ('', 'events_per_s', 3),  # the time of a put bounds one writer
             ('', 'server_us', 0.2),
             (', 16 writers', 'server_us', 0.2),
             (', 16 writers', 'events_per_s', 5),
@@ -113,11 +113,11 @@ CLUSTER = (
     Goal('footprint', '3 stores, 2 nodes', 'pss_mb', most=150),
     Goal('footprint', '1 store, 1 node', 'pss_mb', most=100),
     Goal('footprint', '3 stores, 2 nodes, single process', 'idle_cpu_percent', most=0.5),
-    Goal('footprint', '3 stores, 2 nodes, single process', 'pss_mb', most=150),
+    Goal('footprint', '3 stores, 2 nodes, single process', 'pss_mb', most=100),
     Goal('footprint', '1 store, 1 node, single process', 'pss_mb', most=100),
     Goal('footprint', '*', 'warm_up_s', most=2),
-    Goal('cluster', 'cluster: pytest to first call', 'ms', most=1_500),
-    Goal('cluster', 'cluster: each further test', 'ms', most=300),
+    Goal('cluster', 'cluster: pytest to first call', 'ms', most=800),
+    Goal('cluster', 'cluster: each further test', 'ms', most=80),
     Goal('images', 'start, image container', 'added_cpu_ms', most=10),
     Goal('images', 'rebuild', 'rebuild_s', most=1),
     Goal('images', 'rebuild', 'edit_to_ready_s', most=3),
