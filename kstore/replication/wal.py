@@ -170,9 +170,19 @@ class Wal:
             self._file = self._reopen(self._path(self._number))
             self._file.sync()  # a killed process may have left records that only the page cache holds
         else:
-            file = self._disk.open_append(self._path(1), preallocate=self._segment_bytes)
-            self._start_segment(file, 1, self.take())
+            self._create()
         return Recovered(self._hard_state, self._begin, entries, cut)
+
+    def _create(self) -> None:
+        """Begin the first segment. A head that fits only in part is removed, because it would count as damage."""
+        file = self._disk.open_append(self._path(1), preallocate=self._segment_bytes)
+        try:
+            self._start_segment(file, 1, self.take())
+        except OSError as e:
+            file.close()
+            if is_full(e):
+                self._disk.remove(self._path(1))
+            raise
 
     def _remove_headless(self, names: list[str]) -> int:
         """Remove a last segment that is only reserved or has no synced head, and so holds nothing. Returns its size."""

@@ -483,6 +483,17 @@ def test_a_torn_tail_before_a_reserved_segment_is_cut() -> None:
     assert disk.listdir(Path('/wal')) == names[:1]
 
 
+def test_a_new_log_whose_head_did_not_fit_opens_after_a_power_cut() -> None:
+    for seed in range(10):
+        disk = SimDisk(random.Random(seed))
+        disk.capacity = 30
+        with pytest.raises(OSError, match='No space'):
+            reopened(disk)
+        disk.crash()
+        disk.capacity = None
+        assert reopened(disk).entries == []
+
+
 def test_a_log_opens_on_a_full_disk() -> None:
     wal, disk = small(1 << 20)
     wal.append(STATE, entries(1, 3))

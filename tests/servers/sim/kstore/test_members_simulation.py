@@ -10,6 +10,7 @@ from tests.support.sim.kstore.members_world import simulate
 FOUND_BUGS = {
     56: 'a removed leader answered changes of the membership from what it knew last',
     260014: 'a member that had missed a join refused the newcomer, its only way to a majority',
+    7124164: 'a new log whose head had fitted only in part counted as damaged',
 }
 
 
