@@ -21,6 +21,7 @@ FOUND_BUGS = {
     631: 'the end of a lease was taken for a revision that an unanswered put had made',
     211168: 'a snapshot was sent as the state after entries that came out of the core with the request for it',
     91981: 'the judge of watches asked for what was committed after all had agreed, as the watches were closed',
+    7123531: 'the judge of leases overlooked a renewal that had waited at a paused member',
 }
 
 

@@ -86,7 +86,7 @@ class LeaseRun:
     refused_at: float = 0.0
     """When a renewal was answered with 0."""
     last_asked: float = 0.0
-    """When the client last asked for anything that may renew it, answered or not."""
+    """When a request that may renew it was last made or reached a member, answered or not."""
     revoked: bool = False
     """The client asked for its end (whether or not it got an answer)."""
 

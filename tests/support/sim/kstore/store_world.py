@@ -18,6 +18,7 @@ from typing import Any
 from kcore import tasks
 from kcore.env.simulated.disk import LATENCY_S
 from kcore.sim import Host, World
+from kstore import wire
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
@@ -187,6 +188,7 @@ class StoreWorld:
         self.ledger.attach(machine.id, member.fsm)
         self.ledger.stands(machine.id, member.fsm)
         member.node.on_leader_change(lambda leader, term: self._led(machine.id, leader, term))
+        self._record_renewals(member)
         member.http_frontend = LazyFrontend(member, env)
         machine.member = member
         server = await env.net.listen(member.connection, machine.host.name, PORT)
@@ -194,6 +196,18 @@ class StoreWorld:
             await member.run()
         finally:
             server.close()
+
+    def _record_renewals(self, member: Member) -> None:
+        """Count a renewal from its arrival. A paused member reads one long after its client has asked another."""
+        submit = member.router.submit
+
+        def recording(op: int, body: Any, *rest: Any, **named: Any) -> None:
+            if op == wire.Op.KEEPALIVE and body in self.history.leases:
+                run = self.history.leases[body]
+                run.last_asked = max(run.last_asked, self.world.clock.monotonic())
+            submit(op, body, *rest, **named)
+
+        member.router.submit = recording
 
     def _led(self, member: int, leader: int, term: int) -> None:
         if leader and term not in self.ledger.leaders:
