@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from kapi.kinds import formats
 from kapi.kinds.field import IMMUTABLE, Field, Root, unique
 from kcore.features.gates import Gates
-from kcore.ip import family_of, is_mapped, parse_cidr, parse_ip
+from kcore.ip import family_of, is_mapped, parse_cidr, parse_ip, unmapped
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -173,11 +173,10 @@ def check_one_per_family(field: Field, values: Sequence[str], what: str = 'IP') 
 def warn_ip(field: Field) -> None:
     plain = formats.without_leading_zeros(field.text)
     address = parse_ip(plain) if ':' in plain or plain != field.text else None
-    better = is_mapped(address) or (plain != field.text and address)
-    if better:
+    if address and (is_mapped(address) or plain != field.text):
         future = 'will be considered invalid in a future Kubernetes release'
         verdict = 'is invalid' if field.gates.is_open(DECLARATIVE) else future
-        field.warn(f'non-standard IP address "{field.text}" {verdict}: use "{better}"')
+        field.warn(f'non-standard IP address "{field.text}" {verdict}: use "{unmapped(address)}"')
     elif address and str(address) != field.text:
         field.warn(f'IPv6 address "{field.text}" should be in RFC 5952 canonical format ("{address}")')
 

@@ -26,7 +26,7 @@ from kapi.kinds.resource.rules import (
 from kapi.kinds.rules import MORE_DECLARATIVE, check_conditions, check_tagged_immutable
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import RESET_FOR_STATUS, STATUS_OWNS_NO_METADATA
-from kcore.ip import is_mapped, parse_cidr, parse_ip
+from kcore.ip import is_mapped, parse_cidr, parse_ip, unmapped
 from kcore.meta import names
 from kcore.meta.devices import RESOURCECLAIMS, RESULTS_MAX, results_of, share_of
 from kcore.meta.objects import Obj, deleting, status_of
@@ -146,7 +146,7 @@ def _interface_address(text: str) -> names.Complaints:
         return ('must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)',)
     mapped = is_mapped(address)
     length = network.prefixlen - 96 if mapped and network.prefixlen > 32 else network.prefixlen
-    canonical = f'{mapped or address}/{length}'
+    canonical = f'{unmapped(address)}/{length}'
     return () if text == canonical else (f'must be in canonical form ("{canonical}")',)
 
 
