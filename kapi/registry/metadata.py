@@ -42,6 +42,8 @@ SUFFIX_LENGTH = 5
 _ENTRY_CHARS_MAX = (('manager', FIELD_MANAGER_CHARS_MAX), ('subresource', 256))
 GENERATED_BASE_CHARS_MAX = 63 - SUFFIX_LENGTH
 """The length to which `generateName` is cut, so that the generated name is still a DNS label."""
+AFTER_ADMISSION = ' after mutating admission happens'
+"""A part of the warning about repeated owners, which upstream adds for those of a webhook or of a patch."""
 
 
 def generated_name(base: str, rng: random.Random) -> str:
@@ -104,7 +106,7 @@ def drop_repeated_owners(obj: Obj, warnings: list[str], when: str = '') -> None:
 
 def repair_admitted(obj: Obj, entries: list[Obj] | None, warnings: list[str]) -> None:
     """Undo the changes that a mutating webhook may not make. `entries` are the managed fields before admission."""
-    drop_repeated_owners(obj, warnings, ' after mutating admission happens')
+    drop_repeated_owners(obj, warnings, AFTER_ADMISSION)
     found = obj['metadata'].get('managedFields')
     if found and found != entries and not are_entries(found):
         obj['metadata']['managedFields'] = entries

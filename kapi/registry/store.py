@@ -266,7 +266,7 @@ class Registry:
         write.rules.default(kind, new, old)
         self.ownership.record(kind, new, old, write, sent)
         rules = builtins.rules_for(new, old, write)
-        metadata.drop_repeated_owners(new, write.warnings)
+        metadata.drop_repeated_owners(new, write.warnings, metadata.AFTER_ADMISSION if write.options.patches else '')
         attributes = _attributes('UPDATE', kind, namespace, write, obj=new, old=old)
         if not write.admitted and self.admission.mutates(attributes):
             new = attributes.obj = clone(new)  # it may share parts with `old`

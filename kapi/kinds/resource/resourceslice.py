@@ -37,6 +37,7 @@ _PER_DEVICE = '`perDeviceNodeSelection` is set to true in the ResourceSlice spec
 
 class ResourceSliceStrategy(BuiltinStrategy):
     returns_deleted_object = True
+    rechecks_name = False
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         """Raise the generation if the spec has changed, even if a closed gate then drops the change."""

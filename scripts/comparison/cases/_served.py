@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import named, thing, things
 from scripts.comparison.session import Session, root_of
 from scripts.comparison.values import samples
+
+_SETTLED_BY = {'APIService': 'Available', 'FlowSchema': 'Dangling'}
+"""The conditions that the API server itself adds soon after a create."""
 
 
 def each_kind(api: Session) -> Iterator[tuple[Obj, list[str]]]:
@@ -36,3 +40,12 @@ def _patchable(api: Session, api_version: str) -> list[str]:
         answer = api.send('GET', root_of(api_version))
     resources = answer.body['resources'] if answer.ok else ()
     return [resource['name'] for resource in resources if 'patch' in resource['verbs']]
+
+
+def given_and_settled(api: Session, obj: Obj) -> None:
+    """Create an object, and wait until the API server has added its own conditions."""
+    api.given(obj)
+    if obj['kind'] == 'CustomResourceDefinition':
+        api.wait_for_kind(obj)
+    elif obj['kind'] in _SETTLED_BY:
+        api.until(partial(api.condition, obj, _SETTLED_BY[obj['kind']]))

@@ -7,6 +7,7 @@ from typing import Any
 
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import CONTAINER, config_map, deployment, thing, things
+from scripts.comparison.cases._served import each_kind, given_and_settled
 from scripts.comparison.session import Session
 
 
@@ -106,6 +107,14 @@ def a_patch_changes_the_metadata(api: Session) -> None:
     }
     _try(api, obj, 'merge', ({'metadata': {key: value}} for key in changes for value in (changes[key], None)))
     _try(api, obj, 'merge', ({'metadata': None}, {'metadata': {'resourceVersion': 'x'}}))
+
+
+def every_kind_gets_a_bad_prefix_and_a_repeated_owner(api: Session) -> None:
+    owner = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'a', 'uid': 'a'}
+    for obj, _ in each_kind(api):
+        given_and_settled(api, obj)
+        for metadata in ({'generateName': 'a:b'}, {'ownerReferences': [owner, owner]}):
+            api.patch(obj, {'metadata': metadata}, dryRun='All')
 
 
 def a_merge_patch_has_nulls_in_a_list(api: Session) -> None:

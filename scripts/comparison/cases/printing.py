@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from scripts.comparison.cases._objects import config_map, deployment, named, pod, thing, things
-from scripts.comparison.cases._served import each_kind
+from scripts.comparison.cases._served import each_kind, given_and_settled
 from scripts.comparison.session import Session
 
 _VERSIONS = ('v1', 'v1beta1')
-_SETTLED_BY = {'APIService': 'Available', 'FlowSchema': 'Dangling'}
-"""The conditions that the API server itself adds soon after a create."""
 
 
 def _accept(version: str, form: str = 'Table', fallback: str = '') -> dict[str, str]:
@@ -19,11 +15,7 @@ def _accept(version: str, form: str = 'Table', fallback: str = '') -> dict[str, 
 
 def every_kind_and_subresource_is_asked_for_a_table(api: Session) -> None:
     for obj, subresources in each_kind(api):
-        api.given(obj)
-        if obj['kind'] == 'CustomResourceDefinition':
-            api.wait_for_kind(obj)
-        elif obj['kind'] in _SETTLED_BY:
-            api.until(partial(api.condition, obj, _SETTLED_BY[obj['kind']]))
+        given_and_settled(api, obj)
         api.get(obj, headers=_accept('v1beta1'))
         api.list(obj, headers=_accept('v1beta1'), fieldSelector=f'metadata.name={obj["metadata"]["name"]}')
         for subresource in subresources:

@@ -137,9 +137,18 @@ async def test_a_patch_with_a_repeated_key_gets_a_warning_or_a_strict_refusal(ap
     assert (await api.patch(f'{path}?fieldValidation=Strict', patch, kind)).status == 422
 
 
-@pytest.mark.parametrize('plural', ['csidrivers', 'leases', 'priorityclasses', 'resourcequotas', 'servicecidrs'])
+@pytest.mark.parametrize(
+    'plural', ['csidrivers', 'leases', 'priorityclasses', 'resourcequotas', 'resourceslices', 'servicecidrs']
+)
 async def test_an_update_of_some_kinds_does_not_check_generate_name_again(api, plural):
     assert (await api.patch(await stored(api, plural), {'metadata': {'generateName': 'a:b'}})).status == 200
+
+
+async def test_a_patch_loses_its_repeated_owners_after_admission(api):
+    owner = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'a', 'uid': 'a'}
+    patched = await api.patch(await stored(api, 'configmaps'), {'metadata': {'ownerReferences': [owner, owner]}})
+    assert patched.json['metadata']['ownerReferences'] == [owner]
+    assert 'duplicate entries after mutating admission happens' in patched.headers['Warning']
 
 
 @pytest.mark.parametrize('plural', ['servicecidrs', 'validatingadmissionpolicies', 'volumeattachments'])
