@@ -79,7 +79,7 @@ async def yaml_value(ctx: Context, data: bytes) -> tuple[Any, str]:
 
     def convert() -> tuple[Any, str]:
         plain = _plain_json(data)
-        value, strict_error = _yaml(data) if plain is None else (decode.whole_numbers(plain), '')
+        value, strict_error = _yaml(data) if plain is None else (plain, '')
         try:
             return orjson.loads(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)), strict_error
         except TypeError as e:
@@ -107,7 +107,7 @@ def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
 def _plain_json(data: bytes) -> Obj | None:
     """Parse a YAML body as JSON, which is 100 times as fast; None unless it is JSON without repeated keys.
 
-    kubectl sends such bodies when it applies.
+    kubectl sends such bodies when it applies. As in YAML, 1.0 becomes 1.
     """
     if not data.startswith(b'{'):
         return None
@@ -115,7 +115,7 @@ def _plain_json(data: bytes) -> Obj | None:
         found = decode.parse_json(data)
     except decode.DecodeError:
         return None
-    return None if isinstance(found, Pairs) else found
+    return None if isinstance(found, Pairs) else decode.whole_numbers(found)
 
 
 async def parsed(ctx: Context, data: bytes, media: str) -> tuple[Obj, str]:

@@ -116,3 +116,9 @@ def test_json_sent_as_yaml_is_read_as_json_unless_a_key_is_repeated():
     assert value == {'a': 2}
     assert 'key "a" already set in map' in told
     assert parse_object(b'{a: 1}', YAML) == ({'a': 1}, '')
+
+
+@pytest.mark.parametrize('body', [b'a: [1.0, 1.5]', b'{"a": [1.0, 1.5]}'])
+def test_a_whole_number_of_an_apply_loses_its_fraction_also_in_json(body):
+    obj, _ = parse_object(body, YAML)
+    assert repr(obj) == "{'a': [1, 1.5]}"
