@@ -15,13 +15,21 @@ from kcore.meta.objects import Obj
 GROUP = 'rbac.authorization.k8s.io'
 
 
-class RoleStrategy(PlainStrategy):
+class _RbacStrategy(PlainStrategy):
     name_check = staticmethod(names.path_segment)
     create_on_update = True
 
     def __init__(self, *, cluster: bool = False) -> None:
         self._cluster = cluster
 
+    def check_name(self, obj: Field) -> None:
+        """Refuse a `generateName` of dots, which other kinds take as a prefix. The registry checks all else."""
+        prefix = obj['metadata']['generateName']
+        if prefix.text in {'.', '..'}:
+            prefix.matches(names.path_segment)
+
+
+class RoleStrategy(_RbacStrategy):
     def check(self, obj: Field) -> None:
         for rule in obj['rules']:
             self._rule(rule)
@@ -46,13 +54,7 @@ class RoleStrategy(PlainStrategy):
             rule['resources'].require('resource rules must supply at least one resource')
 
 
-class RoleBindingStrategy(PlainStrategy):
-    name_check = staticmethod(names.path_segment)
-    create_on_update = True
-
-    def __init__(self, *, cluster: bool = False) -> None:
-        self._cluster = cluster
-
+class RoleBindingStrategy(_RbacStrategy):
     def default(self, obj: Obj) -> None:
         ref = obj.get('roleRef')
         if isinstance(ref, dict) and not ref.get('apiGroup'):

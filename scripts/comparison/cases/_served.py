@@ -23,7 +23,8 @@ def each_kind(api: Session) -> Iterator[tuple[Obj, list[str]]]:
     objects = [thing(spec={'replicas': 1})]
     for key, bodies in samples()['kinds'].items():
         api_version, kind = key.split()
-        objects.append(named(api_version, kind, 'twin') | bodies[0])
+        name = f'{api.namespace}-twin' if kind == 'Namespace' else 'twin'  # without controllers, none is ever gone
+        objects.append(named(api_version, kind, name) | bodies[0])
     for obj in objects:
         plural = api.collection(obj).rpartition('/')[2]
         patchable = _patchable(api, obj['apiVersion'])

@@ -113,7 +113,7 @@ def every_kind_gets_a_bad_prefix_and_a_repeated_owner(api: Session) -> None:
     owner = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'a', 'uid': 'a'}
     for obj, _ in each_kind(api):
         given_and_settled(api, obj)
-        for metadata in ({'generateName': 'a:b'}, {'ownerReferences': [owner, owner]}):
+        for metadata in ({'generateName': 'a:b'}, {'generateName': '..'}, {'ownerReferences': [owner, owner]}):
             api.patch(obj, {'metadata': metadata}, dryRun='All')
 
 

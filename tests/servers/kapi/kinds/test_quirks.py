@@ -144,6 +144,12 @@ async def test_an_update_of_some_kinds_does_not_check_generate_name_again(api, p
     assert (await api.patch(await stored(api, plural), {'metadata': {'generateName': 'a:b'}})).status == 200
 
 
+@pytest.mark.parametrize('plural', ['roles', 'clusterrolebindings'])
+async def test_the_generate_name_of_rbac_must_be_a_name_by_itself(api, plural):
+    refused = await api.patch(await stored(api, plural), {'metadata': {'generateName': '..'}})
+    assert fields_of(refused) == {'metadata.generateName'}
+
+
 async def test_a_patch_loses_its_repeated_owners_after_admission(api):
     owner = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'a', 'uid': 'a'}
     patched = await api.patch(await stored(api, 'configmaps'), {'metadata': {'ownerReferences': [owner, owner]}})
