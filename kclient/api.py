@@ -15,7 +15,7 @@ from urllib.parse import quote
 import aiohttp
 import orjson
 
-from kclient.errors import ApiError, BadRequest, Timeout, Unavailable, failure, from_body
+from kclient.errors import ApiError, BadRequest, Timeout, Unavailable, failure, from_status
 from kclient.kubeconfig import ClientConfig
 from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
 from kclient.progress import Progress
@@ -343,15 +343,15 @@ class Client:
         async with self._turns.turn():
             deadline_s = self._guard(method, self._deadline_s)
             call = Call(method, path, params or {}, data, sent | dict(headers or {}), deadline_s, self._lane)
-            raw = await self._exchange(call)
-        return _decoded(call, raw)
-
-    async def _exchange(self, call: Call) -> bytes:
-        """Send a request, and return the body of its answer. Raises ApiError."""
-        response = await self._transport.send(call)
-        if response.status >= 400:
-            raise await _error(response)
-        return await _body(response)
+            response = await self._transport.send(call)
+            if response.status >= 400:
+                raise await _error(response)
+            raw = await _body(response)
+        try:
+            decoded = orjson.loads(raw)
+        except orjson.JSONDecodeError as e:
+            raise Unavailable(failure(503, 'ServiceUnavailable', f'{method} {path}: answer is not JSON: {e}')) from e
+        return decoded if isinstance(decoded, dict) else {'items': decoded}
 
 
 def _object(r: Resource, namespace: str | None, name: str, subresource: str | None = None) -> str:
@@ -397,16 +397,6 @@ def _delete_options(
     return options
 
 
-def _decoded(call: Call, raw: bytes) -> Obj:
-    """The object in the body of an answer. Raises Unavailable if it is not JSON."""
-    try:
-        decoded = orjson.loads(raw)
-    except orjson.JSONDecodeError as e:
-        text = f'{call.method} {call.path}: answer is not JSON: {e}'
-        raise Unavailable(failure(503, 'ServiceUnavailable', text)) from e
-    return decoded if isinstance(decoded, dict) else {'items': decoded}
-
-
 async def expect_success(response: aiohttp.ClientResponse) -> None:
     """Read and discard the response to a raw request. Raises ApiError if it is a failure."""
     if response.status >= 400:
@@ -431,7 +421,16 @@ async def _body(response: aiohttp.ClientResponse) -> bytes:
 async def _error(response: aiohttp.ClientResponse) -> ApiError:
     """The error for a failed response, from the Status in its body if there is one."""
     raw = await _body(response)
-    return from_body(response.status, raw, response.headers.get('Retry-After', ''), response.reason or '')
+    retry_after = response.headers.get('Retry-After', '')
+    try:
+        status = orjson.loads(raw)
+    except orjson.JSONDecodeError:
+        status = None
+    if not isinstance(status, dict) or status.get('kind') != 'Status':
+        text = raw.decode('utf-8', 'replace').strip()[:500] or response.reason or 'request failed'
+        status = failure(response.status, '', text)
+    status.setdefault('code', response.status)
+    return from_status(status, retry_after_s=float(retry_after) if retry_after.isdigit() else None)
 
 
 def _give_up(response: aiohttp.ClientResponse) -> None:

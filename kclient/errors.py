@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import orjson
-
 Status = dict[str, Any]
 
 
@@ -136,16 +134,3 @@ def failure(code: int, reason: str, message: str) -> Status:
         'reason': reason,
         'message': message,
     }
-
-
-def from_body(code: int, body: bytes, retry_after: str, phrase: str = '') -> ApiError:
-    """The error for a failed response, from the Status in its body, or else from its text or its reason phrase."""
-    try:
-        status = orjson.loads(body)
-    except orjson.JSONDecodeError:
-        status = None
-    if not isinstance(status, dict) or status.get('kind') != 'Status':
-        text = body.decode('utf-8', 'replace').strip()[:500] or phrase or 'request failed'
-        status = failure(code, '', text)
-    status.setdefault('code', code)
-    return from_status(status, retry_after_s=float(retry_after) if retry_after.isdigit() else None)

@@ -23,8 +23,6 @@ class Release:
         """The cluster's gates. They change when the cluster moves to another release."""
         self.known = asyncio.Event()
         """Set once an API server has reported its gates."""
-        self.is_kubeling = False
-        """Whether an API server has sent the header, which only Kubeling's do."""
         self._listeners: list[Callable[[], object]] = []
 
     def set(self, gates: Gates) -> None:
@@ -36,8 +34,6 @@ class Release:
 
     def hear(self, header: str | None) -> None:
         """Update the gates from a response's `Kubeling-Release` header. A server that sends none serves 1.33."""
-        if header is not None:
-            self.is_kubeling = True
         if header is not None or not self.known.is_set():
             self.set(announced(header or ''))
 

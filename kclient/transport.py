@@ -9,7 +9,6 @@ says that it did nothing.
 from __future__ import annotations
 
 import asyncio
-import random
 import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -204,11 +203,11 @@ class HttpTransport:
                         raise Unavailable(failure(503, 'ServiceUnavailable', f'{call.method} {call.path}: {e}')) from e
                     await asyncio.sleep(min(0.05 * 2**attempt, 1.0) * (1 + self._env.rng.random()))
             else:
-                pause = retry_pause(response.status, response.headers.get('Retry-After', ''), self._env.rng)
+                pause = _retry_after(response)
                 if pause is None or attempt >= RETRIES_MAX:
                     return response
                 response.release()
-                await asyncio.sleep(pause)
+                await asyncio.sleep(min(pause, RETRY_AFTER_CAP_S) * (1 + 0.1 * self._env.rng.random()))
             attempt += 1
 
     async def _observed(self, call: Call, attempt: int) -> aiohttp.ClientResponse:
@@ -235,12 +234,11 @@ class HttpTransport:
         return await self._route(call.lane).request(call.method, call.path, call.params, headers, call.body)
 
 
-def retry_pause(status: int, retry_after: str, rng: random.Random) -> float | None:
-    """The seconds to wait before asking again, by a response's `Retry-After`; None when the answer is final."""
-    if status not in (429, 503):
+def _retry_after(response: aiohttp.ClientResponse) -> float | None:
+    """Seconds to wait before asking again; None when the answer is final."""
+    if response.status not in (429, 503):
         return None
     try:
-        asked_s = max(0.0, float(retry_after))
+        return max(0.0, float(response.headers.get('Retry-After', '')))
     except ValueError:
         return None
-    return min(asked_s, RETRY_AFTER_CAP_S) * (1 + 0.1 * rng.random())

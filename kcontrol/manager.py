@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 
 from kclient.api import Client
-from kclient.batching import BatchingClient
 from kclient.discovery import discover
 from kclient.election import LeaderElector
 from kclient.errors import ClientError
@@ -57,8 +56,8 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
     seen = manager.metrics.requested
     agent = f'kubeling-{{}}/{config.identity}'
     async with (
-        BatchingClient(client_config, env, user_agent=agent.format('controller-manager'), observe=seen) as client,
-        BatchingClient(scheduler_config, env, user_agent=agent.format('scheduler'), observe=seen) as scheduler_client,
+        Client(client_config, env, user_agent=agent.format('controller-manager'), observe=seen) as client,
+        Client(scheduler_config, env, user_agent=agent.format('scheduler'), observe=seen) as scheduler_client,
         asyncio.TaskGroup() as group,
     ):
         manager.metrics.release = client.release

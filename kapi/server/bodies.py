@@ -23,7 +23,7 @@ YAML_BYTES_MAX = 64 * 1024
 
 async def read_body(ctx: Context) -> bytes:
     """Read the request's body. Raises TooLarge as soon as the limit is passed."""
-    data = await _read(ctx.raw) if ctx.batched_body is None else ctx.batched_body
+    data = await _read(ctx.raw)
     if ctx.audit.request_body:
         ctx.audit_body = data
     return data

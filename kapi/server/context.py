@@ -91,8 +91,6 @@ class Context:
     is_long_poll: bool = False
     seat: Seat | None = None
     on_exit: list[Callable[[], None]] = field(default_factory=list)
-    batched_body: bytes | None = None
-    """The body of a request that came as an item of a batch."""
 
     @property
     def headers(self) -> Mapping[str, str]:

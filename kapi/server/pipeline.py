@@ -1,7 +1,7 @@
 """The stages of a request, in order: read `PIPELINE` from top to bottom.
 
 A stage is a function of the context; one that has to wait returns an awaitable. It refuses by raising, and leaves
-what must be undone at the end in `ctx.on_exit`. `reply_to` turns whatever is raised into a Status.
+what must be undone at the end in `ctx.on_exit`. `serve` turns whatever is raised into a Status.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from functools import partial
 from urllib.parse import unquote
 
 import structlog
-from aiohttp import web
 
 from kapi import requestinfo
 from kapi.authn.user import MASTERS, User
@@ -236,12 +235,6 @@ async def run_stages(ctx: Context) -> None:
 
 async def serve(ctx: Context) -> Answer:
     """Answer one request, whatever happens."""
-    reply = await reply_to(ctx)
-    return await finish(ctx, reply) if isinstance(reply, Reply) else reply
-
-
-async def reply_to(ctx: Context) -> Reply | web.StreamResponse:
-    """Run the stages, and count and audit the result. Returns the reply to send, or the stream that was sent."""
     clock = ctx.server.env.clock
     begun = clock.monotonic()
     crashed = terminated = False
@@ -272,7 +265,7 @@ async def reply_to(ctx: Context) -> Reply | web.StreamResponse:
         ctx.server.on_answer(reply.status, reply.body if isinstance(reply, Reply) else None)
     if not ctx.admitted:
         await _refuse(ctx)
-    return reply
+    return await finish(ctx, reply) if isinstance(reply, Reply) else reply
 
 
 async def _refuse(ctx: Context) -> None:

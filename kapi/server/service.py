@@ -48,7 +48,6 @@ from kapi.registry.own import OwnWrites
 from kapi.registry.store import Registry
 from kapi.release import apis, record
 from kapi.release.clients import DeprecatedUses
-from kapi.server.batch import may_send_batch, serve_batch
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
@@ -67,7 +66,6 @@ from kapi.storage.cache import Cache
 from kapi.ui import files as ui
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
-from kcore.contracts import batch
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.features.choice import Choice
@@ -190,10 +188,7 @@ class ApiServer(Services):
             broken = _not_utf8(request)
             if broken:
                 return await finish(Context(self, request, info, self.env.new_uid()), broken)
-        ctx = Context(self, request, info, audit_id[:128])
-        if info.path == batch.PATH and request.method == 'POST' and await may_send_batch(ctx):
-            return await serve_batch(ctx)
-        return await serve(ctx)
+        return await serve(Context(self, request, info, audit_id[:128]))
 
     async def close(self, *, keep_storage: bool = False) -> None:
         await self.figures.close()

@@ -13,7 +13,6 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from kclient.api import Client
-from kclient.batching import BatchingClient
 from kclient.catchup import answer_questions
 from kclient.following import following
 from kclient.informer import Informer, InformerSet, strip_managed_fields
@@ -35,8 +34,7 @@ if TYPE_CHECKING:
 
 
 async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
-    user_agent = f'kubeling-simulator/{config.number}'
-    async with BatchingClient(load(config.kubeconfig, env), env, user_agent=user_agent) as client:
+    async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-simulator/{config.number}') as client:
         await following(client, lambda: simulate(config, client, ready))
 
 
