@@ -67,7 +67,7 @@ def keep_descriptors() -> None:
 
 def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
     try:
-        import uvloop  # noqa: PLC0415 — optional: absent on Windows
+        from kcore.env.loop import Loop  # noqa: PLC0415 — uvloop is absent on Windows
     except ImportError:
         return None
-    return uvloop.new_event_loop
+    return Loop

@@ -23,7 +23,7 @@ from kubeling.cluster.settings.model import PRIVATE
 if TYPE_CHECKING:
     from kcore.config import Config
 
-LIBRARIES = ('uvloop', 'aiohttp.web', 'kcore.config', 'kcore.metrics')
+LIBRARIES = ('aiohttp.web', 'kcore.config', 'kcore.env.loop', 'kcore.metrics')
 """Libraries that several roles use, also if no role is imported before the first fork."""
 PRIVATE_NODES = ('knode.runtime.node_root', 'knode.pods.csi.volumes')
 """The modules that each private node would otherwise import for itself."""

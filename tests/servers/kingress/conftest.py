@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-import uvloop
 
+from kcore.env.loop import Loop
 from tests.support.kcontrol.fixtures import pki
 from tests.support.kingress.lab import PATIENCE_S, PODS, Lab
 
@@ -18,7 +18,7 @@ __all__ = ['pki']
 
 @pytest.fixture(scope='module')
 def shared_lab(pki):
-    loop = uvloop.new_event_loop()
+    loop = Loop()
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     lab = Lab(loop)
     with pytest.MonkeyPatch.context() as patch:

@@ -1,0 +1,64 @@
+"""The event loop of real processes closes the descriptor of a connection exactly once."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import select
+import socket
+import struct
+
+import pytest
+
+from kcore.env.loop import Loop
+from kcore.network.trust import foreign_client
+
+PATIENCE_S = 30
+
+
+@pytest.fixture
+def runner():
+    with asyncio.Runner(loop_factory=Loop) as made:
+        yield made
+
+
+@pytest.fixture
+def ends():
+    """The client's and the server's socket of one TCP connection."""
+    with (
+        socket.create_server(('127.0.0.1', 0)) as listener,
+        socket.create_connection(listener.getsockname()) as client,
+        listener.accept()[0] as server,
+    ):
+        server.settimeout(PATIENCE_S)
+        yield client, server
+
+
+def test_a_reset_before_the_tls_hello_leaves_the_next_owner_of_the_descriptor_alone(runner, ends):
+    client, server = ends
+    number = client.fileno()
+    server.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack('ii', 1, 0))
+    server.close()
+    assert select.select([client], [], [], PATIENCE_S)[0]
+
+    with pytest.raises(ConnectionError):
+        runner.run(asyncio.open_connection(sock=client, ssl=foreign_client(insecure=True), server_hostname='peer'))
+
+    with pytest.raises(OSError, match='Bad file descriptor'):
+        os.fstat(number)
+    assert client.detach() == -1, 'the socket would close the number again'
+
+
+def test_a_connection_outlives_its_socket_object_and_ends_with_its_transport(runner, ends):
+    client, server = ends
+
+    async def greet():
+        _, writer = await asyncio.open_connection(sock=client)
+        client.close()
+        writer.write(b'hello')
+        writer.close()
+        await writer.wait_closed()
+
+    runner.run(greet())
+    with server.makefile('rb') as received:
+        assert received.read() == b'hello'
