@@ -6,9 +6,7 @@ import re
 
 from kcore import __version__
 from kubeling.cluster.machines.versions import Release, obstacle
-from tests.support.releases import COMMITS
-
-LAST = list(COMMITS)[-1]
+from tests.support.releases import LAST
 
 
 def test_servers_of_the_last_release_can_be_upgraded_one_by_one_and_then_its_agents() -> None:
