@@ -9,7 +9,7 @@ import argparse
 import asyncio
 import os
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -35,8 +35,6 @@ from kstore.model import (
 )
 from kstore.ops import arguments, cluster
 from kstore.ops.output import Output, UsageError, show
-
-Verb = Callable[[StoreClient, argparse.Namespace, Output], Awaitable[int]]
 
 
 def _row(kv: KeyValue) -> tuple[Any, ...]:

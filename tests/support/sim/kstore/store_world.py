@@ -25,6 +25,7 @@ from kstore.engine.layers import Engine
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.etcdapi.lazy import LazyFrontend
 from kstore.member.member import Member
+from kstore.member.tickets import Respond
 from kstore.mvcc.watch import HISTORY_RECORDS
 from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.errors import RaftError
@@ -201,11 +202,11 @@ class StoreWorld:
         """Count a renewal from its arrival. A paused member reads one long after its client has asked another."""
         submit = member.router.submit
 
-        def recording(op: int, body: Any, *rest: Any, **named: Any) -> None:
+        def recording(op: int, body: Any, respond: Respond, guard: bytes | None = None) -> None:
             if op == wire.Op.KEEPALIVE and body in self.history.leases:
                 run = self.history.leases[body]
                 run.last_asked = max(run.last_asked, self.world.clock.monotonic())
-            submit(op, body, *rest, **named)
+            submit(op, body, respond, guard)
 
         member.router.submit = recording
 
