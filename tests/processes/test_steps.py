@@ -18,6 +18,19 @@ else:
         os.remove('file')
     os.wait()
 """
+RIVALS = """
+import os, sys
+gate, opener = os.pipe()
+for number in range(8):
+    if not os.fork():
+        # A report lists the modules. These make it long, and give each process another length.
+        sys.modules.update({f'm{n}.__main__': sys for n in range(20_000 + number)})
+        os.close(opener)
+        os.read(gate, 1)
+        os.mkdir('made')
+os.close(opener)
+os.wait()
+"""
 
 
 @pytest.fixture
@@ -41,3 +54,11 @@ def test_the_steps_of_a_fork_count_and_children_in_other_sessions_are_killed(wri
     assert (tmp_path / 'file').exists()
     states = [p.info['status'] for p in psutil.process_iter(['status']) if p.pid == int(run.output)]
     assert states in ([], [psutil.STATUS_ZOMBIE])
+
+
+def test_processes_that_reach_the_chosen_step_together_leave_one_whole_report(tmp_path):
+    (tmp_path / 'rivals.py').write_text(RIVALS)
+    with stepping('rivals', cwd=tmp_path) as command:
+        steps = {command.run(kill_at=9).step for _ in range(10)}
+    assert steps == {"os.mkdir('made', 511)"}
+    assert not (tmp_path / 'made').exists()

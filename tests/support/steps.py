@@ -18,9 +18,9 @@ import importlib
 import itertools
 import json
 import mmap
+import multiprocessing
 import os
 import runpy
-import struct
 import subprocess
 import sys
 import tempfile
@@ -41,9 +41,7 @@ EVENTS = frozenset(
     }
 )
 """The audit events that are steps, besides an `open` for writing. Python lacks `os.fsync`, so `_run` adds it."""
-HEAD = struct.Struct('QQ')
-"""The beginning of the memory that a run shares with the server: the steps so far, and the length of the report."""
-SHARED_BYTES = 1 << 20
+REPORT_BYTES = 1 << 20
 POLL_S = 0.002
 
 
@@ -121,10 +119,22 @@ def _is_alive(process: psutil.Process) -> bool:
         return False
 
 
+class _Shared:
+    """What the processes of a run share with the server. It is in memory, since a fork may close its descriptors."""
+
+    def __init__(self) -> None:
+        context = multiprocessing.get_context('fork')
+        self.steps = context.RawValue('Q')
+        self.report = mmap.mmap(-1, REPORT_BYTES)
+        self.reporter = context.Lock()
+        """Several processes can reach the chosen step together. The one that takes this lock writes the report."""
+        self.reported = context.Semaphore(0)
+
+
 class _Counter:
     """The audit hook. At the chosen step it reports to the server, and waits to be killed."""
 
-    def __init__(self, shared: mmap.mmap, kill_at: int) -> None:
+    def __init__(self, shared: _Shared, kill_at: int) -> None:
         self._shared = shared
         self._kill_at = kill_at
         self._reporting = False
@@ -148,17 +158,14 @@ class _Counter:
             self._report(f'the first write to {path!r}')
 
     def _is_chosen(self) -> bool:
-        steps = HEAD.unpack_from(self._shared)[0] + 1
-        struct.pack_into('Q', self._shared, 0, steps)
-        return 0 < self._kill_at <= steps
+        self._shared.steps.value += 1
+        return 0 < self._kill_at <= self._shared.steps.value
 
     def _report(self, step: str) -> NoReturn:
         self._reporting = True
-        steps, length = HEAD.unpack_from(self._shared)
-        if not length:
-            report = json.dumps([step[:500], list(sys.modules)]).encode()
-            self._shared[HEAD.size : HEAD.size + len(report)] = report
-            HEAD.pack_into(self._shared, 0, steps, len(report))
+        if self._shared.reporter.acquire(block=False):
+            self._shared.report.write(json.dumps([step[:500], list(sys.modules)]).encode() + b'\n')
+            self._shared.reported.release()
         while True:
             time.sleep(60)
 
@@ -194,22 +201,21 @@ def _run(module: str, argv: Sequence[str], counter: _Counter, output: int) -> No
 
 
 def _supervise(module: str, argv: Sequence[str], kill_at: int) -> Run:
-    with mmap.mmap(-1, SHARED_BYTES) as shared, tempfile.TemporaryFile() as output:
+    shared = _Shared()
+    with shared.report, tempfile.TemporaryFile() as output:
         child = os.fork()
         if not child:
             _run(module, argv, _Counter(shared, kill_at), output.fileno())
         step = ''
         while os.waitid(os.P_PID, child, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
-            length = HEAD.unpack_from(shared)[1]
-            if length:
+            if shared.reported.acquire(timeout=POLL_S):
                 _kill_tree(child)
-                step, modules = json.loads(shared[HEAD.size : HEAD.size + length])
+                step, modules = json.loads(shared.report.readline())
                 _preload(modules, module)
                 break
-            time.sleep(POLL_S)
         code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
         output.seek(0)
-        return Run(step, HEAD.unpack_from(shared)[0], code, output.read().decode(errors='replace'))
+        return Run(step, shared.steps.value, code, output.read().decode(errors='replace'))
 
 
 def _preload(modules: Sequence[str], command: str) -> None:
