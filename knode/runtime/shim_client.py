@@ -48,7 +48,6 @@ class ShimConnection(asyncio.Protocol):
         self._on_event: Callable[[Event], None] = lambda _: None
         self._on_lost: Callable[[], None] = lambda: None
         self._transport: asyncio.Transport | None = None
-        self._closed = False
         self._rest = b''
         self._waiting: dict[int, asyncio.Future[Any]] = {}
         self._serial = 0
@@ -80,12 +79,7 @@ class ShimConnection(asyncio.Protocol):
             raise
 
     async def _connect(self, sock: socket.socket) -> None:
-        connecting = asyncio.get_running_loop().create_unix_connection(lambda: self, sock=sock)
-        try:
-            await asyncio.shield(connecting)  # interrupted, uvloop closes the descriptor, and the socket once more
-        except asyncio.CancelledError:
-            self.close()
-            raise
+        await asyncio.get_running_loop().create_unix_connection(lambda: self, sock=sock)
 
     def attend(self, on_event: Callable[[Event], None], on_lost: Callable[[], None]) -> None:
         """Register the callbacks for the shim's events and for the loss of the connection."""
@@ -101,8 +95,6 @@ class ShimConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport) or hasattr(transport, 'write')
         self._transport = transport  # type: ignore[assignment]
-        if self._closed:  # while it was being made
-            transport.close()
 
     def data_received(self, data: bytes) -> None:
         *lines, self._rest = (self._rest + data).split(b'\n')
@@ -147,7 +139,6 @@ class ShimConnection(asyncio.Protocol):
         return future
 
     def close(self) -> None:
-        self._closed = True
         if self._transport is not None:
             self._transport.close()
 

@@ -62,3 +62,16 @@ def test_a_connection_outlives_its_socket_object_and_ends_with_its_transport(run
     runner.run(greet())
     with server.makefile('rb') as received:
         assert received.read() == b'hello'
+
+
+def test_a_unix_connection_that_ends_as_it_is_made_takes_the_descriptor_along(runner):
+    class Refusing(asyncio.Protocol):
+        def connection_made(self, transport):
+            transport.close()
+
+    client, server = socket.socketpair()
+    with client, server:
+        runner.run(runner.get_loop().create_unix_connection(Refusing, sock=client))
+        assert client.detach() == -1, 'the socket would close the number again'
+        server.settimeout(PATIENCE_S)
+        assert server.recv(1) == b''

@@ -1,0 +1,32 @@
+"""The agent's connection to a shim, on the event loop of real processes."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+
+import pytest
+
+from kcore.env.loop import Loop
+from knode.runtime.shim_client import ShimConnection
+
+PATIENCE_S = 30
+
+
+@pytest.mark.parametrize('turns', [1, 2, 3, 4])
+def test_a_connection_that_is_cancelled_while_it_is_made_is_closed_once(turns):
+    async def cancel(sock):
+        connecting = asyncio.create_task(ShimConnection.born(sock))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        connecting.cancel()
+        await asyncio.wait([connecting])
+        assert connecting.cancelled()
+
+    agent, shim = socket.socketpair()
+    with agent, shim:
+        with asyncio.Runner(loop_factory=Loop) as runner:
+            runner.run(cancel(agent))
+        assert agent.detach() == -1, 'the socket would close the descriptor again'
+        shim.settimeout(PATIENCE_S)
+        assert shim.recv(1) == b''
