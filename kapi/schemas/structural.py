@@ -368,17 +368,23 @@ def tidy(meta: Schema, props: Props, value: Any, *, root: bool = True) -> None:
                 del value[key]
 
 
-def node_of(meta: Schema, props: Props, *, root: bool = False) -> Node:
-    """Convert a CRD's schema to the `Node` graph that server-side apply and `managedFields` use."""
+def node_of(meta: Schema, props: Props, *, root: bool = False, in_preserved: bool = False) -> Node:
+    """Convert a CRD's schema to the `Node` graph that server-side apply and `managedFields` use.
+
+    in_preserved: whether a schema above this one preserves unknown fields. An apply may then have them at any depth.
+    Source: kube-openapi pkg/schemaconv/openapi.go.
+    """
     kind = props.get('type')
+    in_preserved = in_preserved or bool(props.get(PRESERVE))
     if props.get(INT_OR_STRING):
         return Node('int-or-string', nullable=bool(props.get('nullable')))
     if kind == 'array':
-        node = Node('array', items=node_of(meta, props['items']) if isinstance(props.get('items'), dict) else None)
+        items = props.get('items')
+        node = Node('array', items=node_of(meta, items, in_preserved=in_preserved) if isinstance(items, dict) else None)
         node.list_type = props.get(LIST_TYPE) or 'atomic'
         node.keys = tuple(props.get(LIST_KEYS) or ())
     elif kind == 'object' or root:
-        node = _object_node(meta, props, root=root)
+        node = _object_node(meta, props, root=root, in_preserved=in_preserved)
         node.atomic = props.get(MAP_TYPE) == 'atomic'
     else:
         node = Node(_SCALARS.get(str(kind), 'any'))
@@ -388,12 +394,13 @@ def node_of(meta: Schema, props: Props, *, root: bool = False) -> Node:
     return node
 
 
-def _object_node(meta: Schema, props: Props, *, root: bool) -> Node:
+def _object_node(meta: Schema, props: Props, *, root: bool, in_preserved: bool) -> Node:
     more = props.get('additionalProperties')
-    if isinstance(more, dict) and not props.get('properties'):
-        return Node('map', items=node_of(meta, more))
+    properties = props.get('properties') or {}
+    if isinstance(more, dict) and not properties:
+        return Node('map', items=node_of(meta, more, in_preserved=in_preserved))
     embedded = root or bool(props.get(EMBEDDED))
-    fields = {key: node_of(meta, value) for key, value in (props.get('properties') or {}).items()}
+    fields = {key: node_of(meta, value, in_preserved=in_preserved) for key, value in properties.items()}
     if embedded:
         fields |= {'apiVersion': Node('string'), 'kind': Node('string'), 'metadata': meta.root}
     return Node(
@@ -401,5 +408,6 @@ def _object_node(meta: Schema, props: Props, *, root: bool) -> Node:
         fields=fields,
         required=tuple(props.get('required') or ()),
         preserve_unknown=bool(props.get(PRESERVE) or more),
+        prunes_unknown=more is None and (in_preserved or not fields),
         embedded=embedded,
     )

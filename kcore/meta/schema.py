@@ -51,6 +51,8 @@ class Node:
     """Server-side apply owns this object or map as a whole."""
     preserve_unknown: bool = False
     """Whether fields that the schema does not list are accepted and kept."""
+    prunes_unknown: bool = False
+    """Whether server-side apply accepts such fields although they are not kept (custom resources only)."""
     embedded: bool = False
     """Holds a whole object: apiVersion, kind and metadata are kept and checked."""
     nullable: bool = False

@@ -61,8 +61,8 @@ def _fields(value: dict[str, Any], node: Node, some_keys: bool) -> list[str]:
     for key, item in value.items():
         child = node.child(key)
         if child is None:
-            is_open = node.preserve_unknown or (node.name and not node.fields)  # the latter: a Go struct without fields
-            if node.type == 'object' and not is_open:
+            is_empty_struct = node.name and not node.fields
+            if node.type == 'object' and not (node.preserve_unknown or node.prunes_unknown or is_empty_struct):
                 errors.append(f'.{key}: field not declared in schema')
         elif child.type != 'string' or type(item) is not str:
             below = _walk(item, child, some_keys)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from itertools import product
 from typing import Any
 
 from kcore.meta.fields import LAST_APPLIED
@@ -101,6 +102,29 @@ def nulls_and_empty_values_are_applied(api: Session) -> None:
         api.apply(config_map(), 'x', force=True)
         api.apply(config_map() | {'data': data}, 'y', force=True)
         api.apply(config_map() | {'data': data}, 'x', force=True)
+
+
+def unknown_fields_are_applied_below_a_preserved_object(api: Session) -> None:
+    pair = {'type': 'object', 'properties': {'a': {'type': 'string'}}}
+    parts = {
+        'pair': (pair, {'a': '1', 'unknown': 1}),
+        'whole': (pair | {'x-kubernetes-map-type': 'atomic'}, {'unknown': 1}),
+        'pairs': ({'type': 'object', 'additionalProperties': pair}, {'b': {'unknown': 1}}),
+        'list': ({'type': 'array', 'items': pair}, [{'unknown': 1}]),
+        'empty': ({'type': 'object'}, {'unknown': 1}),
+        'inner': (pair | {'x-kubernetes-embedded-resource': True}, named('v1', 'A', metadata={'unknown': 1})),
+    }
+    closed = {'type': 'object', 'properties': {name: schema for name, (schema, _) in parts.items()}}
+    parents = {'closed': closed, 'preserved': closed | {'x-kubernetes-preserve-unknown-fields': True}}
+    definition = things()
+    for version in definition['spec']['versions']:
+        version['schema']['openAPIV3Schema']['properties'] |= parents
+    api.define(definition)
+    for parent, (name, (_, value)), validation in product(parents, parts.items(), ('Warn', 'Strict')):
+        api.note = f'{parent}.{name}, {validation}'
+        with api.temporary():
+            for manager in ('x', 'x', 'y'):
+                api.apply(thing() | {parent: {name: value}}, manager, fieldValidation=validation)
 
 
 def a_configuration_is_refused(api: Session) -> None:

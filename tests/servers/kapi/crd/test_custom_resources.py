@@ -286,6 +286,17 @@ async def test_a_strategic_merge_patch_is_refused_and_apply_merges_keyed_lists(c
     assert (refused.status, refused.json['details']['causes'][0]['message']) == (422, 'Duplicate value: {"name":"a"}')
 
 
+@pytest.mark.parametrize('spec', [
+    fields(inner={'type': 'object'}),
+    {**fields(inner=fields(a=STR)), 'x-kubernetes-preserve-unknown-fields': True},
+], ids=['an object without properties', 'below a preserved object'])  # fmt: skip
+async def test_an_apply_prunes_an_unknown_field_where_upstream_does_not_refuse_it(custom, define, spec):
+    await custom.declare(define(spec))
+    sent = custom.obj('x', {'inner': {'unknown': 1}})
+    made = await custom.api.patch(f'{custom.path}/x?fieldManager=one', sent, 'apply-patch')
+    assert (made.status, made.json.get('spec')) == (201, {'inner': {}})
+
+
 async def test_a_custom_resource_gets_its_columns_scale_and_deprecation_warnings(custom: Any, define: Any) -> None:
     path = '.status.conditions[?(@.type=="Ready")].status'
     columns = [
