@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from kapi.schemas.structural import LIST_TYPE, Props, children
 from kcore.features.gates import Gates
-from kcore.meta.formats import FORMATS, NAME_FORMATS, Check
+from kcore.meta.formats import FORMATS, NAME_FORMATS, Check, mac_of_go_1_26
 
 RANGES = 'numbers of custom resources must fit their format'
 _NUMERIC = {'integer': ('int32', 'int64'), 'number': ('float', 'double')}
@@ -23,6 +23,8 @@ def text_check(props: Props, gates: Gates) -> Check | None:
     word = props.get('format', '').replace('-', '')
     if not word or (props.get('type', 'string') != 'string' and gates.is_open(RANGES)):
         return None
+    if word == 'mac' and gates.is_open('MAC addresses need no separators'):
+        return mac_of_go_1_26
     return FORMATS.get(word) or (NAME_FORMATS.get(word) if gates.is_open('CRDs have formats for names') else None)
 
 

@@ -243,6 +243,7 @@ RULES: dict[str, Gate] = {
     'CRDs have formats for names': Gate(35),
     'errors of CEL rules show the value': Gate(35),
     'new CEL expressions may use list extensions': Gate(35),
+    'MAC addresses need no separators': Gate(36),
     'numbers of custom resources must fit their format': Gate(36),
     'status writes own no metadata of custom resources': Gate(36),
     'CEL has includes()': Gate(37),

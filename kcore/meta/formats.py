@@ -116,6 +116,11 @@ def _mac(value: str) -> bool:
     return groups and len(re.sub('[:.-]', '', value)) in {12, 16, 40}
 
 
+def mac_of_go_1_26(value: str) -> bool:
+    """Whether the text is a MAC address, which from Go 1.26 on needs no separators."""
+    return _mac(value) or (len(value) in {12, 16, 40} and _pattern('(?i)[0-9a-f]+')(value))
+
+
 _isbn10 = partial(_isbn, syntax=r'\d{9}[\dX]', weights=range(1, 11), modulus=11)
 _isbn13 = partial(_isbn, syntax=r'\d{13}', weights=(*(1, 3) * 6, 1), modulus=10)
 FORMATS: Mapping[str, Check] = {

@@ -24,6 +24,7 @@ KNOWN = (
     Known('An empty `overhead`', there='^403 .*Pod Overhead set without', here='^201'),
     Known('An empty `overhead`', there='^422 [^|]*(at pod-level|an Ephemeral Container)$', sent=r'":(\[\]|\{\})'),
     Known('An empty `overhead`', there=r'^422 (\S*metadata\.\w+: Forbidden: cannot be set)( \| \1)?$', sent=r': ?\[\]'),
+    Known('An empty `overhead`', there='^422 [^|]*`devices` is allowed$', sent=r'(devices|sharedCounters)"?: ?\[\]'),
     Known("A ControllerRevision's `data`", there=r'^422 data: Invalid value: [^|]*immutable$', here='^200'),
     Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
     Known(

@@ -7,6 +7,7 @@ from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, check_names, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.core.service_rules import (
+    TRAFFIC_POLICIES,
     check_cluster_ips,
     check_service,
     check_service_status,
@@ -137,8 +138,8 @@ def _drop_unused(spec: Obj, before: Obj) -> None:
     if has_node_ports(before) and not has_node_ports(spec) and _node_ports(spec) <= _node_ports(before):
         for port in spec.get('ports') or ():
             port.pop('nodePort', None)
-    if not has_cluster_ip(spec):
-        spec.pop('internalTrafficPolicy', None)
+    if not has_cluster_ip(spec) and spec.get('internalTrafficPolicy') in TRAFFIC_POLICIES:  # validation refuses others
+        del spec['internalTrafficPolicy']
 
 
 def _cluster_ip(service: Obj, _now: datetime) -> str:

@@ -21,6 +21,7 @@ from kcore.meta import names
 from kcore.meta.objects import Obj
 
 HEADLESS = 'None'
+TRAFFIC_POLICIES = ('Cluster', 'Local')
 _AFFINITY_TIMEOUT_S_MAX = 86400
 _TOPOLOGY_HINTS = 'service.kubernetes.io/topology-aware-hints'
 _TOPOLOGY_MODE = 'service.kubernetes.io/topology-mode'
@@ -137,13 +138,13 @@ def _traffic(spec: Field) -> None:
     spec['sessionAffinity'].choice('ClientIP', 'None')
     timeout = spec['sessionAffinityConfig']['clientIP']['timeoutSeconds']
     timeout.between(1, _AFFINITY_TIMEOUT_S_MAX, f'must be greater than 0 and less than {_AFFINITY_TIMEOUT_S_MAX}')
-    spec['internalTrafficPolicy'].one_of('Cluster', 'Local')
+    spec['internalTrafficPolicy'].one_of(*TRAFFIC_POLICIES)
     same = ('PreferSameZone', 'PreferSameNode') if spec.gates.is_open('PreferSameTrafficDistribution') else ()
     spec['trafficDistribution'].one_of('PreferClose', *same)
     policy = spec['externalTrafficPolicy']
     port = spec['healthCheckNodePort']
     if is_external(spec.value):
-        policy.choice('Cluster', 'Local')
+        policy.choice(*TRAFFIC_POLICIES)
     elif policy:
         policy.invalid('may only be set for externally-accessible services')
     if port and not has_health_check(spec.value):

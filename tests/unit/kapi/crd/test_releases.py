@@ -22,6 +22,7 @@ from tests.support.kapi.crd.schemas import INT, RULES, STR, fields
 from tests.support.kapi.crd.things import INNER, POSITIVE, thing
 
 INT32 = {**INT, 'format': 'int32'}
+MAC = {**STR, 'format': 'mac'}
 SHORT, LONG = ({**STR, 'format': f'k8s-{length}-name'} for length in ('short', 'long'))
 UNFIT = '<nil>: Invalid value: "": Checked value must be of type '
 
@@ -47,6 +48,9 @@ def errors(minor: int, schema: Obj, value: Any, old: Obj | None = None) -> list[
      ['spec: Invalid value: 0: failed rule: self > 0']),
     (35, {**fields(), RULES: [{'rule': 'false', 'message': 'no'}]}, {}, ['spec: Invalid value: "object": no'],
      ['spec: Invalid value: no']),
+    (36, MAC, '00112233aaBB', ['spec: Invalid value: "00112233aaBB": spec in body must be of type mac: "00112233aaBB"'],
+     []),
+    (36, MAC, '00:11:22:33:aa:BB', [], []),
     (36, INT32, 2**31 - 1, [], []),
     (36, INT32, 2**31, [], [f'{UNFIT}integer with format int32 in spec']),
     (36, INT32, -(2**31) - 1, [], [f'{UNFIT}integer with format int32 in spec']),
