@@ -93,6 +93,9 @@ class ControlConfig(Config):
     node_startup_grace_period_s: float = Field(
         60.0, gt=0, description='Time that a new node has for its first heartbeat.'
     )
+    namespace_deletion_delay_s: float = Field(
+        5.0, ge=0, description='Time between the deletion of a namespace and that of its content.'
+    )
     terminated_pod_gc_threshold: int = Field(12_500, description='Number of finished pods to keep; 0 or less: all.')
 
     legacy_service_account_token_clean_up_period_s: float = Field(

@@ -95,7 +95,9 @@ class Site:
         return self._config(ApiConfig, 'api-1', token_auth_file=self._pki / 'tokens', kubernetes_version=release)
 
     def manager_config(self) -> ControlConfig:
-        return self._config(ControlConfig, 'manager-1', controllers=tuple(self._shape.controllers))
+        controllers = tuple(self._shape.controllers)
+        # Without the delay, the objects of an `isolated` block do not reach into the next one.
+        return self._config(ControlConfig, 'manager-1', controllers=controllers, namespace_deletion_delay_s=0)
 
     def node_config(self, name: str) -> NodeConfig:
         return self._config(NodeConfig, name, **({'devices': self._shape.devices} if self._shape.devices else {}))

@@ -30,7 +30,10 @@ def namespace_of_gone(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]
 async def reconcile(c: Ctx, key: str) -> Result | None:
     ns = c.get(NAMESPACES, key)
     if ns is None or not deleting(ns) or FINALIZER not in (spec_of(ns).get('finalizers') or ()):
+        c.state.get('deleted', {}).pop(key, None)
         return None
+    if (delay_s := _delay_left_s(c, ns)) > 0:
+        return Result(delay_s)
     found = await discover(c.client)
     failed: dict[str, str] = {}
     remaining: dict[Resource, list[Obj]] = {}
@@ -52,6 +55,20 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return Result(RECHECK_S)
     await _finalize(c, key, ns['metadata']['uid'])
     return None
+
+
+def _delay_left_s(c: Ctx, ns: Obj) -> float:
+    """The time for which a deleted namespace still keeps its content, counted from this leader's first pass.
+
+    `kubectl delete -f` deletes a manifest's Namespace first, and fails if one of the later objects is already gone.
+    Source: namespaceDeletionGracePeriod in pkg/controller/namespace/namespace_controller.go.
+    """
+    deleted: dict[str, tuple[str, float]] = c.state.setdefault('deleted', {})
+    now = c.env.clock.monotonic()
+    known = deleted.get(name_of(ns))
+    if known is None or known[0] != uid_of(ns):
+        known = deleted[name_of(ns)] = uid_of(ns), now + c.config.namespace_deletion_delay_s
+    return known[1] - now
 
 
 async def _empty(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:

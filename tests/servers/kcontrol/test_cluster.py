@@ -21,6 +21,7 @@ from kcore.meta.gvk import (
 )
 from kcore.meta.objects import deleting, get_condition
 from kcore.meta.times import format_micro, format_time
+from kubeling.testing import Cluster
 
 
 def namespace(name: str) -> dict:
@@ -87,6 +88,32 @@ async def test_a_namespace_is_emptied_before_its_removal_and_reports_what_is_lef
     await until(gone)
     with pytest.raises(NotFound):
         await admin.get(PODS, 'p', 'team')
+
+
+async def test_a_manifest_that_begins_with_its_namespace_can_be_deleted_in_its_order(admin, controllers, until, exists):
+    await controllers('namespace')
+
+    async def gone() -> bool:
+        return await exists(admin, NAMESPACES, 'team') is None
+
+    for _ in range(2):  # a later namespace of the same name gets the whole delay again
+        await admin.create(NAMESPACES, namespace('team'))
+        await admin.create(PODS, pod('p', 'team'))
+        await admin.create(CONFIGMAPS, {'metadata': {'name': 'settings', 'namespace': 'team'}})
+        await admin.delete(NAMESPACES, 'team')
+        await asyncio.sleep(2)  # virtual time, which a slow client needs for the objects in between
+        await admin.delete(PODS, 'p', 'team')
+        await asyncio.sleep(2)
+        await admin.delete(CONFIGMAPS, 'settings', 'team')
+        await until(gone)
+
+
+async def test_a_cluster_in_the_tests_process_empties_a_namespace_at_once():
+    async with Cluster(nodes=0) as cluster:
+        async with cluster.isolated() as name:
+            await cluster.client.create(CONFIGMAPS, {'metadata': {'name': 'left', 'namespace': name}})
+        await cluster.clock.advance(1)
+        assert (await cluster.client.list(CONFIGMAPS, name)).items == []
 
 
 async def test_each_node_gets_a_network_of_its_own(admin, controllers, until):

@@ -104,6 +104,6 @@ async def test_a_kind_that_its_groups_preferred_version_lacks_is_migrated_and_le
     await admin.create(drafts, {'metadata': {'name': 'a', 'namespace': 'doomed'}})
     await migrate(admin, 'drafts', group=drafts.group, resource='drafts')
     await admin.delete(NAMESPACES, 'doomed')
-    await asyncio.sleep(3)
+    await asyncio.sleep(8)  # a namespace keeps its content for 5 s
     assert await outcome(admin, 'drafts') == {'Succeeded': ''}
     assert (await admin.list(drafts)).items == []

@@ -61,6 +61,7 @@ class Controllers:
             'identity': 'envtest',
             'controllers': COLLECTORS if switch == 'gc' else ('*',),
             'scheduler': pods,
+            'namespace_deletion_delay_s': 0,  # Gomega's `Eventually` waits for only 1 s by default
             'cluster_cidr': default_ranges(CLUSTER_CIDRS, families),
             'cluster_signing_cert_file': authority.file,
             'cluster_signing_key_file': folder / 'ca.key',

@@ -225,6 +225,7 @@ async def looked(server: Server, discovery: bool) -> dict[str, str]:
     c.pace = lambda *_, **__: None
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(namespaces, 'discover', found)
+        patched.setattr(namespaces, '_delay_left_s', lambda *_: 0)
         again = await namespaces.reconcile.reconcile(c, 'x')
     assert (again is None) == server.finalized, 'it looks again until all is done'
     return {condition['type']: condition['status'] for status in written for condition in status['conditions']}
