@@ -203,6 +203,8 @@ class ContainerSpec:
     rlimits: Mapping[str, tuple[int, int]] = field(default_factory=dict)
     oom_score_adj: int | None = None
     limits: Limits = Limits()
+    resizable: bool = False
+    """Whether a resize may give the container limits that it does not have at its start."""
     no_new_privs: bool = False
     capabilities: Sequence[int] | None = None
     """The capabilities in the container's bounding set; None keeps all."""

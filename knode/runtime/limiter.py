@@ -24,12 +24,13 @@ class Limiter:
         """Make a container's groups and files. Returns its facts, and the fields that its start request gets."""
         groups = self.groups
         entries = list[str]()
-        if (not groups.automatic or (spec.root and spec.limits != Limits())) and groups.admits(handle.pid):
+        limited = spec.resizable or spec.limits != Limits()
+        if (not groups.automatic or (spec.root and limited)) and groups.admits(handle.pid):
             entries = groups.make(handle.uid, spec.id, spec.limits)
         view = {}
         if own_mounts and (spec.root or spec.limits.memory_bytes or spec.limits.cpu_milli):
             shown = groups.enforced(entries) if self._shows_groups else ()
-            view = limit_files.view(_directory(handle, spec.name), spec.limits, shown)
+            view = limit_files.view(_directory(handle, spec.name), spec.limits, shown, resizable=spec.resizable)
         facts = replace(
             spec.facts,
             cgroups=tuple(entries),

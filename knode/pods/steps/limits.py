@@ -28,6 +28,7 @@ class ResourceLimits:
             spec,
             rlimits=IMAGE_RLIMITS if spec.root else rlimits(c),
             limits=limits_of(pod, c, self._host.pod_pids),
+            resizable=self._qos != 'BestEffort',  # no resize changes a pod's class
             oom_score_adj=oom_score(pod, c, self._host.allocatable, self._qos),
             facts=replace(spec.facts, **size_facts(pod['spec'], c)),
         )

@@ -5,11 +5,21 @@ from __future__ import annotations
 import pytest
 
 from kcore.meta.gvk import PODS
+from tests.support.conformance.pods import first
 from tests.support.containers.limits import HEAP, READ, RESIZED, check_limits_usage_and_resize, limited
 
 
 async def test_a_container_reads_its_limits_its_usage_and_a_resize(pods):
     await check_limits_usage_and_resize(pods)
+
+
+async def test_a_container_reads_the_first_limits_that_a_resize_gives_it(pods):
+    await pods.idle(container={'resources': {'requests': {'memory': '32Mi'}}})
+    resources = {'limits': RESIZED, 'requests': {'memory': '32Mi', 'cpu': '100m'}}
+    change = {'spec': {'containers': [{'name': 'c', 'resources': resources}]}}
+    await pods.client.patch(PODS, 'p', change, pods.namespace, kind='strategic', subresource='resize')
+    await pods.until('p', lambda p: first(p).get('resources', {}).get('limits') == RESIZED)
+    assert pods.sh('p', f'{READ} limits') == f'{128 << 20} 50000'
 
 
 async def test_a_container_reads_the_limits_of_its_pod_and_their_resize(pods):
