@@ -26,6 +26,7 @@ Tree = Obj | None
 KEY_DEFAULTS: Mapping[str, Any] = {'protocol': 'TCP'}
 """Key fields that may be left out, as in a port without protocol."""
 _SELF = '.'
+"""The key for a tree's own path. It comes first, as upstream: Go clients compare FieldsV1 as bytes."""
 _SCALARS = frozenset({str, int, bool, float, type(None)})
 
 
@@ -125,7 +126,7 @@ def keyed(items: Any, node: Node) -> Obj:
 
 def _whole(value: Any, node: Node) -> Obj:
     """The path of a value and every path below it."""
-    found: Obj = {}
+    found: Obj = {_SELF: {}}
     if isinstance(value, dict):
         for key in () if node.atomic else sorted(value):
             item = value[key]
@@ -134,9 +135,7 @@ def _whole(value: Any, node: Node) -> Obj:
         items = keyed(value, node)
         for element in sorted(items):
             found[element] = _whole(items[element], node.items or ANY)
-    if found:
-        found[_SELF] = {}
-    return found
+    return found if len(found) > 1 else {}
 
 
 def is_member(tree: Obj) -> bool:
@@ -152,7 +151,7 @@ def _tree(children: Mapping[str, Tree], *, member: bool = False) -> Tree:
         if element != _SELF and child is not None:
             tree[element] = child
     if member and tree:
-        tree[_SELF] = {}
+        return {_SELF: {}, **tree}
     return tree if tree or member else None
 
 
@@ -255,15 +254,14 @@ def element_of(item: Any, node: Node) -> str:
 def encode(paths: Iterable[Path]) -> dict[str, Any]:
     """Encode a set of field paths as FieldsV1."""
     root: dict[str, Any] = {}
-    ends: list[dict[str, Any]] = []
+    last: dict[str, Any] | None = None
     for path in sorted(paths):
         node = root
         for element in path:
+            if node is last:  # the preceding path has others below it
+                node[_SELF] = {}
             node = node.setdefault(element, {})
-        ends.append(node)
-    for node in ends:
-        if node:
-            node[_SELF] = {}
+        last = node
     return root
 
 
@@ -290,7 +288,7 @@ def _describe(value: Any, node: Node, *, member: bool) -> Tree:
     else:
         return {}
     if member and found:
-        found[_SELF] = {}
+        return {_SELF: {}, **found}
     return found if found or member else None
 
 

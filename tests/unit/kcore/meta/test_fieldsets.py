@@ -58,6 +58,16 @@ def test_an_update_leaves_every_field_with_its_last_writer(old, new, who):
     assert sum(map(len, owned.values())) == len(everything)
 
 
+@given(_things, _things)
+def test_field_sets_are_written_in_sorted_order_with_their_own_path_first(old, new):
+    """Go clients compare FieldsV1 as bytes, and the dynamic one sorts the keys."""
+    created, _ = changes({}, old, SCHEMA)
+    changed, removed = changes(old, new, SCHEMA)
+    updated = fieldsets.union(fieldsets.subtract(created, removed), changed)
+    for tree in (created, updated, fieldsets.describe(new, SCHEMA), fieldsets.encode(fieldsets.decode(updated))):
+        assert orjson.dumps(tree) == orjson.dumps(tree, option=orjson.OPT_SORT_KEYS)
+
+
 _paths = st.sets(st.lists(st.sampled_from(['f:a', 'f:b']), min_size=1, max_size=3).map(tuple))
 
 
