@@ -1,5 +1,8 @@
 """Keeps signals, and the other calls that name a process, inside the container. Pid 1 is its first process.
 
+Like process 1, the first process gets no signal that it has no handler for. The exception is one that it sends to its
+own pid: that is not 1, so a program such as etcd expects to end by it.
+
 Source: kill(2), pid_namespaces(7), signal(7).
 """
 
@@ -15,6 +18,7 @@ from functools import partial
 from knode.runtime.shim.tracer.system import status_field
 from knode.runtime.shim.tracer.threads import Answer, Handler, Thread
 
+_SIGNALS = range(1, signal.NSIG)
 _FAULTS = frozenset((signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP, signal.SIGSYS))
 _DUMPING = _FAULTS | {signal.SIGQUIT, signal.SIGABRT, signal.SIGXCPU, signal.SIGXFSZ}
 _ALWAYS_PASSED = _FAULTS | {signal.SIGSTOP, signal.SIGCONT, signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH}
@@ -27,6 +31,9 @@ def delivered(t: Thread, number: int) -> int:
             resource.prlimit(t.tid, resource.RLIMIT_CORE, (0, 0))
     settings = t.container.settings
     if number in _ALWAYS_PASSED or t.process.pid != t.container.first or settings.share_pids or not settings.layers:
+        return number
+    if number in t.container.self_sent:
+        t.container.self_sent.remove(number)
         return number
     return number if status_field(t.tid, b'SigCgt', 16) >> number - 1 & 1 else 0
 
@@ -49,6 +56,8 @@ def _group_of(pid: int) -> int:
 
 def _kill(t: Thread) -> Answer:
     pid = t.integer(0)
+    if pid == t.process.pid == t.container.first and t.integer(1) in _SIGNALS:
+        t.container.self_sent.add(t.integer(1))
     if pid > 0:
         return _for_process(0, t)
     seen = t.container.processes()

@@ -65,6 +65,8 @@ class Container:
         self.settings = settings
         self.first = first
         """The pid of its first process."""
+        self.self_sent: set[int] = set()
+        """The signals that the first process has sent to its own pid, and not received yet."""
         self.hostname = settings.hostname.encode()
         self.owners = settings.owners
         self.directory = b'%s/%d-%d' % (pod.directory, first, host.wall_ns())
