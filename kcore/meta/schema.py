@@ -51,8 +51,6 @@ class Node:
     """Server-side apply owns this object or map as a whole."""
     preserve_unknown: bool = False
     """Whether fields that the schema does not list are accepted and kept."""
-    prunes_unknown: bool = False
-    """Whether server-side apply accepts such fields although they are not kept (custom resources only)."""
     embedded: bool = False
     """Holds a whole object: apiVersion, kind and metadata are kept and checked."""
     nullable: bool = False
@@ -69,6 +67,8 @@ class Node:
     """The Go type, as Go's errors name it; empty for a struct, whose `name` gives it."""
     either: Node | None = None
     """For an `any`, the schema that applies if its value is an object or a list of objects."""
+    prunes_unknown: bool = False
+    """Whether server-side apply accepts fields that the schema does not list, and drops them (custom resources)."""
 
     def child(self, key: str) -> Node | None:
         """Schema of the value under `key`, or None when nothing is known of it."""
