@@ -110,15 +110,18 @@ def _credit_card(value: str) -> bool:
     )
 
 
+_MAC_DIGITS = frozenset({12, 16, 40})
+
+
 def _mac(value: str) -> bool:
     """Whether the text is a MAC address of 6, 8 or 20 bytes."""
     groups = _pattern(r'(?i)[0-9a-f]{2}(?:(?::[0-9a-f]{2})+|(?:-[0-9a-f]{2})+)|[0-9a-f]{4}(?:\.[0-9a-f]{4})+')(value)
-    return groups and len(re.sub('[:.-]', '', value)) in {12, 16, 40}
+    return groups and len(re.sub('[:.-]', '', value)) in _MAC_DIGITS
 
 
 def mac_of_go_1_26(value: str) -> bool:
     """Whether the text is a MAC address, which from Go 1.26 on needs no separators."""
-    return _mac(value) or (len(value) in {12, 16, 40} and _pattern('(?i)[0-9a-f]+')(value))
+    return _mac(value) or (len(value) in _MAC_DIGITS and _pattern('(?i)[0-9a-f]+')(value))
 
 
 _isbn10 = partial(_isbn, syntax=r'\d{9}[\dX]', weights=range(1, 11), modulus=11)

@@ -286,10 +286,13 @@ async def test_a_strategic_merge_patch_is_refused_and_apply_merges_keyed_lists(c
     assert (refused.status, refused.json['details']['causes'][0]['message']) == (422, 'Duplicate value: {"name":"a"}')
 
 
-@pytest.mark.parametrize('spec', [
-    fields(inner={'type': 'object'}),
-    {**fields(inner=fields(a=STR)), 'x-kubernetes-preserve-unknown-fields': True},
-], ids=['an object without properties', 'below a preserved object'])  # fmt: skip
+PRUNING_SCHEMAS = {
+    'an object without properties': fields(inner={'type': 'object'}),
+    'below a preserved object': {**fields(inner=fields(a=STR)), 'x-kubernetes-preserve-unknown-fields': True},
+}
+
+
+@pytest.mark.parametrize('spec', PRUNING_SCHEMAS.values(), ids=list(PRUNING_SCHEMAS))
 async def test_an_apply_prunes_an_unknown_field_where_upstream_does_not_refuse_it(custom, define, spec):
     await custom.declare(define(spec))
     sent = custom.obj('x', {'inner': {'unknown': 1}})
