@@ -18,7 +18,7 @@ from knode.runtime.tracer.rows import always
 from knode.runtime.tracer.sockets.addresses import PodView
 from knode.runtime.tracer.sockets.inet import Connections, Messages
 from knode.runtime.tracer.sockets.unix import Unix
-from knode.runtime.tracer.threads import Handler
+from knode.runtime.tracer.threads import Content, Handler
 
 _MISSING = ERRNO | errno.ENOSYS
 WITHOUT_OWNERS = seccomp.program(seccomp.answer(('chown', 'lchown', 'fchown', 'fchownat'), ERRNO | 0), foreign=ALLOW)
@@ -33,6 +33,8 @@ class Dispatch:
     def __init__(self, network: object, objects: IpcObjects) -> None:
         parts = {type(part): part for part in (Ipc(objects), *_socket_parts(network))}
         self.table: dict[int, tuple[str, Handler]] = {}
+        self.generated: dict[bytes, Content] = {}
+        """The value for `Pod.generated`."""
         rules = []
         for row in _IN_FILTER_ORDER:
             number = row.aarch64 if AARCH64 else row.x86_64

@@ -78,7 +78,9 @@ class Service:
         self._requests = requests
         self._objects = IpcObjects(directory)
         self._dispatch = Dispatch(network, self._objects)
-        self._engine = PodEngine(Pod(os.fsencode(directory), reports, guarded=guarded), self._dispatch.table)
+        pod = Pod(os.fsencode(directory), reports, guarded=guarded)
+        pod.generated = self._dispatch.generated
+        self._engine = PodEngine(pod, self._dispatch.table)
         self._closing = False
         self._closer: socket.socket | None = None
 

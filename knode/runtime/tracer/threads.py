@@ -29,6 +29,8 @@ from knode.runtime.tracer.settings import Settings
 from knode.runtime.tracer.user import User
 
 Handler = Callable[['PodThread'], Answer]
+Content = Callable[['PodThread'], bytes]
+"""Generates a file for the thread that opens it."""
 _FORMS_OF_CWD = (AT_FDCWD & 0xFFFFFFFF, AT_FDCWD)
 """How AT_FDCWD usually stands in a register. Nearly every path comes with it, so it is not converted."""
 
@@ -45,6 +47,11 @@ class Pod:
         """Sets the pod's names apart where all processes of the machine share one space of names."""
         self.threads: dict[int, PodThread] = {}
         self.notes = Notes()
+        self.generated: dict[bytes, Content] = {}
+        """The files that describe the pod in place of the machine, by their paths.
+
+        One in /proc replaces a file that the machine has. Those in /sys/class/net are all that this directory shows.
+        """
 
 
 class Container:

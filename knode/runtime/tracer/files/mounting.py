@@ -13,6 +13,7 @@ from stat import S_IFDIR, S_IFLNK
 
 from kcore.tracing.system import KIND, failure
 from knode.node.linux.dev import LINKS, USUAL
+from knode.runtime.tracer.files.generated import INTERFACES, Generated
 from knode.runtime.tracer.files.procfs import Proc
 from knode.runtime.tracer.filesystem.anchors import WAYPOINT, Source
 from knode.runtime.tracer.filesystem.machine import MachineOverlay
@@ -58,8 +59,17 @@ class Mounting:
             except OSError as e:
                 why = str(e.strerror)
                 raise OSError(e.errno, f'mount path "{mount.target}": {why[0].lower()}{why[1:]}') from e
+        self._generate(INTERFACES)
         if isinstance(root.tree, Overlay):
             root.tree.writable = [self._directory(os.fsencode(path)).path + b'/' for path in settings.writable]
+
+    def _generate(self, path: bytes) -> None:
+        """Cover a directory of the machine if the pod has generated files for it. A volume at that path stays."""
+        pod = self._container.pod
+        if not any(name.startswith(path + b'/') for name in pod.generated):
+            return
+        if not any((path + b'/').startswith(os.fsencode(m.target) + b'/') for m in self._container.settings.mounts):
+            self._attach(Generated(pod, path, self._new_directory()).root, path)
 
     def _mount(self, mount: Mount) -> None:
         source = self._source(mount)

@@ -89,7 +89,9 @@ class Proc(Tree):
         owner, name = _owner(t, node)
         if owner and name in _TEXTS:
             return _TEXTS[name](owner)
-        return None
+        path = b'/proc/' + name if owner and name.startswith(b'net/') else node.host  # /proc/net is a link to there
+        generate = t.container.pod.generated.get(path)
+        return generate(t) if generate else None
 
 
 def _owner(t: PodThread, node: Node) -> tuple[PodThread | None, bytes]:
