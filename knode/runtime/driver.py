@@ -237,6 +237,9 @@ class ContainerSpec:
     """Whether the container shares a PID namespace with the pod's other containers that have this set."""
     pids_of: str = ''
     """The id of another container, whose PID namespace this container joins."""
+    host_pids: bool = False
+    host_ipc: bool = False
+    """As in the pod's `Sandbox`. A tracer learns both from its containers."""
     mounts: Sequence[Mount] = ()
     staging: str = ''
     """A directory that the driver may create for arranging the mounts. If it exists, it is empty."""

@@ -1,10 +1,11 @@
-"""Which processes the container sees."""
+"""Which processes and IPC objects the container sees."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from knode.node.errors import ContainerConfigError
+from knode.pods.isolation import wants_own_ipc
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
@@ -17,6 +18,7 @@ async def processes(state: PodState, container: Container, spec: ContainerSpec) 
     single = len(pod['containers']) == 1 and all(kind != 'sidecar' for _, kind in containers_of(pod))
     alone = single and container.kind != 'ephemeral'
     spec = replace(spec, share_pids=bool(pod.get('shareProcessNamespace')) or (alone and spec.root is None))
+    spec = replace(spec, host_pids=bool(pod.get('hostPID')), host_ipc=not wants_own_ipc(state.pod))
     target = container.spec.get('targetContainerName')
     if target:
         running = [r for r in state.records().get(target, ()) if r.running]

@@ -129,7 +129,7 @@ def _end_with(parent: int) -> None:
     Call it last, because a change of user clears the setting.
     """
     host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)
-    if os.getppid() != parent:
+    if os.getppid() not in {parent, 0}:  # a tracer shows 0, and itself ends with the shim
         os._exit(NOT_STARTED)
 
 

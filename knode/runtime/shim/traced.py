@@ -63,7 +63,10 @@ class TracingSandbox:
         return files._replace(
             hostname=spec['hostname'],
             read_only_root=spec['read_only_root'],
-            share_pids=bool(not root or spec.get('share_pids') or spec.get('pids_of')),
+            share_pids=bool(not root or spec.get('share_pids')),
+            pids_of=spec.get('pids_of', ''),
+            host_pids=bool(spec.get('host_pids')),
+            host_ipc=bool(spec.get('host_ipc')),
             host_network=bool(spec.get('host_network')),
             owners=self._owners,
             diff=self._diff,

@@ -13,7 +13,7 @@ import socket
 from kcore.tracing.seccomp import NEW_NAMESPACES
 from kcore.tracing.system import SO_PEERCRED
 from knode.runtime.tracer.files import attributes, listing, naming, opening, status
-from knode.runtime.tracer.processes import ids, machine, programs, signals
+from knode.runtime.tracer.processes import ids, machine, pids, programs, signals
 from knode.runtime.tracer.processes.ipc import Ipc
 from knode.runtime.tracer.rows import Row, if_among, if_flags, if_given, with_error
 from knode.runtime.tracer.sockets import inet, unix
@@ -31,6 +31,10 @@ _FS_IOC_FSSETXATTR = 0x401C5820
 _IF_CHATTR = with_error(errno.ENOTSUP, {1: (_FS_IOC_SETFLAGS, _FS_IOC_FSSETXATTR)})
 """These requests would change a file of the image through a descriptor for reading."""
 _IF_ADDRESS_OR_MUSL = if_among({2: [inet.MUSL_NETLINK_BYTES], 3: [socket.MSG_DONTWAIT]}, otherwise=if_given(4))
+_IF_FIRST_IS_1 = if_among({0: [1]})
+_IF_SECOND_IS_1 = if_among({1: [1]})
+_IF_CLOCK_OF_1 = if_among({0: pids.CLOCKS_OF_INIT})
+_IF_INTERFACE_OR_PID = if_among({1: (*IOCTLS, *pids.IOCTLS)})
 _IF_STRICT = if_among({1: [inet.SOL_NETLINK], 2: [inet.NETLINK_GET_STRICT_CHK]})
 
 _REFUSED = 'It is refused.'
@@ -44,7 +48,10 @@ _CAPABILITY = "A file's capabilities are stored, and have no effect."
 _EXEC = 'A 32-bit program fails with ENOEXEC. In a pod, set-id bits have no effect.'
 _NAMESPACE = 'A new namespace is refused.'
 _NO_RIGHTS = 'Capabilities give no rights in the kernel.'
-_PID = "Process ids are the machine's. 1 is another name for the container's first process."
+_PID = "All process ids but 1 are the machine's."
+_TID = "A futex that is robust or inherits priority must hold the machine's id of thread 1. The C library uses that."
+_SIGNALFD = "A `signalfd` shows the sender with the machine's ids."
+_THREAD = 'Only a signal for process 1 is checked.'
 _IPC = "Keys are the pod's own, but the pod can list all objects of the machine and reach them by their ids."
 _FAST_OPEN = '`MSG_FASTOPEN` fails with EOPNOTSUPP.'
 _FIRST_ONLY = "With addresses, it sends one message at a time. A Unix socket's path is not translated."
@@ -161,12 +168,48 @@ PROCESSES = (
     Row('capget', 125, 90, ids.capget, _NO_RIGHTS),
     Row('capset', 126, 91, ids.capset, _NO_RIGHTS),
     Row('prctl', 157, 167, ids.prctl, stops=if_among({0: list(ids.OPTIONS)})),
-    Row('kill', 62, 129, signals.kill, _PID),
-    Row('rt_sigqueueinfo', 129, 138, signals.for_process, _PID),
-    Row('pidfd_open', 434, 434, signals.for_process, _PID),
-    Row('prlimit64', 302, 261, signals.for_process, _PID, stops=if_given(0)),
-    Row('sched_setaffinity', 203, 122, signals.for_process, _PID, stops=if_given(0)),
-    Row('setpriority', 141, 140, signals.setpriority, '`PRIO_USER` fails with EPERM.'),
+    Row('getpid', 39, 172, pids.getpid, _PID),
+    Row('gettid', 186, 178, pids.gettid, _TID),
+    Row('getppid', 110, 173, pids.getppid),
+    Row('getpgrp', 111, None, pids.getpgrp),
+    Row('getpgid', 121, 155, pids.getpgid),
+    Row('getsid', 124, 156, pids.getsid),
+    Row('setpgid', 109, 154, pids.setpgid, stops=if_among({0: [1]}, otherwise=_IF_SECOND_IS_1)),
+    Row('waitid', 247, 95, pids.for_second, stops=if_among({0: [pids.P_PGID], 1: [1]})),
+    Row('kill', 62, 129, signals.kill, _SIGNALFD),
+    Row('tkill', 200, 130, signals.to_process),
+    Row('tgkill', 234, 131, signals.to_thread, _THREAD, stops=_IF_FIRST_IS_1),
+    Row('rt_sigqueueinfo', 129, 138, signals.to_process),
+    Row('rt_tgsigqueueinfo', 297, 240, signals.to_thread),
+    Row('rt_sigtimedwait', 128, 137, signals.rt_sigtimedwait, stops=if_given(1)),
+    Row('pidfd_send_signal', 424, 424, signals.pidfd_send_signal),
+    Row('pidfd_open', 434, 434, pids.for_process),
+    Row('prlimit64', 302, 261, pids.for_process, stops=if_given(0)),
+    Row('sched_setaffinity', 203, 122, pids.for_process, stops=if_given(0)),
+    Row('sched_setparam', 142, 118, pids.for_process, stops=if_given(0)),
+    Row('sched_setscheduler', 144, 119, pids.for_process, stops=if_given(0)),
+    Row('sched_setattr', 314, 274, pids.for_process, stops=if_given(0)),
+    Row('sched_getaffinity', 204, 123, pids.for_process, stops=_IF_FIRST_IS_1),
+    Row('sched_getparam', 143, 121, pids.for_process, stops=_IF_FIRST_IS_1),
+    Row('sched_getscheduler', 145, 120, pids.for_process, stops=_IF_FIRST_IS_1),
+    Row('sched_getattr', 315, 275, pids.for_process, stops=_IF_FIRST_IS_1),
+    Row('sched_rr_get_interval', 148, 127, pids.for_process, stops=_IF_FIRST_IS_1),
+    Row('get_robust_list', 274, 100, pids.for_process, stops=_IF_FIRST_IS_1),
+    Row('process_vm_readv', 310, 270, pids.for_process, stops=_IF_FIRST_IS_1),
+    Row('process_vm_writev', 311, 271, pids.for_process),
+    Row('migrate_pages', 256, 238, pids.for_process, stops=if_given(0)),
+    Row('move_pages', 279, 239, pids.for_process, stops=if_given(0)),
+    Row('kcmp', 312, 272, pids.kcmp),
+    Row('perf_event_open', 298, 241, pids.for_second, stops=_IF_SECOND_IS_1),
+    Row('getpriority', 140, 141, pids.priority, stops=_IF_SECOND_IS_1),
+    Row('setpriority', 141, 140, pids.priority, '`PRIO_USER` fails with EPERM.'),
+    Row('ioprio_get', 252, 31, pids.priority, stops=_IF_SECOND_IS_1),
+    Row('ioprio_set', 251, 30, pids.priority, '`IOPRIO_WHO_USER` fails with EPERM.'),
+    Row('clock_gettime', 228, 113, pids.for_clock, stops=_IF_CLOCK_OF_1),
+    Row('clock_getres', 229, 114, pids.for_clock, stops=_IF_CLOCK_OF_1),
+    Row('clock_nanosleep', 230, 115, pids.for_clock, stops=_IF_CLOCK_OF_1),
+    Row('timer_create', 222, 107, pids.timer_create),
+    Row('fcntl', 72, 25, pids.fcntl, stops=if_among({1: list(pids.FCNTLS)})),
     Row('shmget', 29, 194, Ipc.get, _IPC, of=Ipc),
     Row('semget', 64, 190, Ipc.get, _IPC, of=Ipc),
     Row('msgget', 68, 186, Ipc.get, _IPC, of=Ipc),
@@ -209,7 +252,7 @@ SOCKETS = (
     Row('recvmmsg', 299, 243, Messages.recvmmsg, _SENDER, of=Messages),
     Row('getsockopt', 55, 209, unix.getsockopt, _PEER, stops=if_among({1: [socket.SOL_SOCKET], 2: [SO_PEERCRED]})),
     Row('setsockopt', 54, 208, Messages.setsockopt, _STRICT, of=Messages, stops=_IF_STRICT),
-    Row('ioctl', 16, 29, Messages.ioctl, _CHATTR, of=Messages, stops=if_among({1: IOCTLS}), fails=_IF_CHATTR),
+    Row('ioctl', 16, 29, pids.Ioctls.ioctl, _CHATTR, of=pids.Ioctls, stops=_IF_INTERFACE_OR_PID, fails=_IF_CHATTR),
 )
 """`Unix` looks at an address first, and passes those of other families on to `Connections` and `Messages`."""
 ROWS = (*FILES, *PROCESSES, *SOCKETS)

@@ -14,6 +14,7 @@ from knode.runtime.tracer import calls
 from knode.runtime.tracer.ipc_objects import IpcObjects
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.processes.ipc import Ipc
+from knode.runtime.tracer.processes.pids import Ioctls
 from knode.runtime.tracer.rows import always
 from knode.runtime.tracer.sockets.addresses import PodView
 from knode.runtime.tracer.sockets.inet import Connections, Messages
@@ -54,7 +55,7 @@ class Dispatch:
 def _socket_parts(network: object) -> list[object]:
     """The objects that handle a pod's sockets. On the machine's network, only Unix sockets need one."""
     if not isinstance(network, Mapping):
-        return [Unix({})]
+        return [Unix({}), Ioctls(None)]
     connections = Connections(PodView(network))
     messages = Messages(connections)
     of_other_families: dict[str, Handler] = {
@@ -65,4 +66,4 @@ def _socket_parts(network: object) -> list[object]:
         'sendto': messages.sendto,
         'sendmsg': messages.sendmsg,
     }
-    return [Unix(of_other_families), connections, messages]
+    return [Unix(of_other_families), Ioctls(messages.ioctl), connections, messages]

@@ -12,6 +12,7 @@ from kcore.tracing.stops import Stops, Table
 from kcore.tracing.syscalls import NAMES
 from knode.runtime.tracer.files.mounting import Mounting
 from knode.runtime.tracer.loader import launcher
+from knode.runtime.tracer.pid_namespace import PidNamespace
 from knode.runtime.tracer.processes import programs, signals
 from knode.runtime.tracer.settings import Settings
 from knode.runtime.tracer.threads import Container, Pod, PodMemory, PodThread, Process
@@ -35,10 +36,13 @@ class PodEngine(Engine[PodThread]):
 
     def admit(self, pid: int, name: str, settings: Settings | None, umask: int) -> Container:
         """Trace a process: the first of a container if there are settings. Raises OSError with a text for people."""
-        container = Container(self._pod, name, settings, pid) if settings else self._containers.get(name)
+        container = self._containers.get(name)
+        if settings:
+            container = Container(self._pod, name, settings, pid, self._pid_namespace(settings, pid))
         if not container:
             raise ProcessLookupError(0, 'container not running')
         t = PodThread(pid, container, Process(pid, umask), PodMemory(), User())
+        t.process.has_entered = True
         try:
             t.seize_filtered()
         except OSError as e:
@@ -56,6 +60,16 @@ class PodEngine(Engine[PodThread]):
         t.view = container.view
         self.threads[pid] = t
         return container
+
+    def _pid_namespace(self, settings: Settings, first: int) -> PidNamespace:
+        target = self._containers.get(settings.pids_of)
+        if target:
+            return target.pids
+        if settings.host_pids:
+            return PidNamespace('machine', 1)
+        if not settings.layers:
+            return PidNamespace('alias', first)
+        return PidNamespace('pod', self._pod.shim) if settings.share_pids else PidNamespace('own', first)
 
     def end_all(self) -> None:
         for container in list(self._containers.values()):
@@ -82,7 +96,11 @@ class PodEngine(Engine[PodThread]):
         except OSError:  # it has been killed, or has no memory left
             kill(t.tid)
 
+    def on_suspension(self, t: PodThread) -> None:
+        t.is_suspended = True
+
     def on_resume(self, t: PodThread, number: int) -> int:
+        t.is_suspended = False
         return signals.delivered(t, number) if number else 0
 
     def on_fault(self, tid: int, error: Exception) -> None:
@@ -98,6 +116,8 @@ class PodEngine(Engine[PodThread]):
         container = t.container
         if t.tid == container.first and not container.ended:
             self._end(container)
+            for guest in [other for other in self._containers.values() if other.pids.is_init(t.tid)]:
+                self._end(guest)
         if container.ended and not any(other.container is container for other in self.threads.values()):
             self._complete(container)
 

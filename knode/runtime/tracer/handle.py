@@ -69,6 +69,8 @@ class Tracer:
         umask = os.umask(0)
         os.umask(umask)
         answer = self._ask({'pid': os.getpid(), 'name': name, 'settings': settings, 'umask': umask})
+        if answer['is_init']:
+            host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)  # orphans become its children, also after an exec
         sys.meta_path.clear()  # from here on an import would run the image's code
         for program in answer['filters']:
             seccomp.install(bytes.fromhex(program))

@@ -135,4 +135,4 @@ class Service:
             where = f'{os.fsdecode(e.filename)}: ' if e.filename else ''
             return {'error': f'{where}{e.strerror}', 'errno': e.errno}
         filters = [self._dispatch.filter] if container.owners else [self._dispatch.filter, WITHOUT_OWNERS]
-        return {'filters': [program.hex() for program in filters]}
+        return {'filters': [program.hex() for program in filters], 'is_init': container.pids.is_init(request['pid'])}

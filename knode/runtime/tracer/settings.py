@@ -35,6 +35,12 @@ class Settings(NamedTuple):
     """Directories of the image that stay writable in a read-only root."""
     share_pids: bool = False
     """Whether it sees and signals the processes of the whole pod."""
+    pids_of: str = ''
+    """The name of another container, whose processes and process 1 it shares."""
+    host_pids: bool = False
+    """Whether it may name all processes of the machine."""
+    host_ipc: bool = False
+    """Whether its IPC objects are those of the machine."""
     host_network: bool = False
     """Whether its abstract Unix sockets are those of the machine."""
     owners: bool = False

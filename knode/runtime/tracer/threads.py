@@ -25,6 +25,7 @@ from knode.runtime.tracer.filesystem.view import View
 from knode.runtime.tracer.lending import Lender
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.loader.launches import Launch, Program
+from knode.runtime.tracer.pid_namespace import PidNamespace
 from knode.runtime.tracer.settings import Settings
 from knode.runtime.tracer.user import User
 
@@ -46,6 +47,8 @@ class Pod:
         self.tag = zlib.crc32(directory)
         """Sets the pod's names apart where all processes of the machine share one space of names."""
         self.threads: dict[int, PodThread] = {}
+        self.shim = os.getppid()
+        """The pid of the tracer's parent, which is also that of each container's first process."""
         self.notes = Notes()
         self.generated: dict[bytes, Content] = {}
         """The files that describe the pod in place of the machine, by their paths.
@@ -57,14 +60,13 @@ class Pod:
 class Container:
     """A first process and all that run beside it, with one view of the files."""
 
-    def __init__(self, pod: Pod, name: str, settings: Settings, first: int) -> None:
+    def __init__(self, pod: Pod, name: str, settings: Settings, first: int, pids: PidNamespace) -> None:
         self.pod = pod
         self.name = name
         self.settings = settings
         self.first = first
         """The pid of its first process."""
-        self.self_sent: set[int] = set()
-        """The signals that the first process has sent to its own pid, and not received yet."""
+        self.pids = pids
         self.hostname = settings.hostname.encode()
         self.owners = settings.owners
         self.directory = b'%s/%d-%d' % (pod.directory, first, host.wall_ns())
@@ -81,16 +83,31 @@ class Container:
                 os.write(self.pod.reports, json.dumps([self.name, call]).encode() + b'\n')
 
     def _shows(self, t: PodThread | None) -> bool:
-        return t is not None and (t.container is self or self.settings.share_pids)
+        return t is not None and (t.container.pids is self.pids or self.settings.share_pids)
 
     def processes(self) -> set[int]:
         """The running processes that the container sees."""
-        return {t.process.pid for t in self.pod.threads.values() if self._shows(t)}
+        traced = {t.process.pid for t in self.pod.threads.values() if self._shows(t)}
+        return traced | {self.pod.shim} if self.is_pause(self.pod.shim) else traced
+
+    def is_pause(self, pid: int) -> bool:
+        """Whether a process is the shim, and the container sees that as its process 1."""
+        return self.pids.kind == 'pod' and pid == self.pids.init
 
     def sees(self, pid: int) -> bool:
         """Whether the container sees a process or thread. One that has ended is seen until its parent waits for it."""
+        if self.pids.kind == 'machine' or self.is_pause(pid):
+            return True
         threads = self.pod.threads
         return self._shows(threads.get(pid) or threads.get(status_field(pid, b'PPid')))
+
+    def shown_parent(self, pid: int, parent: int) -> int:
+        """The id that the container sees for the parent of a process. One outside the container has the id 0."""
+        if not self.pids.has_init or parent in self.pod.threads:
+            return self.pids.shown(parent)
+        t = self.pod.threads.get(pid)
+        is_orphan = t is not None and not t.process.has_entered  # the shim reaps it in place of process 1
+        return 1 if is_orphan else 0
 
 
 class PodMemory(thread.Memory):
@@ -120,6 +137,8 @@ class Process:
         self.cwd = cwd
         self.program = program
         self.dumpable = 1
+        self.has_entered = False
+        """Whether the shim has started it, as the first process of a container or for an exec command."""
 
 
 class PodThread(thread.Thread):
@@ -133,6 +152,8 @@ class PodThread(thread.Thread):
         self.view: View
         self.process = process
         self.user = user
+        self.is_suspended = False
+        """Whether job control has stopped it."""
         self.listings: dict[tuple[int, int], list[tuple[int, bytes, int, int]]] = {}
         """The entries of the directories that it has partly read, by descriptor and offset."""
         self.launch: Launch | None = None

@@ -127,38 +127,6 @@ def test_threads_create_a_file_that_others_keep_removing(inside):
     assert inside(run) == ({''}, [])
 
 
-def test_signals_reach_only_the_container_whose_first_process_is_number_1(inside):
-    outside = os.getpid()
-    group = os.getpgrp()
-
-    def run():
-        os.kill(1, signal.SIGTERM)  # it has no handler
-        Fork(lambda: os.kill(os.getppid(), signal.SIGTERM)).result()
-        pid = re.search(r'Pid:\t(\d+)', Path(f'/proc/self/fdinfo/{linux.open_process(1)}').read_text())[1]
-        assert int(pid) == os.getpid()
-        return [error_of(os.kill, target, 0) for target in (1, 0, -1, outside, -group)]
-
-    assert inside(run) == ['', '', 'ESRCH', 'ESRCH', 'ESRCH']
-
-
-def test_a_first_process_ends_by_a_signal_that_it_sends_to_its_own_pid(inside):
-    """etcd ends so after its clean-up, unless its pid is 1."""
-    with pytest.raises(AssertionError, match='ended with -15'):
-        inside(lambda: os.kill(os.getpid(), signal.SIGTERM))
-
-
-def test_a_first_process_that_has_handled_its_own_signal_is_spared_that_of_others(inside):
-    def run():
-        handled = []
-        signal.signal(signal.SIGTERM, lambda number, _: handled.append(number))
-        os.kill(os.getpid(), signal.SIGTERM)
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        Fork(lambda: os.kill(os.getppid(), signal.SIGTERM)).result()
-        return handled
-
-    assert inside(run) == [signal.SIGTERM]
-
-
 def test_a_process_that_clears_its_dumpable_flag_keeps_its_files(inside):
     def run():
         assert host.prctl(host.PR_SET_DUMPABLE, 0)

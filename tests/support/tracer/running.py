@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import itertools
 import os
 import pickle
@@ -12,7 +13,7 @@ import traceback
 from pathlib import Path
 
 from kcore.tracing import system
-from knode.node.linux import host
+from knode.node.linux import host, kernel
 from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.settings import Settings
 
@@ -66,6 +67,29 @@ def traced(directory, layers, function, **settings):
             tracer.close()
 
     return Fork(supervise).result()
+
+
+def in_namespaces(function):
+    """The result of a function that is process 1 of the kernel's own namespaces for processes and IPC."""
+
+    def first():
+        kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
+        kernel.mount('proc', '/proc', 'proc')
+        return function()
+
+    def supervise():
+        kernel.unshare(kernel.CLONE_NEWPID | kernel.CLONE_NEWIPC | kernel.CLONE_NEWNS)
+        return Fork(first).result()
+
+    return Fork(supervise).result()
+
+
+def outcome(function, *arguments):
+    """The result of a call, or the name of its error."""
+    try:
+        return function(*arguments)
+    except OSError as e:
+        return errno.errorcode[e.errno]
 
 
 def shell(script):

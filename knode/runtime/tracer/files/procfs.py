@@ -13,13 +13,18 @@ from stat import S_IFDIR, S_IFLNK
 
 from kcore.tracing.system import failure
 from knode.node.linux import host
+from knode.runtime.tracer.files import process_status
 from knode.runtime.tracer.filesystem import overlay
 from knode.runtime.tracer.filesystem.nodes import Caller, Entry, Nameless, Node, Tree
 from knode.runtime.tracer.threads import PodThread
 
 _OF_PROCESS = re.compile(rb'/proc/(?:\d+/task/)?(\d+)/(.+)')
+_PID = re.compile(rb'[1-9]\d*')
+_LIST_OF_PIDS = re.compile(rb'/proc(/\d+/task)?')
 _MAPPED_PATH = re.compile(rb'(?<= )/.*')
 _SPECIAL = re.compile(rb'[ \t\n\\]')
+_CORRECTED = {b'stat': process_status.stat, b'status': process_status.status}
+_OF_PAUSE = {b'cmdline': b'/%s\0' % process_status.PAUSE, b'comm': process_status.PAUSE + b'\n', b'environ': b''}
 
 
 class Proc(Tree):
@@ -32,29 +37,33 @@ class Proc(Tree):
 
     def child(self, t: Caller, directory: Node, name: bytes) -> Node:
         t = self._threads[t.tid]
-        if directory.host != b'/proc':
+        if directory.host == b'/proc' and name in {b'self', b'thread-self'}:
+            pid, tid = (real if self._whole else t.container.pids.shown(real) for real in (t.process.pid, t.tid))
+            node = Node(self, directory, name, b'/proc/' + name, S_IFLNK)
+            node.link = b'%d' % pid if name == b'self' else b'%d/task/%d' % (pid, tid)
+            return node
+        if not _PID.fullmatch(name) or self.is_plain(directory):
             return super().child(t, directory, name)
-        node = Node(self, directory, name, b'/proc/' + name, S_IFLNK)
-        if name == b'self':
-            node.link = b'%d' % t.process.pid
-        elif name == b'thread-self':
-            node.link = b'%d/task/%d' % (t.process.pid, t.tid)
-        elif self._whole or not name.isdigit():
-            return super().child(t, directory, name)
-        elif name == b'1':
-            node.host = b'/proc/%d' % t.container.first
-            node.kind = S_IFDIR
-        else:
-            node.kind = S_IFDIR if t.container.sees(int(name)) else 0
+        pid = t.container.pids.real(int(name))
+        node = super().child(t, directory, b'%d' % pid)
+        node.name = b'%d' % t.container.pids.shown(pid)
+        if not t.container.sees(pid):
+            node.kind = 0
         return node
 
     def is_plain(self, directory: Node) -> bool:
-        return self._whole or directory.host != b'/proc'
+        return self._whole or not _LIST_OF_PIDS.fullmatch(directory.host)
 
     def entries(self, t: Caller, directory: Node) -> list[Entry]:
-        t = self._threads[t.tid]
-        general = [entry for entry in super().entries(t, directory) if not entry[0].isdigit()]
-        return general + [(b'%d' % pid, S_IFDIR, pid) for pid in t.container.processes()]
+        container = self._threads[t.tid].container
+        listed = super().entries(t, directory)
+        if directory.host == b'/proc':
+            pids = container.processes()
+            pids |= {child for pid in pids - {container.pod.shim} for child in host.all_children(pid)}  # the zombies
+        else:
+            pids = {int(name) for name, _, _ in listed}
+        general = [entry for entry in listed if not entry[0].isdigit()]
+        return general + [(b'%d' % container.pids.shown(pid), S_IFDIR, pid) for pid in pids]
 
     def check_writable(self, node: Node) -> None:
         if not _OF_PROCESS.match(node.host):
@@ -89,6 +98,11 @@ class Proc(Tree):
         owner, name = _owner(t, node)
         if owner and name in _TEXTS:
             return _TEXTS[name](owner)
+        reader = t.container if t.container.pids.has_init and not self._whole else None
+        if name in _CORRECTED and (reader or (owner and name == b'status')):
+            return _CORRECTED[name](host.read_file(os.fsdecode(node.host)), reader, owner)
+        if reader and name in _OF_PAUSE and reader.is_pause(int(node.host.split(b'/')[2])):
+            return _OF_PAUSE[name]
         path = b'/proc/' + name if owner and name.startswith(b'net/') else node.host  # /proc/net is a link to there
         generate = t.container.pod.generated.get(path)
         return generate(t) if generate else None
@@ -98,24 +112,6 @@ def _owner(t: PodThread, node: Node) -> tuple[PodThread | None, bytes]:
     """The traced thread that a file describes, and the file's path in the directory of that thread."""
     found = _OF_PROCESS.match(node.host)
     return (t.container.pod.threads.get(int(found[1])), found[2]) if found else (None, b'')
-
-
-def _status(t: PodThread) -> bytes:
-    user = t.user
-    ours = {
-        b'Uid': b'%d\t%d\t%d\t%d' % (*user.ids.uids, user.uid),
-        b'Gid': b'%d\t%d\t%d\t%d' % (*user.ids.gids, user.gid),
-        b'Groups': b''.join(b'%d ' % group for group in user.groups),
-        b'TracerPid': b'0',
-        b'NoNewPrivs': b'%d' % user.no_new_privileges,
-        b'CapInh': b'%016x' % user.inheritable,
-        b'CapPrm': b'%016x' % user.permitted,
-        b'CapEff': b'%016x' % user.effective,
-        b'CapBnd': b'%016x' % user.bounding,
-        b'CapAmb': b'%016x' % user.ambient,
-    }
-    lines = (line.partition(b':\t') for line in host.read_file(f'/proc/{t.tid}/status').splitlines())
-    return b''.join(name + colon + ours.get(name, value) + b'\n' for name, colon, value in lines)
 
 
 def _maps(t: PodThread) -> bytes:
@@ -134,6 +130,8 @@ def _mount_rows(t: PodThread) -> Iterator[tuple[bytes, ...]]:
         system = (b'overlay', b'overlay', b'rw') if mount.layers else holder[-3:]
         device = b'0:%d' % os.minor(overlay.DEVICE) if mount.layers else holder[2]
         yield device, b'/', path, options, *system
+        if path == b'/proc':
+            yield device, b'/sys', b'/proc/sys', b'ro,relatime', *system
         for row in machine:
             if mount.host == path and row[4].startswith(path.rstrip(b'/') + b'/') and row is not holder:
                 yield *row[2:5], options, *row[-3:]
@@ -150,7 +148,6 @@ def _mounts(t: PodThread) -> bytes:
 
 
 _TEXTS: dict[bytes, Callable[[PodThread], bytes]] = {
-    b'status': _status,
     b'maps': _maps,
     b'mountinfo': _mountinfo,
     b'mounts': _mounts,

@@ -78,7 +78,7 @@ def setgroups(t: PodThread) -> int:
 
 def capget(t: PodThread) -> Answer:
     version, pid = struct.unpack('Ii', t.read(t.arguments[0], 8))
-    asked = t.container.pod.threads.get(pid or t.tid)
+    asked = t.container.pod.threads.get(t.container.pids.real(pid) or t.tid)
     if version not in _CAPABILITY_BYTES or not t.arguments[1] or not asked:
         return PROCEED
     sets = (asked.user.effective, asked.user.permitted, asked.user.inheritable)

@@ -1,9 +1,7 @@
-"""Keeps signals, and the other calls that name a process, inside the container. Pid 1 is its first process.
+"""Keeps signals inside the container, checks the sender's user, and applies the rules of process 1.
 
-Like process 1, the first process gets no signal that it has no handler for. The exception is one that it sends to its
-own pid: that is not 1, so a program such as etcd expects to end by it.
-
-Source: kill(2), pid_namespaces(7), signal(7).
+Process 1 gets no signal that it has no handler for. Only from outside its container can it be killed or stopped.
+Source: kill(2), pid_namespaces(7), signal(7), sigaction(2).
 """
 
 from __future__ import annotations
@@ -11,18 +9,33 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import re
 import resource
 import signal
+import struct
 
-from kcore.tracing.answers import PROCEED, Answer
-from kcore.tracing.system import has_handler
+from kcore.tracing import system
+from kcore.tracing.answers import PROCEED, Answer, Steps
+from knode.node.linux import host
+from knode.runtime.tracer.processes.pids import named_process
 from knode.runtime.tracer.threads import PodThread
 
-_SIGNALS = range(1, signal.NSIG)
+_CAP_KILL = 1 << 5
 _FAULTS = frozenset((signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP, signal.SIGSYS))
 _DUMPING = _FAULTS | {signal.SIGQUIT, signal.SIGABRT, signal.SIGXCPU, signal.SIGXFSZ}
-_ALWAYS_PASSED = _FAULTS | {signal.SIGSTOP, signal.SIGCONT, signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH}
-"""A fault that is held back would only happen again. The others end no process."""
+_UNCATCHABLE = frozenset((signal.SIGKILL, signal.SIGSTOP))
+_ALWAYS_PASSED = frozenset((signal.SIGSTOP, signal.SIGCONT, signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH))
+"""A SIGSTOP that arrives has come from outside. The others do nothing to a process without a handler."""
+
+_PTRACE_GETSIGINFO = 0x4202
+_PTRACE_SETSIGINFO = 0x4203
+_SIGINFO_BYTES = 128
+_SIGINFO = struct.Struct('8si4xiI')
+"""The start of siginfo_t: what precedes si_code, then si_code, si_pid and si_uid."""
+_SI_USER = 0
+_SI_MESGQ = -3
+_SI_TKILL = -6
+_PID_OF_PIDFD = re.compile(rb'^Pid:\t(\d+)', re.MULTILINE)
 
 
 def delivered(t: PodThread, number: int) -> int:
@@ -30,23 +43,126 @@ def delivered(t: PodThread, number: int) -> int:
     if number in _DUMPING:  # the kernel would write the dump into the working directory, which may be a layer's
         with contextlib.suppress(PermissionError):  # gVisor, which writes none
             resource.prlimit(t.tid, resource.RLIMIT_CORE, (0, 0))
-    settings = t.container.settings
-    if number in _ALWAYS_PASSED or t.process.pid != t.container.first or settings.share_pids or not settings.layers:
+    info = bytearray(_SIGINFO_BYTES)
+    system.trace(_PTRACE_GETSIGINFO, t.tid, 0, info)
+    if _correct_sender(t, info):
+        system.trace(_PTRACE_SETSIGINFO, t.tid, 0, info)
+    if number in _ALWAYS_PASSED or not t.container.pids.is_init(t.process.pid):
         return number
-    if number in t.container.self_sent:
-        t.container.self_sent.remove(number)
-        return number
-    return number if has_handler(t.tid, number) else 0
+    _, code, _, _ = _SIGINFO.unpack_from(info)
+    is_fault = number in _FAULTS and code > _SI_USER  # if it were held back, it would only happen again
+    return number if is_fault or system.has_handler(t.tid, number) else 0
 
 
-def _for_process(t: PodThread, at: int) -> Answer:
-    """Check and translate the pid in the argument at a position."""
-    pid = t.integer(at)
-    if pid == 1:
-        t.change(at, t.container.first)
-    elif pid > 0 and not t.container.sees(pid):
+def _correct_sender(t: PodThread, info: bytearray) -> bool:
+    """Put the sender's ids into a siginfo_t as the receiver knows them. Returns whether that has changed it.
+
+    glibc cancels threads and changes their user by signals, and ignores those whose sender is not `getpid()`.
+    """
+    start, code, pid, uid = _SIGINFO.unpack_from(info)
+    if code not in {_SI_USER, _SI_TKILL, _SI_MESGQ}:
+        return False
+    container = t.container
+    sender = container.pod.threads.get(pid)
+    if sender:
+        shown = (container.pids.shown(pid), sender.user.ids.uids.real)
+    elif pid == container.pod.shim and container.pids.has_init:
+        shown = (0, 0)
+    else:
+        return False
+    _SIGINFO.pack_into(info, 0, start, code, *shown)
+    return shown != (pid, uid)
+
+
+def rt_sigtimedwait(t: PodThread) -> Steps:
+    result = yield PROCEED
+    if result > 0:
+        info = bytearray(t.read(t.arguments[1], _SIGINFO.size))
+        if _correct_sender(t, info):
+            t.write(t.arguments[1], info)
+    return result
+
+
+def _may_send(t: PodThread, tid: int, number: int) -> bool:
+    """Whether a thread's user may signal another thread. A process outside the pod counts as root's."""
+    if t.user.effective & _CAP_KILL:
+        return True
+    threads = t.container.pod.threads
+    ours = {t.user.ids.uids.real, t.user.ids.uids.effective}
+    target = threads.get(tid)
+    if not target:
+        parent = system.status_field(tid, b'PPid')
+        has_ended = parent < 0 or parent in threads
+        return has_ended or 0 in ours
+    theirs = {target.user.ids.uids.real, target.user.ids.uids.saved}
+    if ours & theirs or target.process is t.process:
+        return True
+    return number == signal.SIGCONT and os.getsid(tid) == os.getsid(t.tid)
+
+
+def _is_spared(t: PodThread, tid: int, number: int) -> bool:
+    """Whether a signal for process 1 has to be dropped when it is sent, because `delivered` could not do that."""
+    pids = t.container.pids
+    target = t.container.pod.threads.get(tid)
+    if not target:
+        return pids.is_init(tid)  # the shim is not traced
+    return number in _UNCATCHABLE and pids.is_init(target.process.pid)
+
+
+def _send(t: PodThread, tid: int, number: int) -> Answer:
+    if tid <= 0 or not 0 <= number < signal.NSIG:
+        return PROCEED  # the kernel names the fault
+    if not _may_send(t, tid, number):
+        return -errno.EPERM
+    return 0 if _is_spared(t, tid, number) else PROCEED
+
+
+def to_process(t: PodThread) -> Answer:
+    """Serve a call whose arguments begin with a process or thread, and a signal."""
+    return _send(t, named_process(t, 0), t.integer(1))
+
+
+def to_thread(t: PodThread) -> Answer:
+    """Serve a call whose arguments begin with a process, one of its threads, and a signal."""
+    named_process(t, 0)
+    return _send(t, named_process(t, 1), t.integer(2))
+
+
+def pidfd_send_signal(t: PodThread) -> Answer:
+    try:
+        found = _PID_OF_PIDFD.search(host.read_file(f'/proc/{t.tid}/fdinfo/{t.integer(0)}'))
+    except FileNotFoundError:
+        return PROCEED  # the kernel names the fault
+    return _send(t, int(found[1]), t.integer(1)) if found else PROCEED
+
+
+def kill(t: PodThread) -> Answer:
+    pid = t.integer(0)
+    number = t.integer(1)
+    if pid > 0:
+        return to_process(t)
+    # The kernel would send to all processes of the user, or to a group that reaches beyond the container.
+    container = t.container
+    if pid == -1:
+        others = container.processes() - {t.process.pid, container.pids.init}
+        _send_each({other for other in others if _may_send(t, other, number)}, number)
+        return 0 if others else -errno.ESRCH
+    group = -pid or _group_of(t.tid)
+    members = {other for other in container.processes() if _group_of(other) == group}
+    permitted = {member for member in members if _may_send(t, member, number)}
+    targets = {member for member in permitted if not _is_spared(t, member, number)}
+    if targets == members and container.sees(group):
+        return PROCEED
+    _send_each(targets, number)
+    if not members:
         return -errno.ESRCH
-    return PROCEED
+    return 0 if permitted else -errno.EPERM
+
+
+def _send_each(pids: set[int], number: int) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
 
 
 def _group_of(pid: int) -> int:
@@ -54,32 +170,3 @@ def _group_of(pid: int) -> int:
         return os.getpgid(pid)
     except ProcessLookupError:
         return 0
-
-
-def kill(t: PodThread) -> Answer:
-    pid = t.integer(0)
-    if pid == t.process.pid == t.container.first and t.integer(1) in _SIGNALS:
-        t.container.self_sent.add(t.integer(1))
-    if pid > 0:
-        return _for_process(t, at=0)
-    # The kernel would send to all processes of the user, or to a group that reaches beyond the container.
-    seen = t.container.processes()
-    if pid == -1:
-        targets = seen - {t.process.pid, t.container.first}
-    else:
-        group = -pid or _group_of(t.tid)
-        if t.container.sees(group):
-            return PROCEED
-        targets = {other for other in seen if _group_of(other) == group}
-    for target in targets:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(target, t.integer(1))
-    return 0 if targets else -errno.ESRCH
-
-
-def setpriority(t: PodThread) -> Answer:
-    return -errno.EPERM if t.integer(0) == os.PRIO_USER else _for_process(t, at=1)
-
-
-def for_process(t: PodThread) -> Answer:
-    return _for_process(t, at=0)

@@ -170,5 +170,6 @@ def getsockopt(t: PodThread) -> Steps:
         pid, uid, _ = _UCRED.unpack(t.read(t.arguments[3], _UCRED.size))
         if uid == os.geteuid():
             peer = t.container.pod.threads.get(pid, t)
-            t.write(t.arguments[3], _UCRED.pack(pid, *(ids.effective for ids in peer.user.ids)))
+            shown = t.container.pids.shown(pid)
+            t.write(t.arguments[3], _UCRED.pack(shown, *(ids.effective for ids in peer.user.ids)))
     return result
