@@ -52,7 +52,7 @@ _PID = "All process ids but 1 are the machine's."
 _TID = "A futex that is robust or inherits priority must hold the machine's id of thread 1. The C library uses that."
 _SIGNALFD = "A `signalfd` shows the sender with the machine's ids."
 _THREAD = 'Only a signal for process 1 is checked.'
-_IPC = "Keys are the pod's own, but the pod can list all objects of the machine and reach them by their ids."
+_IPC = "The ids and the limits are the machine's."
 _FAST_OPEN = '`MSG_FASTOPEN` fails with EOPNOTSUPP.'
 _FIRST_ONLY = "With addresses, it sends one message at a time. A Unix socket's path is not translated."
 _SENDER = f'A UDP socket remembers its last {RECENT_MAX:,} peers. A Unix sender is shown by its name on the machine.'
@@ -213,7 +213,15 @@ PROCESSES = (
     Row('shmget', 29, 194, Ipc.get, _IPC, of=Ipc),
     Row('semget', 64, 190, Ipc.get, _IPC, of=Ipc),
     Row('msgget', 68, 186, Ipc.get, _IPC, of=Ipc),
-    Row('mq_open', 240, 180, Ipc.queue, of=Ipc),
+    Row('shmctl', 31, 195, Ipc.control, of=Ipc),
+    Row('semctl', 66, 191, Ipc.control, of=Ipc),
+    Row('msgctl', 71, 187, Ipc.control, of=Ipc),
+    Row('shmat', 30, 196, Ipc.use, of=Ipc),
+    Row('semop', 65, 193, Ipc.use, of=Ipc),
+    Row('semtimedop', 220, 192, Ipc.use, of=Ipc),
+    Row('msgsnd', 69, 189, Ipc.use, of=Ipc),
+    Row('msgrcv', 70, 188, Ipc.use, of=Ipc),
+    Row('mq_open', 240, 180, Ipc.queue, "Each user of the pod has the rights of a queue's owner.", of=Ipc),
     Row('mq_unlink', 241, 181, Ipc.queue, of=Ipc),
     Row('uname', 63, 160, machine.uname),
     Row('setns', 308, 268, machine.refuse, _REFUSED),

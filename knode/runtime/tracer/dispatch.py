@@ -32,9 +32,10 @@ class Dispatch:
     """The `table` of one pod's handlers, and the `filter` for its processes."""
 
     def __init__(self, network: object, objects: IpcObjects) -> None:
-        parts = {type(part): part for part in (Ipc(objects), *_socket_parts(network))}
+        ipc = Ipc(objects)
+        parts = {type(part): part for part in (ipc, *_socket_parts(network))}
         self.table: dict[int, tuple[str, Handler]] = {}
-        self.generated: dict[bytes, Content] = {}
+        self.generated: dict[bytes, Content] = ipc.generated()
         """The value for `Pod.generated`."""
         rules = []
         for row in _IN_FILTER_ORDER:

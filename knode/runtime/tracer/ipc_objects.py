@@ -18,7 +18,9 @@ from knode.node.linux import host
 _FILE = 'ipc.jsonl'
 """Each line is a list: `_scope`, and the two parts of an `IpcObject`."""
 _VERSION = 1
-_IPC_RMID = 0
+_OUTDATED_MIN = 64
+"""So many lines of removed objects are not worth a new file."""
+IPC_RMID = 0
 
 IpcObject = tuple[str, int | str]
 """The call that removes an object, and the object's id or name."""
@@ -30,6 +32,7 @@ class IpcObjects:
     def __init__(self, directory: str) -> None:
         self._directory = directory
         self._known: set[IpcObject] = set()
+        self._outdated = 0
 
     def add(self, remover: str, name: int | str) -> None:
         if (remover, name) in self._known:
@@ -37,7 +40,20 @@ class IpcObjects:
         self._known.add((remover, name))
         # A full disk must not fail the pod's call. The object is then only known to this process.
         with contextlib.suppress(OSError), open(f'{self._directory}/{_FILE}', 'ab', opener=_private) as file:
-            file.write(b'\n' + json.dumps([_scope(self._directory), remover, name]).encode())
+            file.write(self._lines([(remover, name)]))
+
+    def discard(self, remover: str, name: int | str) -> None:
+        """Forget an object that is gone. The file is rewritten once most of its lines are outdated."""
+        self._known.discard((remover, name))
+        self._outdated += 1
+        if self._outdated > max(len(self._known), _OUTDATED_MIN):
+            self._outdated = 0
+            with contextlib.suppress(OSError):  # as in `add`
+                host.replace_file(f'{self._directory}/{_FILE}', self._lines(self._known), mode=0o600, sync=False)
+
+    def _lines(self, objects: Iterable[IpcObject]) -> bytes:
+        scope = _scope(self._directory)
+        return b''.join(b'\n' + json.dumps([scope, remover, name]).encode() for remover, name in objects)
 
     def remove_all(self) -> None:
         _remove(self._directory, self._known)
@@ -64,7 +80,7 @@ def _remove(directory: str, objects: Iterable[IpcObject]) -> None:
     for remover, name in objects:
         with contextlib.suppress(OSError):  # the pod has removed it
             # The command is the third argument of semctl, and the second of the others.
-            system.call(remover, os.fsencode(name) if isinstance(name, str) else name, _IPC_RMID, _IPC_RMID)
+            system.call(remover, os.fsencode(name) if isinstance(name, str) else name, IPC_RMID, IPC_RMID)
     with contextlib.suppress(FileNotFoundError):
         os.unlink(f'{directory}/{_FILE}')
 

@@ -137,7 +137,7 @@ SCENARIOS = (
 )
 
 
-@pytest.mark.needs('root', 'namespaces')
+@pytest.mark.needs('root', 'userns')
 @pytest.mark.parametrize('scenario', SCENARIOS)
 def test_it_equals_process_1_of_a_namespace(inside, scenario):
     # The tracer has a namespace too, so that a call which it fails to translate cannot reach the machine's process 1.
