@@ -10,6 +10,7 @@ from typing import Generic
 from kcore.tracing import tracee
 from kcore.tracing.stops import Stops, T
 from kcore.tracing.system import status_field
+from kcore.tracing.thread import Errand
 
 _STOPPED = 0x7F
 _AT_FILTER = tracee.PTRACE_EVENT_SECCOMP << 16 | signal.SIGTRAP << 8 | _STOPPED
@@ -87,6 +88,8 @@ class Engine(Generic[T]):
         number = os.WSTOPSIG(status)
         event = status >> 16
         t = self.threads.get(tid)
+        if t and t.errand and event != tracee.PTRACE_EVENT_STOP:
+            t.errand.renew(t)
         if t is None:
             self.unannounced[tid] = status
         elif number == tracee.AT_CALL:
@@ -98,6 +101,9 @@ class Engine(Generic[T]):
         elif event == tracee.PTRACE_EVENT_STOP and number != signal.SIGTRAP:
             self.on_suspension(t)
             t.stay_stopped()
+        elif event == tracee.PTRACE_EVENT_STOP and t.errand and not t.steps:
+            self.on_resume(t, 0)
+            self.stops.at_errand(t, t.errand)
         else:  # a signal; or else an event, whose SIGTRAP is only meant for the tracer
             self.stops.go_on(t, self.on_resume(t, 0 if event else number))
 
@@ -127,6 +133,10 @@ class Engine(Generic[T]):
         except ProcessLookupError:  # the parent has been killed just now, and nothing would ever start the child
             kill(tid)
             raise
+        if parent.errand:  # a new process has inherited what the errand is to change, and needs its own
+            is_process = status_field(tid, b'Tgid') == tid
+            errand = Errand(parent.errand.steps_of) if is_process else parent.errand
+            errand.add(self.threads[tid])
         parent.run()
         if status is not None:
             self._changed(tid, status)

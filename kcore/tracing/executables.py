@@ -75,6 +75,10 @@ class AuxiliaryVector:
         self.keys = self._words[::2]
         self.values = self._words[1::2]
 
+    def __bytes__(self) -> bytes:
+        """The vector with the entry AT_NULL that ends it."""
+        return self._words.tobytes() + bytes(2 * WORD_BYTES)
+
     def store(self) -> None:
         """Write the changed `keys` and `values` back. Raises OSError."""
         self._t.write(self._address, self._words.tobytes())

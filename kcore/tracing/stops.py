@@ -29,7 +29,7 @@ from kcore.tracing.registers import (
     arguments_of,
     ptrace,
 )
-from kcore.tracing.thread import Thread
+from kcore.tracing.thread import Errand, Thread
 from kcore.tracing.tracee import PTRACE_CONT
 
 T = TypeVar('T', bound=Thread)
@@ -75,6 +75,8 @@ class Stops(Generic[T]):
 
     def at_filter(self, t: T) -> None:
         """Answer the call at which the filter has stopped a thread. This is the hot path."""
+        if t.errand:
+            t.errand.renew(t)
         if t.steps:  # the call of a step has no handler
             t.resume()
             return
@@ -132,17 +134,35 @@ class Stops(Generic[T]):
         t.registers[COUNTER] = t.returns_to - CALL_BYTES if is_about_to_repeat else t.returns_to
         t.store()
 
-    def go_on(self, t: T, signal: int) -> None:
-        """Let a thread run after a stop that is not at a call, and deliver a signal unless that is 0."""
+    def _leave_restoring(self, t: T) -> None:
         if t.returns_to:
             t.load()
             if t.registers[COUNTER] in self._restoring:  # the calls of a signal handler would overwrite the slot
                 self._restore(t)
             t.returns_to = 0
+
+    def go_on(self, t: T, signal: int) -> None:
+        """Let a thread run after a stop that is not at a call, and deliver a signal unless that is 0."""
+        self._leave_restoring(t)
         if t.steps:
             t.resume(signal)
         else:
             t.run(signal)
+
+    def at_errand(self, t: T, errand: Errand) -> None:
+        """Let an interrupted thread run the errand of its process, or wait for its end. It needs `free_call`."""
+        self._leave_restoring(t)
+        if errand.runner:
+            errand.waiting.append(t)
+            return
+        errand.runner = t
+        t.load()
+        t.steps = errand.steps_of(t)
+        first = next(t.steps, None)
+        if first:
+            self._inject(t, first)
+        else:
+            _end_errand(t, errand)
 
     def before_first_call(self, t: T, steps: Steps) -> None:
         """Give steps to a thread that has stopped at an exec. They inject calls and return AGAIN, or kill it.
@@ -222,8 +242,20 @@ def _own_call() -> Steps:
     return (yield PROCEED)
 
 
+def _end_errand(t: Thread, errand: Errand) -> None:
+    """Send a thread back to where it was interrupted."""
+    t.steps = None
+    errand.end()
+    t.store()
+    t.interrupt()  # if it was waiting in a call, the kernel repeats that only on its way from such a stop
+    t.run()
+
+
 def _finish(t: Thread, result: Result, last: Result) -> None:
     """Return from the thread's own call with a result. last: the result of the last step."""
+    if t.errand and t.errand.runner is t:
+        _end_errand(t, t.errand)
+        return
     t.steps = None
     t.set_arguments(t.arguments)
     if result in RESTARTS and last not in RESTARTS:

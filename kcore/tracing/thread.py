@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import errno
 import os
-from typing import Literal
+from collections.abc import Callable
+from typing import Any, Literal
 
 from kcore.tracing.answers import Steps
 from kcore.tracing.registers import ARGUMENTS
@@ -44,6 +45,35 @@ class Memory:
             os.close(self.fd)
 
 
+class Errand:
+    """Calls that a process makes for its tracer in the middle of its program, while all its other threads wait.
+
+    Each thread is interrupted, and the first one that stops outside a call makes the steps.
+    """
+
+    def __init__(self, steps_of: Callable[[Any], Steps]) -> None:
+        self.steps_of = steps_of
+        self.runner: Thread | None = None
+        self.waiting: list[Thread] = []
+        self._threads: list[Thread] = []
+
+    def add(self, t: Thread) -> None:
+        self._threads.append(t)
+        t.errand = self
+        t.interrupt()
+
+    def renew(self, t: Thread) -> None:
+        """Interrupt a thread again that has stopped for another reason, because any stop cancels an interruption."""
+        if t is not self.runner:
+            t.interrupt()
+
+    def end(self) -> None:
+        for t in self._threads:
+            t.errand = None
+        for t in self.waiting:
+            t.run()
+
+
 class Thread(Tracee):
     """A traced thread, and the call at which it has stopped. The methods for its memory raise OSError, as a call does.
 
@@ -65,6 +95,7 @@ class Thread(Tracee):
         self.used = 0
         """The bytes of the slot that this call has filled."""
         self._slot_bytes = slot_bytes
+        self.errand: Errand | None = None
 
         # Only `stops` uses the rest.
         self.steps: Steps | None = None
@@ -145,5 +176,7 @@ class Thread(Tracee):
         """Forget a call that will never return, because the thread has ended or runs another program."""
         if self.steps:
             self.steps.close()
+        if self.errand and self.errand.runner is self:
+            self.errand.end()
         self.steps = None
         self.returns_to = 0
