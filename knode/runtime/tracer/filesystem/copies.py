@@ -36,13 +36,15 @@ def copy(source: bytes, target: bytes, found: os.stat_result, *, content: bool) 
 
 
 def _copy_content(source: bytes, target: bytes, mode: int) -> None:
-    fd = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    fd = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, mode)
     try:
+        os.fchmod(fd, mode)  # an empty file may hold the place already
         if source:
             with open(source, 'rb', buffering=0) as original:
                 while os.sendfile(fd, original.fileno(), None, 1 << 30):
                     pass
     except OSError:
+        os.ftruncate(fd, 0)  # it may have a second name
         os.unlink(target)
         raise
     finally:

@@ -7,10 +7,11 @@ Source: the kernel's filesystems/overlayfs.rst.
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
-from collections.abc import Sequence
-from stat import S_IFDIR
+from collections.abc import Iterator, Sequence
+from stat import S_IFDIR, S_IFREG
 
 from kcore.tracing.system import NAME_MAX, failure
 from knode.node.linux import host
@@ -25,6 +26,8 @@ Programs such as MinIO recognise a volume by a device other than that of /. As i
 """
 _WHITEOUT = layers.WHITEOUT.encode()
 _OPAQUE = layers.OPAQUE.encode()
+_DRAFTS = b'/.wh..wh.drafts'
+"""A directory in the writable layer that the container does not see, and so cannot watch."""
 
 
 class Overlay(Tree):
@@ -48,6 +51,10 @@ class Overlay(Tree):
         }
         self._edited: set[Node] = set()
         """Directories of which the image's copy has other entries."""
+        self._watched: set[Node] = set()
+        self._placeholders: set[Node] = set()
+        """Files of the image for which the writable layer has an empty file. See `prepare_watch`."""
+        self._drafts = upper + _DRAFTS
         self.root = Node(self, None, b'', upper, S_IFDIR)
         self.root.layers = tuple(lower)
         os.makedirs(upper, 0o755, exist_ok=True)
@@ -136,8 +143,8 @@ class Overlay(Tree):
         elif node.shared:
             target = self.own(node.parent) + b'/' + node.name
             original = os.lstat(node.host)
-            with copies.same_times(node.parent.host):
-                copies.copy(node.host, target, original, content=content)
+            with self._unnoticed(node, target) as path:
+                copies.copy(node.host, path, original, content=content)
             copy = os.lstat(target)
             self._notes.forget(copy)
             self._notes.set(copy, self._notes.of(original))
@@ -152,6 +159,56 @@ class Overlay(Tree):
             node.shared = False
         return node.host
 
+    def prepare_watch(self, node: Node) -> None:
+        """Copy a file for inotify, whose events arise in the writable layer.
+
+        The entries of a directory have to be there too, or a copy would count as a new file and a removal as nothing.
+        Regular files may be large, so an empty file holds the place of each.
+        """
+        self.own(node)
+        if not node.layers or node in self._watched or self.shows_machine:
+            return
+        if not self._watched:
+            with copies.same_times(self.root.host):
+                os.mkdir(self._drafts)
+        with self._same_times(node):
+            for entry in self.children(node).values():
+                if entry.tree is not self or not entry.shared:
+                    continue
+                if entry.kind == S_IFREG:
+                    self._hold_place(entry)
+                else:
+                    self.own(entry)
+        self._watched.add(node)
+
+    def _hold_place(self, node: Node) -> None:
+        host.make_file(os.fsdecode(node.parent.host + b'/' + node.name), 0o600)
+        self._placeholders.add(node)
+
+    def _free_place(self, node: Node) -> None:
+        os.unlink(node.parent.host + b'/' + node.name)
+        self._placeholders.remove(node)
+
+    def _same_times(self, directory: Node) -> contextlib.AbstractContextManager[None]:
+        """Keep the times of a directory, unless a watch of its parent would report that they were set."""
+        return contextlib.nullcontext() if directory.parent in self._watched else copies.same_times(directory.host)
+
+    @contextlib.contextmanager
+    def _unnoticed(self, node: Node, target: bytes) -> Iterator[bytes]:
+        """Give the path at which the copy of a file can be written without an event for the container."""
+        if node not in self._placeholders:
+            with self._same_times(node.parent):
+                yield target
+            return
+        draft = self._drafts + b'/copy'
+        os.link(target, draft)  # inotify reports a write only to the directory through which the file was opened
+        try:
+            yield draft
+            self._placeholders.remove(node)
+        finally:
+            with contextlib.suppress(FileNotFoundError):  # a copy that fails removes its file
+                os.unlink(draft)
+
     def added(self, node: Node, found: os.stat_result) -> None:
         node.inode = self._notes.origins.get(key(found), key(found))[1]
         self.children(node.parent)[node.name] = node
@@ -160,18 +217,29 @@ class Overlay(Tree):
         if node.kind == S_IFDIR and self.has_entries(node):
             raise failure(errno.ENOTEMPTY)
         if node.shared:
-            os.utime(self.own(node.parent))
+            self._remove_shared(node)
             self.copied[node.host] = None
         else:
             super().remove(node)
         self.children(node.parent).pop(node.name, None)
         node.kind = 0
 
+    def _remove_shared(self, node: Node) -> None:
+        """Cause the events and the new times of the directory that the removal of a file would."""
+        if node not in self._placeholders and node.parent.parent in self._watched:
+            self._hold_place(node)  # see `_same_times`
+        if node in self._placeholders:
+            self._free_place(node)
+        else:
+            os.utime(self.own(node.parent))
+
     def check_move(self, source: Node, target: Node, *, exchange: bool) -> None:
         if source.layers or (exchange and target.layers):
             raise failure(errno.EXDEV)  # as overlayfs does; programs then copy the directory
         if target.kind == S_IFDIR and not exchange and self.has_entries(target):
             raise failure(errno.ENOTEMPTY)
+        if target in self._placeholders:
+            self.own(target)  # or it would be removed first, which a watch would report
 
     def moved(self, source: Node, target: Node, *, exchange: bool) -> None:
         directory = source.parent
@@ -194,6 +262,12 @@ class Overlay(Tree):
 
     def complete(self) -> None:
         """Give the writable layer the whiteouts and notes of a layer."""
+        for node in list(self._placeholders):
+            with copies.same_times(node.parent.host):
+                self._free_place(node)
+        if self._watched:
+            with copies.same_times(self.root.host):
+                os.rmdir(self._drafts)
         self._notes.save(os.fsdecode(self.root.host))
         pending = [self.root]
         for directory in pending:
