@@ -82,7 +82,14 @@ def _volume(mount: Spec) -> Mount:
         return Mount('/' + mount['sub_path'], target, read_only=True, layers=mount['layers'])
     source = mounts.open_beneath(mount['source'], mount['sub_path'], within=mount.get('within', ''))
     path = os.readlink(f'/proc/self/fd/{source}')
-    return Mount(path, target, mount['read_only'], notes=bool(mount.get('notes')), descriptor=source)
+    return Mount(
+        path,
+        target,
+        mount['read_only'],
+        notes=bool(mount.get('notes')),
+        descriptor=source,
+        no_exec=bool(mount.get('no_exec')),
+    )
 
 
 def _limit_files(view: cgroup_view.View) -> Iterator[Mount]:

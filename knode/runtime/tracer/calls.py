@@ -22,9 +22,11 @@ from knode.runtime.tracer.sockets.interfaces import IOCTLS
 from knode.runtime.tracer.sockets.known import RECENT_MAX
 from knode.runtime.tracer.sockets.unix import Unix
 
-NEWEST = 450
-"""The last call of Linux 6.1. A later one may take a path, so without a row it fails with ENOSYS."""
+NEWEST = 462
+"""The last call of Linux 6.12. A later one may take a path, so without a row it fails with ENOSYS."""
 
+_AF_NETLINK = 16
+_IF_AUDIT = if_among({0: [_AF_NETLINK], 2: [machine.NETLINK_AUDIT]})
 _CLONE_UNTRACED = 0x800000
 _FS_IOC_SETFLAGS = 0x40086602
 _FS_IOC_FSSETXATTR = 0x401C5820
@@ -39,7 +41,10 @@ _IF_STRICT = if_among({1: [inet.SOL_NETLINK], 2: [inet.NETLINK_GET_STRICT_CHK]})
 
 _REFUSED = 'It is refused.'
 _MISSING = 'It is missing.'
-_OPEN = 'A file of the image that is open for reading does not show later writes.'
+_OPEN = (
+    'When a file of the image is first written, its readers follow, but lose their locks and no longer share an offset.'
+)
+_WATCH = "In a stand-in, the first change of a machine's file shows as its creation, and its removal does not show."
 _OWNER = 'In a pod, each file seems to belong to the caller.'
 _DEVICE = 'A device file is refused.'
 _MODE = "On disk the owner keeps the rights to read and write, so a volume's 0400 is 0600 for the next pod."
@@ -63,13 +68,15 @@ _CHATTR = 'The requests of `chattr` fail with EOPNOTSUPP.'
 FILES = (
     Row('open', 2, None, opening.open_, _OPEN),
     Row('openat', 257, 56, opening.openat, _OPEN),
+    Row('openat2', 437, 437, opening.openat2, _OPEN),
     Row('creat', 85, None, opening.creat),
     Row('chdir', 80, 49, opening.chdir),
     Row('fchdir', 81, 50, opening.chdir),
+    Row('chroot', 161, 51, opening.chroot),
     Row('getcwd', 79, 17, opening.getcwd),
     Row('truncate', 76, 45, opening.truncate),
     Row('umask', 95, 166, opening.umask),
-    Row('inotify_add_watch', 254, 27, opening.inotify_add_watch),
+    Row('inotify_add_watch', 254, 27, opening.inotify_add_watch, _WATCH),
     Row('stat', 4, None, status.stat, _OWNER),
     Row('lstat', 6, None, status.lstat, _OWNER),
     Row('fstat', 5, 80, status.fstat, _OWNER),
@@ -100,6 +107,7 @@ FILES = (
     Row('chmod', 90, None, attributes.chmod, _MODE),
     Row('fchmod', 91, 52, attributes.chmod, _MODE),
     Row('fchmodat', 268, 53, attributes.fchmodat, _MODE),
+    Row('fchmodat2', 452, 452, None, _MISSING),
     Row('chown', 92, None, attributes.chown, _CHOWN),
     Row('lchown', 94, None, attributes.chown, _CHOWN),
     Row('fchown', 93, 55, attributes.chown, _CHOWN),
@@ -120,7 +128,6 @@ FILES = (
     Row('removexattr', 197, 14, attributes.removexattr),
     Row('lremovexattr', 198, 15, attributes.removexattr),
     Row('fremovexattr', 199, 16, attributes.removexattr),
-    Row('chroot', 161, 51, machine.chroot, 'Any directory but `/` is refused.'),
     Row('mount', 165, 40, machine.refuse, _REFUSED),
     Row('umount2', 166, 39, machine.refuse, _REFUSED),
     Row('pivot_root', 155, 41, machine.refuse, _REFUSED),
@@ -130,7 +137,6 @@ FILES = (
     Row('fanotify_init', 300, 262, machine.refuse, _REFUSED),
     Row('fanotify_mark', 301, 263, machine.refuse, _REFUSED),
     Row('open_by_handle_at', 304, 265, machine.refuse, _REFUSED),
-    Row('openat2', 437, 437, None, _MISSING),
     Row('name_to_handle_at', 303, 264, None, _MISSING),
     Row('io_uring_setup', 425, 425, None, _MISSING),
     Row('io_uring_enter', 426, 426, None, _MISSING),
@@ -142,6 +148,8 @@ FILES = (
     Row('fsmount', 432, 432, None, _MISSING),
     Row('fspick', 433, 433, None, _MISSING),
     Row('mount_setattr', 442, 442, None, _MISSING),
+    Row('statmount', 457, 457, None, _MISSING),
+    Row('listmount', 458, 458, None, _MISSING),
     Row('landlock_create_ruleset', 444, 444, None, _MISSING),
 )
 PROCESSES = (
@@ -223,6 +231,7 @@ PROCESSES = (
     Row('msgrcv', 70, 188, Ipc.use, of=Ipc),
     Row('mq_open', 240, 180, Ipc.queue, "Each user of the pod has the rights of a queue's owner.", of=Ipc),
     Row('mq_unlink', 241, 181, Ipc.queue, of=Ipc),
+    Row('socket', 41, 198, machine.audit_socket, 'There is no audit log.', stops=_IF_AUDIT),
     Row('uname', 63, 160, machine.uname),
     Row('setns', 308, 268, machine.refuse, _REFUSED),
     Row('ptrace', 101, 117, machine.refuse, _REFUSED),

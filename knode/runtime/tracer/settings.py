@@ -19,6 +19,7 @@ class Mount(NamedTuple):
     descriptor: int = -1
     """A descriptor of `source` in the container's first process. The mount stays with that file, whatever its name
     becomes. Without one it follows the path, which is only for files that no container can rename."""
+    no_exec: bool = False
 
 
 class Settings(NamedTuple):

@@ -156,6 +156,8 @@ class PodThread(thread.Thread):
         """Whether job control has stopped it."""
         self.listings: dict[tuple[int, int], list[tuple[int, bytes, int, int]]] = {}
         """The entries of the directories that it has partly read, by descriptor and offset."""
+        self.last_opened: Node | None = None
+        """The file of the image that it has opened last. The kernel may not have made that call yet."""
         self.launch: Launch | None = None
         """Its latest exec. This keeps the files open that the launcher has yet to map."""
 

@@ -18,9 +18,7 @@
 - {row: A traced pod's `emptyDir` in memory, pods: tracing, scenario: an emptyDir (in memory|at /dev/shm), key: ', (dd|df) '}
 - {row: A traced pod's `sysctls`, pods: tracing, scenario: a safe sysctl$|a low port, key: ^inside}
 - {row: A traced pod has the machine's process ids, pods: tracing, scenario: the kernel's files|the program is process 1}
-- {open: '`chroot` succeeds without SYS_CHROOT', pods: tracing, key: chroot / true, here: ^exit 0}
 - {open: '`chown` succeeds on a read-only mount', pods: tracing, there: 'chown: .*Read-only', here: ^exit 0}
-- {open: a mount point inside a volume is not created in the volume, pods: tracing, key: stat -c %F /again/a}
 
 # Simulated pods. This one has runAsNonRoot, and an image of root.
 - {row: A simulated container starts unless, pods: simulated, scenario: ^seed 29$}

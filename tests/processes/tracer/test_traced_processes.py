@@ -9,7 +9,9 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
+import sys
 import threading
 from pathlib import Path
 
@@ -50,6 +52,20 @@ def test_a_dynamic_program_gets_the_loader_of_the_image(tmp_path, layer):
     assert 'not found' in traced(tmp_path, [tmp_path / 'program', layer], run)
     out = traced(tmp_path, [tmp_path / 'program', tmp_path / 'libraries', layer], run)
     assert out == 'cat\n/cat\0/proc/self/comm\0/proc/self/cmdline\0'
+
+
+def test_the_kernels_copies_of_the_auxiliary_vector_describe_the_program(tmp_path):
+    """Rust's coreutils choose their command by the AT_EXECFN (31) of these copies."""
+    script = """if True:
+        import ctypes, struct
+        copies = [open('/proc/self/auxv', 'rb').read()]
+        buffer = ctypes.create_string_buffer(1024)
+        if ctypes.CDLL(None).prctl(0x41555856, buffer, 1024, 0, 0) > 0:  # PR_GET_AUXV, since Linux 6.4
+            copies.append(buffer.raw)
+        print(*{ctypes.string_at(dict(struct.iter_unpack('2Q', copy))[31]).decode() for copy in copies})
+    """
+    out = traced(tmp_path, [], lambda: subprocess.check_output([sys.executable, '-Sc', script], text=True))
+    assert out.split() == [sys.executable]
 
 
 def test_a_script_may_be_the_interpreter_of_a_script_with_many_arguments(inside):
@@ -135,9 +151,13 @@ def test_a_process_that_clears_its_dumpable_flag_keeps_its_files(inside):
     assert inside(run) == ['group', 'passwd']
 
 
+def test_root_finds_no_audit_log_that_would_refuse_the_records_of_sshd(inside):
+    assert inside(lambda: error_of(socket.socket, socket.AF_NETLINK, socket.SOCK_RAW, 9)) == 'EPROTONOSUPPORT'
+
+
 def test_calls_that_would_pass_the_tracer_are_missing(inside):
     def run():
-        numbers = (NUMBERS['openat2'], NUMBERS['io_uring_setup'], 452)  # the last is fchmodat2
+        numbers = (NUMBERS['io_uring_setup'], 469)  # the last is file_setattr
         return {(system.syscall(number, -1, None, None, None), ctypes.get_errno()) for number in numbers}
 
     assert inside(run) == {(-1, errno.ENOSYS)}
@@ -154,9 +174,9 @@ def test_an_exec_shares_the_files_and_ends_with_the_first_process(tmp_path, laye
     with contextlib.closing(Tracer(tmp_path)) as tracer:
         first = start(tracer, 'main', Settings([layer], tmp_path / 'upper'), wait)
         os.read(ready, 1)
-        out = start(tracer, 'main', None, lambda: shell('chroot /tmp; chroot /tmp; chroot / cat /tmp/note')).result()
+        out = start(tracer, 'main', None, lambda: shell('hostname a; hostname b; cat /tmp/note')).result()
         assert out.endswith('Operation not permitted\nshared')
-        assert tracer.read_reports() == [('main', 'chroot')]
+        assert tracer.read_reports() == [('main', 'sethostname')]
         second = start(tracer, 'main', None, wait)
         os.read(ready, 1)
         os.kill(first.pid, signal.SIGKILL)

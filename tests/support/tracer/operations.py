@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import random
 import stat
+import struct
 
 from kcore.tracing import system
 
@@ -14,6 +16,8 @@ MOUNTS = ('volume', 'sealed')
 MODES = (0o777, 0o777, 0o755, 0o555, 0o111, 0o771, 0o2777)
 """All let everyone search a directory, which the tracer does not check."""
 FLAGS = (os.O_CREAT, os.O_CREAT | os.O_EXCL, os.O_CREAT | os.O_TRUNC, os.O_APPEND, os.O_NOFOLLOW, os.O_TRUNC)
+RESTRICTIONS = (0, 4, 8, 8, 9, 16, 16, 17, 24, 64)
+"""Sums of RESOLVE_NO_XDEV (1), NO_SYMLINKS (4), BENEATH (8) and IN_ROOT (16). The last two are invalid."""
 
 
 def listed(directory):
@@ -89,6 +93,19 @@ class Operations:
 
     def do_read(self, path, at):
         return read(path, at)
+
+    def do_openat2(self, path, at):
+        pick = self._random.choice
+        flags = pick((os.O_RDONLY, os.O_PATH, os.O_PATH | os.O_NOFOLLOW, os.O_WRONLY | pick(FLAGS)))
+        how = struct.pack('3Q', flags, self._mode & 0o777 if flags & os.O_CREAT else 0, pick(RESTRICTIONS))
+        path = pick((path, path.lstrip('/'), f'../{path}'))
+        while True:
+            with contextlib.suppress(BlockingIOError):  # a rename anywhere on the machine makes the kernel give up
+                fd = system.call('openat2', at, path.encode(), how, len(how))
+                break
+        found = os.fstat(fd)
+        os.close(fd)
+        return described(found)
 
     def do_stat(self, path, at):
         return described(os.stat(path, dir_fd=at, follow_symlinks=self._random.random() < 0.5))

@@ -5,6 +5,7 @@ Source: OCI runtime-spec config-linux.md (default file systems and devices).
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import gc
 import os
@@ -13,6 +14,7 @@ from stat import S_IFDIR, S_IFLNK
 
 from kcore.tracing.system import KIND, failure
 from knode.node.linux.dev import LINKS, USUAL
+from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.files.generated import INTERFACES, Generated
 from knode.runtime.tracer.files.procfs import Proc
 from knode.runtime.tracer.filesystem.anchors import WAYPOINT, Source
@@ -35,7 +37,7 @@ class Mounting:
         self._t = t
         self._container = t.container
         self._count = 0
-        self._read_only_volumes: set[Tree] = set()
+        self._volumes: set[Tree] = set()
 
     def run(self) -> None:
         """Give the container its view. Raises OSError with a text for people."""
@@ -78,8 +80,10 @@ class Mounting:
         if is_volume:
             self._check_mount_point(target)
         self._attach(source, target)
-        if is_volume and mount.read_only:
-            self._read_only_volumes.add(source.tree)
+        if is_volume:
+            self._volumes.add(source.tree)
+        if mount.no_exec:
+            self._view.without_programs.add(source.tree)
 
     def _check_mount_point(self, path: bytes) -> None:
         """Raise OSError if runc would have to create `path` in a read-only volume. The tracer could do without it."""
@@ -89,7 +93,7 @@ class Mounting:
                 break
             except FileNotFoundError:  # more than the last name is missing
                 path = os.path.dirname(path)
-        if not node.kind and node.tree in self._read_only_volumes:
+        if not node.kind and node.tree in self._volumes and node.tree.read_only:
             raise failure(errno.EROFS)
 
     def _new_directory(self) -> bytes:
@@ -104,7 +108,7 @@ class Mounting:
             if name != 'ptmx':
                 os.symlink(target, f'{dev}/{name}')
         yield Mount(dev, '/dev')
-        yield Mount(os.fsdecode(self._container.pod.directory + b'/shm'), '/dev/shm')  # noqa: S108
+        yield Mount(os.fsdecode(self._container.pod.directory + b'/shm'), '/dev/shm', no_exec=True)  # noqa: S108
         for path in ('/sys', *(f'/dev/{name}' for name in (*USUAL, 'pts', 'ptmx'))):
             if os.path.exists(path):
                 yield Mount(path, path, read_only=os.path.isdir(path))
@@ -146,10 +150,22 @@ class Mounting:
             raise OSError(errno.EINVAL, 'it is the root of the container')
         if covered.kind and (covered.kind == S_IFDIR) != (mount.kind == S_IFDIR):
             raise OSError(errno.ENOTDIR, 'not a directory: a file and a directory cannot cover each other')
+        if not covered.kind and covered.tree in self._volumes and not covered.tree.read_only:
+            self._make_mount_point(covered, mount.kind)
         mount.parent = covered.parent
         mount.name = covered.name
         _pin(mount)
         self._view.add_mount(mount)
+
+    def _make_mount_point(self, node: Node, kind: int) -> None:
+        """Create an empty directory or file in a volume, as runc does. The other users of the volume see it."""
+        # Another pod may be quicker. And a hostPath may be closed to the agent's user, but would not be to runc.
+        with contextlib.suppress(FileExistsError, PermissionError):
+            if kind == S_IFDIR:
+                os.mkdir(node.host, 0o755)
+            else:
+                os.close(os.open(node.host, os.O_CREAT | os.O_EXCL, 0o644))
+            rights.created(self._t, node, 0o755 if kind == S_IFDIR else 0o644)
 
     def _place(self, path: bytes) -> Node:
         """Resolve a path, and make up the directories that are missing on the way."""

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import errno
+import mmap
 import os
+import struct
 from stat import S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG
 
 from kcore import linux
 from kcore.tracing.answers import AGAIN, PROCEED, Answer, Injected, Steps, WithPath
-from kcore.tracing.system import AT_FDCWD
+from kcore.tracing.system import AT_FDCWD, failure
 from knode.node.linux import host
-from knode.runtime.tracer.files import rights
+from knode.runtime.tracer.files import readers, rights
+from knode.runtime.tracer.filesystem import restricted
 from knode.runtime.tracer.filesystem.layers import disk_mode
 from knode.runtime.tracer.filesystem.nodes import Nameless, Node
+from knode.runtime.tracer.filesystem.overlay import Overlay
 from knode.runtime.tracer.threads import PodThread
 
 _O_PATH = 0o10000000
@@ -21,6 +25,13 @@ _NEW = os.O_CREAT | os.O_EXCL
 _CHANGING = os.O_ACCMODE | os.O_CREAT | os.O_TRUNC
 _RIGHTS = (os.R_OK, os.W_OK, os.R_OK | os.W_OK, os.R_OK | os.W_OK)
 """The rights that each value of O_ACCMODE needs."""
+_ALL_FLAGS = 0o37777703
+"""The flags of open(2), which are the kernel's VALID_OPEN_FLAGS."""
+_PATH_FLAGS = _O_PATH | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC
+"""The flags that count together with O_PATH."""
+_HOW = struct.Struct('3Q')
+"""struct open_how: the flags, the mode, and the restrictions of the lookup."""
+_CAP_SYS_CHROOT = 1 << 18
 _IN_DONT_FOLLOW = 0x2000000
 
 
@@ -38,16 +49,44 @@ def creat(t: PodThread) -> Answer:
     return _open(t, 0, os.O_CREAT | os.O_WRONLY | os.O_TRUNC, t.arguments[1])
 
 
-def _open(t: PodThread, at: int, flags: int, mode: int) -> Answer:
+def openat2(t: PodThread) -> Answer:
+    """Unlike the older calls, this one refuses flags that are unknown or have no effect. Source: openat2(2)."""
+    flags, mode, resolve = _read_how(t)
+    allowed_flags = _PATH_FLAGS if flags & _O_PATH else _ALL_FLAGS
+    allowed_mode = 0o7777 if flags & (os.O_CREAT | _O_TMPFILE) else 0
+    if flags & ~allowed_flags or mode & ~allowed_mode or resolve & ~restricted.ALL:
+        return -errno.EINVAL
+    if resolve & restricted.SCOPED == restricted.SCOPED:
+        return -errno.EINVAL
+    if resolve & restricted.RESOLVE_CACHED and flags & (os.O_CREAT | os.O_TRUNC | _O_TMPFILE):
+        return -errno.EAGAIN
+    return _open(t, 1, flags, mode, resolve)
+
+
+def _read_how(t: PodThread) -> tuple[int, ...]:
+    """Read struct open_how. A newer program may pass a longer one, if the further fields are 0."""
+    _, _, address, size, _, _ = t.arguments
+    if 0 <= size < _HOW.size:
+        raise failure(errno.EINVAL)
+    if not 0 <= size <= mmap.PAGESIZE:
+        raise failure(errno.E2BIG)
+    how = t.read(address, size)
+    if any(how[_HOW.size :]):
+        raise failure(errno.E2BIG)
+    return _HOW.unpack_from(how)
+
+
+def _open(t: PodThread, at: int, flags: int, mode: int, resolve: int = 0) -> Answer:
+    view = restricted.RestrictedView(t.view, resolve) if resolve else t.view
     if flags & _O_PATH:  # the kernel then ignores the flags that would change the file
-        flags &= _O_PATH | os.O_NOFOLLOW
+        flags &= _PATH_FLAGS
     path = t.text(at)
     if flags & os.O_CREAT and path.endswith(b'/') and os.path.basename(path.rstrip(b'/')) not in {b'', b'.', b'..'}:
-        t.view.find(t, t.directory(at), path.rstrip(b'/'), False)  # an error on the way there comes first
+        view.find(t, t.directory(at), path.rstrip(b'/'), False)  # an error on the way there comes first
         return -errno.EISDIR
-    node = t.view.find(t, t.directory(at), path, not (flags & os.O_NOFOLLOW or flags & _NEW == _NEW))
+    node = view.find(t, t.directory(at), path, not (flags & os.O_NOFOLLOW or flags & _NEW == _NEW))
     if flags & os.O_NOFOLLOW and node.anchor and node.kind != S_IFDIR:
-        t.change(at + 1, t.arguments[at + 1] & ~os.O_NOFOLLOW)  # a removed source is reached by a link of /proc
+        flags &= ~os.O_NOFOLLOW  # a removed source is reached by a link of /proc
     if flags & _CHANGING:
         return _open_to_change(t, at, node, flags, mode & 0o7777 & ~t.process.umask)
     if not node.kind:
@@ -56,11 +95,26 @@ def _open(t: PodThread, at: int, flags: int, mode: int) -> Answer:
         t.view.remember(node)
     if not flags & _O_PATH:
         rights.check(t, node, os.R_OK)
-        content = None if node.shared else node.tree.content(t, node)
-        if content is not None:
-            return _open_text(t, at, content)
+        if node.shared:
+            t.view.read_in_image[node] = node.host
+            t.last_opened = node
+        elif (content := node.tree.content(t, node)) is not None:
+            return _open_text(t, content, flags)
     # A pipe of the image is copied even for reading, or it would connect all pods of that image.
-    return WithPath(at, node.tree.own(node) if node.kind == S_IFIFO else node.host)
+    return _proceed(t, at, node.tree.own(node) if node.kind == S_IFIFO else node.host, flags)
+
+
+def _proceed(t: PodThread, at: int, path: bytes, flags: int, mode: int = 0) -> Answer:
+    """Let the kernel open a path of the machine, by the thread's own call if that is possible."""
+    if t.call == 'openat2':  # its restrictions do not fit that path, and the machine may lack the call
+        return _inject(t, path, flags, mode)
+    if flags != t.arguments[at + 1] and t.call != 'creat':
+        t.change(at + 1, flags)
+    return WithPath(at, path)
+
+
+def _inject(t: PodThread, path: bytes, flags: int, mode: int = 0) -> Steps:
+    return (yield Injected('openat', AT_FDCWD, t.put(path + b'\0'), flags, mode))
 
 
 def _open_to_change(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
@@ -71,15 +125,16 @@ def _open_to_change(t: PodThread, at: int, node: Node, flags: int, mode: int) ->
     if flags & os.O_DIRECTORY and node.kind != S_IFDIR:
         return -errno.ENOTDIR
     if flags & _O_TMPFILE:
-        return _open_unnamed(t, at, node, mode)
+        return _open_unnamed(t, node, flags, mode)
     if node.kind in {S_IFDIR, S_IFLNK}:
         return -errno.EISDIR if node.kind == S_IFDIR else -errno.ELOOP
     wanted = _RIGHTS[flags & os.O_ACCMODE] | (os.W_OK if flags & os.O_TRUNC else 0)
     rights.check(t, node, wanted)
     node.tree.own(node, content=not flags & os.O_TRUNC)
+    readers.follow_copy(t, node)
     if flags & os.O_CREAT and node.tree.remembers:
         return _open_created(t, node, flags)
-    return WithPath(at, node.host)
+    return _proceed(t, at, node.host, flags, mode)
 
 
 def _create(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
@@ -88,7 +143,7 @@ def _create(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
         return -errno.EINVAL
     rights.check_entry(t, node)
     if not (node.tree.remembers or t.container.owners) and disk_mode(mode) == mode:
-        return WithPath(at, node.host)
+        return _proceed(t, at, node.host, flags, mode)
     try:
         fd = os.open(node.tree.own(node), _NEW, disk_mode(mode))
     except FileExistsError:
@@ -100,37 +155,32 @@ def _create(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
         rights.created(t, node, mode, found)
         flags &= ~os.O_TRUNC  # ext4 writes a file out when it is closed after a truncation
         if flags & os.O_EXCL:
-            t.change(at + 1, flags & ~_NEW)
-            return WithPath(at, node.host)
+            return _proceed(t, at, node.host, flags & ~_NEW)
     return _open_created(t, node, flags)
 
 
 def _open_created(t: PodThread, node: Node, flags: int) -> Steps:
     """Open a file without letting the kernel create it, since another thread may remove it meanwhile."""
     path = node.host
-    result = yield Injected('openat', AT_FDCWD, t.put(path + b'\0'), flags & ~_NEW)
+    result = yield from _inject(t, path, flags & ~_NEW)
     gone = not node.kind or node.host != path or not node.tree.remembers
     return AGAIN if result == -errno.ENOENT and gone else result
 
 
-def _open_unnamed(t: PodThread, at: int, directory: Node, mode: int) -> Steps:
+def _open_unnamed(t: PodThread, directory: Node, flags: int, mode: int) -> Steps:
     rights.check(t, directory, os.W_OK | os.X_OK)
-    t.change_text(at, directory.tree.own(directory))
-    t.change(at + 2, disk_mode(mode))
-    fd = yield PROCEED
+    fd = yield from _inject(t, directory.tree.own(directory), flags, disk_mode(mode))
     if fd >= 0:
         rights.note_new(t, directory, os.stat(f'/proc/{t.tid}/fd/{fd}'), mode)
     return fd
 
 
-def _open_text(t: PodThread, at: int, content: bytes) -> Steps:
+def _open_text(t: PodThread, content: bytes, flags: int) -> Steps:
     """Open a file that the tracer makes up, such as /proc/mounts."""
     with open(linux.memory_file('proc'), 'wb', buffering=0) as file:
         host.write_all(file.fileno(), content)
         held = t.container.pod.lender.lend(os.dup(file.fileno()))
-    t.change_text(at, held.path)
-    t.change(at + 1, t.arguments[at + 1] & ~os.O_NOFOLLOW)  # that path is a link
-    return (yield from held.during_call())
+    return (yield from _inject(t, held.path, flags & ~os.O_NOFOLLOW))  # that path is a link
 
 
 def chdir(t: PodThread) -> Steps:
@@ -146,11 +196,26 @@ def chdir(t: PodThread) -> Steps:
     return result
 
 
+def chroot(t: PodThread) -> Answer:
+    """Give the process a view with another root. The kernel sees nothing of it. Source: chroot(2)."""
+    node = t.existing(0)
+    if node.kind != S_IFDIR:
+        return -errno.ENOTDIR
+    rights.check(t, node, os.X_OK)
+    if not t.user.effective & _CAP_SYS_CHROOT:
+        return -errno.EPERM
+    view = t.view.with_root(node)
+    for other in t.container.pod.threads.values():
+        if other.process is t.process:
+            other.view = view
+    return 0
+
+
 def getcwd(t: PodThread) -> Answer:
     node = t.view.opened(t, AT_FDCWD)
     if isinstance(node.tree, Nameless):
         return -errno.ENOENT
-    path = node.path + b'\0'
+    path = t.view.path_of(node, outside=b'(unreachable)') + b'\0'
     if 0 <= t.arguments[1] < len(path):
         return -errno.ERANGE
     t.write(t.arguments[0], path)
@@ -162,6 +227,7 @@ def truncate(t: PodThread) -> Answer:
     if node.kind == S_IFREG:
         rights.check(t, node, os.W_OK)
         node.tree.own(node, content=bool(t.arguments[1]))
+        readers.follow_copy(t, node)
     return WithPath(0, node.host)
 
 
@@ -170,7 +236,10 @@ def inotify_add_watch(t: PodThread) -> Answer:
     node = t.view.find(t, AT_FDCWD, t.text(1), not t.arguments[2] & _IN_DONT_FOLLOW)
     if not node.kind:
         return -errno.ENOENT
-    return WithPath(1, node.tree.own(node))
+    rights.check(t, node, os.R_OK)
+    if isinstance(node.tree, Overlay):
+        node.tree.prepare_watch(node)
+    return WithPath(1, node.host)
 
 
 def umask(t: PodThread) -> Answer:

@@ -75,7 +75,7 @@ class Proc(Tree):
         if not name:
             return node.link or os.readlink(node.host)
         if owner and name == b'root':
-            return owner.view.root
+            return owner.view.current_root()
         if owner and name == b'exe':
             program = owner.process.program
             if not program:
@@ -89,7 +89,7 @@ class Proc(Tree):
         target = self.follow(t, node)
         if not isinstance(target, Node):
             return target
-        return t.view.shown(target.name) if isinstance(target.tree, Nameless) else target.path
+        return t.view.shown(target.name) if isinstance(target.tree, Nameless) else t.view.path_of(target)
 
     def content(self, t: Caller, node: Node) -> bytes | None:
         t = self._threads[t.tid]
@@ -149,6 +149,7 @@ def _mounts(t: PodThread) -> bytes:
 
 _TEXTS: dict[bytes, Callable[[PodThread], bytes]] = {
     b'maps': _maps,
+    b'auxv': lambda t: t.process.program.vector if t.process.program else b'',
     b'mountinfo': _mountinfo,
     b'mounts': _mounts,
 }

@@ -162,7 +162,8 @@ def _readlink(t: PodThread, at: int) -> Answer:
         return -errno.EINVAL
     path = t.text(at)
     program = t.process.program
-    if path == b'/proc/self/exe' and program and program.node.shared:  # a static glibc asks at every start
+    if path == b'/proc/self/exe' and program and program.node.shared and t.view is t.container.view:
+        # A static glibc asks at every start.
         target = program.node.path[:capacity]
     else:
         node = t.view.find(t, t.directory(at), path, False) if path else t.view.opened(t, t.directory(at))

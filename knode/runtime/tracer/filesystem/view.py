@@ -5,13 +5,14 @@ Source: path_resolution(7).
 
 from __future__ import annotations
 
+import copy
 import errno
 import os
 from stat import S_IFDIR, S_IFLNK, S_IFREG
 
 from kcore.tracing.system import AT_FDCWD, KIND, failure
 from knode.runtime.tracer.filesystem.anchors import WAYPOINT, Source
-from knode.runtime.tracer.filesystem.nodes import Caller, Nameless, Node
+from knode.runtime.tracer.filesystem.nodes import Caller, Nameless, Node, Tree
 from knode.runtime.tracer.filesystem.overlay import Overlay
 
 LINKS_MAX = 40
@@ -26,12 +27,45 @@ class View:
 
     def __init__(self, root: Node) -> None:
         self.root = root
+        """Where absolute paths begin. After a chroot it is not the container's root."""
         self.mounts: list[Node] = []
         self.overlays: list[Overlay] = []
+        self.without_programs: set[Tree] = set()
+        """The mounts that have the option noexec."""
+        self.read_in_image: dict[Node, bytes] = {}
+        """The files that were opened for reading while they lay in the image, with the paths that they had there."""
         self._made_up: list[Node] = []
         self._sources: dict[bytes, Node] = {}
         """The mount for each directory of the machine that is one's source or layer."""
         self._recent: dict[bytes, Node] = {}
+
+    def with_root(self, directory: Node) -> View:
+        """The view after a chroot. It shares all but the root with this one. Raises OSError."""
+        view = copy.copy(self)
+        view.root = directory
+        if not (directory.tree.remembers or directory.is_mount):  # others can rename it, and the root stays with it
+            view.root = copy.copy(directory)
+            view.root.anchor = Source(os.open(directory.host, os.O_PATH), self.source_moved)
+        return view
+
+    def current_root(self) -> Node:
+        """The root, with the path that it has on the machine now."""
+        if self.root.anchor:
+            self.root.anchor.update(self.root)
+        return self.root
+
+    def _is_root(self, node: Node) -> bool:
+        return node.tree is self.root.tree and node.host == self.current_root().host
+
+    def path_of(self, node: Node, *, outside: bytes = b'') -> bytes:
+        """The absolute path of a file. outside: what precedes the path if the file is not below the root."""
+        path = b''
+        while not self._is_root(node):
+            if node.parent is node:
+                return outside + (path or b'/')
+            path = b'/' + node.name + path
+            node = node.parent
+        return path or b'/'
 
     def add_mount(self, mount: Node) -> None:
         self.mounts.append(mount)
@@ -71,7 +105,7 @@ class View:
                 raise failure(errno.ENOTDIR if node.kind else errno.ENOENT)
             found = node.children and node.children.get(name)
             if not found or (found.anchor and not found.anchor.update(found)):
-                if not name or name == b'.':
+                if not name or name == b'.' or (name == b'..' and self._is_root(node)):
                     continue
                 found = _parent(node) if name == b'..' else node.tree.child(t, node, name)
             if found.kind != S_IFLNK or not (follow or names):
@@ -86,7 +120,7 @@ class View:
             else:
                 names += target.split(b'/')[::-1]
                 if target.startswith(b'/'):
-                    node = self.root
+                    node = self.current_root()
         return node
 
     def find(self, t: Caller, directory: int, path: bytes, follow: bool) -> Node:
@@ -94,7 +128,7 @@ class View:
         if not path:
             raise failure(errno.ENOENT)
         if path[0] == _SLASH:
-            return self.walk(t, self.root, path[1:], follow)
+            return self.walk(t, self.current_root(), path[1:], follow)
         return self.walk(t, self.opened(t, directory), path, follow)
 
     def opened(self, t: Caller, fd: int) -> Node:
@@ -163,7 +197,13 @@ class View:
     def shown(self, host: bytes) -> bytes:
         """A path of the machine as the container would write it, whether or not the file exists."""
         mount, rest = self._split(host)
-        return (mount.path.rstrip(b'/') + rest or b'/') if mount else host
+        return _below(mount.path.rstrip(b'/') + rest, self.root.path) if mount else host
+
+
+def _below(path: bytes, root: bytes) -> bytes:
+    """A path of the container, as a process with this root sees it."""
+    is_below = (path + b'/').startswith(root + b'/')
+    return (path.removeprefix(root) if is_below else path) or b'/'
 
 
 def _mount_of(node: Node) -> Node:

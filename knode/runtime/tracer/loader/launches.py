@@ -16,6 +16,8 @@ class Program(NamedTuple):
     node: Node
     held: Held | None
     """The open file, if it could be removed while it runs."""
+    vector: bytes = b''
+    """The auxiliary vector that it got. The kernel's own copy describes the launcher."""
 
 
 class Launch(NamedTuple):

@@ -12,6 +12,7 @@ from kcore.tracing.answers import PROCEED, Answer
 from kcore.tracing.system import failure
 from knode.node.linux import credentials, host
 from knode.node.linux.credentials import UNCHANGED
+from knode.runtime.tracer.processes import programs
 from knode.runtime.tracer.threads import Handler, PodThread
 from knode.runtime.tracer.user import ALL, CAP_SETGID, CAP_SETPCAP, CAPABILITIES_V3, KEEP_CAPABILITIES, User
 
@@ -151,6 +152,7 @@ OPTIONS: dict[int, Handler] = {
     _PR_GET_NO_NEW_PRIVS: lambda t: int(t.user.no_new_privileges),
     host.PR_SET_NO_NEW_PRIVS: lambda t: _become(t, t.user._replace(no_new_privileges=True)),
     _PR_CAP_AMBIENT: _ambient,
+    programs.PR_GET_AUXV: programs.get_vector,
 }
 """The options of prctl that stop."""
 

@@ -10,6 +10,9 @@ from kcore.tracing.answers import PROCEED, Answer
 from kcore.tracing.system import UTS_FIELD_BYTES
 from knode.runtime.tracer.threads import PodThread
 
+NETLINK_AUDIT = 9
+_CAP_AUDIT_WRITE = 1 << 29
+
 
 def refuse(t: PodThread) -> Answer:
     """Fail as for a user without the capability, and let the pod get an event."""
@@ -17,9 +20,12 @@ def refuse(t: PodThread) -> Answer:
     return -errno.EPERM
 
 
-def chroot(t: PodThread) -> Answer:
-    """Only the present root is allowed. Entry points change their user by `chroot --userspec=USER /`."""
-    return 0 if t.existing(0) is t.view.root else refuse(t)
+def audit_socket(t: PodThread) -> Answer:
+    """Show a kernel without an audit log to a thread that believes it may write there.
+
+    The real kernel would refuse its records, and sshd then drops each login that has a terminal.
+    """
+    return -errno.EPROTONOSUPPORT if t.user.effective & _CAP_AUDIT_WRITE else PROCEED
 
 
 def uname(t: PodThread) -> Answer:

@@ -12,7 +12,7 @@ import os
 import stat
 import struct
 
-from kcore.tracing.answers import Answer, WithPath
+from kcore.tracing.answers import PROCEED, Answer, Steps, WithPath
 from kcore.tracing.executables import AuxiliaryVector, read_pointers
 from kcore.tracing.registers import STACK
 from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, PATH_MAX, failure
@@ -25,6 +25,7 @@ from knode.runtime.tracer.threads import PodMemory, PodThread
 from knode.runtime.tracer.user import User
 
 _SCRIPTS_MAX = 5
+PR_GET_AUXV = 0x41555856
 _PR_SET_NAME = 15
 _PROT_GROWSDOWN = 0x1000000
 _EXECUTABLE_STACK = mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC | _PROT_GROWSDOWN
@@ -51,7 +52,7 @@ _after_exec = functools.lru_cache(16)(User.after_exec)
 
 
 def _read(t: PodThread, node: Node, base: int) -> tuple[Program, Script | Binary]:
-    if node.kind != stat.S_IFREG:
+    if node.kind != stat.S_IFREG or node.tree in t.view.without_programs:
         raise failure({0: errno.ENOENT, stat.S_IFLNK: errno.ELOOP}.get(node.kind, errno.EACCES))
     rights.check(t, node, os.X_OK)
     if node.shared and not node.tree.shows_machine:
@@ -119,9 +120,9 @@ def executed(t: PodThread) -> None:
     t.memory = PodMemory()
     t.user = launch.user
     t.process.dumpable = 1
-    t.process.program, binary = launch.files[0]
+    program, binary = launch.files[0]
     # The root stays writable until the first exec, because the shim creates the working directory in it.
-    t.view.root.tree.read_only = t.container.settings.read_only_root
+    t.container.view.root.tree.read_only = t.container.settings.read_only_root
     t.load()
     stack = t.registers[STACK]
     uids, gids = t.user.ids
@@ -141,6 +142,16 @@ def executed(t: PodThread) -> None:
         if key in values:
             vector.values[place] = values[key]
     vector.store()
+    t.process.program = Program(program.node, program.held, bytes(vector))
+
+
+def get_vector(t: PodThread) -> Steps:
+    """Serve PR_GET_AUXV. The kernel checks the arguments and gives the size, if it has this option."""
+    _, address, capacity, _, _, _ = t.arguments
+    size = yield PROCEED
+    if size > 0 and capacity and t.process.program:
+        t.write(address, t.process.program.vector[:capacity])
+    return size
 
 
 def _write_table(t: PodThread, launch: Launch, stack: int) -> int:
