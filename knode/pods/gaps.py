@@ -13,6 +13,7 @@ from knode.runtime.facts import Facts
 GAP_OF_EVENT: Mapping[str, Gap] = {
     'SecurityNotEnforced': Gap.SECURITY_CONTEXT,
     'SysctlNotSet': Gap.SECURITY_CONTEXT,
+    'FilesWithoutOwner': Gap.FILE_PERMISSIONS,
     'SharedFiles': Gap.ISOLATION,
     'SharedNetwork': Gap.ISOLATION,
     'SharedProcesses': Gap.ISOLATION,
@@ -29,7 +30,7 @@ def gaps_of(facts: Facts, limits: Limits, can: Capabilities) -> Iterator[Gap]:
         return
     if is_stand_in(facts.image_id):
         yield Gap.STAND_INS
-    elif facts.own_root and can.ids in {Ids.SINGLE, Ids.TRACED}:
+    elif facts.own_root and can.ids is Ids.SINGLE:
         yield Gap.FILE_PERMISSIONS
     enforced = can.controllers if facts.cgroups else ()
     if limits.cpu_milli and 'cpu' not in enforced:

@@ -15,6 +15,7 @@ from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
 from knode.pods.status import TERMINAL, Place, status
 from knode.runtime.facts import Facts
+from knode.runtime.tracer.filesystem.layers import UNKNOWN_OWNER
 
 
 class Reporter:
@@ -121,5 +122,9 @@ def _shortfalls(facts: Facts) -> Iterator[tuple[str, str]]:
         remedy = 'with the package uidmap it has a range (see `kctl cluster status`)'
         yield 'UserNotSwitched', f'{facts.switch_error}. This node has one user id for each container; {remedy}'
     for call in facts.refused_calls:
+        if call == UNKNOWN_OWNER:
+            cause = 'The container has used files of a volume as their owner, although their owner is unknown'
+            yield 'FilesWithoutOwner', f'{cause}. A chown in a container gives them one; see `kctl help containers`'
+            continue
         remedy = '`kctl cluster status` shows how to get namespaces'
         yield 'SystemCallRefused', f'A traced container cannot use the system call {call}. {remedy}'

@@ -127,17 +127,17 @@ def _users(ids: Ids, kept: Ids | None) -> Row:
         return Row('users', '65536 for each container')
     if ids is kept is Ids.SINGLE and available() is Ids.RANGE:
         return Row('users', 'one for each container, as when the data were written', TO_RANGE)
-    missing = [kind for kind in ('uid', 'gid') if not subordinate(f'/etc/sub{kind}')]
+    lost = ', but the volumes need a range' if kept is Ids.RANGE else ''
     if ids is Ids.TRACED:
-        remedy = ''
-    elif shutil.which('newuidmap') is None:
+        return Row('users', f'all, emulated with their file permissions{lost}')
+    missing = [kind for kind in ('uid', 'gid') if not subordinate(f'/etc/sub{kind}')]
+    if shutil.which('newuidmap') is None:
         remedy = 'apt install uidmap'
     elif missing:
         user = _name_of_user()
         remedy = f'usermod --add-subuids {SUBORDINATE} --add-subgids {SUBORDINATE} {user}' if user else ''
     else:
         remedy = ''
-    lost = ', but the volumes need a range' if kept is Ids.RANGE else ''
     return Row('users', f'one for each container{lost}', remedy)
 
 

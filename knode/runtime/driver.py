@@ -136,7 +136,7 @@ class Mount:
     recursive: bool = False
     """Whether `read_only` also holds for the mounts below the source."""
     no_exec: bool = False
-    """Whether the mount's files cannot be executed. A tracer does not enforce it."""
+    """Whether the mount's files cannot be executed."""
     within: str = ''
     """The directory that stands for `/` while `source` is resolved; empty for the machine's root."""
     propagation: str = ''
@@ -145,6 +145,10 @@ class Mount:
     """The layers of an image, topmost first, to mount in place of `source`, which is then an empty directory."""
     is_device: bool = False
     """Whether the source is a device file that is allocated to the container, which may therefore open it."""
+    has_data: bool = False
+    group: int = 0
+    users: Sequence[tuple[str, int]] = ()
+    """With `has_data` and `group`, who owns the files for a tracer. See `knode.runtime.tracer.settings.Mount`."""
 
 
 @dataclass(frozen=True, slots=True)

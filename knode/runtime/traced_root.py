@@ -17,6 +17,7 @@ from pathlib import Path
 from knode.node.linux.walk import LINKS_MAX
 from knode.runtime.driver import Mount
 from knode.runtime.node_root import Missing, NodeRoot, Opened
+from knode.runtime.tracer.filesystem import stored
 
 TOP = Path('/')
 
@@ -50,7 +51,12 @@ class TracedNodeRoot(NodeRoot):
             raise OSError(errno.EXDEV, 'the subPath leads out of its volume', mount.sub_path)
         inner = [found for target, found in self._table.items() if top in target.parents]
         return [
-            Mount(m.source, str(mount.target / Path(m.target).relative_to(top)), mount.read_only or m.read_only)
+            Mount(
+                m.source,
+                str(mount.target / Path(m.target).relative_to(top)),
+                mount.read_only or m.read_only,
+                has_data=True,
+            )
             for m in (self._locate(top), *inner)
         ]
 
@@ -122,8 +128,12 @@ class TracedNodeRoot(NodeRoot):
             return resolved
         if found.read_only:
             raise OSError(errno.EROFS, os.strerror(errno.EROFS), path)
+        source = Path(found.source)
+        new = [path for path in (source, *source.parents) if not path.exists()]
         if missing == 'directory':
             os.makedirs(found.source, 0o755, exist_ok=True)
         else:
-            Path(found.source).touch(0o644)
+            source.touch(0o644)
+        for made in new:
+            stored.give_to_root(made)
         return resolved

@@ -19,6 +19,7 @@ from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.pods.volumes.mountable import CONTENT_KINDS
 from knode.pods.volumes.pinned import pin
+from knode.pods.volumes.types.content import credential_users
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.pods.volumes.types.host_path import below_logs
 from knode.runtime.driver import Capabilities, ContainerSpec, Mount
@@ -56,6 +57,8 @@ class Mounts:
             variable = f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'
             env[variable] = m['mountPath'] if spec.layer else str(state.paths.volumes / m['name'] / sub)
             mount = _mount(state, m, volume, sub)
+            if can.is_traced:
+                mount = _with_owners(mount, state.pod, volume)
             image = container.volume_images.get(m['name'])
             if image is None:
                 self._add(mounts, mount, volume, state, spec.name)
@@ -111,13 +114,15 @@ class Mounts:
             return []
         root = str(logs.root)
         rest = below_logs(path)
+        if rest.startswith('pods'):
+            return [replace(mount, source=root, sub_path=rest, read_only=True, has_data=False)]
         if rest:
-            return [replace(mount, source=root, sub_path=rest, read_only=mount.read_only or rest.startswith('pods'))]
+            return [replace(mount, source=root, sub_path=rest)]
         if Path(path) != Path(VAR_LOG):
             return []
         mount = replace(mount, source=VAR_LOG, sub_path='')
         own = [replace(mount, source=f'{root}/{name}', target=f'{mount.target}/{name}') for name in OWN]
-        own[0] = replace(own[0], read_only=True)  # the agent and the shims follow the paths in `pods`
+        own[0] = replace(own[0], read_only=True, has_data=False)  # the agent and the shims follow the paths in `pods`
         if not mount.read_only and os.access(VAR_LOG, os.W_OK):  # what the pod writes has to reach the machine
             for name in OWN:
                 Path(VAR_LOG, name).mkdir(0o755, exist_ok=True)
@@ -139,6 +144,19 @@ def _mount(state: PodState, m: Obj, volume: Obj, sub: str) -> Mount:
         deep,
         propagation='' if propagation == 'None' else propagation,
     )
+
+
+def _with_owners(mount: Mount, pod: Obj, volume: Obj) -> Mount:
+    """Add what a tracer needs to know the owners of the files that the node writes. It cannot give them real ones."""
+    group = (pod['spec'].get('securityContext') or {}).get('fsGroup', 0)
+    if not volume.keys() & CONTENT_KINDS:
+        return replace(mount, has_data=True, group=group if 'emptyDir' in volume else 0)
+    users = []
+    for path, user in credential_users(pod, volume).items():
+        if Path(path).is_relative_to(mount.sub_path):
+            names = Path(path).relative_to(mount.sub_path).parts
+            users.append((''.join(f'/{name}' for name in names), user))
+    return replace(mount, group=group, users=users)
 
 
 def _is_read_only(m: Obj, volume: Obj) -> bool:

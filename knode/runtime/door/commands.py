@@ -81,7 +81,7 @@ def run_traced(spec: dict[str, Any], directory: str, *, offline: bool = False, g
     from knode.runtime.shim.traced import TracingSandbox  # noqa: PLC0415 — a cached build needs no tracer
 
     network = {'offline': True} if offline else None
-    sandbox = TracingSandbox(directory, network, owners=True, diff=True, guarded=guarded)
+    sandbox = TracingSandbox(directory, network, diff=True, guarded=guarded)
     try:
         code = _run(spec, sandbox)
         return Exit(code, [call for _, call in sandbox.tracer.read_reports()])

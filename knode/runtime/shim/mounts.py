@@ -22,6 +22,7 @@ from knode.node.linux import kernel
 from knode.node.linux.dev import USUAL
 from knode.node.linux.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_RDONLY, MS_REC, MS_SLAVE
 from knode.runtime.shim import cgroup_view, devices
+from knode.runtime.tracer.filesystem import stored
 
 UNDER = '.host'
 """The entry of a covering tmpfs under which the covered directory is mounted."""
@@ -271,8 +272,12 @@ def _make_like(root: int, parent: int, name: str) -> None:
     if os.geteuid() == 0:
         os.chown(name, like.st_uid, like.st_gid, dir_fd=parent, follow_symlinks=False)
     fd = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
-    os.fchmod(fd, like.st_mode & 0o7777)
-    os.close(fd)
+    try:
+        os.fchmod(fd, like.st_mode & 0o7777)
+        if like.st_uid == os.geteuid():  # only such a directory can have another owner for a traced pod
+            stored.copy_note(b'/proc/self/fd/%d' % root, b'/proc/self/fd/%d' % fd)
+    finally:
+        os.close(fd)
 
 
 def separate_pod(volumes: Mapping[str, int], shared: Sequence[str], *, in_node: bool) -> None:

@@ -17,12 +17,9 @@ from knode.runtime.tracer.settings import Mount, Settings
 class TracingSandbox:
     """A `ShimSandbox` with one tracer process, which is a child of the caller."""
 
-    def __init__(
-        self, directory: str, network: object = None, *, owners: bool = False, diff: bool = False, guarded: bool = False
-    ) -> None:
+    def __init__(self, directory: str, network: object = None, *, diff: bool = False, guarded: bool = False) -> None:
         """Start the tracer. See `Tracer` and `Settings` for the arguments. Raises OSError."""
         self.tracer = Tracer(directory, network, guarded=guarded)
-        self._owners = owners
         self._diff = diff
 
     def enter(self, spec: Spec, *, beside: int, tty: bool, report: int) -> None:
@@ -68,7 +65,7 @@ class TracingSandbox:
             host_pids=bool(spec.get('host_pids')),
             host_ipc=bool(spec.get('host_ipc')),
             host_network=bool(spec.get('host_network')),
-            owners=self._owners,
+            owners=bool(root),
             diff=self._diff,
         )
 
@@ -82,14 +79,8 @@ def _volume(mount: Spec) -> Mount:
         return Mount('/' + mount['sub_path'], target, read_only=True, layers=mount['layers'])
     source = mounts.open_beneath(mount['source'], mount['sub_path'], within=mount.get('within', ''))
     path = os.readlink(f'/proc/self/fd/{source}')
-    return Mount(
-        path,
-        target,
-        mount['read_only'],
-        notes=bool(mount.get('notes')),
-        descriptor=source,
-        no_exec=bool(mount.get('no_exec')),
-    )
+    optional = {name: mount[name] for name in ('notes', 'no_exec', 'has_data', 'group', 'users') if name in mount}
+    return Mount(path, target, mount['read_only'], descriptor=source, **optional)
 
 
 def _limit_files(view: cgroup_view.View) -> Iterator[Mount]:

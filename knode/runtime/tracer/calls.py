@@ -45,12 +45,9 @@ _OPEN = (
     'When a file of the image is first written, its readers follow, but lose their locks and no longer share an offset.'
 )
 _WATCH = "In a stand-in, the first change of a machine's file shows as its creation, and its removal does not show."
-_OWNER = 'In a pod, each file seems to belong to the caller.'
 _DEVICE = 'A device file is refused.'
-_MODE = "On disk the owner keeps the rights to read and write, so a volume's 0400 is 0600 for the next pod."
-_CHOWN = 'In a pod, it succeeds and changes nothing.'
-_CAPABILITY = "A file's capabilities are stored, and have no effect."
-_EXEC = 'A 32-bit program fails with ENOEXEC. In a pod, set-id bits have no effect.'
+_LISTS = 'An access control list gives rights, but takes none away.'
+_EXEC = 'A 32-bit program fails with ENOEXEC.'
 _NAMESPACE = 'A new namespace is refused.'
 _NO_RIGHTS = 'Capabilities give no rights in the kernel.'
 _PID = "All process ids but 1 are the machine's."
@@ -77,11 +74,11 @@ FILES = (
     Row('truncate', 76, 45, opening.truncate),
     Row('umask', 95, 166, opening.umask),
     Row('inotify_add_watch', 254, 27, opening.inotify_add_watch, _WATCH),
-    Row('stat', 4, None, status.stat, _OWNER),
-    Row('lstat', 6, None, status.lstat, _OWNER),
-    Row('fstat', 5, 80, status.fstat, _OWNER),
-    Row('newfstatat', 262, 79, status.newfstatat, _OWNER),
-    Row('statx', 332, 291, status.statx, _OWNER),
+    Row('stat', 4, None, status.stat),
+    Row('lstat', 6, None, status.lstat),
+    Row('fstat', 5, 80, status.fstat),
+    Row('newfstatat', 262, 79, status.newfstatat),
+    Row('statx', 332, 291, status.statx),
     Row('access', 21, None, status.access),
     Row('faccessat', 269, 48, status.faccessat),
     Row('faccessat2', 439, 439, status.faccessat2),
@@ -104,21 +101,21 @@ FILES = (
     Row('rename', 82, None, naming.rename),
     Row('renameat', 264, 38, naming.renameat),
     Row('renameat2', 316, 276, naming.renameat2, '`RENAME_WHITEOUT` fails with EINVAL.'),
-    Row('chmod', 90, None, attributes.chmod, _MODE),
-    Row('fchmod', 91, 52, attributes.chmod, _MODE),
-    Row('fchmodat', 268, 53, attributes.fchmodat, _MODE),
-    Row('fchmodat2', 452, 452, None, _MISSING),
-    Row('chown', 92, None, attributes.chown, _CHOWN),
-    Row('lchown', 94, None, attributes.chown, _CHOWN),
-    Row('fchown', 93, 55, attributes.chown, _CHOWN),
-    Row('fchownat', 260, 54, attributes.fchownat, _CHOWN),
+    Row('chmod', 90, None, attributes.chmod),
+    Row('fchmod', 91, 52, attributes.chmod),
+    Row('fchmodat', 268, 53, attributes.fchmodat),
+    Row('fchmodat2', 452, 452, attributes.fchmodat2),
+    Row('chown', 92, None, attributes.chown),
+    Row('lchown', 94, None, attributes.chown),
+    Row('fchown', 93, 55, attributes.chown),
+    Row('fchownat', 260, 54, attributes.fchownat),
     Row('utime', 132, None, attributes.utimes),
     Row('utimes', 235, None, attributes.utimes),
     Row('futimesat', 261, None, attributes.utimensat),
     Row('utimensat', 280, 88, attributes.utimensat),
-    Row('setxattr', 188, 5, attributes.setxattr, _CAPABILITY),
-    Row('lsetxattr', 189, 6, attributes.setxattr, _CAPABILITY),
-    Row('fsetxattr', 190, 7, attributes.setxattr, _CAPABILITY),
+    Row('setxattr', 188, 5, attributes.setxattr, _LISTS),
+    Row('lsetxattr', 189, 6, attributes.setxattr, _LISTS),
+    Row('fsetxattr', 190, 7, attributes.setxattr, _LISTS),
     Row('getxattr', 191, 8, attributes.getxattr),
     Row('lgetxattr', 192, 9, attributes.getxattr),
     Row('fgetxattr', 193, 10, attributes.getxattr),

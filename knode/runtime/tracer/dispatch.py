@@ -8,7 +8,7 @@ from types import MethodType
 
 from kcore.tracing import seccomp
 from kcore.tracing.registers import CALL_BYTES
-from kcore.tracing.seccomp import ALLOW, ERRNO
+from kcore.tracing.seccomp import ERRNO
 from kcore.tracing.syscalls import AARCH64
 from knode.runtime.tracer import calls
 from knode.runtime.tracer.ipc_objects import IpcObjects
@@ -22,8 +22,6 @@ from knode.runtime.tracer.sockets.unix import Unix
 from knode.runtime.tracer.threads import Content, Handler
 
 _MISSING = ERRNO | errno.ENOSYS
-WITHOUT_OWNERS = seccomp.program(seccomp.answer(('chown', 'lchown', 'fchown', 'fchownat'), ERRNO | 0), foreign=ALLOW)
-"""A second filter, by which a change of owner succeeds without a stop and without effect."""
 _IN_FILTER_ORDER = sorted(calls.ROWS, key=lambda row: row.stops is always)
 """Rows with a condition come first. Their calls, such as send, mostly pass, and should do so after few comparisons."""
 

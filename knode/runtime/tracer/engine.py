@@ -135,7 +135,7 @@ class PodEngine(Engine[PodThread]):
                 container.view.overlays[0].complete()
             for mount in container.settings.mounts:
                 if mount.notes and not mount.read_only:
-                    self._pod.notes.save(os.path.dirname(mount.source))
+                    container.notes.save(os.path.dirname(mount.source))
         except OSError as e:
             self.failure = str(e)
         shutil.rmtree(container.directory, ignore_errors=True)  # the pod's directory may be gone

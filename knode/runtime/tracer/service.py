@@ -21,7 +21,7 @@ from typing import Any
 from kcore.tracing import system
 from knode.node.linux import host, passing
 from knode.runtime.tracer import user
-from knode.runtime.tracer.dispatch import WITHOUT_OWNERS, Dispatch
+from knode.runtime.tracer.dispatch import Dispatch
 from knode.runtime.tracer.engine import PodEngine
 from knode.runtime.tracer.ipc_objects import IpcObjects, remove_recorded
 from knode.runtime.tracer.loader import launcher
@@ -134,5 +134,4 @@ class Service:
         except OSError as e:
             where = f'{os.fsdecode(e.filename)}: ' if e.filename else ''
             return {'error': f'{where}{e.strerror}', 'errno': e.errno}
-        filters = [self._dispatch.filter] if container.owners else [self._dispatch.filter, WITHOUT_OWNERS]
-        return {'filters': [program.hex() for program in filters], 'is_init': container.pids.is_init(request['pid'])}
+        return {'filters': [self._dispatch.filter.hex()], 'is_init': container.pids.is_init(request['pid'])}

@@ -20,6 +20,12 @@ class Mount(NamedTuple):
     """A descriptor of `source` in the container's first process. The mount stays with that file, whatever its name
     becomes. Without one it follows the path, which is only for files that no container can rename."""
     no_exec: bool = False
+    has_data: bool = False
+    """Whether pods keep their own files in it. One without a note then belongs to anyone, and otherwise to root."""
+    group: int = 0
+    """The group of the files that the node has written."""
+    users: Sequence[tuple[str, int]] = ()
+    """Those of the node's files that are not root's: the rest of the path after `source`, and the user."""
 
 
 class Settings(NamedTuple):
@@ -44,8 +50,9 @@ class Settings(NamedTuple):
     """Whether its IPC objects are those of the machine."""
     host_network: bool = False
     """Whether its abstract Unix sockets are those of the machine."""
-    owners: bool = False
-    """Whether files have owners. Otherwise each file seems to belong to the process that asks."""
+    owners: bool = True
+    """Whether files have owners. Otherwise each seems to belong to the process that asks. A stand-in needs that: it
+    runs from the files of the agent's user, whatever its own user is, and is not root where its image would be."""
     diff: bool = False
     """Whether the writable layer gets its whiteouts and notes when the container has ended."""
     layer_over_machine: bool = False

@@ -8,6 +8,7 @@ import json
 import os
 import zlib
 from collections.abc import Callable
+from stat import S_IFDIR
 
 from kcore.tracing import thread
 from kcore.tracing.answers import Answer
@@ -19,15 +20,18 @@ from kcore.tracing.system import (
     status_field,
 )
 from knode.node.linux import host
+from knode.runtime.tracer.filesystem import access_lists
+from knode.runtime.tracer.filesystem.layers import ANYONE, UNKNOWN_OWNER, Note
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.filesystem.notes import Notes
 from knode.runtime.tracer.filesystem.view import View
+from knode.runtime.tracer.filesystem.volumes import VolumeNotes
 from knode.runtime.tracer.lending import Lender
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.loader.launches import Launch, Program
 from knode.runtime.tracer.pid_namespace import PidNamespace
 from knode.runtime.tracer.settings import Settings
-from knode.runtime.tracer.user import User
+from knode.runtime.tracer.user import CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, User
 
 Handler = Callable[['PodThread'], Answer]
 Content = Callable[['PodThread'], bytes]
@@ -49,7 +53,7 @@ class Pod:
         self.threads: dict[int, PodThread] = {}
         self.shim = os.getppid()
         """The pid of the tracer's parent, which is also that of each container's first process."""
-        self.notes = Notes()
+        self.volume_notes = VolumeNotes()
         self.generated: dict[bytes, Content] = {}
         """The files that describe the pod in place of the machine, by their paths.
 
@@ -69,6 +73,7 @@ class Container:
         self.pids = pids
         self.hostname = settings.hostname.encode()
         self.owners = settings.owners
+        self.notes = Notes()
         self.directory = b'%s/%d-%d' % (pod.directory, first, host.wall_ns())
         """Holds its /dev and the other files that the tracer makes up."""
         self.ended = False
@@ -175,6 +180,42 @@ class PodThread(thread.Thread):
             self.slot = 0
 
     # --- files: all methods raise OSError
+
+    def check_search(self, directory: Node) -> None:
+        if not self.container.owners:
+            directory.searchable = True
+        elif directory.tree.remembers or not self.user.effective & CAP_DAC_OVERRIDE:
+            note = directory.note or directory.read_note()
+            if note.mode & 0o111 == 0o111:
+                directory.searchable = directory.note is not None
+            elif not self.user.effective & CAP_DAC_OVERRIDE:
+                self.check_mode(directory, note, os.X_OK)
+
+    def check_mode(self, node: Node, note: Note, wanted: int) -> None:
+        """Check rights, which are those of access(2), for a thread without CAP_DAC_OVERRIDE."""
+        mode = note.mode
+        user = self.user
+        of_owner = mode >> 6
+        of_other = mode >> 3 if note.gid == user.gid or note.gid in user.groups else mode
+        if not wanted & ~(of_owner & of_other):  # the usual case, in which the owner does not matter
+            return
+        only_reads = wanted == os.R_OK or (node.kind == S_IFDIR and not wanted & os.W_OK)
+        if only_reads and user.effective & CAP_DAC_READ_SEARCH:
+            return
+        if self.is_owner(node, note):
+            is_allowed = not wanted & ~of_owner
+        else:
+            is_allowed = not wanted & ~of_other or access_lists.grants(node, note, user, wanted)
+        if not is_allowed:
+            raise failure(errno.EACCES)
+
+    def is_owner(self, node: Node, note: Note) -> bool:
+        """Whether a file counts as the thread's own. The pod gets a warning if that is only assumed."""
+        if note.uid == self.user.uid or not self.container.owners:
+            return True
+        if note.uid == ANYONE and node.tree.has_data:
+            self.container.report(UNKNOWN_OWNER)
+        return note.uid == ANYONE
 
     def descriptor(self, fd: int) -> bytes:
         """What the machine's /proc says that a descriptor is."""

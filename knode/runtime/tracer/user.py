@@ -5,14 +5,18 @@ Source: capabilities(7), credentials(7).
 
 from __future__ import annotations
 
+import errno
+import struct
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kcore.tracing.system import failure
 from knode.node.linux import host
 from knode.node.linux.credentials import Credentials
 
 CAP_CHOWN = 1 << 0
 CAP_DAC_OVERRIDE = 1 << 1
+CAP_DAC_READ_SEARCH = 1 << 2
 CAP_FOWNER = 1 << 3
 CAP_FSETID = 1 << 4
 CAP_SETGID = 1 << 6
@@ -20,10 +24,35 @@ CAP_SETPCAP = 1 << 8
 CAP_NET_BIND_SERVICE = 1 << 10
 CAP_NET_RAW = 1 << 13
 CAP_SYS_PTRACE = 1 << 19
+CAP_MKNOD = 1 << 27
+CAP_SETFCAP = 1 << 31
 CAPABILITIES_V3 = 0x20080522
 ALL = sum(1 << number for number in host.CAPABILITIES)
+NO_ROOT = 1 << 0
 NO_FIXUP = 1 << 2
 KEEP_CAPABILITIES = 1 << 4
+_FOR_FILES = CAP_CHOWN | CAP_DAC_OVERRIDE | CAP_DAC_READ_SEARCH | CAP_FOWNER | CAP_FSETID | CAP_MKNOD
+"""The capabilities that come and go with a user id of 0 for files."""
+_FILE_SETS = struct.Struct('<5I')
+"""struct vfs_cap_data: a version with flags, the lower halves of the two sets, and then their upper halves."""
+_VFS_CAP_FLAGS_EFFECTIVE = 1
+
+
+class FileCapabilities(NamedTuple):
+    """The capabilities that a program's file gives."""
+
+    permitted: int
+    inheritable: int
+    is_effective: bool
+
+    @classmethod
+    def parse(cls, value: bytes) -> FileCapabilities | None:
+        """Read the attribute `security.capability`, which is empty for a file without it."""
+        if not value:
+            return None
+        flags, *halves = _FILE_SETS.unpack_from(value.ljust(_FILE_SETS.size, b'\0'))
+        permitted, inheritable = ((halves[at] | halves[at + 2] << 32) & ALL for at in range(2))
+        return cls(permitted, inheritable, bool(flags & _VFS_CAP_FLAGS_EFFECTIVE))
 
 
 class User(NamedTuple):
@@ -41,6 +70,8 @@ class User(NamedTuple):
     ambient: int = 0
     secure_bits: int = 0
     no_new_privileges: bool = False
+    is_secure: bool = False
+    """Whether its last exec has raised its privileges, so that the C library must distrust the environment."""
 
     def _with(self, ids: Credentials) -> User:
         return self._replace(ids=ids, uid=ids.uids.effective, gid=ids.gids.effective)
@@ -60,6 +91,13 @@ class User(NamedTuple):
             new = new._replace(effective=0 if new.uid else new.permitted)
         return new
 
+    def with_user_for_files(self, uid: int) -> User:
+        """The result of setfsuid(2)."""
+        effective = self.effective
+        if bool(uid) != bool(self.uid) and not self.secure_bits & NO_FIXUP:
+            effective = effective & ~_FOR_FILES if uid else effective | self.permitted & _FOR_FILES
+        return self._replace(uid=uid, effective=effective)
+
     def as_real(self) -> User:
         """The user for whom access(2) answers."""
         uid = self.ids.uids.real
@@ -68,15 +106,32 @@ class User(NamedTuple):
             return self
         return self._replace(uid=uid, gid=gid, effective=0 if uid else self.permitted)
 
-    def after_exec(self, set_uid: int | None, set_gid: int | None) -> User:
+    def after_exec(self, set_uid: int | None, set_gid: int | None, file: FileCapabilities | None) -> User:
+        """The result of an exec of a file with these set-id bits and capabilities. Raises OSError as the call does."""
         uids, gids = self.ids
         if set_uid is not None and not self.no_new_privileges:
             uids = uids._replace(effective=set_uid)
         if set_gid is not None and not self.no_new_privileges:
             gids = gids._replace(effective=set_gid)
-        permitted = self.ambient if uids.real and uids.effective else self.bounding | self.inheritable
+        permitted = 0
+        is_effective = False
+        if file:
+            permitted = file.permitted & self.bounding | file.inheritable & self.inheritable
+            is_effective = file.is_effective
+            if is_effective and file.permitted & ~permitted:  # such a program does not check what it has got
+                raise failure(errno.EPERM)
+        is_root = uids.real == 0 or (uids.effective == 0 and not file)
+        if is_root and not self.secure_bits & NO_ROOT:
+            permitted = self.bounding | self.inheritable
+            is_effective |= uids.effective == 0
+        if self.no_new_privileges:
+            permitted &= self.permitted
+        is_set_id = uids.effective != uids.real or gids.effective != gids.real
+        ambient = 0 if file or is_set_id else self.ambient
         return self._with(Credentials(uids, gids).after_exec())._replace(
-            permitted=permitted,
-            effective=self.ambient if uids.effective else permitted,
+            permitted=permitted | ambient,
+            effective=permitted | ambient if is_effective else ambient,
+            ambient=ambient,
             secure_bits=self.secure_bits & ~KEEP_CAPABILITIES,
+            is_secure=is_set_id or (uids.real != 0 and (is_effective or permitted != 0)),
         )

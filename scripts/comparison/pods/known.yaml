@@ -3,22 +3,10 @@
 # `pods`, `scenario`, `key`, `there` and `here` are regular expressions, which must all match. The first such entry counts.
 
 # Traced pods
-- row: has no file permissions checked
-  pods: tracing
-  key: ^inside
-  there: "(touch:|ls:|mkdir:|can't create|can't open).*Permission denied|ch(own|mod):.*not permitted"
-  here: ^exit 0
-- {row: has no file permissions checked, pods: tracing, scenario: a program that only root may run, key: ^(status|conditions|log)}
-- {row: has no file permissions checked, pods: tracing, scenario: ^seed, key: ^inside, there: Permission denied}
-- row: '`fsGroup` and `supplementalGroups` are not applied'
-  pods: tracing
-  scenario: ^seed|fsGroup|user|a new subPath of an emptyDir
-  key: stat .*%u %g
 - {row: The `/dev/shm` of a traced pod, pods: tracing, scenario: shared memory is small, key: ^inside}
 - {row: A traced pod's `emptyDir` in memory, pods: tracing, scenario: an emptyDir (in memory|at /dev/shm), key: ', (dd|df) '}
 - {row: A traced pod's `sysctls`, pods: tracing, scenario: a safe sysctl$|a low port, key: ^inside}
 - {row: A traced pod has the machine's process ids, pods: tracing, scenario: the kernel's files|the program is process 1}
-- {open: '`chown` succeeds on a read-only mount', pods: tracing, there: 'chown: .*Read-only', here: ^exit 0}
 
 # Simulated pods. This one has runAsNonRoot, and an image of root.
 - {row: A simulated container starts unless, pods: simulated, scenario: ^seed 29$}

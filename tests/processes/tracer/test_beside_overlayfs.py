@@ -56,14 +56,14 @@ def test_results_are_those_of_the_kernel_and_each_writable_layer_serves_as_the_n
     ours = prepare(tmp_path / 'ours')
     theirs = prepare(tmp_path / 'theirs')
     mounts = [
-        Mount(str(tmp_path / 'ours/mounts/volume'), '/volume', notes=True),
+        Mount(str(tmp_path / 'ours/mounts/volume'), '/volume', notes=seed % 3 == 0),  # as a build's, or a pod's
         Mount(str(tmp_path / 'ours/mounts/sealed'), '/sealed', read_only=True),
     ]
     for layer in range(seed * LAYERS, (seed + 1) * LAYERS):
         our_upper, their_upper = (tmp_path / side / str(layer) for side in ('ours', 'theirs'))
         before = fingerprint(*ours, tmp_path / 'ours/mounts/sealed')
         wanted = Fork(partial(in_kernel, tmp_path / 'theirs', theirs, their_upper, layer)).result()
-        got = traced(tmp_path, ours, partial(operate, layer), upper=our_upper, mounts=mounts, owners=True, diff=True)
+        got = traced(tmp_path, ours, partial(operate, layer), upper=our_upper, mounts=mounts, diff=True)
         for our_line, their_line in zip(got, wanted, strict=True):
             assert our_line == their_line, f'{our_line} instead of {their_line}'
         assert fingerprint(*ours, tmp_path / 'ours/mounts/sealed') == before
@@ -85,5 +85,5 @@ def test_the_layer_of_a_stand_in_gives_the_results_of_the_kernel(tmp_path, monke
     mounts = [Mount(f'{tmp_path}/ours/mounts/{name}', f'/{name}', read_only=name == 'sealed') for name in MOUNTS]
     before = fingerprint(machine)
     wanted = Fork(partial(in_kernel, tmp_path / 'theirs', [machine], tmp_path / 'upper', seed)).result()
-    assert traced(tmp_path, [machine], partial(operate, seed), mounts=mounts, owners=True) == wanted
+    assert traced(tmp_path, [machine], partial(operate, seed), mounts=mounts) == wanted
     assert fingerprint(machine) == before

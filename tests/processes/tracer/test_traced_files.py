@@ -110,12 +110,15 @@ def test_without_owners_a_file_is_that_of_the_user_who_asks(inside):
         chown 9 /etc/group; chmod 0 /etc/passwd; stat -c %u /etc/group
         su app -c "id -G; stat -c %u:%a /etc/p*; cat /etc/p*"
     """
-    assert inside(lambda: shell(script)) == "0\n71 50\n70:0\ncat: can't open '/etc/passwd': Permission denied\n"
+    assert (
+        inside(lambda: shell(script), owners=False)
+        == "0\n71 50\n70:0\ncat: can't open '/etc/passwd': Permission denied\n"
+    )
 
 
 def test_with_owners_a_set_uid_program_changes_the_user_and_the_diff_notes_it(inside, tmp_path):
     script = 'cp /bin/busybox /tmp/id; chown 9:8 /tmp/id; chmod 4555 /tmp/id; /tmp/id -u; rm /etc/group'
-    assert inside(lambda: shell(script), owners=True, diff=True, upper=tmp_path / 'diff') == '9\n'
+    assert inside(lambda: shell(script), diff=True, upper=tmp_path / 'diff') == '9\n'
     assert layers.read_notes(str(tmp_path / 'diff')) == {'/tmp/id': (9, 8, 0o4555)}
     assert os.listdir(tmp_path / 'diff/etc') == ['.wh.group']
 

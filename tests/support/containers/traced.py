@@ -23,7 +23,6 @@ EXCEPTIONS = {
         'test_network.py',
         'test_network_policies_hold_between_private_pods',
     ),
-    'a file gives no capabilities': ('test_a_file_gives_its_capabilities_without_privilege_escalation',),
     'too slow to run a third time': (
         'test_a_build_that_is_killed_at_any_step_leaves_the_pod_of_the_earlier_image_running',
     ),

@@ -13,8 +13,7 @@ from kcore.tracing import system
 
 NAMES = 'abcd'
 MOUNTS = ('volume', 'sealed')
-MODES = (0o777, 0o777, 0o755, 0o555, 0o111, 0o771, 0o2777)
-"""All let everyone search a directory, which the tracer does not check."""
+MODES = (0o777, 0o777, 0o777, 0o755, 0o555, 0o111, 0o771, 0o2777, 0o1777, 0o6777, 0o750, 0o666, 0o077)
 FLAGS = (os.O_CREAT, os.O_CREAT | os.O_EXCL, os.O_CREAT | os.O_TRUNC, os.O_APPEND, os.O_NOFOLLOW, os.O_TRUNC)
 RESTRICTIONS = (0, 4, 8, 8, 9, 16, 16, 17, 24, 64)
 """Sums of RESOLVE_NO_XDEV (1), NO_SYMLINKS (4), BENEATH (8) and IN_ROOT (16). The last two are invalid."""
@@ -91,6 +90,9 @@ class Operations:
         os.write(fd, self._other.encode())
         os.close(fd)
 
+    def do_touch(self, path, at):
+        os.utime(path, self._random.choice((None, (7, 7))), dir_fd=at)
+
     def do_read(self, path, at):
         return read(path, at)
 
@@ -143,7 +145,7 @@ class Operations:
         self.do_hold('/', None)
 
     def do_chmod(self, path, at):
-        os.chmod(path, self._mode if os.path.isdir(path) and not os.geteuid() else self._mode & 0o777)
+        os.chmod(path, self._mode)
 
     def do_chown(self, path, at):
         os.chown(path, self._random.choice((0, 5)), self._random.choice((0, 6)), dir_fd=at, follow_symlinks=False)

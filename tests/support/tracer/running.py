@@ -102,6 +102,8 @@ def shell(script):
 def busybox_layer(directory: Path) -> Path:
     for name in ('bin', 'etc', 'tmp'):
         (directory / name).mkdir(parents=True)
+    directory.chmod(0o755)
+    (directory / 'tmp').chmod(0o1777)
     program = shutil.copy(shutil.which('busybox'), directory / 'bin')
     for name in set(subprocess.check_output([program, '--list'], text=True).split()) - {'busybox'}:
         (directory / 'bin' / name).symlink_to('/bin/busybox')

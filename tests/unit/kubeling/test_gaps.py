@@ -26,7 +26,7 @@ ROOTS = Capabilities(ids=Ids.ROOT, controllers=('cpu', 'memory'))
         (IMAGE, Limits(cpu_request_milli=100), Capabilities(ids=Ids.RANGE), ''),
         (IMAGE, LIMITED, Capabilities(ids=Ids.RANGE, controllers=('memory',)), 'cpu-limits'),
         (IMAGE, Limits(), Capabilities(ids=Ids.SINGLE), 'file-permissions'),
-        (IMAGE, LIMITED, Capabilities(ids=Ids.TRACED), 'file-permissions cpu-limits memory-limits'),
+        (IMAGE, LIMITED, Capabilities(ids=Ids.TRACED), 'cpu-limits memory-limits'),
         (Facts(image_id='catalogue://nginx'), LIMITED, ROOTS, 'stand-ins cpu-limits memory-limits'),
         (IMAGE, LIMITED, Capabilities(simulated=True), 'simulated-pods'),
     ],

@@ -24,6 +24,8 @@ DEFAULT_MODE = 0o644
 POD_BYTES_MAX = 64 << 20
 FILE_BYTES_MIN = 4096
 """The least size that a file counts toward `POD_BYTES_MAX`, the limit of all of a pod's volumes of API objects."""
+_CREDENTIAL_SOURCES = ('serviceAccountToken', 'clusterTrustBundle', 'podCertificate')
+_CREDENTIAL_PATHS = ('path', 'credentialBundlePath', 'keyPath', 'certificateChainPath')
 
 
 async def content(volume: Volume) -> None:
@@ -124,11 +126,26 @@ def _credential_file(pod: Obj, content: bytes, mode: int, ids: Ids | None) -> Fi
 
     Source: pkg/volume/projected/projected.go.
     """
-    users = {security.merged(pod, c).get('runAsUser') for c, _ in containers_of(pod['spec'])}
-    user = users.pop() if len(users) == 1 and ids is not Ids.RANGE else None  # there the file stays root's
+    user = _only_user(pod) if ids is not Ids.RANGE else None  # there the file stays root's
     grouped = 'fsGroup' in (pod['spec'].get('securityContext') or {})
     owner = user if os.geteuid() == 0 and ids is not Ids.TRACED else None
     return File(content, 0o600 if grouped or user is not None else mode, owner)
+
+
+def _only_user(pod: Obj) -> int | None:
+    """The `runAsUser` of the pod's containers, if all have the same."""
+    users = {security.merged(pod, c).get('runAsUser') for c, _ in containers_of(pod['spec'])}
+    return users.pop() if len(users) == 1 else None
+
+
+def credential_users(pod: Obj, volume: Obj) -> dict[str, int]:
+    """The files of a volume that belong to the pod's user, by their paths in it."""
+    user = _only_user(pod)
+    if not user:
+        return {}
+    sources = (volume.get('projected') or {}).get('sources') or ()
+    refs = [source[kind] for source in sources for kind in _CREDENTIAL_SOURCES if kind in source]
+    return {ref[field]: user for ref in refs for field in _CREDENTIAL_PATHS if ref.get(field)}
 
 
 def _items(ref: Obj, data: Mapping[str, bytes], found: Any, what: str, mode: int) -> dict[str, File]:

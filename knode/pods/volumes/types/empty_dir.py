@@ -11,6 +11,7 @@ from knode.node.errors import VolumeError
 from knode.pods.resources import memory_limit
 from knode.pods.state import PodState
 from knode.pods.volumes.types.volume import Volume
+from knode.runtime.tracer.filesystem import stored
 
 
 async def empty_dir(volume: Volume) -> None:
@@ -32,6 +33,8 @@ async def empty_dir(volume: Volume) -> None:
     inherited = 0 if gid is None else stat.S_ISGID
     sticky = stat.S_ISVTX if medium else 0  # as the root of a new tmpfs is
     path.chmod(0o777 | inherited | sticky)  # the umask must not narrow it: other users share it
+    if volume.state.driver.capabilities.is_traced:
+        stored.give_to_root(path, volume.fs_group or 0)
 
 
 def _in_shared_memory(volume: Volume) -> Path:

@@ -17,6 +17,7 @@ from knode.logs.directory import OWN, VAR_LOG
 from knode.node.errors import VolumeError, os_text
 from knode.pods.model import containers_of
 from knode.pods.volumes.types.volume import Volume
+from knode.runtime.tracer.filesystem import stored
 
 if TYPE_CHECKING:
     from knode.runtime.node_root import Missing, NodeRoot
@@ -55,7 +56,10 @@ async def mount(volume: Volume, source: Obj) -> None:
         _check(path, kind or ('' if target.exists() else 'Directory'), _mode(target))
     else:
         try:
+            is_new = _is_missing(path)
             target = of_machine(Path(path), kind)
+            if is_new and volume.state.driver.capabilities.is_traced:
+                stored.give_to_root(target)
         except OSError as e:
             if e.errno not in {errno.EACCES, errno.EPERM, errno.EROFS}:
                 raise

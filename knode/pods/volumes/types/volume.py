@@ -59,14 +59,19 @@ class Volume:
         self.path.symlink_to(target)
 
     @property
+    def fs_group(self) -> int | None:
+        group: int | None = (self.pod['spec'].get('securityContext') or {}).get('fsGroup')
+        return group
+
+    @property
     def gid(self) -> int | None:
         """The group to give the volume's files, if any.
 
-        An ordinary user can give only its own, which containers get too.
+        An ordinary user can give only its own, which containers get too. A tracer shows `fs_group` in its place.
         """
-        if self.state.driver.capabilities.is_traced:
-            return None
-        wanted: int | None = (self.pod['spec'].get('securityContext') or {}).get('fsGroup')
+        wanted = self.fs_group
+        if wanted is not None and self.state.driver.capabilities.is_traced:
+            return os.getegid()
         if wanted is None or os.geteuid() == 0:
             return wanted
         return os.getegid() if self.state.driver.capabilities.ids is Ids.RANGE else None

@@ -14,22 +14,24 @@ import struct
 
 from kcore.tracing import system
 from kcore.tracing.answers import Answer
-from kcore.tracing.system import AT_FDCWD, AT_SYMLINK_NOFOLLOW, failure
+from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, failure
 from knode.node.linux.credentials import UNCHANGED
 from knode.runtime.tracer.files import rights
-from knode.runtime.tracer.filesystem import layers
-from knode.runtime.tracer.filesystem.layers import Note
+from knode.runtime.tracer.filesystem import access_lists, layers, stored
+from knode.runtime.tracer.filesystem.layers import ANYONE, Note
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.threads import PodThread
-from knode.runtime.tracer.user import CAP_CHOWN
+from knode.runtime.tracer.user import CAP_CHOWN, CAP_SETFCAP
 
 _DEVICES = frozenset((stat.S_IFCHR, stat.S_IFBLK))
 _TIMES = struct.Struct('4q')
 _PLAIN_ACL = struct.Struct('<4x2xH4x2xH4x2xH4x')
 """An access control list that says no more than a mode. `cp -p` sets modes by it."""
 _VALUE_BYTES_MAX = 65536
-_STORED_NAMES = {b'security.capability': layers.CAPABILITY.encode()}
-"""The attributes that only a real root may set, and the names under which they are stored instead."""
+_UTIME_NOW = (1 << 30) - 1
+_UTIME_OMIT = (1 << 30) - 2
+_CAPABILITY = 'security.capability'
+"""Only a real root may set this attribute, so it is stored as `layers.CAPABILITY`."""
 _OF_LINK = frozenset(('lchown', 'lsetxattr', 'lgetxattr', 'llistxattr', 'lremovexattr'))
 
 
@@ -38,6 +40,13 @@ def _target(t: PodThread) -> Node:
     if t.call.startswith('f'):
         return _opened(t)
     return t.existing(0, AT_SYMLINK_NOFOLLOW if t.call in _OF_LINK else 0)
+
+
+def _target_at(t: PodThread, flags: int) -> Node:
+    """The file in the first two arguments of a call such as fchownat."""
+    if flags & ~(AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH):
+        raise failure(errno.EINVAL)
+    return t.existing(1, flags)
 
 
 def _opened(t: PodThread) -> Node:
@@ -54,13 +63,12 @@ def _chmod(t: PodThread, node: Node, mode: int) -> int:
         return -errno.ENOTSUP
     if not rights.owns(t, node):
         return -errno.EPERM
+    note = rights.note_of(t, node)
     mode &= 0o7777
-    on_disk = layers.disk_mode(node.kind | mode)
-    os.chmod(node.tree.own(node), on_disk)
-    notes = t.container.pod.notes
-    if on_disk != mode or notes.may_have(node.inode):
-        found = node.status()
-        notes.set(found, notes.of(found)._replace(mode=mode))
+    if not rights.may_set_group(t, note.gid):
+        mode &= ~stat.S_ISGID
+    os.chmod(node.tree.own(node), layers.disk_mode(node.kind | mode))
+    rights.set_note(t, node, note._replace(mode=mode))
     return 0
 
 
@@ -69,19 +77,31 @@ def _chown(t: PodThread, node: Node, at: int) -> int:
     if node.kind in _DEVICES:
         return 0
     node.tree.check_writable(node)
-    notes = t.container.pod.notes
-    old = notes.of(node.status())
-    asked = (argument & UNCHANGED for argument in t.arguments[at : at + 2])
-    uid, gid = (kept if new == UNCHANGED else new for new, kept in zip(asked, old[:2], strict=True))
-    stays_own = uid == old.uid == t.user.uid and (gid == old.gid or t.user.is_in(gid))
-    if not (stays_own or t.user.effective & CAP_CHOWN):
+    if not t.container.owners:
+        return 0
+    old = rights.note_of(t, node)
+    uid, gid = (argument & UNCHANGED for argument in t.arguments[at : at + 2])
+    if not (t.user.effective & CAP_CHOWN or _keeps_own(t, node, old, uid, gid)):
         return -errno.EPERM
-    mode = old.mode
-    if node.kind != stat.S_IFDIR:  # as the kernel does, or the program would run as its new owner
-        mode &= ~(stat.S_ISUID | (stat.S_ISGID if mode & stat.S_IXGRP else 0))
-    node.tree.own(node)
-    notes.set(node.status(), Note(uid, gid, mode))
+    mode = old.mode if node.kind == stat.S_IFDIR else rights.without_set_ids(t, old)
+    if mode != old.mode and not rights.owns(t, node):
+        return -errno.EPERM
+    os.chown(node.tree.own(node), -1, -1, follow_symlinks=node.kind != stat.S_IFLNK)  # for its time of change
+    if node.kind == stat.S_IFREG and node.attribute(layers.CAPABILITY):
+        os.removexattr(node.host, layers.CAPABILITY)
+    if uid != UNCHANGED and old.gid == ANYONE:  # a file with a known owner needs a group too
+        old = old._replace(gid=t.user.gid)
+    rights.set_note(t, node, Note(old.uid if uid == UNCHANGED else uid, old.gid if gid == UNCHANGED else gid, mode))
     return 0
+
+
+def _keeps_own(t: PodThread, node: Node, old: Note, uid: int, gid: int) -> bool:
+    """Whether a chown needs no capability, because it at most gives the thread's own file to one of its groups."""
+    if uid == gid == UNCHANGED:
+        return True
+    return (
+        uid in {UNCHANGED, t.user.uid} and (gid in {UNCHANGED, old.gid} or t.user.is_in(gid)) and t.is_owner(node, old)
+    )
 
 
 def _times(t: PodThread, address: int) -> bytes:
@@ -101,25 +121,40 @@ def _set_times(t: PodThread, at: int) -> int:
     flags = t.arguments[3] if t.call == 'utimensat' else 0
     node = _opened(t) if at and not t.arguments[at] else t.existing(at, flags)  # futimens passes no path
     times = _times(t, t.arguments[at + 1]) if t.arguments[at + 1] else None
-    if node.kind in _DEVICES:
+    nanoseconds = set(_TIMES.unpack(times)[1::2]) if times else {_UTIME_NOW}
+    if node.kind in _DEVICES or nanoseconds == {_UTIME_OMIT}:
         return 0
     node.tree.check_writable(node)
     if not rights.owns(t, node):
+        if nanoseconds != {_UTIME_NOW}:
+            return -errno.EPERM
         rights.check(t, node, os.W_OK)
     flags = AT_SYMLINK_NOFOLLOW if node.kind == stat.S_IFLNK else 0
     return system.call('utimensat', AT_FDCWD, node.tree.own(node), times, flags)
 
 
-def _attribute(t: PodThread) -> bytes:
-    name = t.text(1)
-    return _STORED_NAMES.get(name, name)
+def _attribute(t: PodThread) -> str:
+    """The name on disk of the attribute in a call."""
+    name = os.fsdecode(t.text(1))
+    if name.startswith(stored.ATTRIBUTE):
+        raise failure(errno.ENOTSUP)
+    return layers.CAPABILITY if name == _CAPABILITY else name
 
 
-def _changeable(t: PodThread, node: Node) -> bytes:
-    if node.kind not in {stat.S_IFREG, stat.S_IFDIR}:
-        raise failure(errno.EPERM if t.text(1).startswith(b'user.') else errno.ENOTSUP)
+def _changeable(t: PodThread, node: Node, name: str) -> bytes:
+    """The path at which the thread may change an attribute. Raises OSError if it has no right to."""
     node.tree.check_writable(node)
-    if not rights.owns(t, node):
+    if stored.is_special(node.kind):
+        raise failure(errno.EPERM if name.startswith('user.') else errno.ENOTSUP)
+    if name == layers.CAPABILITY:
+        if not t.user.effective & CAP_SETFCAP:
+            raise failure(errno.EPERM)
+        return node.tree.own(node)
+    is_of_user = name.startswith('user.')
+    is_sticky = node.kind == stat.S_IFDIR and rights.note_of(t, node).mode & stat.S_ISVTX
+    if (is_sticky or not is_of_user) and not rights.owns(t, node):
+        raise failure(errno.EPERM)
+    if is_of_user:
         rights.check(t, node, os.W_OK)
     return node.tree.own(node)
 
@@ -130,18 +165,30 @@ def setxattr(t: PodThread) -> int:
     node = _target(t)
     name = _attribute(t)
     value = t.read(t.arguments[2], t.arguments[3])
-    if name == b'system.posix_acl_access' and len(value) == _PLAIN_ACL.size:
-        owner, group, others = _PLAIN_ACL.unpack(value)
-        return _chmod(t, node, rights.note_of(t, node).mode & 0o7000 | owner << 6 | group << 3 | others)
-    os.setxattr(_changeable(t, node), name, value, t.integer(4))
+    if name == access_lists.ACCESS and value:
+        return _set_access_list(t, node, value)
+    os.setxattr(_changeable(t, node, name), name, value, t.integer(4))
     return 0
 
 
+def _set_access_list(t: PodThread, node: Node, value: bytes) -> int:
+    """Store an access control list, and the mode that follows from it."""
+    other_bits = rights.note_of(t, node).mode & 0o7000
+    if len(value) == _PLAIN_ACL.size and not node.attribute(access_lists.ACCESS):
+        owner, group, others = _PLAIN_ACL.unpack(value)
+        return _chmod(t, node, other_bits | owner << 6 | group << 3 | others)
+    os.setxattr(_changeable(t, node, access_lists.ACCESS), access_lists.ACCESS, value)
+    mode = other_bits | node.status().st_mode & 0o777
+    os.chmod(node.host, layers.disk_mode(node.kind | mode))  # the tracer must be able to read the note
+    return _chmod(t, node, mode)
+
+
 def removexattr(t: PodThread) -> int:
+    name = _attribute(t)
     try:
-        os.removexattr(_changeable(t, _target(t)), _attribute(t))
+        os.removexattr(_changeable(t, _target(t), name), name)
     except OSError as e:  # a program that could set a plain list expects that it can remove lists
-        if e.errno != errno.ENOTSUP or not _attribute(t).startswith(b'system.posix_acl_'):
+        if e.errno != errno.ENOTSUP or name not in {access_lists.ACCESS, access_lists.DEFAULT}:
             raise
     return 0
 
@@ -157,13 +204,19 @@ def _give(t: PodThread, at: int, value: bytes) -> int:
 
 def getxattr(t: PodThread) -> int:
     node = _target(t)
-    return _give(t, 2, os.getxattr(node.host, _attribute(t), follow_symlinks=node.kind != stat.S_IFLNK))
+    name = _attribute(t)
+    if name.startswith('user.') and name != layers.CAPABILITY and not stored.is_special(node.kind):
+        rights.check(t, node, os.R_OK)
+    return _give(t, 2, os.getxattr(node.host, name, follow_symlinks=node.kind != stat.S_IFLNK))
 
 
 def listxattr(t: PodThread) -> int:
     node = _target(t)
     names = os.listxattr(node.host, follow_symlinks=node.kind != stat.S_IFLNK)
-    return _give(t, 1, b''.join(os.fsencode(name) + b'\0' for name in names))
+    shown = (
+        _CAPABILITY if name == layers.CAPABILITY else name for name in names if not name.startswith(stored.ATTRIBUTE)
+    )
+    return _give(t, 1, b''.join(os.fsencode(name) + b'\0' for name in shown))
 
 
 def chmod(t: PodThread) -> Answer:
@@ -174,12 +227,16 @@ def fchmodat(t: PodThread) -> Answer:
     return _chmod(t, t.existing(1), mode=t.arguments[2])
 
 
+def fchmodat2(t: PodThread) -> Answer:
+    return _chmod(t, _target_at(t, flags=t.integer(3)), mode=t.arguments[2])
+
+
 def chown(t: PodThread) -> Answer:
     return _chown(t, _target(t), at=1)
 
 
 def fchownat(t: PodThread) -> Answer:
-    return _chown(t, t.existing(1, flags=t.arguments[4]), at=2)
+    return _chown(t, _target_at(t, flags=t.integer(4)), at=2)
 
 
 def utimes(t: PodThread) -> Answer:

@@ -20,8 +20,10 @@ from knode.runtime.tracer.files.procfs import Proc
 from knode.runtime.tracer.filesystem.anchors import WAYPOINT, Source
 from knode.runtime.tracer.filesystem.machine import MachineOverlay
 from knode.runtime.tracer.filesystem.nodes import Node, Tree
+from knode.runtime.tracer.filesystem.notes import NotedTree
 from knode.runtime.tracer.filesystem.overlay import Overlay
 from knode.runtime.tracer.filesystem.view import LINKS_MAX, View
+from knode.runtime.tracer.filesystem.volumes import Volume
 from knode.runtime.tracer.settings import Mount
 from knode.runtime.tracer.threads import PodThread
 
@@ -47,10 +49,10 @@ class Mounting:
             root = self._overlay(settings.layers, _real(settings.upper)).root
             ours = list(self._system())
         elif settings.layer_over_machine:
-            root = MachineOverlay([b'/'], _real(settings.upper), self._container.pod.notes).root
+            root = MachineOverlay([b'/'], _real(settings.upper), self._container.notes).root
             ours = [Mount(path, path, read_only=True) for path in ('/dev', '/sys') if os.path.exists(path)]
         else:
-            root = Node(Tree(read_only=False), None, b'', b'/', S_IFDIR)
+            root = self._top(Mount('/', '/', has_data=True), b'/', os.stat('/'))
             ours = [Mount('/dev', '/dev')]
         self._view = self._container.view = self._t.view = View(root)
         self._view.add_mount(root)
@@ -114,22 +116,31 @@ class Mounting:
                 yield Mount(path, path, read_only=os.path.isdir(path))
 
     def _overlay(self, layers: Sequence[str], upper: bytes) -> Overlay:
-        return Overlay([_real(layer) for layer in layers], upper, self._container.pod.notes)
+        return Overlay([_real(layer) for layer in layers], upper, self._container.notes)
 
     def _source(self, mount: Mount) -> Node:
         if mount.layers:
             return self._image_volume(mount)
-        if mount.notes:
-            self._container.pod.notes.load(os.path.dirname(mount.source))
         host = _real(mount.source)
-        tree = Proc(self._container.pod.threads, whole=True) if host == b'/proc' else Tree(read_only=mount.read_only)
         if mount.descriptor < 0:
-            return Node(tree, None, b'', host, os.stat(host).st_mode & KIND)
+            return self._top(mount, host, os.stat(host))
         fd = os.open(f'/proc/{self._t.tid}/fd/{mount.descriptor}', os.O_PATH)
-        node = Node(tree, None, b'', host, os.fstat(fd).st_mode & KIND)
+        node = self._top(mount, host, os.fstat(fd))
         node.anchor = Source(fd, self._view.source_moved)
         node.anchor.update(node)
         return node
+
+    def _top(self, mount: Mount, host: bytes, found: os.stat_result) -> Node:
+        """The node of a mount's source, in the kind of tree that knows the owners of its files."""
+        tree: Tree
+        if host == b'/proc':
+            tree = Proc(self._container.pod.threads, whole=True)
+        elif mount.notes:
+            self._container.notes.load(os.path.dirname(mount.source))
+            tree = NotedTree(self._container.notes, read_only=mount.read_only)
+        else:
+            tree = Volume(mount, self._container.pod.volume_notes, found)
+        return Node(tree, None, b'', host, found.st_mode & KIND)
 
     def _image_volume(self, mount: Mount) -> Node:
         overlay = self._overlay(mount.layers, self._new_directory())
@@ -140,7 +151,7 @@ class Mounting:
         except OSError as e:
             raise OSError(e.errno, f'subPath "{mount.source[1:]}" of an image: {str(e.strerror).lower()}') from e
         if node.kind != S_IFDIR:
-            return Node(Tree(read_only=True), None, b'', node.host, node.kind)
+            return Node(NotedTree(self._container.notes, read_only=True), None, b'', node.host, node.kind)
         overlay.own(node)
         return node
 
@@ -191,6 +202,7 @@ class Mounting:
         node.kind = S_IFDIR
         if node.tree is not self._view.root.tree and not node.tree.read_only:
             os.mkdir(node.host, 0o755)
+            rights.created(self._t, node, 0o755)
             return node
         node.host = self._new_directory()
         self._view.add_made_up(node)

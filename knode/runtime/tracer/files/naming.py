@@ -15,7 +15,8 @@ from kcore.tracing.answers import Answer
 from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, KIND, failure
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem.layers import disk_mode
-from knode.runtime.tracer.filesystem.nodes import Nameless, Node
+from knode.runtime.tracer.filesystem.nodes import Nameless, Node, Tree
+from knode.runtime.tracer.filesystem.stored import is_special
 from knode.runtime.tracer.threads import PodThread
 
 _AT_REMOVEDIR = 0x200
@@ -50,12 +51,13 @@ def _free(t: PodThread, at: int, *, directory: bool = False) -> Node:
         raise failure(errno.EEXIST)
     if has_slash and not directory:
         raise failure(errno.ENOENT)
-    rights.check_entry(t, node)
+    node.parent.tree.check_writable(node.parent)
     return node
 
 
 def _mkdir(t: PodThread, at: int) -> int:
     node = _free(t, at, directory=True)
+    rights.check_entry(t, node)
     mode = t.arguments[at + 1] & 0o1777 & ~t.process.umask
     os.mkdir(node.tree.own(node), disk_mode(stat.S_IFDIR | mode))
     rights.created(t, node, mode)
@@ -64,6 +66,7 @@ def _mkdir(t: PodThread, at: int) -> int:
 
 def _mknod(t: PodThread, at: int) -> int:
     node = _free(t, at)
+    rights.check_entry(t, node)
     kind = t.arguments[at + 1] & KIND
     if kind in {stat.S_IFCHR, stat.S_IFBLK}:
         t.container.report('mknod')
@@ -76,6 +79,7 @@ def _mknod(t: PodThread, at: int) -> int:
 
 def _symlink(t: PodThread, at: int) -> int:
     node = _free(t, at)
+    rights.check_entry(t, node)
     os.symlink(t.text(0), node.tree.own(node))
     rights.created(t, node, 0o777)
     return 0
@@ -91,14 +95,34 @@ def _link(t: PodThread, source_at: int, target_at: int, flags: int) -> int:
         return -errno.ENOENT
     if source.tree is not target.tree and not unnamed:
         return -errno.EXDEV
+    if not _may_link(t, source):
+        return -errno.EPERM
+    rights.check_entry(t, target)
     if source.kind == stat.S_IFDIR:
         return -errno.EPERM
     source.tree.check_writable(source)
+    note = rights.note_of(t, source)
     follow = _AT_SYMLINK_FOLLOW if unnamed else 0
     system.call('linkat', AT_FDCWD, source.tree.own(source), AT_FDCWD, target.tree.own(target), follow)
     target.kind = source.kind
     target.tree.added(target, target.status())
+    if unnamed or is_special(source.kind):
+        rights.set_note(t, target, note)
     return 0
+
+
+def _may_link(t: PodThread, source: Node) -> bool:
+    """Whether the thread may give a file another name, with `fs.protected_hardlinks` as distributions set it."""
+    if rights.owns(t, source):
+        return True
+    mode = rights.note_of(t, source).mode
+    if source.kind != stat.S_IFREG or mode & stat.S_ISUID or mode & rights.SETS_GROUP == rights.SETS_GROUP:
+        return False
+    try:
+        rights.check(t, source, os.R_OK | os.W_OK)
+    except PermissionError:
+        return False
+    return True
 
 
 def _remove(t: PodThread, at: int, flags: int) -> int:
@@ -118,16 +142,15 @@ def _remove(t: PodThread, at: int, flags: int) -> int:
         return -errno.ENOTDIR
     if node.is_mount:
         return -errno.EBUSY
-    found = node.status() if not node.shared and t.container.pod.notes.may_have(node.inode) else None
+    found = None if node.shared else node.status()
     node.tree.remove(node)
-    _forget(t, found)
+    _drop_name(node.tree, node.host, found)
     return 0
 
 
-def _forget(t: PodThread, removed: os.stat_result | None) -> None:
-    """Drop the notes of a file whose inode the kernel may use again. With owners, the tracer sees each new file."""
-    if removed and not t.container.owners and (removed.st_nlink == 1 or stat.S_ISDIR(removed.st_mode)):
-        t.container.pod.notes.forget(removed)
+def _drop_name(tree: Tree, host: bytes, removed: os.stat_result | None) -> None:
+    if removed:
+        tree.drop_name(host, removed, is_last=removed.st_nlink == 1 or stat.S_ISDIR(removed.st_mode))
 
 
 def _rename(t: PodThread, source_at: int, target_at: int, flags: int) -> int:
@@ -150,16 +173,31 @@ def _rename(t: PodThread, source_at: int, target_at: int, flags: int) -> int:
             rights.check(t, moving, os.W_OK)  # its entry `..` changes
     if source.is_mount or target.is_mount:
         return -errno.EBUSY
+    _move(t, source, target, flags)
+    return 0
+
+
+def _move(t: PodThread, source: Node, target: Node, flags: int) -> None:
+    """Rename a file, and let its note follow."""
+    exchange = flags == _RENAME_EXCHANGE
     tree = source.tree
     tree.check_move(source, target, exchange=exchange)
     tree.own(source)
     if target.shared and not exchange:
         tree.remove(target)
     replaced = target.status() if target.kind and not exchange else None
-    system.call('renameat2', AT_FDCWD, source.host, AT_FDCWD, tree.own(target), flags)
+    old = source.host
+    new = tree.own(target)
+    moves = [(source, new), (target, old)] if exchange else [(source, new)]
+    # In a volume, the note of a special file is tied to its name.
+    tied = [(node.host, to, node.status(), rights.note_of(t, node)) for node, to in moves if is_special(node.kind)]
+    system.call('renameat2', AT_FDCWD, old, AT_FDCWD, new, flags)
     tree.moved(source, target, exchange=exchange)
-    _forget(t, replaced)
-    return 0
+    _drop_name(tree, new, replaced)
+    for before, _, found, _ in tied:
+        tree.drop_name(before, found, is_last=False)
+    for _, after, found, note in tied:
+        tree.set_note(after, found, note)
 
 
 def _check_names(old: _Name, new: _Name, flags: int) -> None:

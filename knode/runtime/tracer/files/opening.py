@@ -129,8 +129,9 @@ def _open_to_change(t: PodThread, at: int, node: Node, flags: int, mode: int) ->
     if node.kind in {S_IFDIR, S_IFLNK}:
         return -errno.EISDIR if node.kind == S_IFDIR else -errno.ELOOP
     wanted = _RIGHTS[flags & os.O_ACCMODE] | (os.W_OK if flags & os.O_TRUNC else 0)
-    rights.check(t, node, wanted)
-    node.tree.own(node, content=not flags & os.O_TRUNC)
+    if flags & os.O_TRUNC and node.kind == S_IFREG:  # only then does EROFS come before EACCES
+        node.tree.check_writable(node)
+    rights.prepare_change(t, node, wanted, content=not flags & os.O_TRUNC)
     readers.follow_copy(t, node)
     if flags & os.O_CREAT and node.tree.remembers:
         return _open_created(t, node, flags)
@@ -168,10 +169,12 @@ def _open_created(t: PodThread, node: Node, flags: int) -> Steps:
 
 
 def _open_unnamed(t: PodThread, directory: Node, flags: int, mode: int) -> Steps:
+    directory.tree.check_writable(directory)
     rights.check(t, directory, os.W_OK | os.X_OK)
     fd = yield from _inject(t, directory.tree.own(directory), flags, disk_mode(mode))
     if fd >= 0:
-        rights.note_new(t, directory, os.stat(f'/proc/{t.tid}/fd/{fd}'), mode)
+        link = b'/proc/%d/fd/%d' % (t.tid, fd)
+        rights.note_new(t, directory, link, os.stat(link), mode)
     return fd
 
 
@@ -225,8 +228,7 @@ def getcwd(t: PodThread) -> Answer:
 def truncate(t: PodThread) -> Answer:
     node = t.existing(0)
     if node.kind == S_IFREG:
-        rights.check(t, node, os.W_OK)
-        node.tree.own(node, content=bool(t.arguments[1]))
+        rights.prepare_change(t, node, os.W_OK, content=bool(t.arguments[1]))
         readers.follow_copy(t, node)
     return WithPath(0, node.host)
 

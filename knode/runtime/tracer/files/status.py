@@ -9,7 +9,7 @@ import ctypes
 import errno
 import os
 import struct
-from stat import S_IFDIR, S_IFLNK
+from stat import S_IFDIR, S_IFLNK, S_IFREG
 
 from kcore.tracing import system
 from kcore.tracing.answers import PROCEED, Answer
@@ -17,8 +17,9 @@ from kcore.tracing.syscalls import AARCH64, NUMBERS
 from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, KIND, failure, syscall
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem import overlay
-from knode.runtime.tracer.filesystem.nodes import Node
-from knode.runtime.tracer.filesystem.notes import Key
+from knode.runtime.tracer.filesystem.layers import ANYONE, Note
+from knode.runtime.tracer.filesystem.nodes import Nameless, Node, Tree
+from knode.runtime.tracer.filesystem.notes import Key, NotedTree
 from knode.runtime.tracer.threads import PodThread
 
 _AT_EACCESS = 0x200
@@ -83,17 +84,30 @@ _PLAIN = _Stat()
 _EXTENDED = _Statx()
 
 
-def _deliver(t: PodThread, result: _Stat, key: Key, address: int, device: int = 0) -> int:
-    """Give the thread a result, with the noted mode and owner. A copy keeps the inode that it had in the image."""
-    notes = t.container.pod.notes
+def _note(t: PodThread, result: _Stat, key: Key, tree: Tree, host: bytes) -> Note | None:
+    """The note of the file that a result describes; None if it is root's, with the mode that it has on disk."""
+    if isinstance(tree, NotedTree):
+        return t.container.notes.known.get(key)
     words = result.words
-    note = notes.known.get(key)
+    device, inode = key
+    owner = words[result.owner : result.owner + 2]
+    size_and_times = (0, 0, 0, 0)
+    found = os.stat_result((words[result.mode], inode, device, words[result.links], *owner, *size_and_times))
+    return tree.note(host, found)
+
+
+def _deliver(t: PodThread, result: _Stat, key: Key, note: Note | None, address: int, *, device: int = 0) -> int:
+    """Give the thread a result, with the noted mode and owner. A copy keeps the inode that it had in the image."""
+    notes = t.container.notes
+    words = result.words
+    uid = gid = 0
     if note:
-        words[result.mode] = words[result.mode] & KIND | note.mode
-    owner = note if t.container.owners else t.user
-    place = result.owner
-    words[place] = owner.uid if owner else 0
-    words[place + 1] = owner.gid if owner else 0
+        uid, gid, mode = note
+        words[result.mode] = words[result.mode] & KIND | mode
+    if not t.container.owners:
+        uid = gid = ANYONE
+    words[result.owner] = t.user.uid if uid == ANYONE else uid
+    words[result.owner + 1] = t.user.gid if gid == ANYONE else gid
     if device or key in notes.origins:
         first_device, inode = notes.origins.get(key, key)
         result.set_key((device or first_device, inode))
@@ -112,21 +126,32 @@ def _of_node(t: PodThread, result: _Stat, node: Node, address: int) -> int:
     if node.layers or node.children:
         result.words[result.links] = 1  # tells find that the number of subdirectories is unknown
     is_merged = node.kind == S_IFDIR and isinstance(node.tree, overlay.Overlay)
-    _deliver(t, result, key, address, overlay.DEVICE if is_merged else 0)
+    tree = t.view.tree_at(node.name) if isinstance(node.tree, Nameless) else node.tree
+    _deliver(t, result, key, _note(t, result, key, tree, node.host), address, device=overlay.DEVICE if is_merged else 0)
     if node.shared:
         node.answer = (result, t.user, bytes(result.data))
     return 0
 
 
 def _of_descriptor(t: PodThread, result: _Stat, fd: int, address: int) -> Answer:
+    link = b'/proc/%d/fd/%d' % (t.tid, fd)
     try:
-        key = result.fill(b'/proc/%d/fd/%d' % (t.tid, fd), 0)
+        key = result.fill(link, 0)
+        host = os.readlink(link)
     except OSError:
         return PROCEED  # the kernel names the fault
     overlays = t.view.overlays
-    if result.words[result.mode] & KIND == S_IFDIR or (overlays and key in overlays[0].outdated):
+    kind = result.words[result.mode] & KIND
+    if kind == S_IFDIR or (overlays and key in overlays[0].outdated):
         return _of_node(t, result, t.view.opened(t, fd), address)
-    return _deliver(t, result, key, address)
+    tree = t.view.tree_at(host)
+    # A regular file of a volume carries its note, and may have lost its name. Other owners follow from the path.
+    path = link if kind == S_IFREG and (tree.has_data or not tree.read_only) else host
+    try:
+        note = _note(t, result, key, tree, path)
+    except FileNotFoundError:  # a pipe whose directory has been removed
+        note = None
+    return _deliver(t, result, key, note, address)
 
 
 def _stat_at(t: PodThread, result: _Stat, flags: int, address: int) -> Answer:
@@ -146,9 +171,16 @@ def _access(t: PodThread, at: int, flags: int) -> Answer:
     wanted = t.integer(at + 1)
     if wanted & ~(os.R_OK | os.W_OK | os.X_OK):
         return -errno.EINVAL
-    node = t.existing(at, flags)
+    user = t.user
+    if not flags & _AT_EACCESS:
+        t.user = user.as_real()
+    try:
+        node = t.existing(at, flags)
+        if wanted:
+            rights.check(t, node, wanted)
+    finally:
+        t.user = user
     if wanted:
-        rights.check(t, node, wanted, t.user if flags & _AT_EACCESS else t.user.as_real())
         if not node.tree.remembers and node.kind != S_IFLNK:
             system.call('faccessat', AT_FDCWD, node.host, wanted)
         elif node.shared and node.tree.shows_machine and node.kind != S_IFLNK:

@@ -20,10 +20,14 @@ OPAQUE = '.wh..wh..opq'
 NOTES = '.wh..wh.notes'
 CAPABILITY = 'user.kubeling.capability'
 """The extended attribute that stands for `security.capability`, which only root can set."""
+ANYONE = -1
+"""The user or group of a file whose owner is unknown. Such a file seems to belong to the process that asks."""
+UNKNOWN_OWNER = 'unknown owner'
+"""What the tracer reports, in place of a refused call, when a container has relied on that in a volume."""
 
 
 class Note(NamedTuple):
-    """The owner and the permission bits that a file has in the image."""
+    """The owner and the permission bits that a file has for a container."""
 
     uid: int
     gid: int

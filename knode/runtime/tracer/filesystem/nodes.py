@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import errno
 import os
-from stat import S_IFDIR, S_IFLNK, S_IFREG
+from stat import S_IFDIR, S_IFLNK, S_IFREG, S_IMODE
 from typing import Protocol
 
 from kcore.tracing.system import KIND, failure
+from knode.runtime.tracer.filesystem.layers import ANYONE, Note
 
 Entry = tuple[bytes, int, int]
 """A name in a directory, its type and its inode."""
@@ -20,6 +21,9 @@ class Caller(Protocol):
 
     @property
     def cwd(self) -> Node | None: ...
+
+    def check_search(self, directory: Node) -> None:
+        """Raise OSError unless it may look up names in a directory."""
 
 
 class Anchor(Protocol):
@@ -43,7 +47,9 @@ class Node:
         'layers',
         'link',
         'name',
+        'note',
         'parent',
+        'searchable',
         'shared',
         'tree',
     )
@@ -66,6 +72,10 @@ class Node:
         self.link = b''
         self.answer: tuple[object, object, bytes] | None = None
         """For a shared file: the latest result of stat, after its format and the user who got it."""
+        self.note: Note | None = None
+        """Its owner and mode, if they have been read and can change only through this node."""
+        self.searchable = False
+        """Whether it is known to be a directory that every user may search."""
 
     @property
     def path(self) -> bytes:
@@ -82,6 +92,24 @@ class Node:
 
     def status(self) -> os.stat_result:
         return os.stat(self.host, follow_symlinks=self.kind != S_IFLNK)
+
+    def read_note(self) -> Note:
+        """Look up its owner and mode, and keep them as `note` where possible. Raises OSError."""
+        tree = self.tree
+        note = tree.note(self.host, self.status())
+        # A file of the writable layer can get further names, which are other nodes.
+        if tree.remembers and not tree.shows_machine and (self.shared or self.kind == S_IFDIR):
+            self.note = note
+        return note
+
+    def attribute(self, name: str) -> bytes:
+        """The value of an extended attribute; empty if the file has none. Raises OSError."""
+        try:
+            return os.getxattr(self.host, name, follow_symlinks=self.kind != S_IFLNK)
+        except OSError as e:
+            if e.errno not in {errno.ENODATA, errno.ENOTSUP, errno.EACCES}:
+                raise
+            return b''
 
 
 def kind_of(entry: os.DirEntry[bytes]) -> int:
@@ -106,6 +134,8 @@ class Tree:
     """Whether the tree has to be told of every new file."""
     shows_machine = False
     """Whether its shared files are the machine's. Unlike an image's, they can change, and be closed to the user."""
+    has_data = False
+    """Whether pods keep their own files in it, so that each of these should have an owner."""
 
     def __init__(self, *, read_only: bool) -> None:
         self.read_only = read_only
@@ -135,6 +165,16 @@ class Tree:
     def is_plain(self, directory: Node) -> bool:
         """Whether the kernel lists the directory correctly."""
         return not directory.children
+
+    def note(self, host: bytes, found: os.stat_result) -> Note:
+        """The owner and mode of the file with this path on the machine and this status. Raises OSError."""
+        return Note(ANYONE, ANYONE, S_IMODE(found.st_mode))
+
+    def set_note(self, host: bytes, found: os.stat_result, note: Note) -> None:
+        """Record the owner and mode of a file. Raises OSError."""
+
+    def drop_name(self, host: bytes, found: os.stat_result, *, is_last: bool) -> None:
+        """Forget what is noted for a name that a file has lost. Raises OSError."""
 
     def check_writable(self, node: Node) -> None:
         if self.read_only:

@@ -1,48 +1,69 @@
-"""The owners and modes that files have for a pod, where they differ from those on disk."""
+"""The owners and modes that files have in the layers of a container, where they differ from those on disk."""
 
 from __future__ import annotations
 
+import functools
 import os
 import stat
+from collections import OrderedDict
 from collections.abc import Iterator
 
 from knode.runtime.tracer.filesystem import copies, layers
 from knode.runtime.tracer.filesystem.layers import Note
+from knode.runtime.tracer.filesystem.nodes import Tree
 
 Key = tuple[int, int]
 """The device and inode of a file."""
+REMOVED_MAX = 1024
+"""How many removed files keep their notes. They may still be open, and the tracer does not see a close."""
 
 
 def key(found: os.stat_result) -> Key:
     return found.st_dev, found.st_ino
 
 
+class Removals:
+    """Drops the notes of removed files from a table, each after `REMOVED_MAX` further removals."""
+
+    def __init__(self, notes: dict[Key, Note]) -> None:
+        self._notes = notes
+        self._removed = OrderedDict[Key, None]()
+
+    def add(self, found: os.stat_result) -> None:
+        self._removed[key(found)] = None
+        if len(self._removed) > REMOVED_MAX:
+            oldest, _ = self._removed.popitem(last=False)
+            self._notes.pop(oldest, None)
+
+    def update(self, found: os.stat_result) -> None:
+        """Record a file that gets a note. It may have the inode of a removed one, or no name yet."""
+        if found.st_nlink:
+            self._removed.pop(key(found), None)
+        else:
+            self.add(found)
+
+
 class Notes:
-    """The notes of all files that a pod has met, by inode."""
+    """The notes of the files that only one container changes, by inode. A file without one is root's."""
 
     def __init__(self) -> None:
-        self._inodes = set[int]()
         self.known: dict[Key, Note] = {}
+        self.removals = Removals(self.known)
         self.origins: dict[Key, Key] = {}
         """For a copy in a writable layer, the file of the image. Programs such as rm notice if an inode changes."""
 
-    def may_have(self, inode: int) -> bool:
-        """Whether anything may be known of a file with this inode, which is 0 if unknown. It spares a stat."""
-        return not inode or inode in self._inodes
-
     def set_origin(self, copy: os.stat_result, original: os.stat_result) -> None:
         self.origins[key(copy)] = key(original)
-        self._inodes.add(original.st_ino)
 
     def of(self, found: os.stat_result) -> Note:
-        return self.known.get(key(found)) or Note(0, 0, stat.S_IMODE(found.st_mode))
+        return self.known.get(key(found)) or _of_root(stat.S_IMODE(found.st_mode))
 
     def set(self, found: os.stat_result, note: Note) -> None:
+        self.removals.update(found)
         if note == (0, 0, layers.disk_mode(stat.S_IFMT(found.st_mode) | note.mode)):
             self.known.pop(key(found), None)
         else:
             self.known[key(found)] = note
-            self._inodes.add(found.st_ino)
 
     def forget(self, found: os.stat_result) -> None:
         file = key(found)
@@ -68,6 +89,29 @@ class Notes:
         keys = ((path[len(directory) :] or '/', key(os.lstat(path))) for path in _paths(directory))
         with copies.same_times(directory):
             layers.write_notes(directory, {path: self.known[file] for path, file in keys if file in self.known})
+
+
+class NotedTree(Tree):
+    """A mount whose files have their notes in a container's `Notes`."""
+
+    def __init__(self, notes: Notes, *, read_only: bool) -> None:
+        super().__init__(read_only=read_only)
+        self._notes = notes
+
+    def note(self, host: bytes, found: os.stat_result) -> Note:
+        return self._notes.of(found)
+
+    def set_note(self, host: bytes, found: os.stat_result, note: Note) -> None:
+        self._notes.set(found, note)
+
+    def drop_name(self, host: bytes, found: os.stat_result, *, is_last: bool) -> None:
+        if is_last and key(found) in self._notes.known:
+            self._notes.removals.add(found)
+
+
+@functools.cache
+def _of_root(mode: int) -> Note:
+    return Note(0, 0, mode)
 
 
 def _paths(top: str) -> Iterator[str]:

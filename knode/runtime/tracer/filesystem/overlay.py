@@ -16,8 +16,8 @@ from stat import S_IFDIR, S_IFREG
 from kcore.tracing.system import NAME_MAX, failure
 from knode.node.linux import host
 from knode.runtime.tracer.filesystem import copies, layers
-from knode.runtime.tracer.filesystem.nodes import Caller, Entry, Node, Tree, kind_of
-from knode.runtime.tracer.filesystem.notes import Key, Notes, key
+from knode.runtime.tracer.filesystem.nodes import Caller, Entry, Node, kind_of
+from knode.runtime.tracer.filesystem.notes import Key, NotedTree, Notes, key
 
 DEVICE = os.makedev(0, 0xFFFFF)
 """The device that an overlay's directories show: the last one that the kernel would give to a file system without disk.
@@ -30,20 +30,19 @@ _DRAFTS = b'/.wh..wh.drafts'
 """A directory in the writable layer that the container does not see, and so cannot watch."""
 
 
-class Overlay(Tree):
+class Overlay(NotedTree):
     """A mount of layers, whose directories are kept in memory."""
 
     remembers = True
 
     def __init__(self, lower: Sequence[bytes], upper: bytes, notes: Notes) -> None:
-        super().__init__(read_only=False)
+        super().__init__(notes, read_only=False)
         self.writable: list[bytes] = []
         """The directories that `read_only` does not apply to, each with a slash at its end."""
         self.copied: dict[bytes, Node | None] = {}
         """What has become of files of the image, which may still be open; None if they have been removed."""
         self.outdated: set[Key] = set()
         """The files of the image that have been copied."""
-        self._notes = notes
         self._noted = {
             layer + os.fsencode(path.rstrip('/')): note
             for layer in lower
@@ -157,6 +156,7 @@ class Overlay(Tree):
             self.copied[node.host] = node
             node.host = target
             node.shared = False
+            node.note = None
         return node.host
 
     def prepare_watch(self, node: Node) -> None:

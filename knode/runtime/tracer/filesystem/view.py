@@ -91,10 +91,11 @@ class View:
         for node in (*self.mounts, *self._made_up):
             self._index(node)
 
-    def walk(self, t: Caller, node: Node, path: bytes, follow: bool) -> Node:
+    def walk(self, t: Caller, node: Node, path: bytes, follow: bool, *, checked: bool = True) -> Node:
         """Resolve a path from a directory. Only its last name may be missing. Raises OSError.
 
-        follow:  whether a link at the end is followed.
+        follow:   whether a link at the end is followed.
+        checked:  whether the thread needs the right to search the directories.
         """
         names = path.split(b'/')
         names.reverse()
@@ -103,6 +104,8 @@ class View:
             name = names.pop()
             if node.kind != S_IFDIR:
                 raise failure(errno.ENOTDIR if node.kind else errno.ENOENT)
+            if not node.searchable and name and checked:
+                t.check_search(node)
             found = node.children and node.children.get(name)
             if not found or (found.anchor and not found.anchor.update(found)):
                 if not name or name == b'.' or (name == b'..' and self._is_root(node)):
@@ -183,7 +186,7 @@ class View:
         if not mount or not rest:
             return mount
         try:
-            return self.walk(t, mount, rest, False)
+            return self.walk(t, mount, rest, False, checked=False)
         except (FileNotFoundError, NotADirectoryError):
             return None
 
@@ -193,6 +196,11 @@ class View:
         while end >= 0 and host[:end] not in self._sources:
             end = host.rfind(b'/', 0, end)
         return (self._sources[host[:end]], host[end:]) if end >= 0 else (None, host)
+
+    def tree_at(self, host: bytes) -> Tree:
+        """The mount of an open file, by the path that the machine's /proc gives for it."""
+        mount, _ = self._split(host)
+        return mount.tree if mount else _NAMELESS
 
     def shown(self, host: bytes) -> bytes:
         """A path of the machine as the container would write it, whether or not the file exists."""

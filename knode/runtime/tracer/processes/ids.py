@@ -53,7 +53,7 @@ def set_for_files(t: PodThread) -> int:
     wanted = t.arguments[0] & UNCHANGED
     if t.call == 'setfsuid':
         if wanted != UNCHANGED:
-            _become(t, old._replace(uid=wanted), 0 if wanted in old.ids.uids else 1 << credentials.CAP_SETUID)
+            _become(t, old.with_user_for_files(wanted), 0 if wanted in old.ids.uids else 1 << credentials.CAP_SETUID)
         return old.uid
     if wanted != UNCHANGED:
         _become(t, old._replace(gid=wanted), 0 if wanted in old.ids.gids else CAP_SETGID)

@@ -22,7 +22,6 @@ from knode.runtime.tracer.loader import elf, launcher
 from knode.runtime.tracer.loader.elf import Binary, Script
 from knode.runtime.tracer.loader.launches import Launch, Program
 from knode.runtime.tracer.threads import PodMemory, PodThread
-from knode.runtime.tracer.user import User
 
 _SCRIPTS_MAX = 5
 PR_GET_AUXV = 0x41555856
@@ -46,9 +45,6 @@ _AT_EXECFN = 31
 def _read_shared(host: bytes, base: int) -> Script | Binary:
     with open(host, 'rb', buffering=0) as file:
         return elf.read(file.fileno(), base)
-
-
-_after_exec = functools.lru_cache(16)(User.after_exec)
 
 
 def _read(t: PodThread, node: Node, base: int) -> tuple[Program, Script | Binary]:
@@ -88,15 +84,8 @@ def _exec(t: PodThread, at: int, flags: int) -> Answer:
         files.append((loader, code))
     if scripts:
         t.change(at + 1, _script_arguments(t, words, t.arguments[at + 1]))
-    t.launch = Launch(name, files, _next_user(t, program.node))
+    t.launch = Launch(name, files, rights.user_after_exec(t, program.node))
     return WithPath(at, t.container.pod.launcher)
-
-
-def _next_user(t: PodThread, program: Node) -> User:
-    if not t.container.owners:
-        return _after_exec(t.user, None, None)
-    uid, gid, mode = rights.note_of(t, program)
-    return _after_exec(t.user, uid if mode & stat.S_ISUID else None, gid if mode & stat.S_ISGID else None)
 
 
 def _script_arguments(t: PodThread, first: list[bytes], address: int) -> int:
