@@ -18,9 +18,11 @@ from typing import Any
 
 from knode.images.layers.overlay import sync
 from knode.images.layers.tree import remove
-from knode.localvolumes import ahead, archive, quota, trees
+from knode.localvolumes import ahead, archive, noted, quota, trees
 from knode.node.linux import kernel
+from knode.node.linux.userns import Ids
 from knode.runtime.shim.contract import UNOWNED
+from knode.runtime.tracer.filesystem import stored
 
 DATA = 'data'
 DRAFT = 'draft'
@@ -34,21 +36,24 @@ FREE_SHARE_MIN = 0.2
 With less, the node would soon remove images and evict pods."""
 PATH_CHARS_SHOWN = 300
 Status = dict[str, Any]
+_WITH_OWNERS = frozenset(('create', 'export', 'export_copy', 'unpack', 'replace', 'give_to_group'))
+"""The operations that need the node's kind of user ids, because a traced node has notes in place of owners."""
 
 
-def perform_all(calls: Sequence[Sequence[object]]) -> list[Status]:
+def perform_all(calls: Sequence[Sequence[object]], ids: Ids | None = None) -> list[Status]:
     """Call functions of this module, each given by its name and its arguments. A failure becomes `{'error': text}`."""
     results = []
     for name, *arguments in calls:
+        keywords = {'ids': ids} if name in _WITH_OWNERS else {}
         try:
-            results.append(globals()[str(name)](*arguments))
+            results.append(globals()[str(name)](*arguments, **keywords))
         except OSError as e:
             path = os.fsencode(e.filename or str(arguments[0])).decode(errors='replace')[:PATH_CHARS_SHOWN]
             results.append({'error': f'{path}: {e.strerror}'})
     return results
 
 
-def create(home: str, size: int, source: str, agent: int | None = None) -> Status:
+def create(home: str, size: int, source: str, agent: int | None = None, *, ids: Ids | None = None) -> Status:
     """Create a volume: as a copy of the volume at `source`, or empty if there is no source.
 
     agent:  the socket on which `knode.localvolumes.cloning` pauses the source's pods; None if it has no pods.
@@ -68,6 +73,8 @@ def create(home: str, size: int, source: str, agent: int | None = None) -> Statu
             else:
                 os.mkdir(draft)
                 os.chmod(draft, 0o777)  # noqa: S103 — for containers of any user; the home keeps other users out
+                if ids is Ids.TRACED:
+                    stored.give_to_root(draft)
             os.rename(draft, data)
         os.fsync(fd)
     with trees.opened(os.path.dirname(home)) as store:
@@ -157,39 +164,39 @@ def _within_free_space(home: str, own: str) -> Iterator[None]:
         raise
 
 
-def export_copy(path: str, fd: int) -> Status:
+def export_copy(path: str, fd: int, *, ids: Ids | None = None) -> Status:
     """Write the archive of a copy that `copy_aside` has made."""
     with os.fdopen(fd, 'wb') as out:
-        archive.pack(path, out)
+        archive.pack(path, out, noted.Reader(path, ids).attributes_of)
     return {}
 
 
-def export(home: str, before: int | None, fd: int) -> Status:
+def export(home: str, before: int | None, fd: int, *, ids: Ids | None = None) -> Status:
     """Write a volume's archive. It is torn if the volume changes meanwhile, or has lost the fingerprint `before`."""
     data = f'{home}/{DATA}'
     with _locked(home, fcntl.LOCK_SH), os.fdopen(fd, 'wb') as out:
         if before is None:
             before = trees.fingerprint(data)
-        archive.pack(data, out)
+        archive.pack(data, out, noted.Reader(data, ids).attributes_of)
         return {'torn': trees.fingerprint(data) != before}
 
 
-def unpack(home: str, size: int, fd: int) -> Status:
+def unpack(home: str, size: int, fd: int, *, ids: Ids | None = None) -> Status:
     """Create a volume's home directory from an archive."""
     os.mkdir(home, 0o700)
     with trees.opened(home) as directory, os.fdopen(fd, 'rb') as source:
         quota.start_project(directory)
-        disowned = archive.unpack(source, f'{home}/{DATA}')
+        disowned = archive.unpack(source, f'{home}/{DATA}', noted.Writer(ids).set_attributes)
         quota.limit(directory, size)
         sync(directory)
     return {'disowned': disowned}
 
 
-def replace(home: str, size: int, aside: str, fd: int) -> Status:
+def replace(home: str, size: int, aside: str, fd: int, *, ids: Ids | None = None) -> Status:
     """Give a volume the data of an archive, once that has arrived whole."""
     with _scratch(os.path.dirname(home)) as scratch:
         new = f'{scratch}/{DRAFT}'
-        return unpack(new, size, fd) | put_in_place(new, home, aside)
+        return unpack(new, size, fd, ids=ids) | put_in_place(new, home, aside)
 
 
 def put_in_place(new: str, home: str, aside: str) -> Status:
@@ -263,8 +270,11 @@ def recycle(path: str, keep: list[str]) -> Status:
     return {}
 
 
-def give_to_group(path: str, gid: int, always: bool) -> Status:
+def give_to_group(path: str, gid: int, always: bool, *, ids: Ids | None = None) -> Status:
     """Apply `fsGroup`. A group outside the user namespace is replaced by the agent's, which such a pod also gets."""
+    if ids is Ids.TRACED:
+        noted.give_to_group(f'{path}/.', gid, always=always)
+        return {}
     with trees.opened('/proc/self/gid_map') as fd:
         ranges = [map(int, line.split()) for line in os.read(fd, 1 << 16).splitlines()]
     mapped = os.geteuid() == 0 and any(first <= gid < first + count for first, _, count in ranges)
@@ -281,10 +291,9 @@ def give_to_root(path: str) -> Status:
 
 
 def mark_unowned(path: str, mark: str = UNOWNED) -> Status:
-    """Mark a tree that was written with one id for `knode.runtime.shim.adoption`."""
-    for entry in _all_of(path):
-        if entry.is_directory:
-            os.setxattr(entry.pinned, mark, b'')
+    """Give a tree the owners of its notes, and mark the rest of it for `knode.runtime.shim.adoption`."""
+    if os.path.exists(path):
+        noted.make_real(os.path.realpath(path), mark)
     return {}
 
 

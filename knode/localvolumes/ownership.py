@@ -1,8 +1,8 @@
 """Keeps a node at the kind of user ids that its data were written with, and changes it on request.
 
 The owners of files mean something else with one id than with a range. The volume store records the kind for all nodes
-that share it, and each node records it for its own pods and its root directory. The tracing sandbox has one id, also
-for root.
+that share it, and each node records it for its own pods and its root directory. The tracing sandbox has one real id,
+also for root, and keeps the owners in notes (`noted`).
 """
 
 from __future__ import annotations
@@ -49,12 +49,17 @@ async def _settle_traced(config: NodeConfig, env: Env) -> None:
     if recorded(config.volume_store) is Ids.RANGE:
         userns.keep(Ids.RANGE)
     for directory in (config.volume_store, config.data_dir.absolute()):
-        if recorded(directory) in {None, Ids.SINGLE}:
-            _record(directory, Ids.TRACED)
+        record_tracing(directory)
+
+
+def record_tracing(directory: Path) -> None:
+    """Record that a volume store or a node's directory has notes, unless it was written with a range."""
+    if recorded(directory) in {None, Ids.SINGLE}:
+        _record(directory, Ids.TRACED)
 
 
 async def _settle_root(config: NodeConfig) -> None:
-    """Let containers adopt the data that root has written with the tracing sandbox."""
+    """Give real owners to the data that root has written with the tracing sandbox."""
     node = config.data_dir.absolute()
     mark = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
     for directory, trees in ((config.volume_store, [config.volume_store]), (node, [node / 'pods', node / 'root'])):

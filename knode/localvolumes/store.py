@@ -18,6 +18,7 @@ from kcore.tasks import start_detached, stop
 from knode.localvolumes import operations
 from knode.node.linux import userns
 from knode.node.linux.asroot import ChildFailed, RootCall
+from knode.node.linux.userns import Ids
 
 AGENTS = '.agents'
 """The directory of a store that has a link to the directory of each agent that uses it."""
@@ -66,18 +67,22 @@ class Store:
         return str(self.root / '.replaced' / f'{env.clock.wall():%Y%m%d-%H%M%S.%f}-{name}')
 
 
-async def perform(*calls: Call, fds: Sequence[int] = ()) -> list[Obj]:
-    """Run volume operations in one child process. The result of a failed one has the key `error`. Raises OSError."""
+async def perform(*calls: Call, fds: Sequence[int] = (), ids: Ids | None = None) -> list[Obj]:
+    """Run volume operations in one child process. The result of a failed one has the key `error`. Raises OSError.
+
+    ids:  the kind of user ids of the store's nodes, for a caller that is none of them.
+    """
+    ids = ids or userns.in_use()
     try:
-        return list(await RootCall(userns.in_use(), partial(operations.perform_all, calls), fds=fds).run())
+        return list(await RootCall(ids, partial(operations.perform_all, calls, ids), fds=fds).run())
     except ChildFailed as e:
         return [{'error': str(e)} for _ in calls]
 
 
-async def perform_with(call: Call, connection: socket.socket) -> Obj:
+async def perform_with(call: Call, connection: socket.socket, ids: Ids | None = None) -> Obj:
     """Run a volume operation with a socket as its last argument, and then close the socket. Raises OSError."""
     with connection:
-        [result] = await perform((*call, connection.fileno()), fds=[connection.fileno()])
+        [result] = await perform((*call, connection.fileno()), fds=[connection.fileno()], ids=ids)
     return result
 
 
@@ -87,6 +92,7 @@ async def converse(
     *,
     sent: Callable[[], Awaitable[None]] | None = None,
     receive: Callable[[bytes], Awaitable[None]] | None = None,
+    ids: Ids | None = None,
 ) -> Obj:
     """Run a volume operation that streams: it first reads all of `given`, and then `receive` gets its output.
 
@@ -96,7 +102,7 @@ async def converse(
     ours, theirs = socket.socketpair()
     with ours, theirs:
         ours.setblocking(False)
-        task = start_detached('volume helper', perform_with(call, theirs))
+        task = start_detached('volume helper', perform_with(call, theirs, ids))
         try:
             async for data in given:
                 with contextlib.suppress(ConnectionError):  # the result says why it has stopped reading

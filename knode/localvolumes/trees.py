@@ -29,6 +29,8 @@ class Entry(NamedTuple):
     fd: int
     """An O_PATH descriptor of the file, open until the walk continues."""
     stat: os.stat_result
+    named: str = ''
+    """A path that leads to its name through its open directory."""
 
     @property
     def is_directory(self) -> bool:
@@ -57,7 +59,7 @@ def walk(name: str, parent: int | None = None, path: str = '.') -> Iterator[Entr
         raise OSError(errno.ELOOP, f'directories are nested more than {DEPTH_MAX} deep, which is the limit')
     fd = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
     try:
-        entry = Entry(path, fd, os.fstat(fd))
+        entry = Entry(path, fd, os.fstat(fd), name if parent is None else f'/proc/self/fd/{parent}/{name}')
         for child in os.listdir(entry.pinned) if entry.is_directory else ():
             with contextlib.suppress(FileNotFoundError):
                 yield from walk(child, fd, f'{path}/{child}')
@@ -129,7 +131,7 @@ def has_reflinks(directory: str) -> bool:
 def extents(fd: int, size: int, bytes_max: int) -> Iterator[tuple[int, int]]:
     """The offsets and lengths of the data in a file's first `size` bytes, without the holes."""
     at = 0
-    with _ignoring(errno.ENXIO):  # the rest is a hole
+    with ignoring(errno.ENXIO):  # the rest is a hole
         while (at := _seek(fd, at, os.SEEK_DATA, otherwise=at)) < size:
             end = min(_seek(fd, at, os.SEEK_HOLE, otherwise=size), size)
             yield from ((begin, min(bytes_max, end - begin)) for begin in range(at, end, bytes_max))
@@ -139,7 +141,7 @@ def extents(fd: int, size: int, bytes_max: int) -> Iterator[tuple[int, int]]:
 def _seek(fd: int, at: int, what: int, *, otherwise: int) -> int:
     """The offset of the next data or hole. A kernel that cannot tell, such as gVisor, has only data."""
     found = otherwise
-    with _ignoring(errno.EINVAL):
+    with ignoring(errno.EINVAL):
         found = os.lseek(fd, at, what)
     return found
 
@@ -147,9 +149,9 @@ def _seek(fd: int, at: int, what: int, *, otherwise: int) -> int:
 def attributes_of(entry: Entry) -> Attributes:
     s = entry.stat
     extended = {}
-    with _ignoring(errno.ENOTSUP):
+    with ignoring(errno.ENOTSUP):
         for name in () if stat.S_ISLNK(s.st_mode) else os.listxattr(entry.pinned):
-            with _ignoring(errno.EPERM, errno.EACCES, errno.ENODATA):
+            with ignoring(errno.EPERM, errno.EACCES, errno.ENODATA):
                 extended[name] = os.getxattr(entry.pinned, name)
     uid, gid = (0, 0) if _is_ordinary_user(s.st_uid, s.st_gid) else (s.st_uid, s.st_gid)
     return Attributes(s.st_mode, uid, gid, s.st_atime_ns, s.st_mtime_ns, extended)
@@ -163,12 +165,12 @@ def _is_ordinary_user(uid: int, gid: int) -> bool:
 def set_attributes(new: str, wanted: Attributes) -> bool:
     """Set a file's owner and other attributes. Returns False if this user cannot give it that owner."""
     owned = wanted.uid == wanted.gid == 0  # an ordinary user stands for root
-    with _ignoring(errno.EINVAL, errno.EPERM):
+    with ignoring(errno.EINVAL, errno.EPERM):
         os.chown(new, wanted.uid, wanted.gid, follow_symlinks=False)
         owned = True
     if not stat.S_ISLNK(wanted.mode):
         for name, value in wanted.extended.items():
-            with _ignoring(errno.ENOTSUP, errno.EPERM, errno.EACCES, errno.EINVAL):  # EINVAL: an ACL's unknown user
+            with ignoring(errno.ENOTSUP, errno.EPERM, errno.EACCES, errno.EINVAL):  # EINVAL: an ACL's unknown user
                 os.setxattr(new, name, value)
         os.chmod(new, stat.S_IMODE(wanted.mode))
     os.utime(new, ns=(wanted.atime_ns, wanted.mtime_ns), follow_symlinks=False)
@@ -181,17 +183,17 @@ def give_to_group(root: str, gid: int, *, always: bool) -> None:
     Source: pkg/volume/volume_linux.go. There, too, a file that cannot be changed does not stop the pod.
     """
     top = os.stat(root)
-    if not always and (top.st_gid, top.st_mode) == (gid, _with_group(top.st_mode)):
+    if not always and (top.st_gid, top.st_mode) == (gid, with_group(top.st_mode)):
         return
     for entry in walk(root):
         mode = entry.stat.st_mode
-        if not stat.S_ISLNK(mode) and (entry.stat.st_gid, mode) != (gid, _with_group(mode)):
-            with _ignoring(errno.EPERM, errno.EROFS):
+        if not stat.S_ISLNK(mode) and (entry.stat.st_gid, mode) != (gid, with_group(mode)):
+            with ignoring(errno.EPERM, errno.EROFS):
                 os.chown(entry.pinned, -1, gid)
-                os.chmod(entry.pinned, stat.S_IMODE(_with_group(mode)))
+                os.chmod(entry.pinned, stat.S_IMODE(with_group(mode)))
 
 
-def _with_group(mode: int) -> int:
+def with_group(mode: int) -> int:
     return mode | (0o2770 if stat.S_ISDIR(mode) else 0o660)
 
 
@@ -205,7 +207,7 @@ def opened(path: str, flags: int = os.O_RDONLY) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def _ignoring(*numbers: int) -> Iterator[None]:
+def ignoring(*numbers: int) -> Iterator[None]:
     try:
         yield
     except OSError as e:

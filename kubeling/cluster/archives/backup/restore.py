@@ -12,9 +12,11 @@ from pathlib import Path
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kcore.tasks import BadSetting
 from knode.images.door.directories import remove_tree
-from knode.localvolumes import operations
+from knode.localvolumes import operations, ownership
 from knode.localvolumes.store import Store, converse
+from knode.node.linux.userns import Ids
 from kstore.ops import backup
 from kubeling.cluster import release
 from kubeling.cluster.archives.backup.file import Part, contents, reading
@@ -33,6 +35,7 @@ from kubeling.cluster.settings.components import everyone
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.model import NODES_MAX, STORES_MAX, ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.sandbox import is_traced
 from kubeling.cluster.settings.systems import require_linux
 from kubeling.cluster.supervisor.pod_ends import stop_pods
 
@@ -68,7 +71,7 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
             if saved.has_peers:
                 require_linux('the backup of a `kctl server`')
             layout = _layout(saved, here, options, env)
-            await unpacked.take(parts)
+            await unpacked.take(parts, layout)
         if here is not None:  # a new directory can get another --storage at its first start
             check_storage(layout, env, new=False)
         done = Restored(layout, notes=unpacked.notes)
@@ -121,6 +124,7 @@ class _Unpacked:
         self._waiting = Store(self._store.root / '.restoring')
         self._had_store = env.disk.exists(self._store.root)
         self._volumes: dict[str, Volume] = {}
+        self._ids: Ids | None = None
         self.snapshot = data / 'run' / 'restore.snapshot'
         self.notes: list[str] = []
         env.disk.mkdir(self.snapshot.parent)
@@ -133,7 +137,7 @@ class _Unpacked:
             with contextlib.suppress(OSError):  # it has volumes now, or was not needed
                 self._store.root.rmdir()
 
-    async def take(self, parts: Iterable[Part]) -> None:
+    async def take(self, parts: Iterable[Part], layout: Layout) -> None:
         unknown = set(self._options.leave)
         for part in parts:
             if part.about.get('kind') == 'store':
@@ -144,17 +148,18 @@ class _Unpacked:
                 names = {volume.name, volume.owner, *volume.nodes}
                 unknown -= names
                 if self._options.volumes and not names & self._options.leave:
-                    await self._unpack(volume, part)
+                    await self._unpack(volume, part, layout)
             else:
                 self.notes.append(str(part.about.get('text')))
         if unknown:
             raise ClusterError(f'--leave: the backup has no volume of {min(unknown)!r}; --check lists what it has.')
 
-    async def _unpack(self, volume: Volume, part: Part) -> None:
+    async def _unpack(self, volume: Volume, part: Part, layout: Layout) -> None:
         require_linux('without --no-volumes, this restore')
         self._env.disk.mkdir(self._waiting.root)
         home = self._waiting.home(volume.name)
-        outcome = await converse(('unpack', home, volume.size), _stream(part.data))
+        self._ids = await self._env.disk.offload(self._ids_for, layout)
+        outcome = await converse(('unpack', home, volume.size), _stream(part.data), ids=self._ids)
         if 'error' in part.outcome:
             remove_tree(Path(home))
         elif 'error' in outcome:
@@ -165,6 +170,15 @@ class _Unpacked:
         else:
             self._volumes[volume.name] = volume
             self.notes += disowned(volume, outcome)
+
+    def _ids_for(self, layout: Layout) -> Ids | None:
+        """`Ids.TRACED` if the nodes will need their files' owners as notes; None for the real ids of this user."""
+        if ownership.recorded(self._store.root) is Ids.RANGE:
+            return None
+        try:
+            return Ids.TRACED if is_traced(layout) else None
+        except BadSetting:  # this machine cannot trace, so the cluster will have to start with another sandbox
+            return None
 
     def destination(self, saved: Layout, done: Restored) -> Relocation:
         """Decide which volumes come here. A new store takes the id that a node of the same name had."""
@@ -189,6 +203,8 @@ class _Unpacked:
     def put_in_place(self, done: Restored, store: str) -> None:
         if done.volumes:
             self._store.open(store)
+            if self._ids is Ids.TRACED:
+                ownership.record_tracing(self._store.root)
         for volume in done.volumes:
             name = volume.name
             aside = self._store.aside(volume.name, self._env)

@@ -25,7 +25,7 @@ from knode.images.door.marks import (
     checksum,
     write_notes,
 )
-from knode.localvolumes import archive, quota, trees
+from knode.localvolumes import archive, noted, quota, trees
 from knode.node.linux import userns
 from kubeling.cluster.archives.saved import parts
 from kubeling.cluster.archives.saved.plain_layers import PlainReader, PlainWriter
@@ -65,6 +65,7 @@ class TreeCopier:
     def __init__(self, fd: int, ids: userns.Ids, *, durable: bool) -> None:
         self._fd = fd
         self._durable = durable
+        self._ids = ids
         self._is_traced = ids is userns.Ids.TRACED
         self._one_id = ids is userns.Ids.SINGLE or self._is_traced or os.geteuid() != 0
         self._unowned = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED
@@ -83,9 +84,12 @@ class TreeCopier:
                 raise OSError(errno.EBADMSG, 'the files are damaged; pull or load the image again', tree)
         if kind == 'layer' and self._is_traced:
             return self._pack_plain_layer(tree)
+        if kind == 'volume' and self._is_traced:
+            return self._pack_noted_volume(tree)
+        read = noted.Reader(tree, self._ids).attributes_of if kind == 'volume' else trees.attributes_of
 
         def attributes_of(entry: trees.Entry) -> trees.Attributes:
-            found = trees.attributes_of(entry)
+            found = read(entry)
             if self._one_id or not found.uid:  # any user may write the note, but only on own files
                 uid, gid = _noted(found) or (0, 0 if self._one_id else found.gid)
                 found = found._replace(uid=uid, gid=gid)
@@ -93,6 +97,19 @@ class TreeCopier:
             return found._replace(extended=_kept(found, kind) | ({UNOWNED: b''} if unowned else {}))
 
         return parts.write(self._fd, lambda out: archive.pack(tree, out, attributes_of, whiteouts=kind == 'layer'))
+
+    def _pack_noted_volume(self, tree: str) -> parts.Part:
+        reader = noted.Reader(tree, self._ids)
+
+        def attributes_of(entry: trees.Entry) -> trees.Attributes:
+            found = reader.attributes_of(entry)
+            unowned = {UNOWNED: b''} if entry.path in reader.unowned else {}
+            if not noted.has_owner(found):  # it may have come from a saved cluster while the node had one id
+                uid, gid = _noted(found) or (0, found.gid)
+                found = found._replace(uid=uid, gid=gid)
+            return found._replace(extended=_kept(found, 'volume') | unowned)
+
+        return parts.write(self._fd, lambda out: archive.pack(tree, out, attributes_of))
 
     def _pack_plain_layer(self, tree: str) -> parts.Part:
         reader = PlainReader(tree)
@@ -126,6 +143,7 @@ class TreeCopier:
         if kind == 'layer' and self._is_traced:
             self._unpack_plain_layer(tree, part)
             return
+        writer = noted.Writer(self._ids)
 
         def set_attributes(new: str, wanted: trees.Attributes) -> bool:
             if kind == 'files' and not (stat.S_ISREG(wanted.mode) or stat.S_ISDIR(wanted.mode)):
@@ -135,13 +153,15 @@ class TreeCopier:
             if kind == 'files':
                 return True
             extended = _kept(wanted, kind)
+            if self._is_traced:
+                return writer.set_attributes(new, wanted._replace(extended=extended))
             owner = b'%d:%d' % (wanted.uid, wanted.gid)
             if kind == 'volume' and UNOWNED in wanted.extended and not self._one_id:
                 extended[self._unowned] = b''
             if self._one_id:
                 extended |= {OWNER: owner} if wanted.uid or wanted.gid else {}
                 wanted = wanted._replace(uid=-1, gid=-1)
-            if not trees.set_attributes(new, wanted._replace(extended=extended)):
+            if not writer.set_attributes(new, wanted._replace(extended=extended)):
                 with suppress(OSError):  # a link or a pipe has no attributes
                     os.setxattr(new, OWNER, owner, follow_symlinks=False)
             return True

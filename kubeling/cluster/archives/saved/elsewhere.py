@@ -100,7 +100,9 @@ class _Receiver:
             return
         volume = self._volume
         with self._archive.open('rb') as archive:
-            unpack = partial(operations.unpack, self.scratch.home(volume.name), volume.size, archive.fileno())
+            unpack = partial(
+                operations.unpack, self.scratch.home(volume.name), volume.size, archive.fileno(), ids=self.ids
+            )
             try:
                 self.notes += disowned(volume, RootCall(self.ids, unpack, fds=[archive.fileno()]).run_blocking())
             except ChildFailed as e:
