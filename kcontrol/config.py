@@ -72,6 +72,7 @@ class ControlConfig(Config):
     load_balancer_cidr: Annotated[str, AfterValidator(_cidr)] = Field(
         '127.192.0.0/16', description='Addresses of load balancers, unless ConfigMap kube-system/load-balancer has any.'
     )
+    policy_dir: Path | None = Field(None, description="The local nodes' --policy-dir, which the ingress proxy reads.")
     controllers: Annotated[tuple[str, ...], AfterValidator(_our_controllers)] = Field(
         ('*',), description='Controllers to run: * for all, -name to disable one.'
     )

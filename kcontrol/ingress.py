@@ -119,6 +119,7 @@ class Proxies:
             *('--cluster-domain', config.cluster_domain),
             *('--private-ranges', ','.join(config.private_ranges)),
             *('--load-balancer-cidr', config.load_balancer_cidr),
+            *(('--policy-dir', str(config.policy_dir.absolute())) if config.policy_dir else ()),
         ]
         ours, theirs = socket.socketpair()
         with ours, theirs:

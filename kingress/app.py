@@ -27,7 +27,8 @@ async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises ConfigError."""
     connections_max = min(CONNECTIONS_MAX, (raise_open_files() - SPARE_DESCRIPTORS) // 2)
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-ingress/{config.identity}') as client:
-        with closing(Dialer(env, client.config.servers, config.private_ranges, config.load_balancer_cidr)) as dialer:
+        dialer = Dialer(env, client.config.servers, config.private_ranges, config.load_balancer_cidr, config.policy_dir)
+        with closing(dialer):
             await dialer.prepare()
             controller = Controller(client, config.identity, dialer.dial, connections_max, domain=config.cluster_domain)
             controller.server.true_client = dialer.true_client

@@ -23,4 +23,5 @@ class IngressConfig(Config):
     load_balancer_cidr: str = Field(
         '127.192.0.0/16', description='Loopback range of load balancers, which locates traced pods.'
     )
+    policy_dir: Path | None = Field(None, description="The local nodes' --policy-dir, for traced backends.")
     supervised: bool = Field(False, description='Standard input is a socket: echo it, and shut down when it closes.')

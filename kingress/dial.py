@@ -7,6 +7,7 @@ import re
 import socket
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 
 import structlog
 
@@ -22,10 +23,14 @@ from knode.network.proxy.sockets import lowest_port, toward
 from knode.network.traced import real_endpoint
 from knode.node.errors import NetworkError
 from knode.node.linux import loopback, userns
+from knode.node.linux.policies import PROTOCOL_NAMES, TracedPolicies
 from knode.node.machine import short_hash
 
 __all__ = ['Dialer', 'from_host']
 log = structlog.get_logger('kingress.dial')
+
+SYN_PAUSES_S = (1, 2, 4, 8, 16, 32, 64)
+"""How long Linux waits for an answer to each attempt to connect. Source: tcp_syn_retries in tcp(7)."""
 
 
 async def from_host(host: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
@@ -47,10 +52,21 @@ async def from_host(host: str, port: int, kind: socket.SocketKind = socket.SOCK_
 class Dialer:
     """Connects the proxy to backends, in whichever network they are."""
 
-    def __init__(self, env: Env, servers: Sequence[str], private: Sequence[str] = (), balancers: str = '') -> None:
-        """private: the private ranges of pods and Services. balancers: the cluster's range of load balancers."""
+    def __init__(
+        self,
+        env: Env,
+        servers: Sequence[str],
+        private: Sequence[str] = (),
+        balancers: str = '',
+        policies: Path | None = None,
+    ) -> None:
+        """private: the private ranges of pods and Services. balancers: the cluster's range of load balancers.
+
+        policies: the folder with the NetworkPolicies of traced pods.
+        """
         traced = [cidr for cidr in private if family_of(cidr) is IPV4]  # traced pods have no IPv6
         self._map = loopback.AddressMap(loopback.block_of(balancers), traced) if balancers else loopback.AddressMap()
+        self._policies = TracedPolicies(str(policies or ''), self._map)
         self._private = PrivateRanges(private)
         self._networks = PodNetworks(env, short_hash(min(servers)), userns.available())
         self._lowest_port = 0
@@ -69,7 +85,7 @@ class Dialer:
     async def dial(self, host: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
         """Connect to a backend. Raises OSError."""
         if not self._networks.has(host) and IPV4.is_address(host) and loopback.is_marked(self._map.real(host)):
-            return await from_host(*real_endpoint(self._map, kind, (host, port)), kind)  # a traced pod
+            return await self._dial_traced(host, port, kind)
         if not (self._networks.has(host) or host in self._private):
             # Without root the agent cannot offer the low ports of another machine's pod on the host.
             is_low = port < self._lowest_port and re.fullmatch(r'127\.[\d.]+', host)
@@ -82,6 +98,15 @@ class Dialer:
             return await self._networks.connect(host, port, client=INGRESS_CLIENT, kind=kind)
         except NetworkError as e:
             raise ConnectionError(str(e)) from e
+
+    async def _dial_traced(self, host: str, port: int, kind: socket.SocketKind) -> socket.socket:
+        """Connect to a traced pod. While its NetworkPolicies deny that, wait as if the packets were dropped."""
+        pauses_s = SYN_PAUSES_S if kind == socket.SOCK_STREAM else (0,)
+        for pause_s in pauses_s:
+            if self._policies.let_in(INGRESS_CLIENT, PROTOCOL_NAMES[kind], (host, port)):
+                return await from_host(*real_endpoint(self._map, kind, (host, port)), kind)
+            await asyncio.sleep(pause_s)
+        raise TimeoutError('a NetworkPolicy of the pod does not admit the ingress')
 
     def close(self) -> None:
         self._networks.close()

@@ -37,7 +37,7 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
         'Use namespaces outside a container, as root or with the package uidmap.',
     ),
     Gap.NETWORK_POLICIES: Explanation(
-        'NetworkPolicies were not enforced', 'Run real images on a machine that allows namespaces.'
+        'NetworkPolicies were not enforced', 'Run real images, or annotate the pod with kubeling.dev/network: own.'
     ),
     Gap.CPU_LIMITS: Explanation('CPU limits were not enforced', _CONTROL_GROUPS),
     Gap.MEMORY_LIMITS: Explanation('memory limits were checked only once a second', _CONTROL_GROUPS),

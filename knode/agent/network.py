@@ -230,8 +230,8 @@ class ServiceNetwork:
 
         policies = Informer(client, NETWORKPOLICIES, transform=strip_managed_fields)
         enforcer = Enforcer(
-            self._env.clock,
-            self._networks,
+            self._env,
+            self._traced or self._networks,
             pool,
             workers,
             self._config.cluster_dns,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +21,8 @@ from knode.network.netns.router import GATEWAY
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.linux import loopback
-from knode.node.linux.loopback import AddressMap, Endpoint, Marks
+from knode.node.linux.loopback import API_CLIENT, AddressMap, Endpoint, Marks
+from knode.node.linux.policies import UNLISTED, TracedPolicies, relayed_link
 
 log = structlog.get_logger('knode.network')
 
@@ -51,10 +52,15 @@ def real_endpoint(addresses: AddressMap, kind: int, server: Endpoint) -> Endpoin
     return address, addresses.real_port(kind, address, server[1])
 
 
+def _listed(backends: Sequence[Endpoint]) -> str:
+    return ' '.join(join_address(*backend) for backend in backends)
+
+
 class RouteLinks:
-    """The backends of TCP frontends, for the tracers of a node's pods, which connect to them without the agent.
+    """The backends of frontends, for the tracers of a node's pods.
 
     Each frontend is a symbolic link whose text lists its backends: a tracer reads that with one system call.
+    It connects to the backends of a direct frontend itself. Those of a relayed one it needs for NetworkPolicies.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -62,20 +68,31 @@ class RouteLinks:
         self._written: dict[str, str] = {}
 
     def set(self, frontend: Endpoint, backends: Sequence[Endpoint]) -> None:
-        """Publish the backends of a frontend. With none or too many, pods connect to the agent, which relays."""
-        name = join_address(*frontend)
-        text = ' '.join(join_address(*backend) for backend in backends) if len(backends) <= BACKENDS_MAX else ''
+        """Publish the backends of a direct TCP frontend. With none or too many, pods connect to the agent."""
+        self._link(join_address(*frontend), _listed(backends) if len(backends) <= BACKENDS_MAX else '')
+
+    def set_relayed(self, protocol: str, frontend: Endpoint, backends: Sequence[Endpoint]) -> None:
+        """Publish the backends to which the agent relays a frontend."""
+        self._link(relayed_link(protocol, frontend), _listed(backends) if len(backends) <= BACKENDS_MAX else UNLISTED)
+
+    def _link(self, name: str, text: str) -> None:
         if self._written.get(name, '') == text:
             return
         self._written.pop(name, None)
         try:
-            (self.folder / name).unlink(missing_ok=True)
-            if text:
+            if text:  # in one step, because policies take a frontend without a link for an ordinary host
+                draft = self.folder / f'draft-{os.getpid()}'
                 self.folder.mkdir(mode=0o700, exist_ok=True)
-                os.symlink(text, self.folder / name)
+                draft.unlink(missing_ok=True)
+                draft.symlink_to(text)
+                draft.replace(self.folder / name)
                 self._written[name] = text
+            else:
+                (self.folder / name).unlink(missing_ok=True)
         except OSError as e:
             log.warning('route of a service not published', frontend=name, err=str(e))
+            with contextlib.suppress(OSError):  # without the outdated link, pods connect to the agent
+                (self.folder / name).unlink()
 
     def sweep(self) -> None:
         """Remove the links that an earlier agent has left."""
@@ -95,6 +112,11 @@ class TracedNetwork:
         self.map = _address_map(config)
         self._private = PrivateRanges(self.map.ranges)
         self.routes = RouteLinks(config.data_dir / ROUTES)
+        self.cluster_dns = config.cluster_dns
+        self.policy_folder = (config.policy_dir or config.data_dir / 'policies').absolute()
+        self.policies = TracedPolicies(str(self.policy_folder), self.map)
+        self.admit: Callable[[str], Awaitable[None]] | None = None
+        """Returns when the NetworkPolicies of the pod with this uid are in force."""
         self.pods: set[str] = set()
         """The uids of this node's pods that have their own network."""
         self.marks = Marks()
@@ -109,6 +131,15 @@ class TracedNetwork:
     def node(self) -> TracedNetwork | None:
         """The node's own network; None if it has the machine's."""
         return self if self.map.ranges else None
+
+    async def await_policies(self, uid: str, address: str) -> None:
+        """Return when a new pod may start. Raises NetworkError."""
+        if self.admit is not None and address != self._pool.node:
+            await self.admit(uid)
+
+    def is_local(self, address: str) -> bool:
+        """Whether a pod of this node has the address."""
+        return self._pool.has(address)
 
     def add(self, uid: str, address: str) -> None:
         """Record a pod with its own network. The agent holds the marks of the node's address, which pods share."""
@@ -128,6 +159,7 @@ class TracedNetwork:
             'block': self.map.block,
             'ranges': self.map.ranges,
             'routes': str(self.routes.folder),
+            'policies': str(self.policy_folder),
         }
 
     def covers(self, address: str) -> bool:
@@ -151,6 +183,8 @@ class TracedNetwork:
         if self._pool.node and host in {LOCALHOST, 'localhost'}:
             return await self.connect_inside(self._pool.node, port)
         server = real_endpoint(self.map, kind, (host, port)) if IPV4.is_address(host) else (host, port)
+        if not client and self.has(host):  # from 127.0.0.1, policies would take the node for a program of the machine
+            client = API_CLIENT
         return await _dial(kind, self.map.real(client) if client else '', server)
 
     async def connect_inside(self, pod: str, port: int) -> socket.socket:

@@ -69,6 +69,10 @@ class NodeConfig(Config):
     volume_pause_max_s: float = Field(
         120.0, ge=0, description='Longest pause of pods while their volumes are copied; 0: never pause them.'
     )
+    policy_dir: Path | None = Field(
+        None,
+        description='Directory for the NetworkPolicies of traced pods; default: in --data-dir. Local nodes share it.',
+    )
     pod_manifest_path: Path | None = Field(None, description='Directory of static pod manifests.')
     components_dir: Path | None = Field(
         None, description="Directory of a supervisor's records of components, which are shown as mirror pods."

@@ -80,6 +80,10 @@ class PodState:
         return self.handle is not None and (not self.handle.own_network or bool(self.pod['spec'].get('hostNetwork')))
 
     @property
+    def predates_traced_policies(self) -> bool:
+        return self.handle is not None and not self.handle.traced_policies
+
+    @property
     def confined(self) -> bool:
         """Whether the pod's namespace enforces a Pod Security level, or its level is not known yet."""
         return self.checkpoint.level != 'privileged'

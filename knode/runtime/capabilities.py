@@ -76,12 +76,7 @@ def _traced_rows(can: Capabilities, images: str, disk: Disk, why: str) -> Iterat
     yield Row('sandbox', f'{TRACED} ({why or "on request"})', remedy)
     yield Row('images', f'{_without_pulls(can, images)} ({images})' if images else REAL_IMAGES)
     yield _users(Ids.TRACED, can.kept_ids)
-    yield Row(
-        'network',
-        "the machine's"
-        if 'network' in can.refusals
-        else 'each pod has its own address and ports; NetworkPolicies are not enforced',
-    )
+    yield Row('network', "the machine's" if 'network' in can.refusals else 'each pod has its own address and ports')
     yield Row('limits', limits(can.controllers), '' if images else delegation.remedy(can.controllers))
 
 

@@ -72,12 +72,15 @@ class Handle:
     """The process's start time in clock ticks since boot. Together with the pid it is unique."""
     address: str = ''
     own_network: bool = False
+    traced_policies: bool = True
+    """Whether the release that has opened the sandbox applies NetworkPolicies to traced pods. 0.3.0 did not."""
 
     def to_json(self) -> dict[str, Any]:
         return asdict(self)
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Handle:
+        data = {'traced_policies': False, **data}
         return cls(**{f.name: data[f.name] for f in fields(cls) if f.name in data})
 
 

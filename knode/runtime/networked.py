@@ -140,6 +140,10 @@ class TracedNetworked:
             raise ShimError(
                 f'pod network: a traced pod needs a loopback address or --pod-network private, not {sandbox.address}'
             )
+        try:
+            await self._network.await_policies(sandbox.uid, sandbox.address)
+        except NetworkError as e:
+            raise ShimError(f'pod network: {e}') from e
         forked = await self._zygote.fork(sandbox, own_pids=own_pids)
         self._network.add(sandbox.uid, sandbox.address)
         return forked

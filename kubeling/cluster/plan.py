@@ -423,6 +423,7 @@ class Plan:
             'http': join(lay.address('manager', n)),
             'cluster-cidr': lay.cluster_cidr,
             'load-balancer-cidr': lay.cidr('load balancers'),
+            'policy-dir': str(lay.data / 'run' / 'policies'),
             'cluster-dns': lay.cluster_dns,
             'cluster-signing-cert-file': self._ca,
             'cluster-signing-key-file': str(lay.pki / 'ca.key'),
@@ -455,6 +456,7 @@ class Plan:
             **({'registry-port': str(lay.address('registry', 1)[1])} if lay.settings.registry else {}),
             **({'registry-names': str(lay.data.parent / NAMES_FOLDER)} if lay.settings.node_names else {}),
             'volume-dir': str(lay.volumes),
+            'policy-dir': str(lay.data / 'run' / 'policies'),
         }
 
     def _node_pair(self, n: int) -> tuple[Path, Path]:

@@ -15,18 +15,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from kcore.ip import IPV4, IPV4_LOOPBACK, IPV4_LOOPBACK_PREFIX, IPV6, Family, IPRange, family_of, packed, unpacked
+from kcore.ip import IPV4, IPV4_LOOPBACK, IPV4_LOOPBACK_PREFIX, IPV6, Family, IPRange, family_of, packed
 from knode.network.netns import nft
 from knode.network.netns.netlink import Message
-from knode.network.netns.permits import NUMBERS, Ranges, clipped, merged, span_of, without
 from knode.network.netns.router import GATEWAYS
 from knode.node.linux.loopback import UNKNOWN_CLIENT
+from knode.node.linux.permits import NUMBERS, Ranges, clipped, merged, node_of, span_of, without
 
 ALIASES = {IPV4: IPV4.range('241.0.0.0/8'), IPV6: IPV6.range('f100::/8')}
 PRIVATE = {IPV4: IPV4.range('242.0.0.0/8'), IPV6: IPV6.range('f200::/8')}
 MACHINE = IPV4.range('241.0.0.0/16')
-API_CLIENT = '127.255.255.3'
-"""The client of the connections that an agent makes for the API server. NetworkPolicies admit it as the node."""
 TABLE = 'aliases'
 CHAIN = 'translate'
 DISGUISE = 'disguise'
@@ -36,11 +34,6 @@ _PRIVATE_BYTE = 242
 _COMPONENTS = IPV4.range('241.255.255.0/24')
 _MEMBERS = nft.source_address(IPV4) + nft.masked(IPV4.pack('255.224.255.255')) + nft.equal(IPV4.pack('241.224.0.1'))
 """Matches the clients of a federation's other members that are no pods."""
-
-
-def node_of(pod: str) -> str:
-    """The node's address in the pod's podCIDR. NetworkPolicies always admit it."""
-    return unpacked(packed(pod)[:-1] + b'\1')
 
 
 def alias_of(client: str, family: Family) -> str:

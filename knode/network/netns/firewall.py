@@ -20,15 +20,14 @@ from knode.network.netns import aliases, nft
 from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import Message, Netlink
-from knode.network.netns.permits import NUMBERS, PROTOCOLS, Isolated, Permits, Ranges, clipped
+from knode.node.linux.loopback import API_CLIENT
+from knode.node.linux.permits import EGRESS, INGRESS, NUMBERS, PROTOCOLS, Isolated, Permits, Ranges, clipped
 
 EGRESS_PRIORITY = -95
 """The netfilter priority of egress rules, which run between those of `dnat` and `outlet`."""
 INGRESS_PRIORITY = 0
 """The netfilter priority of ingress rules, which run before those of `aliases`."""
 SET = 'ranges'
-INGRESS = 'ingress'
-EGRESS = 'egress'
 PORTS = 'ports'
 SOURCES_PRIORITY = -300
 """The netfilter priority of `source_check`, which runs before connections are tracked."""
@@ -100,7 +99,7 @@ class Firewall:
         yield from (nft.table(table), nft.range_set(table, SET), nft.chain(table, INGRESS), nft.chain(table, EGRESS))
         yield nft.base_chain(table, 'to-pods', nft.Hook.POSTROUTING, INGRESS_PRIORITY)
         yield nft.base_chain(table, 'from-pods', nft.Hook.PREROUTING, EGRESS_PRIORITY)
-        node = [str(self._pods[1]), aliases.alias_of(aliases.API_CLIENT, self._family)]
+        node = [str(self._pods[1]), aliases.alias_of(API_CLIENT, self._family)]
         to_socket = self._features.to_socket()
         if not self._pods.is_loopback:
             node.append(aliases.alias_of(node[0], self._family))

@@ -1,29 +1,30 @@
-"""Keeps the router's firewall in line with the NetworkPolicies, and checks the egress that the agent relays."""
+"""Keeps the router's firewall, or the files of a traced node, in line with the NetworkPolicies."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NoReturn
 
 from kclient.informer import Informer, by_namespace
 from kclient.progress import Wakeup
 from kcore.contracts import peers
-from kcore.env import Clock
-from kcore.ip import ip_address, ip_ranges
+from kcore.env import Env
+from kcore.ip import ip_range, ip_ranges
 from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, uid_of
 from kcore.tasks import first, start_detached, stop
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.networks import PodNetworks
-from knode.network.netns.permits import Isolated, Permits
 from knode.network.policy.plan import Policy, isolated
 from knode.network.policy.pods import LocalPods
-from knode.network.policy.saved import SavedEgress
+from knode.network.policy.saved import PolicyFiles, SavedEgress
 from knode.network.proxy.backlog import Slicer
-from knode.network.proxy.model import Backend, Frontend
+from knode.network.proxy.model import Backend, Frontend, egress_peer
+from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
+from knode.node.linux.permits import Isolated, Permits, is_permitted
 
 NAMESPACE_INDEX = 'namespace'
 ADMIT_S = 10.0
@@ -37,8 +38,8 @@ class Enforcer:
 
     def __init__(
         self,
-        clock: Clock,
-        networks: PodNetworks,
+        env: Env,
+        networks: AnyNetworks,
         pool: AddressPool,
         workers: LocalPods,
         cluster_dns: str,
@@ -55,13 +56,14 @@ class Enforcer:
         self._policies = policies
         self._slices = slices
         self._pods = pods
-        self._clock = clock
+        self._clock = env.clock
+        self._disk = env.disk
         self._saved = saved
         self._resolved: dict[str, Policy] = {}
         self._egress: Isolated = {}
         self._known = asyncio.Event()
         self._active = True
-        """Whether the kernel may have rules of this node."""
+        """Whether rules of this node may be in force."""
         self._wake = Wakeup()
         self._admitting: set[asyncio.Event] = set()
         """Events that new pods wait for. Each is set by the first complete update that began after it was added."""
@@ -87,30 +89,46 @@ class Enforcer:
         permits = self._egress.get(client)
         if permits is None:  # a pod whose agent is dead must not use this agent's outlet
             return self._pool.has(client) or not self._networks.has(client)
-        ip, port = (server.ip, server.port) if server.ip == self._dns else backend.address
-        peer = int(ip_address(ip))
-        return ip == client or any(permit.allows(peer, server.protocol, port) for permit in permits)
+        ip, port = egress_peer(server, backend, self._dns)
+        return ip == client or is_permitted(permits, ip, server.protocol, port)
 
     async def run(self) -> NoReturn:
         while True:
-            router = await self._networks.router()
-            cidrs = await self._pool.assigned()
-            moved = start_detached(
-                'router of policies', first(self._networks.router(router), self._pool.assigned(cidrs))
-            )
-            moved.add_done_callback(lambda _: self._wake.set())
-            try:
-                with await self._networks.netfilter() as sock:
-                    firewalls = [Firewall(sock, pods, self._dns, self._networks.features) for pods in ip_ranges(cidrs)]
-                    await self._follow(firewalls, moved.done)
-            except OSError as e:
-                self._trouble = f'the kernel has refused their rules: {await self._networks.explain(e)}'
-                raise
-            finally:
-                await stop(moved)
+            if isinstance(self._networks, TracedNetwork):
+                await self._keep_files(self._networks)
+            else:
+                await self._keep_firewalls(self._networks)
 
-    async def _follow(self, firewalls: list[Firewall], moved: Callable[[], bool]) -> None:
+    async def _keep_files(self, network: TracedNetwork) -> None:
+        """Keep the files of a traced node current, until it gets another podCIDR."""
+        cidr = await self._pool.assigned()
         await self._workers.adopted.wait()
+        try:
+            files = PolicyFiles(self._disk, network.policy_folder, ip_range(cidr))
+            await self._follow(files.update, lambda: self._pool.cidr != cidr)
+        except OSError as e:
+            self._trouble = f'their rules cannot be written to {network.policy_folder}: {e.strerror}'
+            raise
+
+    async def _keep_firewalls(self, networks: PodNetworks) -> None:
+        """Keep the kernel's rules current, until the node gets another router or podCIDR."""
+        router = await networks.router()
+        cidrs = await self._pool.assigned()
+        moved = start_detached('router of policies', first(networks.router(router), self._pool.assigned(cidrs)))
+        moved.add_done_callback(lambda _: self._wake.set())
+        try:
+            with await networks.netfilter() as sock:
+                firewalls = [Firewall(sock, pods, self._dns, networks.features) for pods in ip_ranges(cidrs)]
+                await self._workers.adopted.wait()
+                self._restore_egress(firewalls)
+                await self._follow(partial(self._update_firewalls, firewalls), moved.done)
+        except OSError as e:
+            self._trouble = f'the kernel has refused their rules: {await networks.explain(e)}'
+            raise
+        finally:
+            await stop(moved)
+
+    def _restore_egress(self, firewalls: list[Firewall]) -> None:
         if not any(firewall.inherited for firewall in firewalls):  # no pod was isolated, so none waits for the API
             self._known.set()
         elif not self._known.is_set():
@@ -118,6 +136,15 @@ class Enforcer:
             if egress is not None:
                 self._egress = egress
                 self._known.set()
+
+    async def _update_firewalls(self, firewalls: list[Firewall], ingress: Isolated, egress: Isolated) -> None:
+        if ingress or egress:
+            await self._saved.save(egress)  # first, so that it is never older than the kernel's rules
+        for firewall in firewalls:
+            await firewall.update(ingress, egress)
+
+    async def _follow(self, update: Callable[[Isolated, Isolated], Awaitable[None]], moved: Callable[[], bool]) -> None:
+        """Call `update` with the ingress and egress permits after each change."""
         for informer in (self._policies, self._slices, self._pods):
             await informer.synced()
         while not moved():
@@ -126,10 +153,7 @@ class Enforcer:
             covered = list(self._admitting)
             ingress, self._egress = await self._resolve()
             self._known.set()
-            if ingress or self._egress:
-                await self._saved.save(self._egress)  # first, so that it is never older than the kernel's rules
-            for firewall in firewalls:
-                await firewall.update(ingress, self._egress)
+            await update(ingress, self._egress)
             self._active = bool(ingress or self._egress)
             for admitted in covered:
                 admitted.set()

@@ -11,7 +11,7 @@ from functools import cache
 from kcore.contracts.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
 from kcore.ip import IPV4, IPV6, Family, family_of, ip_address
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
-from knode.network.netns.permits import NUMBERS, Permit, Permits, Ranges, clipped, contains, merged, span_of, without
+from knode.node.linux.permits import NUMBERS, Permit, Permits, Ranges, clipped, contains, merged, span_of, without
 
 Slices = Callable[[str], Iterable[Obj]]
 """EndpointSlices, by the name of their peer group."""

@@ -25,6 +25,9 @@ class LocalPod(Protocol):
     @property
     def shares_network(self) -> bool: ...
 
+    @property
+    def predates_traced_policies(self) -> bool: ...
+
 
 class LocalPods(Protocol):
     adopted: asyncio.Event

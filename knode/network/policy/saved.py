@@ -1,7 +1,4 @@
-"""Saves the egress permits of the node's pods, which the agent checks itself, for an agent that starts without the API.
-
-The kernel keeps all other rules. Without a valid file, the new agent relays nothing for pods until the API answers.
-"""
+"""Writes the permits of the node's pods to files. None is synced, because a power cut also ends the pods."""
 
 from __future__ import annotations
 
@@ -10,8 +7,10 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Disk
+from kcore.ip import IPV4, IPRange
 from kcore.statefile import Damaged, read_state, write_state
-from knode.network.netns.permits import Isolated, Permit, Permits
+from knode.node.linux.permits import EGRESS, INGRESS, Isolated, Permits, permits_from_json
+from knode.node.linux.policies import file_name
 
 log = structlog.get_logger('knode.policy')
 
@@ -20,6 +19,11 @@ VERSION = 1
 
 
 class SavedEgress:
+    """The egress permits, which the agent checks itself, for an agent that starts without the API.
+
+    The kernel keeps all other rules. Without a valid file, the new agent relays nothing for pods until the API answers.
+    """
+
     def __init__(self, disk: Disk, data_dir: Path) -> None:
         self._disk = disk
         self._path = data_dir / FILE
@@ -37,12 +41,10 @@ class SavedEgress:
             return None
         egress: dict[str, Permits] = {}
         for addresses, listed in state['groups']:
-            permits = (Permit((*map(tuple, peers),), kind, (*map(tuple, ports),)) for peers, kind, ports in listed)
-            egress |= dict.fromkeys(addresses, frozenset(permits))
+            egress |= dict.fromkeys(addresses, permits_from_json(listed))
         return egress
 
     async def save(self, egress: Isolated) -> None:
-        """Write the permits to the file. It is not synced: a power cut ends the pods and the kernel's rules too."""
         if egress != self._written:
             self._written = None
             try:
@@ -58,3 +60,35 @@ class SavedEgress:
             groups.setdefault(permits, []).append(address)
         state = {'version': VERSION, 'groups': [(addresses, [*permits]) for permits, addresses in groups.items()]}
         write_state(self._disk, self._path, state, sync=False)
+
+
+class PolicyFiles:
+    """What a traced node has in place of a `Firewall`: the files that `knode.node.linux.policies` reads."""
+
+    def __init__(self, disk: Disk, folder: Path, pods: IPRange) -> None:
+        """pods: the node's podCIDR. The files of other addresses belong to other nodes. Raises OSError."""
+        self._disk = disk
+        self._folder = folder
+        self._written: dict[str, Permits | None] = {}
+        """The permits in each file of this node; None if an earlier agent has written it."""
+        for name in disk.listdir(folder):
+            address = name.partition('-')[0]
+            if IPV4.is_address(address) and IPV4.address(address) in pods:
+                self._written[name] = None
+
+    async def update(self, ingress: Isolated, egress: Isolated) -> None:
+        """Put these permits in force. Raises OSError."""
+        wanted = {file_name(pod, INGRESS): permits for pod, permits in ingress.items()}
+        wanted |= {file_name(pod, EGRESS): permits for pod, permits in egress.items()}
+        if wanted != self._written:
+            await self._disk.offload(self._write, wanted)
+
+    def _write(self, wanted: dict[str, Permits]) -> None:
+        self._disk.mkdir(self._folder)
+        for name, permits in wanted.items():
+            if self._written.get(name) != permits:
+                write_state(self._disk, self._folder / name, {'permits': [*permits]}, sync=False)
+                self._written[name] = permits
+        for name in self._written.keys() - wanted.keys():
+            self._disk.remove(self._folder / name)
+            del self._written[name]

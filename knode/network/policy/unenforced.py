@@ -19,6 +19,8 @@ from knode.network.policy.pods import LocalPods
 from knode.node.gaps import GapRecorder
 
 PAUSE_S = 0.1
+SHARED = "it shares the machine's network"
+OLD_TRACER = 'it still has the tracer of an earlier release; replace the pod'
 
 
 class Unenforced:
@@ -35,7 +37,7 @@ class Unenforced:
         pods: Informer,
         traced: bool = False,
     ) -> None:
-        """The informer `policies` must be indexed by NAMESPACE_INDEX. traced: the node restricts no pod."""
+        """The informer `policies` must be indexed by NAMESPACE_INDEX. traced: the node traces its pods."""
         self._traced = traced
         self._gaps = gaps
         self._client = client
@@ -50,15 +52,17 @@ class Unenforced:
     async def run(self) -> NoReturn:
         while True:
             self._wake.clear()
-            for state in [s for s in self._states() if s.shares_network or self._traced]:
+            for state in [
+                s for s in self._states() if s.shares_network or (self._traced and s.predates_traced_policies)
+            ]:
                 pod = None if state.removed else self._pods.get(state.key)
                 if pod is not None:
                     with contextlib.suppress(Conflict, NotFound):  # that change causes another round
-                        await self._report(pod)
+                        await self._report(pod, SHARED if state.shares_network else OLD_TRACER)
             await asyncio.sleep(PAUSE_S)
             await self._wake.wait()
 
-    async def _report(self, pod: Obj) -> None:
+    async def _report(self, pod: Obj, why: str) -> None:
         policies = self._policies.by_index(NAMESPACE_INDEX, namespace_of(pod))
         if not any(selector_of(policy).matches(labels_of(pod)) for policy in policies):
             return
@@ -66,7 +70,6 @@ class Unenforced:
             self._gaps.record(Gap.NETWORK_POLICIES, pod)
         if get_condition(pod, OWN_NETWORK):
             return
-        why = 'it is traced, and has no network namespace' if self._traced else "it shares the machine's network"
         text = f'NetworkPolicies are not enforced for this pod: {why}'
         condition = {'type': OWN_NETWORK, 'status': 'False', 'reason': NOT_ENFORCED, 'message': text}
         change = {

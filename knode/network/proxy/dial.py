@@ -45,6 +45,8 @@ class Dial:
         remote = self._work.carrier_to((backend.via or backend.address)[0])
         if remote:
             remote.connect(self._client, backend.address, self._patience_s, self._carried)
+        elif self._work.is_dropped(self._client, 'TCP', backend.address):
+            self._work.loop.call_later(self._patience_s, self._fail, None)
         else:
             self._server = self._work.real(socket.SOCK_STREAM, backend.via or backend.address)
             self._work.toward(socket.SOCK_STREAM, self._client, self._server, self._connect)

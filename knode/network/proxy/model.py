@@ -114,3 +114,8 @@ NOTHING = Plan({}, {})
 def namespace_in(key: str) -> str:
     """The namespace in the key of a Service, a pod or an offer; empty if the key names none."""
     return key.removeprefix(POD).rpartition('/')[0]
+
+
+def egress_peer(frontend: Frontend, backend: Backend, cluster_dns: str) -> Address:
+    """What egress rules must allow for a relayed client: the backend, but the name servers by their Service."""
+    return (frontend.ip, frontend.port) if frontend.ip == cluster_dns else backend.address

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
-from knode.network.proxy.model import Frontend, Plan, Target
+from knode.network.proxy.model import Backend, Frontend, Plan, Target, egress_peer
 from knode.network.proxy.route import Route
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.udp import UdpPort
@@ -31,14 +31,18 @@ class TracedPort:
         self.refusal = refusal if address == frontend.ip and not route.target.pods_only else 0
         """The errno for which programs of the machine do not reach the frontend, although they should; else 0."""
         real = address, loopback.substitute(frontend.port) if refusal else frontend.port
+        self._permits = partial(_lets_out, network, frontend)
+        route = replace(route, permits=self._permits)
         self._port = TcpPort(real, route, work) if is_tcp else UdpPort(real, route, work)
-        self.follow = self._port.follow
         self.is_moved = bool(refusal)
         try:
             self.is_current()
         except OSError:
             self._port.close()
             raise
+
+    def follow(self, route: Route) -> None:
+        self._port.follow(replace(route, permits=self._permits))
 
     def is_current(self) -> bool:
         """Whether the port is still where it belongs. It also takes over the mark of an agent that has ended."""
@@ -52,6 +56,14 @@ class TracedPort:
         self._port.close()
 
 
+def _lets_out(network: TracedNetwork, frontend: Frontend, client: str, backend: Backend) -> bool:
+    """Whether a client's egress rules allow a backend. Its tracer has only made sure that they allow one of them."""
+    is_port_of_node = frontend.on_node or loopback.owner_of(frontend.ip) == loopback.NODES
+    if is_port_of_node and not network.is_local(client):  # the rules of another node's pod apply to this node's address
+        return True
+    return network.policies.let_out(client, frontend.protocol, egress_peer(frontend, backend, network.cluster_dns))
+
+
 def _is_direct(network: TracedNetwork, frontend: Frontend, target: Target) -> bool:
     """Whether a tracer can choose the backend: over TCP, among pods, and without regard to the client."""
     if frontend.protocol != 'TCP' or target.depends_on_client:
@@ -62,11 +74,19 @@ def _is_direct(network: TracedNetwork, frontend: Frontend, target: Target) -> bo
 
 
 def publish_route(network: TracedNetwork, work: Work, frontend: Frontend, route: Route | None) -> None:
-    """Let pods dial the backends of a frontend without the agent, where that is possible."""
+    """Tell the tracers a frontend's backends, and let them dial those without the agent where that is possible."""
+    address = frontend.ip, frontend.port
+    backends = route.target.backends if route else ()
+    is_direct = (
+        route is not None
+        and _is_direct(network, frontend, route.target)
+        and all(work.carrier_to(backend.ip) is None for backend in backends)
+        and frontend.ip != network.cluster_dns  # policies know it by this address, and not by its backends
+    )
+    peers = [egress_peer(frontend, backend, network.cluster_dns) for backend in backends]
+    network.routes.set_relayed(frontend.protocol, address, peers)
     if frontend.protocol == 'TCP':
-        backends = route.target.backends if route and _is_direct(network, frontend, route.target) else ()
-        is_local = all(work.carrier_to(backend.ip) is None for backend in backends)
-        network.routes.set((frontend.ip, frontend.port), [backend.address for backend in backends if is_local])
+        network.routes.set(address, peers if is_direct else ())
 
 
 def with_warnings(network: TracedNetwork, cluster_ip: str | None, plan: Plan) -> Plan:

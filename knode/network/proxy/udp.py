@@ -151,6 +151,9 @@ class Flow:
         self.backend = backend = self._order.pop(0)
         server = backend.via or backend.address
         remote = (self._work.remote or Nowhere()) if backend.through else self._work.carrier_to(server[0])
+        if remote is None and self._work.is_dropped(self._work.shown(self.client[0]), 'UDP', server):
+            self._refused()
+            return
         if remote is None:
             self._server = self._work.real(socket.SOCK_DGRAM, server)
             self._work.toward(socket.SOCK_DGRAM, self.client[0], self._server, self._connect)

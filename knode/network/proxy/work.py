@@ -127,6 +127,10 @@ class Work:
             sock = None
         then(sock)
 
+    def is_dropped(self, client: str, protocol: str, server: Address) -> bool:
+        """Whether the ingress rules of a traced pod deny a client. With namespaces the kernel drops its packets."""
+        return self.traced is not None and not self.traced.policies.let_in(client, protocol, server)
+
     def _is_traced(self, address: str) -> bool:
         return self.traced is not None and self.traced.has(address)
 

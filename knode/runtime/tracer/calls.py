@@ -253,9 +253,9 @@ PROCESSES = (
 SOCKETS = (
     Row('bind', 49, 200, Unix.bind, 'A multicast group has no other member.', of=Unix),
     Row('listen', 50, 201, Connections.listen, of=Connections),
-    Row('connect', 42, 203, Unix.connect, 'NetworkPolicies are not applied. IPv6 reaches only localhost.', of=Unix),
-    Row('accept', 43, 202, Connections.accept, of=Connections, stops=if_given(1)),
-    Row('accept4', 288, 242, Connections.accept, of=Connections, stops=if_given(1)),
+    Row('connect', 42, 203, Unix.connect, 'IPv6 reaches only localhost.', of=Unix),
+    Row('accept', 43, 202, Connections.accept, of=Connections),
+    Row('accept4', 288, 242, Connections.accept, of=Connections),
     Row('getsockname', 51, 204, Unix.get_name, of=Unix),
     Row('getpeername', 52, 205, Unix.get_name, of=Unix),
     Row('sendto', 44, 206, Unix.sendto, _FAST_OPEN, of=Unix, stops=if_given(4)),

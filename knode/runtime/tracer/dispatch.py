@@ -18,6 +18,7 @@ from knode.runtime.tracer.processes.pids import Ioctls
 from knode.runtime.tracer.rows import always
 from knode.runtime.tracer.sockets.addresses import PodView
 from knode.runtime.tracer.sockets.inet import Connections, Messages
+from knode.runtime.tracer.sockets.router import Router
 from knode.runtime.tracer.sockets.unix import Unix
 from knode.runtime.tracer.threads import Content, Handler
 
@@ -55,7 +56,8 @@ def _socket_parts(network: object) -> list[object]:
     """The objects that handle a pod's sockets. On the machine's network, only Unix sockets need one."""
     if not isinstance(network, Mapping):
         return [Unix({}), Ioctls(None)]
-    connections = Connections(PodView(network))
+    view = PodView(network)
+    connections = Connections(view, Router(view, network.get('routes', ''), network.get('policies', '')))
     messages = Messages(connections)
     of_other_families: dict[str, Handler] = {
         'bind': connections.bind,

@@ -17,8 +17,8 @@ from aiohttp import web
 from kcore.ip import join_address
 from kcore.network import upgrade
 from kcore.network.trust import foreign_client
-from knode.network.netns.aliases import API_CLIENT
 from knode.node.errors import os_text
+from knode.node.linux.loopback import API_CLIENT
 from knode.pods.state import PodState
 from knode.runtime.driver import LOCALHOST
 

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kcore.contracts.capabilities import TRACED
-from kcore.meta.gvk import NETWORKPOLICIES, SERVICES
+from kcore.meta.gvk import SERVICES
 from knode.network.netns.router import GATEWAY
 from tests.support.containers import socket_checks
 from tests.support.containers.private import from_machine, from_pod, serve
@@ -53,11 +52,3 @@ async def test_two_pods_listen_on_port_80_and_see_their_clients_addresses(defaul
     api_port = str(pods.machine.port_base + 3)
     codes = await pods.output('local', 'python3', '-c', REFUSED, '80', api_port, image='small-python')
     assert codes.split() == ['111', '111'], "localhost is neither another pod's nor the machine's"
-
-
-async def test_a_policy_that_cannot_restrict_a_pod_says_so(pods):
-    is_traced = TRACED in pods.machine.printed
-    await pods.make(NETWORKPOLICIES, 'closed', spec={'podSelector': {}})
-    await pods.idle(hostNetwork=not is_traced)
-    await pods.event('NetworkPolicyNotEnforced', 'it is traced' if is_traced else "it shares the machine's network")
-    assert (await pods.event('NetworkPolicyNotEnforced', 'for pods on')).endswith(': p')

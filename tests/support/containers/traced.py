@@ -19,10 +19,6 @@ EXCEPTIONS = {
         'test_no_memory_of_a_pod_lies_in_the_machines_dev_shm',
     ),
     'a traced node runs no pod at the level `restricted`': ('test_confined.py',),
-    'NetworkPolicies are reported as not enforced': (
-        'test_network.py',
-        'test_network_policies_hold_between_private_pods',
-    ),
     'too slow to run a third time': (
         'test_a_build_that_is_killed_at_any_step_leaves_the_pod_of_the_earlier_image_running',
     ),

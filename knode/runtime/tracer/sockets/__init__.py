@@ -4,6 +4,7 @@
 - `inet` handles the system calls that carry an IP address. Calls that carry only data do not stop.
 - `known` finds out what a descriptor is, and keeps what the pod has done with it.
 - `addresses` translates between the pod's addresses and the real ones.
-- `relay` lets bound sockets reach hosts outside the cluster.
+- `router` picks the backends of Services, and applies NetworkPolicies.
+- `relay` lets bound sockets reach hosts outside the cluster, and holds back what a policy denies.
 - `interfaces` answers the questions about network interfaces.
 """

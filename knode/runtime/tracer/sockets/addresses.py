@@ -8,7 +8,7 @@ import socket
 from collections.abc import Mapping
 from typing import Any
 
-from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of, join_address, split_address
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of
 from kcore.tracing.system import failure
 from knode.node.linux import loopback
 from knode.node.linux.loopback import AddressMap, Endpoint, Marks
@@ -50,7 +50,6 @@ class PodView:
         self.real = self.map.real(self.address)
         self.localhosts = loopback.localhosts(self.real)
         self._is_node = settings.get('is_node', False)
-        self._routes = settings.get('routes', '')
         self._names = {real: name for name, real in self.localhosts.items()}
         self._marks = Marks()
         self._bound: dict[tuple[int, Endpoint], str] = {}
@@ -131,8 +130,6 @@ class PodView:
             return self._at(kind, self.real if is_forwarded else self.localhosts[localhost], port)
         if self._offline or family_of(host) is IPV6:
             raise failure(errno.ENETUNREACH)
-        if kind == socket.SOCK_STREAM:
-            host, port = self._backend(dialled)
         real = self.map.real(host)
         if real.startswith(IPV4_LOOPBACK_PREFIX):
             return self._at(kind, real, port)
@@ -141,14 +138,6 @@ class PodView:
         if kind == socket.SOCK_STREAM:
             raise failure(errno.ECONNREFUSED)
         return self._at(kind, self.localhosts['::1'], DISCARD_PORT)
-
-    def _backend(self, frontend: Endpoint) -> Endpoint:
-        """A random backend if the agent has published a route for this frontend; else the frontend."""
-        try:
-            backends = os.readlink(f'{self._routes}/{join_address(*frontend)}').split()
-        except FileNotFoundError:
-            return frontend
-        return split_address(backends[int.from_bytes(os.urandom(4)) % len(backends)])
 
     def source_for(self, host: str) -> str:
         """The real address from which the pod connects to a host of the cluster."""

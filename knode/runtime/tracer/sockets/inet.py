@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from kcore.ip import IPV4, IPV6, family_of
-from kcore.tracing.answers import PROCEED, Answer, Injected
+from kcore.tracing.answers import AGAIN, PROCEED, Answer, Injected
 from kcore.tracing.system import failure
 from knode.node.linux import sockaddr
 from knode.node.linux.loopback import Endpoint
@@ -31,6 +31,7 @@ from knode.runtime.tracer.sockets.known import (
     real_name,
     set_option,
 )
+from knode.runtime.tracer.sockets.router import Router
 from knode.runtime.tracer.threads import PodThread
 
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ NETLINK_GET_STRICT_CHK = 12
 _MSGHDR = struct.Struct('=Qi4xQ32s')
 """struct msghdr: the name, its size, the buffers, and the rest."""
 _MMSGHDR = struct.Struct('=Qi52x')
+_RESET = struct.pack('ii', 1, 0)
+"""The struct linger with which `close` resets a connection."""
 _IOVEC = struct.Struct('=QQ')
 _IFCONF = struct.Struct('=i4xQ')
 
@@ -63,8 +66,9 @@ def _rewrite(thread: PodThread, pointer: int, size: int, shown: Callable[[Endpoi
 class Connections:
     """The calls that give a socket its two ends, and those that report them."""
 
-    def __init__(self, view: PodView) -> None:
+    def __init__(self, view: PodView, router: Router) -> None:
         self.view = view
+        self.router = router
         self._sockets = WhileOpen[bytes, Socket]()
 
     @cached_property
@@ -89,7 +93,18 @@ class Connections:
             return (self.view.map.real(host), port) if family_of(host) is IPV4 else dialled
         if sock.receivers and dialled in sock.receivers:
             return sock.receivers[dialled]
-        return self.view.destination(sock.kind, dialled)
+        server = dialled if sock.may_answer(dialled) else self.router.server_for(sock.kind, dialled)
+        if server is None:
+            return self.relays.withhold(sock.kind, dialled, partial(self._way_once_allowed, sock.kind, dialled))
+        return self.view.destination(sock.kind, server)
+
+    def _way_once_allowed(self, kind: int, dialled: Endpoint) -> tuple[str, Endpoint] | None:
+        """The real source and destination for withheld traffic; None while it is denied. Raises OSError."""
+        server = self.router.server_for(kind, dialled)
+        if server is None:
+            return None
+        real = self.view.destination(kind, server)
+        return (self.view.real, real) if real else ('', server)
 
     def bind(self, thread: PodThread) -> Answer:
         found = read_address(thread, thread.arguments[1], thread.integer(2))
@@ -116,6 +131,7 @@ class Connections:
         if result == 0:
             if not real[1]:
                 real = (yield from real_name(thread, 'getsockname')) or real
+            sock.port = asked[1] or real[1]
             self.view.note_bound(sock.kind, asked, real)
         elif only_ipv6:
             yield from set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
@@ -165,17 +181,35 @@ class Connections:
         yield from call_with(thread, 'bind', sock.family, (self.view.source_for(host), 0))
 
     def accept(self, thread: PodThread) -> Calls[int]:
-        return self._report_peer(thread, self.view.peer)
+        _, name, size_pointer, *_ = thread.arguments
+        size = read_int(thread, size_pointer) if name else 0
+        fd = yield PROCEED
+        if fd < 0:
+            return fd
+        if self.router.restricts_clients() and not (yield from self._is_admitted(thread, fd, size)):
+            yield Injected('setsockopt', fd, socket.SOL_SOCKET, socket.SO_LINGER, thread.put(_RESET), len(_RESET))
+            yield Injected('close', fd)
+            if name:
+                thread.write(size_pointer, INT.pack(size))
+            return AGAIN
+        _rewrite(thread, name, size, self.view.peer)
+        return fd
+
+    def _is_admitted(self, thread: PodThread, fd: int, size: int) -> Calls[bool]:
+        """Whether the ingress rules allow a connection that was just accepted. size: the room for its address."""
+        listener = yield from self.socket_of(thread)
+        if listener.kind != socket.SOCK_STREAM:
+            return True
+        found = read_address(thread, thread.arguments[1], size)
+        peer = found[1] if found else (yield from real_name(thread, 'getpeername', fd))
+        return peer is not None and self.router.admits(listener.kind, peer[0], listener.port)
 
     def getpeername(self, thread: PodThread) -> Calls[int]:
         sock = yield from self.socket_of(thread)
-        return (yield from self._report_peer(thread, lambda real: sock.dialled or self.view.peer(real)))
-
-    def _report_peer(self, thread: PodThread, shown: Callable[[Endpoint], Endpoint]) -> Calls[int]:
         size = read_int(thread, thread.arguments[2])
         result = yield PROCEED
-        if result >= 0:
-            _rewrite(thread, thread.arguments[1], size, shown)
+        if result == 0:
+            _rewrite(thread, thread.arguments[1], size, lambda real: sock.dialled or self.view.peer(real))
         return result
 
     def getsockname(self, thread: PodThread) -> Calls[int]:
@@ -237,6 +271,7 @@ class Messages:
             shown = self._localhosts.get(real) or host, port
             if shown[0] != host or host == self._view.gateway:
                 sock.note_receiver(shown, real)
+        sock.note_heard(shown)
         return shown
 
     def sendto(self, thread: PodThread) -> Calls[int]:
@@ -267,7 +302,7 @@ class Messages:
         _, buffer, capacity, flags, name, size_pointer = thread.arguments
         if sock.kind == ROUTING:
             return (yield from self._receive_routing(thread, buffer, capacity, flags))
-        return (yield from self._receive(thread, sock, name, read_int(thread, size_pointer) if name else 0))
+        return (yield from self._receive(thread, sock, name, read_int(thread, size_pointer) if name else 0, flags))
 
     def recvmsg(self, thread: PodThread) -> Answer:
         return self._receive_message(thread) if _has_name(thread) else PROCEED
@@ -278,13 +313,28 @@ class Messages:
         if sock.kind == ROUTING and buffers:
             buffer, capacity = _IOVEC.unpack(thread.read(buffers, _IOVEC.size))
             return (yield from self._receive_routing(thread, buffer, capacity, thread.integer(2)))
-        return (yield from self._receive(thread, sock, name, size))
+        return (yield from self._receive(thread, sock, name, size, thread.integer(2)))
 
-    def _receive(self, thread: PodThread, sock: Socket, name: int, size: int) -> Calls[int]:
+    def _receive(self, thread: PodThread, sock: Socket, name: int, size: int, flags: int) -> Calls[int]:
         result = yield PROCEED
+        if result >= 0 and self._is_denied(thread, sock, name, size):
+            if flags & socket.MSG_PEEK:  # the datagram is still waiting
+                yield Injected('recvfrom', thread.integer(0), 0, 0, socket.MSG_DONTWAIT)
+            return AGAIN
         if result >= 0 and sock.kind in {socket.SOCK_DGRAM, socket.SOCK_RAW}:
             _rewrite(thread, name, size, partial(self._sender, sock))
         return result
+
+    def _is_denied(self, thread: PodThread, sock: Socket, name: int, size: int) -> bool:
+        """Whether the ingress rules deny a datagram that was just received. An answer is never denied."""
+        router = self._connections.router
+        if sock.kind != socket.SOCK_DGRAM or sock.dialled or not router.restricts_clients():
+            return False
+        found = read_address(thread, name, size)
+        if found is None:
+            return False
+        _, sender = found
+        return sender not in (sock.senders or ()) and not router.admits(sock.kind, sender[0], sock.port)
 
     def recvmmsg(self, thread: PodThread) -> Calls[int]:
         sock = yield from self._connections.socket_of(thread)

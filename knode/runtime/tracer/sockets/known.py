@@ -16,7 +16,7 @@ from typing import Generic, TypeVar
 from kcore.ip import IPV4, IPV6, Family
 from kcore.tracing.answers import Injected, Step
 from kcore.tracing.system import failure
-from knode.node.linux import sockaddr
+from knode.node.linux import host, sockaddr
 from knode.node.linux.loopback import Endpoint
 from knode.runtime.tracer.threads import Pod, PodThread
 
@@ -29,6 +29,8 @@ RECENT_MAX = 8_192
 """The most peers that are remembered for one UDP socket. The one that was used longest ago gives way."""
 NEWEST_KEPT = 4_096
 """So many of the newest entries of `WhileOpen` stay in any case, since a socket may be on its way between processes."""
+FLOW_S = 120.0
+"""How long after a datagram one in the other direction counts as its answer: nf_conntrack_udp_timeout_stream."""
 ROUTING = -1
 """The kind of a NETLINK_ROUTE socket."""
 _PROTOCOLS = {
@@ -96,12 +98,16 @@ def _descriptors(pod: Pod) -> Iterator[bytes]:
 class Socket:
     """One socket of the pod."""
 
-    __slots__ = ('dialled', 'family', 'kind', 'real', 'receivers', 'senders')
+    __slots__ = ('dialled', 'family', 'heard', 'kind', 'port', 'real', 'receivers', 'senders')
 
     def __init__(self, family: Family, kind: int) -> None:
         self.family = family
         self.kind = kind
         """SOCK_STREAM for TCP, SOCK_DGRAM for UDP, SOCK_RAW for other IP sockets, ROUTING, or 0 for any other."""
+        self.port = 0
+        """The port to which the pod has bound it, as the pod sees that."""
+        self.heard: Recent[Endpoint, float] | None = None
+        """When a UDP socket has last received from each peer. NetworkPolicies always allow an answer."""
         self.dialled: Endpoint | None = None
         """The endpoint that the pod has given to connect(2)."""
         self.real: Endpoint | None = None
@@ -110,6 +116,13 @@ class Socket:
         """The endpoint that a UDP socket has addressed, by the real one. Answers must seem to come from it."""
         self.receivers: Recent[Endpoint, Endpoint] | None = None
         """The real endpoint that a UDP socket has heard from, by the one that it was shown. Answers go there."""
+
+    def note_heard(self, peer: Endpoint) -> None:
+        self.heard = self.heard or Recent()
+        self.heard.store(peer, host.monotonic())
+
+    def may_answer(self, peer: Endpoint) -> bool:
+        return self.heard is not None and peer in self.heard and host.monotonic() - self.heard[peer] < FLOW_S
 
     def note_sender(self, real: Endpoint, shown: Endpoint) -> None:
         self.senders = self.senders or Recent()
@@ -165,10 +178,10 @@ def call_with(thread: PodThread, call: str, family: Family, real: Endpoint) -> C
     return (yield Injected(call, thread.integer(0), thread.put(data), len(data)))
 
 
-def real_name(thread: PodThread, call: str) -> Calls[Endpoint | None]:
-    """What getsockname or getpeername says about the stopped call's socket; None if it fails."""
+def real_name(thread: PodThread, call: str, fd: int | None = None) -> Calls[Endpoint | None]:
+    """What getsockname or getpeername says about a socket, by default the stopped call's; None if it fails."""
     size = thread.put(INT.pack(sockaddr.BYTES_MAX) + bytes(sockaddr.BYTES_MAX))
-    yield Injected(call, thread.integer(0), size + INT.size, size)
+    yield Injected(call, thread.integer(0) if fd is None else fd, size + INT.size, size)
     found = read_address(thread, size + INT.size, sockaddr.BYTES_MAX)
     return found[1] if found else None
 

@@ -1,7 +1,13 @@
-"""Carries traffic from a pod's bound sockets to hosts outside the cluster.
+"""Carries the traffic that a pod's sockets cannot exchange with their servers directly.
 
-Such a socket is really bound to a loopback address, from which the kernel routes nothing off the machine. It talks to
-a port of the tracer instead, whose threads pass the data on. A socket that connects without binding needs no relay.
+Such a socket talks to a port of the tracer instead, whose threads pass the data on. There are two cases:
+
+- It is bound, and its server is outside the cluster. It really has a loopback address, from which the kernel routes
+  nothing off the machine. A socket that connects without binding needs no relay.
+- A NetworkPolicy denies the traffic. The port then drops it, until the policies allow it. That is common, because a
+  selector admits a new pod only a moment after its start.
+
+Running tracers of earlier releases import this module late. So it may use only what their other modules have.
 """
 
 from __future__ import annotations
@@ -13,17 +19,29 @@ import signal
 import socket
 import struct
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 
 from kcore.ip import IPV4
 from kcore.tracing.system import failure
-from knode.node.linux.loopback import Endpoint
+from knode.node.linux import host
+from knode.node.linux.loopback import Endpoint, bind_error
 
+Way = tuple[str, Endpoint]
+"""The real address from which a relay dials, which may be empty, and the real endpoint of its server."""
+FindWay = Callable[[], Way | None]
+"""Returns None while a NetworkPolicy denies the traffic. The relay's thread calls it. Raises OSError."""
 SERVERS_MAX = 256
-"""The most UDP servers that one pod has relays to. The relay that was asked for longest ago gives way."""
+"""The most UDP servers that one pod has relays to. The relay that was asked for longest ago gives way.
+Also the most TCP servers to which connections are withheld. Further ones time out even if a policy changes."""
 CLIENTS_MAX = 64
 """The most sockets of a pod that one UDP relay serves. The one that has been silent longest gives way."""
 ACCEPT_S = 10.0
+CONNECTING_S = 140.0
+"""A little longer than Linux tries to connect. Source: tcp_syn_retries in tcp(7)."""
+ASK_AGAIN_S = 0.45
+"""The shortest pause between two looks at the policies. It grows, as that between TCP's attempts does."""
+_FILLERS = 2
+"""The connections that fill a barrier's queue, which holds one more than its backlog."""
 CHUNK_BYTES = 65_536
 _RESET = struct.pack('ii', 1, 0)
 
@@ -46,51 +64,134 @@ class Relays:
     def __init__(self, address: str) -> None:
         """address: the real address at which the relays listen."""
         self._address = address
-        self._datagrams: dict[Endpoint, socket.socket] = {}
+        self._datagrams: dict[Hashable, socket.socket] = {}
+        self._barriers: dict[Endpoint | None, _Barrier] = {}
 
     def to(self, kind: int, server: Endpoint) -> Endpoint:
         """A real endpoint that leads to the server; over TCP, for one connection. Raises OSError."""
+        if kind == socket.SOCK_STREAM or server not in self._datagrams:
+            _connected('', server).close()  # fails at once if the machine has no route
         if kind == socket.SOCK_DGRAM:
-            sock = self._datagrams.pop(server, None) or self._open_datagrams(server)
-            self._datagrams[server] = sock
-            return self._address, sock.getsockname()[1]
-        _connected(server).close()  # fails at once if the machine has no route
+            return self._datagram_port(server, lambda: ('', server))
         listener = socket.create_server((self._address, 0))
         port = listener.getsockname()[1]
-        _start(_carry_connection, listener, server)
+        _start(_carry_first_client, listener, server)
         return self._address, port
 
-    def _open_datagrams(self, server: Endpoint) -> socket.socket:
-        _connected(server).close()  # fails at once if the machine has no route
+    def withhold(self, kind: int, dialled: Endpoint, find_way: FindWay) -> Endpoint:
+        """A real endpoint that drops all packets until there is a way, and then leads there. Raises OSError."""
+        if kind == socket.SOCK_DGRAM:
+            return self._datagram_port(('withheld', dialled), find_way)
+        self._barriers = {key: barrier for key, barrier in self._barriers.items() if barrier.is_closed}
+        if dialled in self._barriers or len(self._barriers) < SERVERS_MAX:
+            return self._barrier(dialled, find_way)
+        return self._barrier(None, lambda: None)
+
+    def _barrier(self, key: Endpoint | None, find_way: FindWay) -> Endpoint:
+        if key not in self._barriers or not self._barriers[key].extend():
+            self._barriers[key] = _Barrier(self._address, find_way)
+        return self._barriers[key].endpoint
+
+    def _datagram_port(self, key: Hashable, find_way: FindWay) -> Endpoint:
+        sock = self._datagrams.pop(key, None) or self._open_datagrams(find_way)
+        self._datagrams[key] = sock
+        return self._address, sock.getsockname()[1]
+
+    def _open_datagrams(self, find_way: FindWay) -> socket.socket:
         if len(self._datagrams) >= SERVERS_MAX:
             with contextlib.suppress(OSError):  # it reports ENOTCONN, and still wakes the thread
                 self._datagrams.pop(next(iter(self._datagrams))).shutdown(socket.SHUT_RDWR)
         sock = socket.socket(IPV4.domain, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         sock.bind((self._address, 0))
-        _start(_carry_datagrams, sock, server)
+        _start(_carry_datagrams, sock, find_way)
         return sock
 
 
-def _connected(server: Endpoint) -> socket.socket:
-    sock = socket.socket(IPV4.domain, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
-    code = sock.connect_ex(server)
-    if code:
-        sock.close()
-        raise failure(code)
+class _Barrier:
+    """A listener whose queue is full, so that the kernel drops the packets of further clients as a firewall does.
+
+    Once there is a way, it empties the queue. The clients that still wait then get through with their next attempt.
+    """
+
+    def __init__(self, address: str, find_way: FindWay) -> None:
+        """Raises OSError."""
+        self._listener = socket.create_server((address, 0), backlog=_FILLERS - 1)
+        self.endpoint: Endpoint = self._listener.getsockname()
+        for _ in range(_FILLERS):
+            with socket.socket(IPV4.domain) as filler:  # a connection stays in the queue after its end
+                filler.settimeout(ACCEPT_S)
+                filler.connect(self.endpoint)
+        self.is_closed = True
+        self._needed_until = host.monotonic() + CONNECTING_S
+        self._lock = threading.Condition()
+        _start(self._run, find_way)
+
+    def extend(self) -> bool:
+        """Keep the barrier for one more client. Returns False if it is too late for that."""
+        with self._lock:
+            if self.is_closed:
+                self._needed_until = host.monotonic() + CONNECTING_S
+                self._lock.notify()
+            return self.is_closed
+
+    def _run(self, find_way: FindWay) -> None:
+        # An OSError ends the listener, which refuses the clients that wait. That includes the timeout of `accept`.
+        with self._listener as listener, contextlib.suppress(OSError):
+            way = self._await_way(find_way)
+            if way is None or _lacks_listener(way[1]):
+                return
+            for _ in range(_FILLERS):
+                listener.accept()[0].close()
+            listener.listen(socket.SOMAXCONN)
+            while (left_s := self._needed_until - host.monotonic()) > 0:
+                listener.settimeout(left_s)
+                _start(_carry_connection, listener.accept()[0], *way)
+
+    def _await_way(self, find_way: FindWay) -> Way | None:
+        """Wait for a way; None if the last client has given up before. Raises OSError."""
+        way = None
+        with self._lock:
+            try:
+                while way is None and (left_s := self._needed_until - host.monotonic()) > 0:
+                    waited_s = CONNECTING_S - left_s
+                    self._lock.wait(max(ASK_AGAIN_S, waited_s / 4))
+                    way = find_way()
+            finally:
+                self.is_closed = False
+        return way
+
+
+def _lacks_listener(server: Endpoint) -> bool:
+    """Whether a TCP port of this machine is known to be unused. A trial connection would disturb its server."""
+    return bind_error(socket.SOCK_STREAM, *server) == 0
+
+
+def _connected(source: str, server: Endpoint) -> socket.socket:
+    with contextlib.ExitStack() as on_error:
+        sock = on_error.enter_context(socket.socket(IPV4.domain, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK))
+        sock.bind((source, 0))
+        sock.connect(server)
+        on_error.pop_all()
     return sock
 
 
-def _carry_connection(listener: socket.socket, server: Endpoint) -> None:
-    """Join the listener's first client to the server. The client is reset if the server does not accept."""
+def _carry_first_client(listener: socket.socket, server: Endpoint) -> None:
     with listener:
         listener.settimeout(ACCEPT_S)
         try:
             client, _ = listener.accept()
         except OSError:  # the pod's connect has failed, and has told it so
             return
+    _carry_connection(client, '', server)
+
+
+def _carry_connection(client: socket.socket, source: str, server: Endpoint) -> None:
+    """Join a client to the server. The client is reset if the server does not accept."""
     with client:
         try:
             with socket.socket(IPV4.domain) as outer:
+                if source:
+                    outer.bind((source, 0))
                 outer.connect(server)
                 answers = _start(_copy, outer, client)
                 _copy(client, outer)
@@ -113,7 +214,7 @@ def _copy(source: socket.socket, sink: socket.socket) -> None:
                 sock.shutdown(socket.SHUT_RD)
 
 
-def _carry_datagrams(inner: socket.socket, server: Endpoint) -> None:
+def _carry_datagrams(inner: socket.socket, find_way: FindWay) -> None:
     """Pass datagrams between the clients of `inner` and the server, until `inner` is shut down."""
     flows: dict[Endpoint, socket.socket] = {}
     while True:
@@ -129,7 +230,12 @@ def _carry_datagrams(inner: socket.socket, server: Endpoint) -> None:
                     inner.sendto(outer.recv(CHUNK_BYTES), client)
         with contextlib.suppress(OSError):  # none waits, or it is lost
             data, client = inner.recvfrom(CHUNK_BYTES)
-            flows[client] = flows.pop(client) if client in flows else _connected(server)
+            if client in flows:
+                flows[client] = flows.pop(client)
+            elif way := find_way():
+                flows[client] = _connected(*way)
+            else:
+                continue
             flows[client].send(data)
         if len(flows) > CLIENTS_MAX:
             flows.pop(next(iter(flows))).close()

@@ -88,6 +88,7 @@ class Unix:
         node = t.view.find(t, AT_FDCWD, name, True)
         if not node.kind:
             raise failure(errno.ENOENT)
+        rights.check(t, node, os.W_OK)
         if len(node.host) < _NAME_BYTES:
             return node.host, None
         held = t.container.pod.lender.lend(os.open(node.host, os.O_PATH))

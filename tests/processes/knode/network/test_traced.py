@@ -4,44 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import json
 import os
 import shutil
 import signal
-import subprocess
-import sys
-import tempfile
 
 import pytest
 
 from knode.network.traced import RouteLinks
 from knode.runtime.tracer.sockets.known import NEWEST_KEPT
-from tests.support.knode.network import traced_pod
-from tests.support.knode.network.two_hosts import FAR, MACHINE, two_hosts
+from tests.support.knode.network.traced_hosts import CLIENT, POD, SERVER, Hosts
+from tests.support.knode.network.two_hosts import FAR, MACHINE
 from tests.support.paths import ROOT
 from tests.support.releases import check_out
 
 pytestmark = pytest.mark.needs('userns', 'busybox')
 
-POD = '10.244.0.5'
-SERVER = """
-from socket import *
-from select import select
-from sys import stdin
-stream = create_server(('', 8080))
-datagrams = socket(type=SOCK_DGRAM)
-datagrams.bind(('', 8080))
-print('listening')
-while stdin not in (ready := select([stdin, stream, datagrams], [], [])[0]):
-    if stream in ready:
-        sock, peer = stream.accept()
-        sock.send(peer[0].encode())
-        sock.close()
-    else:
-        peer = datagrams.recvfrom(1)[1]
-        datagrams.sendto(peer[0].encode(), peer)
-"""
-"""Tells each client of port 8080 its address, until its input ends."""
 AGENT = """
 import socket, sys
 from knode.node.linux import loopback
@@ -53,53 +30,6 @@ published = socket.create_server(('', 8080), reuse_port=True)
 print('published')
 sys.stdin.read()
 """
-CLIENT = """
-for kind in (SOCK_STREAM, SOCK_DGRAM):
-    for is_bound in (False, True):
-        sock = socket(type=kind)
-        if is_bound:
-            sock.bind(('', 0))
-        sock.connect(server)
-        sock.send(b'')
-        print(sock.recv(99).decode(), *sock.getpeername(), sock.getsockname()[0])
-sock = socket(type=SOCK_DGRAM)
-sock.sendto(b'', server)
-seen, peer = sock.recvfrom(99)
-print(seen.decode(), *peer)
-"""
-
-
-class Hosts:
-    def __init__(self, stack, folder):
-        self._stack = stack
-        self._folder = folder
-        self.machine, self.far = stack.enter_context(two_hosts())
-        self.routes = RouteLinks(folder / 'routes')
-
-    def python(self, host, *words):
-        pipes = {'stdin': subprocess.PIPE, 'stdout': subprocess.PIPE, 'stderr': subprocess.STDOUT}
-        return self._stack.enter_context(subprocess.Popen([*host, sys.executable, '-u', *words], text=True, **pipes))
-
-    def serve(self, host):
-        server = self.python(host, '-ISc', SERVER)
-        assert server.stdout.readline() == 'listening\n'
-        return server
-
-    def pod(self, code, **network):
-        ranges = ['10.244.0.0/16', '10.96.0.0/16']
-        network = {'address': POD, 'ranges': ranges, 'routes': str(self.routes.folder)} | network
-        folder = tempfile.mkdtemp(dir=self._folder)
-        pod = self.python(self.machine, '-m', traced_pod.__name__, folder, json.dumps(network), code)
-        pod.tracer = int(pod.stdout.readline())
-        return pod
-
-    def output(self, code, **network):
-        return self.pod(code, **network).stdout.read().splitlines()
-
-    def expect(self, server, seen):
-        """Check that each kind of client reaches the server, which sees it as `seen`."""
-        line = f'{seen} {server} 8080'
-        assert self.output(f'server = {server!r}, 8080{CLIENT}') == [f'{line} {POD}'] * 4 + [line]
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from kclient.reflector import Begin, Commit, Put
 from kcore.meta.gvk import PODS
 from kcore.tasks import start_detached, stop
 from knode.network import known
-from knode.network.netns.permits import Permit
 from knode.network.policy import saved
+from knode.node.linux.permits import Permit
 from tests.support.waiting import until
 
 

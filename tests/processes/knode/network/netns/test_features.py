@@ -13,10 +13,10 @@ from knode.network.netns import nft
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.node import Private
-from knode.network.netns.permits import Permit
 from knode.network.proxy.gate import Gate
 from knode.network.proxy.work import Work
 from knode.node.errors import NetworkError
+from knode.node.linux.permits import Permit
 from tests.support.knode.network.netns.echo import HOST, A, Echo
 from tests.support.knode.network.netns.fixtures import IDS
 

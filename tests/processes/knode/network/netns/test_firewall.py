@@ -9,8 +9,8 @@ import pytest
 
 from kcore.ip import FAMILIES, ip_address
 from knode.network.netns.firewall import Firewall
-from knode.network.netns.permits import Permit, merged
 from knode.network.policy.plan import Policy
+from knode.node.linux.permits import Permit, merged
 
 PODS = IPv4Network('127.64.0.0/24')
 A = '127.64.0.2'

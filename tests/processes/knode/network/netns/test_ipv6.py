@@ -11,12 +11,10 @@ from kcore.contracts.nat64 import in_family
 from kcore.env import Env
 from kcore.ip import IPV6, ip_address, ip_range, ip_ranges
 from knode.network.netns import nft
-from knode.network.netns.aliases import API_CLIENT
 from knode.network.netns.dnat import Dnat, KernelRoute
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.node import Private
-from knode.network.netns.permits import Permit, merged
 from knode.network.netns.router import GATEWAYS
 from knode.network.proxy.gate import Gate
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
@@ -24,6 +22,8 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
+from knode.node.linux.loopback import API_CLIENT
+from knode.node.linux.permits import Permit, merged
 from tests.support.knode.network.netns.fixtures import IDS
 from tests.support.waiting import until
 

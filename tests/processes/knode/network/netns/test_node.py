@@ -15,7 +15,6 @@ from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.env import Env
 from kcore.ip import IPV4
 from kcore.tasks import start_detached, stop
-from knode.network.netns.aliases import API_CLIENT
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.node import Private
 from knode.network.netns.router import GATEWAY
@@ -26,6 +25,7 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
+from knode.node.linux.loopback import API_CLIENT
 from tests.support.knode.network.netns.echo import HOST, Echo
 from tests.support.knode.network.netns.fixtures import IDS, holders
 from tests.support.waiting import until

@@ -1,18 +1,20 @@
-"""What isolated pods may receive and send, as numbers. The kernel's rules and the agent's relay both use these."""
+"""What isolated pods may receive and send, as numbers. The kernel, the agent and the tracers apply these."""
 
 from __future__ import annotations
 
 from bisect import bisect
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from kcore.ip import IPV4, IPV6, IPRange
+from kcore.ip import IPV4, IPV6, IPRange, packed, unpacked
 
 Span = tuple[int, int]
 Ranges = tuple[Span, ...]
 """Sorted, inclusive (first, last) pairs with gaps between them."""
 NUMBERS = {IPV4: (0, 2**32 - 1), IPV6: (2**32, 2**128 - 1)}
 """The numbers of each family's addresses. One list holds both, because no packet has an IPv6 address in ::/96."""
+INGRESS = 'ingress'
+EGRESS = 'egress'
 PROTOCOLS = {'TCP': 6, 'UDP': 17, 'SCTP': 132}
 
 
@@ -32,6 +34,25 @@ class Permit(NamedTuple):
 Permits = frozenset[Permit]
 Isolated = Mapping[str, Permits]
 """The permits of one direction, by pod address. A pod without an entry is not restricted."""
+
+
+def is_permitted(permits: Permits | None, peer: str, protocol: str, port: int) -> bool:
+    """Whether a pod's permits for one direction allow this traffic. They are None if the pod is not isolated."""
+    if permits is None:
+        return True
+    number = int.from_bytes(packed(peer))
+    return any(permit.allows(number, protocol, port) for permit in permits)
+
+
+def permits_from_json(listed: Iterable[Any]) -> Permits:
+    return frozenset(
+        Permit((*map(tuple, peers),), protocol, (*map(tuple, ports),)) for peers, protocol, ports in listed
+    )
+
+
+def node_of(pod: str) -> str:
+    """The node's address in the pod's podCIDR. NetworkPolicies always admit it."""
+    return unpacked(packed(pod)[:-1] + b'\1')
 
 
 def merged(ranges: Iterable[tuple[int, int]]) -> Ranges:
