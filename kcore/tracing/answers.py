@@ -5,6 +5,7 @@
 | a `Result`   | The kernel skips the call, and the thread gets this result.                    |
 | `PROCEED`    | The kernel makes the call, with the arguments that `Thread.change` has set.    |
 | a `WithPath` | The kernel makes the call with another path.                                   |
+| a `Preceded` | The thread makes other calls first, whose results nobody sees.                 |
 | `Steps`      | The thread makes one call after the other, and the handler sees their results. |
 
 A handler that raises OSError answers with that error. Stops are what makes tracing slow, so prefer the upper rows:
@@ -56,6 +57,24 @@ class Injected:
         self.arguments = arguments
 
 
+class Preceded:
+    """The thread's own call, with the arguments that `Thread.change` has set, after calls that prepare it.
+
+    Those must not wait, and must be harmless to repeat: after a signal, the thread may stop at its handler again.
+    None of the calls may have a sixth argument.
+    """
+
+    __slots__ = ('calls',)
+
+    def __init__(self, *calls: Injected) -> None:
+        self.calls = calls
+
+    def as_steps(self) -> Steps:
+        for call in self.calls:  # noqa: UP028 — a tuple's iterator cannot be sent the results
+            yield call
+        return (yield PROCEED)
+
+
 Step = Injected | None
 """An injected call, or `PROCEED`."""
 Steps = Generator[Step, Result, Result]
@@ -63,4 +82,4 @@ Steps = Generator[Step, Result, Result]
 
 The tracer serves other threads while a call runs, so a step may block. No signal handler runs between two steps.
 """
-Answer = Result | WithPath | Steps | None
+Answer = Result | WithPath | Preceded | Steps | None

@@ -87,17 +87,19 @@ def answer_newer(newest: int, action: int) -> bytes:
     return _op(_GREATER, 0, 1, newest) + _op(_RETURN, 0, 0, action)
 
 
-def untraced_at(whole: bytes, address: int) -> bytes:
-    """Change a program so that it stops no call that returns to this address.
+def untraced_at(whole: bytes, *addresses: int) -> bytes:
+    """Change a program so that it stops no call that returns to one of these addresses.
 
     The address is read last, because the kernel skips a filter for the calls that it allows by their number alone.
     """
     trace = _op(_RETURN, 0, 0, TRACE)
     steps = [whole[at : at + 8] for at in range(0, len(whole), 8)]
     jumping = (_op(_JUMP, 0, 0, len(steps) - at - 1) if step == trace else step for at, step in enumerate(steps))
-    end = _op(_LOAD, 0, 0, _ADDRESS) + _op(_EQUAL, 0, 2, address & 0xFFFFFFFF)
-    end += _op(_LOAD, 0, 0, _ADDRESS + 4) + _op(_EQUAL, 1, 0, address >> 32)
-    return b''.join((*jumping, end, trace, _op(_RETURN, 0, 0, ALLOW)))
+    end = b''
+    for address in addresses:
+        end += _op(_LOAD, 0, 0, _ADDRESS) + _op(_EQUAL, 0, 3, address & 0xFFFFFFFF)
+        end += _op(_LOAD, 0, 0, _ADDRESS + 4) + _op(_EQUAL, 0, 1, address >> 32) + _op(_RETURN, 0, 0, ALLOW)
+    return b''.join((*jumping, end, trace))
 
 
 def answer_if_any(call: Call, place: int, flags: int, action: int) -> bytes:

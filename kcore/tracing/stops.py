@@ -16,7 +16,8 @@ from collections.abc import Callable, Mapping
 from types import GeneratorType
 from typing import Generic, TypeVar
 
-from kcore.tracing.answers import PROCEED, RESTARTS, Answer, Result, Step, Steps, WithPath
+from kcore.tracing.answers import PROCEED, RESTARTS, Answer, Preceded, Result, Step, Steps, WithPath
+from kcore.tracing.executables import machine_code
 from kcore.tracing.registers import (
     ARGUMENTS,
     CALL,
@@ -29,6 +30,7 @@ from kcore.tracing.registers import (
     arguments_of,
     ptrace,
 )
+from kcore.tracing.syscalls import NUMBERS
 from kcore.tracing.thread import Errand, Thread
 from kcore.tracing.tracee import PTRACE_CONT
 
@@ -53,6 +55,31 @@ one instruction back.
 """
 _RESTORED = struct.Struct('7q')
 """What rcx points to: the six arguments, and the address after the thread's own call."""
+X86_SERIES = """
+498b01            next: mov rax, [r9]
+498b7908          mov rdi, [r9 + 8]
+498b7110          mov rsi, [r9 + 16]
+498b5118          mov rdx, [r9 + 24]
+4d8b5120          mov r10, [r9 + 32]
+4d8b4128          mov r8, [r9 + 40]
+4983c130          add r9, 48
+0f05              syscall
+49833900          cmp qword ptr [r9], 0
+79dd              jns next
+498d4908          lea rcx, [r9 + 8]
+eb02              jmp . + 4
+"""
+"""Makes the calls of a `Preceded` without a stop. r9 points to the next row of their table.
+
+It stands just before X86_RESTORE, and ends in the second instruction of that. The filter must let its calls pass.
+"""
+_SERIES = machine_code(X86_SERIES)
+SERIES_CALL = _SERIES.index(machine_code('0f05 syscall')) - len(_SERIES)
+"""The place of its instruction for calls, relative to X86_RESTORE."""
+_SERIES_ROW = struct.Struct('6q')
+"""The number of a call, and five arguments."""
+_SERIES_END = struct.pack('q', -1)
+_R9 = ARGUMENTS[5]
 _UNKNOWN = ('', lambda _: -errno.ENOSYS)
 """For a call that a filter of the program itself has stopped. The kernel answers so if there is no tracer."""
 
@@ -64,11 +91,12 @@ class Stops(Generic[T]):
         """A tracer that has its own code in every process names it here, which saves stops.
 
         free_call:  the address of an instruction whose calls the filter does not stop.
-        restoring:  the addresses of X86_RESTORE.
+        restoring:  the addresses of X86_RESTORE, which X86_SERIES precedes.
         """
         self.table = table
         self._free_call = free_call
         self._restoring = restoring
+        self._series = range(restoring.start - len(_SERIES), restoring.start)
         self._restore_at = restoring.start + CALL_BYTES if restoring else 0
         self._enters_late: bool | None = None
         """Whether this kernel has the stop `late entry`. It is None until the first step shows it."""
@@ -92,6 +120,8 @@ class Stops(Generic[T]):
             answer = handler(t)
             if type(answer) is WithPath or (answer is PROCEED and t.changed):
                 answer = self._proceed_changed(t, answer)
+            elif type(answer) is Preceded:
+                answer = self._begin_series(t, answer)
             if type(answer) is GeneratorType:
                 self._begin(t, answer, next(answer))
                 return
@@ -127,6 +157,33 @@ class Stops(Generic[T]):
         t.store()
         return PROCEED
 
+    def _begin_series(self, t: T, answer: Preceded) -> Steps | None:
+        """Send a thread to X86_SERIES. Returns steps where there is no such code."""
+        if not self._restore_at:
+            return answer.as_steps()
+        registers = t.registers
+        calls = [(call.number, *call.arguments, 0, 0, 0, 0, 0) for call in answer.calls]
+        calls.append((registers[CALL], *arguments_of(registers)))
+        table = b''.join([_SERIES_ROW.pack(*call[:6]) for call in calls])
+        registers[_R9] = t.put(table + _SERIES_END + _RESTORED.pack(*t.arguments, registers[COUNTER]))
+        t.returns_to = registers[COUNTER]
+        registers[COUNTER] = self._series.start
+        t.replace_call(NO_CALL)
+        t.store()
+        return PROCEED
+
+    def _leave_series(self, t: T) -> None:
+        """Take a thread out of X86_SERIES. Unless it has made its own call, which is the last, it begins that anew."""
+        registers = t.registers
+        is_at_last_row = registers[_R9] == t.slot + t.used - _RESTORED.size - len(_SERIES_END)
+        if is_at_last_row and registers[COUNTER] > self._series.stop + SERIES_CALL:
+            registers[COUNTER] = t.returns_to
+        else:
+            registers[NUMBER] = NUMBERS[t.call]
+            registers[COUNTER] = t.returns_to - CALL_BYTES
+        t.set_arguments(t.arguments)
+        t.store()
+
     def _restore(self, t: T) -> None:
         """Do the work of the restoring code for a thread that has stopped in it."""
         is_about_to_repeat = t.registers[COUNTER] < self._restore_at
@@ -139,6 +196,8 @@ class Stops(Generic[T]):
             t.load()
             if t.registers[COUNTER] in self._restoring:  # the calls of a signal handler would overwrite the slot
                 self._restore(t)
+            elif t.registers[COUNTER] in self._series:
+                self._leave_series(t)
             t.returns_to = 0
 
     def go_on(self, t: T, signal: int) -> None:

@@ -49,7 +49,7 @@ class Dispatch:
                 self.table[number] = row.name, MethodType(row.handler, parts[row.of]) if row.of else row.handler
                 rules.append(row.stops(number))
         program = seccomp.program(*rules, seccomp.answer_newer(calls.NEWEST, _MISSING), foreign=_MISSING)
-        self.filter = seccomp.untraced_at(program, launcher.FREE_CALL + CALL_BYTES)
+        self.filter = seccomp.untraced_at(program, *(address + CALL_BYTES for address in launcher.FREE_CALLS))
 
 
 def _socket_parts(network: object) -> list[object]:

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from kcore.tracing.executables import machine_code
-from kcore.tracing.stops import X86_RESTORE
+from kcore.tracing.stops import X86_RESTORE, X86_SERIES
 from knode.runtime.tracer.loader.launcher import ARM_LOAD, X86_LOAD
 from kubeling.lockstep import waits
 from kubeling.lockstep.programs import X86_CLOCK
@@ -20,6 +20,7 @@ from kubeling.lockstep.programs import X86_CLOCK
     [
         pytest.param('x86_64', X86_LOAD, id='launcher'),
         pytest.param('x86_64', X86_RESTORE, id='restoring code'),
+        pytest.param('x86_64', X86_SERIES, id='series of calls'),
         pytest.param('x86_64', X86_CLOCK, id='clock'),
         pytest.param('aarch64', ARM_LOAD, id='launcher of aarch64'),
     ],

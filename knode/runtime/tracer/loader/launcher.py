@@ -10,7 +10,7 @@ from __future__ import annotations
 import struct
 
 from kcore.tracing.executables import HEADER, Header, machine_code
-from kcore.tracing.stops import X86_RESTORE
+from kcore.tracing.stops import SERIES_CALL, X86_RESTORE, X86_SERIES
 from kcore.tracing.syscalls import AARCH64
 
 PROGRAM = 0x30_0000_0000 if AARCH64 else 0x5550_0000_0000
@@ -107,16 +107,19 @@ exit, so that is cleared."""
 _HEADERS_BYTES = 256
 _LOAD = machine_code(ARM_LOAD if AARCH64 else X86_LOAD)
 _RESTORE = b'' if AARCH64 else machine_code(X86_RESTORE)
+_CODE = _LOAD if AARCH64 else _LOAD + machine_code(X86_SERIES) + _RESTORE
 _ENTRY = CODE + _HEADERS_BYTES
 FREE_CALL = _ENTRY + _LOAD.index(machine_code('010000d4 svc 0' if AARCH64 else '0f05 syscall'))
 """The address of an instruction whose calls the filter does not stop."""
-RESTORING = range(_ENTRY + len(_LOAD), _ENTRY + len(_LOAD) + len(_RESTORE))
+RESTORING = range(_ENTRY + len(_CODE) - len(_RESTORE), _ENTRY + len(_CODE))
 """The addresses of the code that `kcore.tracing.stops` lets changed calls return through."""
+FREE_CALLS = (FREE_CALL,) if AARCH64 else (FREE_CALL, RESTORING.start + SERIES_CALL)
+"""All instructions whose calls the filter does not stop."""
 
 
 def content() -> bytes:
     """The launcher as an ELF file."""
-    size = _HEADERS_BYTES + len(_LOAD) + len(_RESTORE)
+    size = _HEADERS_BYTES + len(_CODE)
     segments = (
         SEGMENT.pack(PT_LOAD, PF_R | PF_X, 0, CODE, CODE, size, size, DATA - CODE),
         SEGMENT.pack(PT_LOAD, PF_R | PF_W, 0, DATA, DATA, 0, DATA_BYTES, DATA - CODE),
@@ -132,4 +135,4 @@ def content() -> bytes:
         e_phentsize=SEGMENT.size,
         e_phnum=len(segments),
     )
-    return b''.join((HEADER.pack(*header), *segments)).ljust(_HEADERS_BYTES, b'\0') + _LOAD + _RESTORE
+    return b''.join((HEADER.pack(*header), *segments)).ljust(_HEADERS_BYTES, b'\0') + _CODE

@@ -11,6 +11,7 @@ from typing import Any
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of
 from kcore.tracing.system import failure
 from knode.node.linux import loopback
+from knode.node.linux.host import monotonic
 from knode.node.linux.loopback import AddressMap, Endpoint, Marks
 
 ANY = '0.0.0.0'  # noqa: S104
@@ -18,6 +19,9 @@ LOCALHOST = '127.0.0.1'
 WILDCARDS = {ANY: (LOCALHOST,), '::': (LOCALHOST, '::1')}
 """The addresses of localhost at which a socket answers if it is bound to a wildcard address."""
 DISCARD_PORT = 9
+REMEMBERED_S = 0.02
+"""How long the real port of a dialled endpoint is used again. To find it takes four sockets, which cost more than the
+connection. It changes only when a pod starts, or when a program of the machine takes the port or gives it up."""
 _OUTSIDERS = ('127.0.', '127.255.255.')
 """The real addresses of the machine's programs and of the cluster's components begin so."""
 
@@ -58,6 +62,8 @@ class PodView:
         """The ports of localhost that a wildcard socket serves, as names of marks."""
         self._ports: dict[Endpoint, int] = {}
         """The port that each real endpoint with a substitute port stands for."""
+        self._dialled: dict[tuple[int, str, int], Endpoint] = {}
+        self._dialled_until = 0.0
         self._mark_addresses()
 
     def _mark_addresses(self) -> None:
@@ -121,18 +127,27 @@ class PodView:
             self._ports[real] = port
         return real
 
+    def _recently_at(self, kind: int, address: str, port: int) -> Endpoint:
+        """Like `_at`, but the answer may be REMEMBERED_S old."""
+        now = monotonic()
+        if now > self._dialled_until:
+            self._dialled = {}
+            self._dialled_until = now + REMEMBERED_S
+        key = kind, address, port
+        return self._dialled.get(key) or self._dialled.setdefault(key, self._at(*key))
+
     def destination(self, kind: int, dialled: Endpoint) -> Endpoint | None:
         """The real endpoint for one that the pod dials; None if it is outside the cluster. Raises OSError."""
         host, port = dialled
         localhost = localhost_for(host)
         if localhost:
             is_forwarded = self._is_forwarded(kind, localhost, port)
-            return self._at(kind, self.real if is_forwarded else self.localhosts[localhost], port)
+            return self._recently_at(kind, self.real if is_forwarded else self.localhosts[localhost], port)
         if self._offline or family_of(host) is IPV6:
             raise failure(errno.ENETUNREACH)
         real = self.map.real(host)
         if real.startswith(IPV4_LOOPBACK_PREFIX):
-            return self._at(kind, real, port)
+            return self._recently_at(kind, real, port)
         if not _is_closed(real):
             return None
         if kind == socket.SOCK_STREAM:

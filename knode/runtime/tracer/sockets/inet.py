@@ -9,8 +9,8 @@ from collections.abc import Callable
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
-from kcore.ip import IPV4, IPV6, family_of
-from kcore.tracing.answers import AGAIN, PROCEED, Answer, Injected
+from kcore.ip import IPV4, IPV6, Family, family_of
+from kcore.tracing.answers import AGAIN, PROCEED, Answer, Injected, Preceded
 from kcore.tracing.system import failure
 from knode.node.linux import sockaddr
 from knode.node.linux.loopback import Endpoint
@@ -29,6 +29,7 @@ from knode.runtime.tracer.sockets.known import (
     read_address,
     read_int,
     real_name,
+    recognise,
     set_option,
 )
 from knode.runtime.tracer.sockets.router import Router
@@ -63,6 +64,12 @@ def _rewrite(thread: PodThread, pointer: int, size: int, shown: Callable[[Endpoi
         thread.write(pointer, sockaddr.encode(family, shown(real))[:size])
 
 
+def _as_peer(dialled: Endpoint) -> Endpoint:
+    """The peer of a socket that has dialled this. A wildcard address leads to localhost."""
+    host, port = dialled
+    return (localhost_for(host), port) if host in WILDCARDS else dialled
+
+
 class Connections:
     """The calls that give a socket its two ends, and those that report them."""
 
@@ -79,10 +86,18 @@ class Connections:
 
     def socket_of(self, thread: PodThread) -> Calls[Socket]:
         """The socket in the first argument of the stopped call. Raises OSError."""
+        sock = self._recognised(thread)
+        if sock is None:
+            label = thread.descriptor(thread.integer(0))
+            sock = yield from identify(thread)
+            self._sockets.store(thread, label, label, sock)
+        return sock
+
+    def _recognised(self, thread: PodThread) -> Socket | None:
+        """Like `socket_of`; None if the thread would have to make calls for that."""
         label = thread.descriptor(thread.integer(0))
         sock = self._sockets.values.get(label)
-        if sock is None:
-            sock = yield from identify(thread)
+        if sock is None and (sock := recognise(thread)):
             self._sockets.store(thread, label, label, sock)
         return sock
 
@@ -126,15 +141,15 @@ class Connections:
             if not may_share:
                 return -errno.EADDRINUSE
         if only_ipv6:  # every real address is an IPv4 address
-            yield from set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        result = yield from call_with(thread, 'bind', sock.family, real)
+            yield set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        result = yield call_with(thread, 'bind', sock.family, real)
         if result == 0:
             if not real[1]:
                 real = (yield from real_name(thread, 'getsockname')) or real
             sock.port = asked[1] or real[1]
             self.view.note_bound(sock.kind, asked, real)
         elif only_ipv6:
-            yield from set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            yield set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         return result
 
     def bind_implicitly(self, thread: PodThread, sock: Socket) -> Calls[None]:
@@ -149,9 +164,20 @@ class Connections:
             yield from self.bind_implicitly(thread, sock)
         return (yield PROCEED)
 
-    def connect(self, thread: PodThread) -> Calls[int]:
-        sock = yield from self.socket_of(thread)
+    def connect(self, thread: PodThread) -> Answer:
+        """A new TCP connection inside the cluster is the frequent case, and takes only this stop."""
+        sock = self._recognised(thread)
         found = read_address(thread, thread.arguments[1], thread.integer(2))
+        if sock and found and sock.kind == socket.SOCK_STREAM and sock.dialled is None:
+            family, dialled = found
+            real = self.destination(sock, dialled)
+            if real is not None:
+                sock.dialled = _as_peer(dialled)
+                return self._connect_to(thread, sock, dialled[0], sockaddr.encode(family, real))
+        return self._connect_in_steps(thread, found)
+
+    def _connect_in_steps(self, thread: PodThread, found: tuple[Family, Endpoint] | None) -> Calls[int]:
+        sock = yield from self.socket_of(thread)
         sock.real = None
         if found is None:  # AF_UNSPEC dissolves a connection
             sock.dialled = None
@@ -163,22 +189,28 @@ class Connections:
             if result in {-errno.EINVAL, -errno.ENETUNREACH}:  # as for a socket that is bound to a loopback address
                 real = self.relays.to(sock.kind, dialled)
         if real is not None:
-            if sock.has_ports:
-                yield from self._choose_source(thread, sock, dialled[0])
-            result = yield from call_with(thread, 'connect', family, real)
+            result = yield from self._connect_to(thread, sock, dialled[0], sockaddr.encode(family, real)).as_steps()
             if sock.kind == socket.SOCK_DGRAM:
                 sock.note_sender(real, dialled)
         if result in {0, -errno.EINPROGRESS}:
-            sock.dialled = (localhost_for(dialled[0]), dialled[1]) if dialled[0] in WILDCARDS else dialled
+            sock.dialled = _as_peer(dialled)
         return result
 
-    def _choose_source(self, thread: PodThread, sock: Socket, host: str) -> Calls[None]:
-        """Give a socket the pod's address; the kernel would choose 127.0.0.1. A bound socket refuses this."""
+    def _connect_to(self, thread: PodThread, sock: Socket, host: str, real: bytes) -> Preceded:
+        """The calls that connect a socket to the real socket address for a host.
+
+        They first give it the pod's address, because the kernel would choose 127.0.0.1. A bound socket refuses that.
+        """
+        thread.change(1, thread.put(real))
+        thread.change(2, len(real))
+        if not sock.has_ports:
+            return Preceded()
+        options = []
         if family_of(host) is IPV6:
-            yield from set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+            options.append(set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0))
         if sock.kind == socket.SOCK_STREAM:  # or each closed connection would hold its port for a minute
-            yield from set_option(thread, socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
-        yield from call_with(thread, 'bind', sock.family, (self.view.source_for(host), 0))
+            options.append(set_option(thread, socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1))
+        return Preceded(*options, call_with(thread, 'bind', sock.family, (self.view.source_for(host), 0)))
 
     def accept(self, thread: PodThread) -> Calls[int]:
         _, name, size_pointer, *_ = thread.arguments

@@ -137,14 +137,17 @@ class Socket:
         return self.kind in {socket.SOCK_STREAM, socket.SOCK_DGRAM}
 
 
-def identify(thread: PodThread) -> Calls[Socket]:
-    """Find out what the socket in the first argument of the stopped call is. Raises OSError."""
+def recognise(thread: PodThread) -> Socket | None:
+    """Like `identify`, but without a call of the thread. That works only for TCP and UDP."""
     try:
         protocol = os.getxattr(f'/proc/{thread.tid}/fd/{thread.integer(0)}', 'system.sockprotoname')
     except OSError:  # gVisor lacks the attribute
-        protocol = b''
-    if protocol in _PROTOCOLS:
-        return Socket(*_PROTOCOLS[protocol])
+        return None
+    return Socket(*_PROTOCOLS[protocol]) if protocol in _PROTOCOLS else None
+
+
+def identify(thread: PodThread) -> Calls[Socket]:
+    """Find out what the socket in the first argument of the stopped call is. Raises OSError."""
     domain = yield from option(thread, socket.SOL_SOCKET, socket.SO_DOMAIN)
     if domain not in {IPV4.domain, IPV6.domain, socket.AF_NETLINK}:
         return Socket(IPV4, 0)
@@ -167,15 +170,15 @@ def option(thread: PodThread, level: int, name: int) -> Calls[int]:
     return read_int(thread, value)
 
 
-def set_option(thread: PodThread, level: int, name: int, value: int) -> Calls[int]:
-    """Set an integer option of the stopped call's socket, and return the call's result."""
-    return (yield Injected('setsockopt', thread.integer(0), level, name, thread.put(INT.pack(value)), INT.size))
+def set_option(thread: PodThread, level: int, name: int, value: int) -> Injected:
+    """The call that sets an integer option of the stopped call's socket."""
+    return Injected('setsockopt', thread.integer(0), level, name, thread.put(INT.pack(value)), INT.size)
 
 
-def call_with(thread: PodThread, call: str, family: Family, real: Endpoint) -> Calls[int]:
-    """Bind or connect the stopped call's socket, and return the call's result."""
+def call_with(thread: PodThread, call: str, family: Family, real: Endpoint) -> Injected:
+    """The call that binds or connects the stopped call's socket."""
     data = sockaddr.encode(family, real)
-    return (yield Injected(call, thread.integer(0), thread.put(data), len(data)))
+    return Injected(call, thread.integer(0), thread.put(data), len(data))
 
 
 def real_name(thread: PodThread, call: str, fd: int | None = None) -> Calls[Endpoint | None]:

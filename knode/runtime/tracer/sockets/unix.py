@@ -14,7 +14,7 @@ import struct
 import zlib
 from collections.abc import Mapping
 
-from kcore.tracing.answers import PROCEED, Answer, Injected, Steps, WithPath
+from kcore.tracing.answers import PROCEED, Answer, Injected, Preceded, Steps, WithPath
 from kcore.tracing.system import AT_FDCWD, failure
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem.nodes import Node
@@ -124,7 +124,7 @@ class Unix:
         fd, address, length = t.arguments[:3]
         [capacity] = _INT.unpack(t.read(length, 4))
         answer = self._other(t)
-        assert not isinstance(answer, WithPath)
+        assert not isinstance(answer, WithPath | Preceded)
         if isinstance(answer, int):
             return answer
         result = (yield from answer) if answer else (yield PROCEED)

@@ -121,3 +121,20 @@ os.write(1, server.recv(99))
         assert pod.stdout.readline() == 'echo\n'
     finally:
         os.kill(pod.tracer, signal.SIGCONT)
+
+
+def test_connections_are_made_once_and_from_the_pods_address_while_signals_arrive(hosts):
+    code = f"""
+import signal
+listener = create_server(('', 80))
+signal.signal(signal.SIGALRM, lambda *_: None)
+seen = set()
+for microseconds in range(1, 600):
+    client = socket()
+    signal.setitimer(signal.ITIMER_REAL, microseconds / 1e6)
+    client.connect(({POD!r}, 80))
+    _, (host, port) = listener.accept()
+    seen.add((host, port == client.getsockname()[1], client.getpeername()))
+print(*seen)
+"""
+    assert hosts.output(code) == [str((POD, True, (POD, 80)))]
