@@ -9,6 +9,7 @@ from knode.node.linux.loopback import Endpoint
 
 BYTES_MAX = 28
 _MAPPED = bytes(10) + b'\xff\xff'
+_AS_IPV4 = {'::1': '127.0.0.1', '::': '0.0.0.0'}  # noqa: S104
 _FAMILIES = {family.domain.to_bytes(2, sys.byteorder): family for family in (IPV4, IPV6)}
 
 
@@ -18,20 +19,28 @@ def family_in(data: bytes) -> Family | None:
     return family if len(data) >= (16 if family is IPV4 else 24) else None
 
 
-def decode(family: Family, data: bytes) -> Endpoint:
-    port = int.from_bytes(data[2:4])
+def unpacked_for(family: Family, address: bytes) -> str:
+    """The address that a socket of this family has in these bytes."""
+    if family is IPV4 or address.startswith(_MAPPED):
+        return IPV4.unpack(address[-4:])
+    return IPV6.unpack(address)
+
+
+def packed_for(family: Family, host: str) -> bytes:
+    """The bytes of an address for a socket of this family. An IPv4 socket sees `::1` as `127.0.0.1`."""
     if family is IPV4:
-        return IPV4.unpack(data[4:8]), port
-    if data[8:20] == _MAPPED:
-        return IPV4.unpack(data[20:24]), port
-    return IPV6.unpack(data[8:24]), port
+        return IPV4.pack(_AS_IPV4.get(host, host))
+    return IPV6.pack(host) if family_of(host) is IPV6 else _MAPPED + IPV4.pack(host)
+
+
+def decode(family: Family, data: bytes) -> Endpoint:
+    return unpacked_for(family, data[4:8] if family is IPV4 else data[8:24]), int.from_bytes(data[2:4])
 
 
 def encode(family: Family, endpoint: Endpoint) -> bytes:
-    """The socket address for a socket of this family. An IPv4 socket sees `::1` as `127.0.0.1`."""
+    """The socket address for a socket of this family."""
     host, port = endpoint
     head = family.domain.to_bytes(2, sys.byteorder) + port.to_bytes(2)
     if family is IPV4:
-        return head + IPV4.pack({'::1': '127.0.0.1', '::': '0.0.0.0'}.get(host, host)) + bytes(8)  # noqa: S104
-    packed = IPV6.pack(host) if family_of(host) is IPV6 else _MAPPED + IPV4.pack(host)
-    return head + bytes(4) + packed + bytes(4)
+        return head + packed_for(family, host) + bytes(8)
+    return head + bytes(4) + packed_for(family, host) + bytes(4)

@@ -26,7 +26,9 @@ NEWEST = 462
 """The last call of Linux 6.12. A later one may take a path, so without a row it fails with ENOSYS."""
 
 _AF_NETLINK = 16
-_IF_AUDIT = if_among({0: [_AF_NETLINK], 2: [machine.NETLINK_AUDIT]})
+_IF_OF_MACHINE = if_among(
+    {0: [_AF_NETLINK], 2: [machine.NETLINK_AUDIT, inet.NETLINK_SOCK_DIAG]}, otherwise=if_among({0: [inet.AF_PACKET]})
+)
 _CLONE_UNTRACED = 0x800000
 _FS_IOC_SETFLAGS = 0x40086602
 _FS_IOC_FSSETXATTR = 0x401C5820
@@ -37,7 +39,10 @@ _IF_FIRST_IS_1 = if_among({0: [1]})
 _IF_SECOND_IS_1 = if_among({1: [1]})
 _IF_CLOCK_OF_1 = if_among({0: pids.CLOCKS_OF_INIT})
 _IF_INTERFACE_OR_PID = if_among({1: (*IOCTLS, *pids.IOCTLS)})
-_IF_STRICT = if_among({1: [inet.SOL_NETLINK], 2: [inet.NETLINK_GET_STRICT_CHK]})
+_IF_ABOUT_INTERFACES = if_among(
+    {1: [inet.SOL_NETLINK], 2: [inet.NETLINK_GET_STRICT_CHK, inet.NETLINK_ADD_MEMBERSHIP]},
+    otherwise=if_among({1: [socket.SOL_SOCKET], 2: [inet.SO_BINDTODEVICE]}),
+)
 
 _REFUSED = 'It is refused.'
 _MISSING = 'It is missing.'
@@ -55,11 +60,12 @@ _TID = "A futex that is robust or inherits priority must hold the machine's id o
 _SIGNALFD = "A `signalfd` shows the sender with the machine's ids."
 _THREAD = 'Only a signal for process 1 is checked.'
 _IPC = "The ids and the limits are the machine's."
+_KINDS = 'There is no audit log. `AF_PACKET` is refused. A request of `NETLINK_SOCK_DIAG` fails with ECONNREFUSED.'
 _FAST_OPEN = '`MSG_FASTOPEN` fails with EOPNOTSUPP.'
 _FIRST_ONLY = "With addresses, it sends one message at a time. A Unix socket's path is not translated."
 _SENDER = f'A UDP socket remembers its last {RECENT_MAX:,} peers. A Unix sender is shown by its name on the machine.'
 _PEER = "`SO_PEERCRED` shows a peer in another pod with the caller's user."
-_STRICT = '`NETLINK_GET_STRICT_CHK` fails with ENOPROTOOPT.'
+_STRICT = '`NETLINK_GET_STRICT_CHK` fails with ENOPROTOOPT. `SO_BINDTODEVICE` has no effect.'
 _CHATTR = 'The requests of `chattr` fail with EOPNOTSUPP.'
 
 FILES = (
@@ -228,7 +234,6 @@ PROCESSES = (
     Row('msgrcv', 70, 188, Ipc.use, of=Ipc),
     Row('mq_open', 240, 180, Ipc.queue, "Each user of the pod has the rights of a queue's owner.", of=Ipc),
     Row('mq_unlink', 241, 181, Ipc.queue, of=Ipc),
-    Row('socket', 41, 198, machine.audit_socket, 'There is no audit log.', stops=_IF_AUDIT),
     Row('uname', 63, 160, machine.uname),
     Row('setns', 308, 268, machine.refuse, _REFUSED),
     Row('ptrace', 101, 117, machine.refuse, _REFUSED),
@@ -251,6 +256,7 @@ PROCESSES = (
     Row('keyctl', 250, 219, None, _MISSING),
 )
 SOCKETS = (
+    Row('socket', 41, 198, Unix.create_socket, _KINDS, of=Unix, stops=_IF_OF_MACHINE),
     Row('bind', 49, 200, Unix.bind, 'A multicast group has no other member.', of=Unix),
     Row('listen', 50, 201, Connections.listen, of=Connections),
     Row('connect', 42, 203, Unix.connect, 'IPv6 reaches only localhost.', of=Unix),
@@ -265,7 +271,7 @@ SOCKETS = (
     Row('recvmsg', 47, 212, Messages.recvmsg, _SENDER, of=Messages),
     Row('recvmmsg', 299, 243, Messages.recvmmsg, _SENDER, of=Messages),
     Row('getsockopt', 55, 209, unix.getsockopt, _PEER, stops=if_among({1: [socket.SOL_SOCKET], 2: [SO_PEERCRED]})),
-    Row('setsockopt', 54, 208, Messages.setsockopt, _STRICT, of=Messages, stops=_IF_STRICT),
+    Row('setsockopt', 54, 208, Messages.setsockopt, _STRICT, of=Messages, stops=_IF_ABOUT_INTERFACES),
     Row('ioctl', 16, 29, pids.Ioctls.ioctl, _CHATTR, of=pids.Ioctls, stops=_IF_INTERFACE_OR_PID, fails=_IF_CHATTR),
 )
 """`Unix` looks at an address first, and passes those of other families on to `Connections` and `Messages`."""

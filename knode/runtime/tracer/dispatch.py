@@ -16,9 +16,11 @@ from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.processes.ipc import Ipc
 from knode.runtime.tracer.processes.pids import Ioctls
 from knode.runtime.tracer.rows import always
+from knode.runtime.tracer.sockets import devices
 from knode.runtime.tracer.sockets.addresses import PodView
 from knode.runtime.tracer.sockets.inet import Connections, Messages
 from knode.runtime.tracer.sockets.router import Router
+from knode.runtime.tracer.sockets.tables import SocketTables
 from knode.runtime.tracer.sockets.unix import Unix
 from knode.runtime.tracer.threads import Content, Handler
 
@@ -32,9 +34,10 @@ class Dispatch:
 
     def __init__(self, network: object, objects: IpcObjects) -> None:
         ipc = Ipc(objects)
-        parts = {type(part): part for part in (ipc, *_socket_parts(network))}
+        socket_parts, network_files = _socket_parts(network)
+        parts = {type(part): part for part in (ipc, *socket_parts)}
         self.table: dict[int, tuple[str, Handler]] = {}
-        self.generated: dict[bytes, Content] = ipc.generated()
+        self.generated: dict[bytes, Content] = ipc.generated() | network_files
         """The value for `Pod.generated`."""
         rules = []
         for row in _IN_FILTER_ORDER:
@@ -52,14 +55,18 @@ class Dispatch:
         self.filter = seccomp.untraced_at(program, *(address + CALL_BYTES for address in launcher.FREE_CALLS))
 
 
-def _socket_parts(network: object) -> list[object]:
-    """The objects that handle a pod's sockets. On the machine's network, only Unix sockets need one."""
+def _socket_parts(network: object) -> tuple[list[object], dict[bytes, Content]]:
+    """The objects that handle a pod's sockets, and the files that describe its network.
+
+    On the machine's network, only Unix sockets need a handler.
+    """
     if not isinstance(network, Mapping):
-        return [Unix({}), Ioctls(None)]
+        return [Unix({}), Ioctls(None)], {}
     view = PodView(network)
     connections = Connections(view, Router(view, network.get('routes', ''), network.get('policies', '')))
     messages = Messages(connections)
     of_other_families: dict[str, Handler] = {
+        'socket': messages.create_socket,
         'bind': connections.bind,
         'connect': connections.connect,
         'getsockname': connections.getsockname,
@@ -67,4 +74,6 @@ def _socket_parts(network: object) -> list[object]:
         'sendto': messages.sendto,
         'sendmsg': messages.sendmsg,
     }
-    return [Unix(of_other_families), Ioctls(messages.ioctl), connections, messages]
+    unix = Unix(of_other_families)
+    files = SocketTables(connections, unix).generated() | devices.generated(messages.interfaces)
+    return [unix, Ioctls(messages.ioctl), connections, messages], files

@@ -7,4 +7,5 @@
 - `router` picks the backends of Services, and applies NetworkPolicies.
 - `relay` lets bound sockets reach hosts outside the cluster, and holds back what a policy denies.
 - `interfaces` answers the questions about network interfaces.
+- `tables` and `devices` generate the files of /proc/net and /sys/class/net.
 """

@@ -53,7 +53,7 @@ class PodView:
         self.map = AddressMap(settings.get('block', 0), settings.get('ranges', ()))
         self.real = self.map.real(self.address)
         self.localhosts = loopback.localhosts(self.real)
-        self._is_node = settings.get('is_node', False)
+        self.is_node = settings.get('is_node', False)
         self._names = {real: name for name, real in self.localhosts.items()}
         self._marks = Marks()
         self._bound: dict[tuple[int, Endpoint], str] = {}
@@ -111,7 +111,7 @@ class PodView:
             mark = self._forwarding(kind, name, port or real[1])
             if real[0] == self.real and name in WILDCARDS.get(host, ()) and not self._is_taken(kind, address, port):
                 self._forwarded.add(mark)
-                if self._is_node and port:  # the pods on a node's network share its localhost
+                if self.is_node and port:  # the pods on a node's network share its localhost
                     self._marks.add(mark)
             elif real[0] in {self.real, address}:
                 self._forwarded.discard(mark)
@@ -119,7 +119,7 @@ class PodView:
 
     def _is_forwarded(self, kind: int, localhost: str, port: int) -> bool:
         mark = self._forwarding(kind, localhost, port)
-        return mark in self._forwarded or (self._is_node and loopback.is_marked(mark))
+        return mark in self._forwarded or (self.is_node and loopback.is_marked(mark))
 
     def _at(self, kind: int, address: str, port: int) -> Endpoint:
         real = address, self.map.real_port(kind, address, port)

@@ -45,13 +45,21 @@ GROWTH_BYTES = 256
 """The most by which a netlink datagram grows when it is rewritten."""
 MESSAGES_MAX = 1_024
 """UIO_MAXIOV, the most messages that one recvmmsg receives."""
+AF_PACKET = 17
+IFNAMSIZ = 16
+SO_BINDTODEVICE = 25
 SOL_NETLINK = 270
+NETLINK_USERSOCK = 2
+NETLINK_SOCK_DIAG = 4
+NETLINK_ADD_MEMBERSHIP = 1
 NETLINK_GET_STRICT_CHK = 12
 _MSGHDR = struct.Struct('=Qi4xQ32s')
 """struct msghdr: the name, its size, the buffers, and the rest."""
 _MMSGHDR = struct.Struct('=Qi52x')
 _RESET = struct.pack('ii', 1, 0)
 """The struct linger with which `close` resets a connection."""
+_SOCKADDR_NL = struct.Struct('=HxxII')
+"""The family, the port, and the groups whose news the socket gets."""
 _IOVEC = struct.Struct('=QQ')
 _IFCONF = struct.Struct('=i4xQ')
 
@@ -101,6 +109,14 @@ class Connections:
             self._sockets.store(thread, label, label, sock)
         return sock
 
+    def ends_of(self, label: bytes, kind: int, local: Endpoint, remote: Endpoint) -> tuple[Endpoint, Endpoint]:
+        """The two ends that the pod sees for the real ones of a socket. label: see `PodThread.descriptor`."""
+        if not remote[1]:
+            return self.view.own_name(kind, local, None), remote
+        sock = self._sockets.values.get(label)
+        peer = sock.dialled if sock and sock.dialled else self.view.peer(remote)
+        return self.view.own_name(kind, local, peer), peer
+
     def destination(self, sock: Socket, dialled: Endpoint) -> Endpoint | None:
         """The real endpoint for one that a socket addresses; None if it is outside the cluster. Raises OSError."""
         if not sock.has_ports:
@@ -123,7 +139,15 @@ class Connections:
 
     def bind(self, thread: PodThread) -> Answer:
         found = read_address(thread, thread.arguments[1], thread.integer(2))
-        return PROCEED if found is None else self._bind_if_fit(thread, *found)
+        return self._bind_without_groups(thread) if found is None else self._bind_if_fit(thread, *found)
+
+    def _bind_without_groups(self, thread: PodThread) -> Calls[int]:
+        """Keep the news of the machine's interfaces from a NETLINK_ROUTE socket."""
+        if thread.integer(2) >= _SOCKADDR_NL.size:
+            family, port, groups = _SOCKADDR_NL.unpack(thread.read(thread.arguments[1], _SOCKADDR_NL.size))
+            if groups and (yield from self.socket_of(thread)).kind == ROUTING:
+                thread.change(1, thread.put(_SOCKADDR_NL.pack(family, port, 0)))
+        return (yield PROCEED)
 
     def _bind_if_fit(self, thread: PodThread, family: object, asked: Endpoint) -> Calls[int]:
         sock = yield from self.socket_of(thread)
@@ -266,7 +290,7 @@ class Messages:
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._view = connections.view
-        self._interfaces = Interfaces(self._view.address, self._view.gateway)
+        self.interfaces = Interfaces(self._view.address, self._view.gateway)
         self._localhosts = Recent[Endpoint, str]()
         """The address of localhost that each of the pod's UDP sockets has last sent to; empty after another host."""
 
@@ -387,28 +411,50 @@ class Messages:
                 return result + GROWTH_BYTES if result > capacity else result
             if not 0 < result <= capacity:
                 return result
-            datagram = self._interfaces.rewritten(thread.read(buffer, result))[:capacity]
+            datagram = self.interfaces.rewritten(thread.read(buffer, result))[:capacity]
             if datagram:
                 thread.write(buffer, datagram)
                 return len(datagram)
 
+    def create_socket(self, thread: PodThread) -> Answer:
+        """Handle the two kinds of sockets that would show the machine's: AF_PACKET and NETLINK_SOCK_DIAG."""
+        if thread.integer(0) == AF_PACKET:
+            thread.container.report('socket(AF_PACKET)')
+            return -errno.EPERM
+        # This protocol refuses all requests, and `ss` then reads /proc/net. It would complain if the call failed.
+        thread.change(2, NETLINK_USERSOCK)
+        return PROCEED
+
     def setsockopt(self, thread: PodThread) -> Answer:
-        """Refuse NETLINK_GET_STRICT_CHK as an old kernel does. It would filter listings by the machine's interfaces."""
-        return -errno.ENOPROTOOPT
+        if thread.integer(1) != SOL_NETLINK:
+            return self._bind_to_device(thread)
+        if thread.integer(2) == NETLINK_GET_STRICT_CHK:  # it would filter listings by the machine's interfaces
+            return -errno.ENOPROTOOPT
+        return self._join_group(thread)
+
+    def _bind_to_device(self, thread: PodThread) -> Answer:
+        """Accept the pod's interfaces without effect. The machine's `eth0` would not reach the cluster."""
+        name = thread.read(thread.arguments[3], min(max(thread.integer(4), 0), IFNAMSIZ)).partition(b'\0')[0]
+        return 0 if name in {b'', *(one.name for one in self.interfaces.both)} else -errno.ENODEV
+
+    def _join_group(self, thread: PodThread) -> Calls[int]:
+        """Keep the news of the machine's interfaces from the pod. Its own never change."""
+        sock = yield from self._connections.socket_of(thread)
+        return 0 if sock.kind == ROUTING else (yield PROCEED)
 
     def ioctl(self, thread: PodThread) -> Answer:
         pointer = thread.arguments[2]
         if thread.integer(1) == SIOCGIFCONF:
             capacity, buffer = _IFCONF.unpack(thread.read(pointer, _IFCONF.size))
-            listed = self._interfaces.listed()
+            listed = self.interfaces.listed()
             if buffer:
                 listed = listed[: max(capacity, 0) // IFREQ.size * IFREQ.size]
                 thread.write(buffer, listed)
             thread.write(pointer, INT.pack(len(listed)))
             return 0
-        answer = self._interfaces.answer(thread.integer(1), thread.read(pointer, IFREQ.size))
-        if answer is None:  # the pod has found the name in the machine's /proc/net
-            return PROCEED
+        answer = self.interfaces.answer(thread.integer(1), thread.read(pointer, IFREQ.size))
+        if answer is None:
+            return -errno.ENODEV
         thread.write(pointer, answer)
         return 0
 

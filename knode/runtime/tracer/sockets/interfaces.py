@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from kcore.ip import IPV4
 from knode.node.linux import sockaddr
-from knode.runtime.tracer.sockets.addresses import ANY, LOCALHOST
+from knode.runtime.tracer.sockets.addresses import ANY, LOCALHOST, localhost_for
 
 SIOCGIFNAME = 0x8910
 SIOCGIFCONF = 0x8912
@@ -35,10 +35,15 @@ RTM_NEWLINK = 16
 RTM_GETLINK = 18
 RTM_NEWADDR = 20
 RTM_NEWROUTE = 24
+RTM_GETROUTE = 26
 NLM_F_MULTI = 2
 _HEADER = struct.Struct('=IHH8s')
 """struct nlmsghdr: length, type, flags, and the sequence number with the port."""
 _INT = struct.Struct('=i')
+_REQUEST = _INT.size + _HEADER.size
+"""Where a struct nlmsgerr repeats the body of its request."""
+_RTA_DST = struct.pack('=HH', 8, 1)
+"""The length and type with which the attribute for an IPv4 destination begins."""
 _UP = 0x10041
 """IFF_UP, IFF_RUNNING and IFF_LOWER_UP."""
 
@@ -89,25 +94,25 @@ class Interfaces:
     """The interfaces of one pod."""
 
     def __init__(self, address: str, gateway: str) -> None:
-        self._gateway = gateway
+        self.gateway = gateway
         mac = b'\x0a\x58' + IPV4.pack(address)
         self._lo = Interface(
             1, b'lo', LOCALHOST, 16, scope=254, flags=_UP | 0x8, hardware_type=772, mac=bytes(6), mtu=65536
         )
-        self._eth0 = Interface(2, b'eth0', address, 32, scope=0, flags=_UP | 0x1002, hardware_type=1, mac=mac, mtu=1500)
-        self._both = self._lo, self._eth0
+        self.eth0 = Interface(2, b'eth0', address, 32, scope=0, flags=_UP | 0x1002, hardware_type=1, mac=mac, mtu=1500)
+        self.both = self._lo, self.eth0
 
     def listed(self) -> bytes:
         """The array of struct ifreq that SIOCGIFCONF returns."""
-        return b''.join(interface.ifreq(SIOCGIFADDR) for interface in self._both)
+        return b''.join(interface.ifreq(SIOCGIFADDR) for interface in self.both)
 
     def answer(self, request: int, ifreq: bytes) -> bytes | None:
         """The answer to an ioctl about one interface; None if the pod has no such interface."""
         name, value = IFREQ.unpack(ifreq)
         if request == SIOCGIFNAME:
-            found = [one for one in self._both if one.number == _INT.unpack_from(value)[0]]
+            found = [one for one in self.both if one.number == _INT.unpack_from(value)[0]]
         else:
-            found = [one for one in self._both if one.name == name.partition(b'\0')[0]]
+            found = [one for one in self.both if one.name == name.partition(b'\0')[0]]
         return found[0].ifreq(request) if found else None
 
     def rewritten(self, datagram: bytes) -> bytes:
@@ -118,36 +123,76 @@ class Interfaces:
             if not _HEADER.size <= length <= len(datagram):
                 break
             for new_kind, body in self._replace(kind, datagram[_HEADER.size : length], bool(flags & NLM_F_MULTI)):
-                messages.append(_HEADER.pack(_HEADER.size + len(body), new_kind, flags, addressee) + body)
+                new_flags = flags if new_kind == kind else 0
+                messages.append(_HEADER.pack(_HEADER.size + len(body), new_kind, new_flags, addressee) + body)
             datagram = datagram[length + -length % 4 :]
         return b''.join(messages) + datagram
 
     def _replace(self, kind: int, body: bytes, is_listing: bool) -> Iterator[tuple[int, bytes]]:
-        """The messages in place of one. Every machine lists its `lo`, so the pod's entries take that entry's place."""
-        is_lo = body[4:8] == _INT.pack(1)
-        if kind == RTM_NEWLINK and is_listing:
-            yield from ((kind, one.link_message()) for one in self._both if is_lo)
-        elif kind == RTM_NEWLINK:
-            yield kind, (self._lo if is_lo else self._eth0).link_message()
-        elif kind == RTM_NEWADDR:
-            if is_lo and _attributes({1: IPV4.pack(LOCALHOST)}) in body:
-                yield from ((kind, one.address_message()) for one in self._both)
-        elif kind == RTM_NEWROUTE:
-            is_default = body[1] == 0
-            if body[0] == IPV4.domain and (is_default or not is_listing):
-                yield kind, self._default_route()
-        elif kind == NLMSG_ERROR and self._misses_eth0(body):
-            yield RTM_NEWLINK, self._eth0.link_message()
-        else:
+        """The messages in place of one."""
+        if kind == NLMSG_ERROR and self._misses_eth0(body):
+            yield RTM_NEWLINK, self.eth0.link_message()
+        elif kind == NLMSG_ERROR and _has_failed(body, RTM_GETROUTE, errno.ENETUNREACH):
+            yield self._route_to(body[_REQUEST:])
+        elif kind < RTM_NEWLINK:  # the messages of netlink itself
             yield kind, body
+        elif is_listing:
+            yield from ((kind, entry) for entry in self._entries(kind, body))
+        elif kind == RTM_NEWLINK:
+            yield self._link_like(body)
+        elif kind == RTM_NEWROUTE:
+            yield self._route_to(body)
+        else:
+            yield _error(errno.ENOENT)
+
+    def _entries(self, kind: int, body: bytes) -> list[bytes]:
+        """The pod's entries of a listing. They replace the one about localhost, because every machine has that."""
+        is_lo = body[4:8] == _INT.pack(self._lo.number)
+        has_localhost = _attributes({1: IPV4.pack(LOCALHOST)}) in body  # IFA_ADDRESS or RTA_DST
+        if kind == RTM_NEWLINK and is_lo:
+            return [one.link_message() for one in self.both]
+        if kind == RTM_NEWADDR and is_lo and has_localhost:
+            return [one.address_message() for one in self.both]
+        if kind == RTM_NEWROUTE and has_localhost:
+            return [self._route(b''), body]
+        return []
+
+    def _link_like(self, body: bytes) -> tuple[int, bytes]:
+        """The answer about one link. The machine's answer has the number or the name that the pod has asked for."""
+        for one in self.both:
+            if body[4:8] == _INT.pack(one.number) or _attributes({3: one.name + b'\0'}) in body:
+                return RTM_NEWLINK, one.link_message()
+        return _error(errno.ENODEV)
+
+    def _route_to(self, body: bytes) -> tuple[int, bytes]:
+        """The answer about the route to one address. body: the pod's request, or the machine's answer."""
+        if body[:1] != bytes([IPV4.domain]):
+            return _error(errno.ENETUNREACH)
+        destination = body.partition(_RTA_DST)[2][: IPV4.size]
+        if destination and localhost_for(IPV4.unpack(destination)):
+            return RTM_NEWROUTE, body
+        return RTM_NEWROUTE, self._route(destination)
 
     def _misses_eth0(self, body: bytes) -> bool:
         """Whether an error message, which repeats its request, says that the machine has no link like `eth0`."""
-        if body[:4] != _INT.pack(-errno.ENODEV) or body[8:10] != struct.pack('=H', RTM_GETLINK):
+        if not _has_failed(body, RTM_GETLINK, errno.ENODEV):
             return False
-        return body[24:28] == _INT.pack(self._eth0.number) or b'eth0\0' in body
+        return body[24:28] == _INT.pack(self.eth0.number) or b'eth0\0' in body
 
-    def _default_route(self) -> bytes:
-        """struct rtmsg of a unicast route in the main table, with RTA_GATEWAY, RTA_OIF and RTA_PREFSRC."""
-        values = {5: IPV4.pack(self._gateway), 4: _INT.pack(self._eth0.number), 7: IPV4.pack(self._eth0.address)}
-        return struct.pack('=BxxxBBxB4x', IPV4.domain, 254, 3, 1) + _attributes(values)
+    def _route(self, destination: bytes) -> bytes:
+        """struct rtmsg of a unicast route in the main table, with RTA_DST, RTA_GATEWAY, RTA_OIF and RTA_PREFSRC.
+
+        Without a destination it is the default route.
+        """
+        values = {1: destination} if destination else {}
+        values |= {5: IPV4.pack(self.gateway), 4: _INT.pack(self.eth0.number), 7: IPV4.pack(self.eth0.address)}
+        return struct.pack('=BBxxBBxB4x', IPV4.domain, 8 * len(destination), 254, 3, 1) + _attributes(values)
+
+
+def _has_failed(body: bytes, request: int, error: int) -> bool:
+    """Whether a struct nlmsgerr reports this error for this kind of request."""
+    return body[:4] == _INT.pack(-error) and body[8:10] == struct.pack('=H', request)
+
+
+def _error(error: int) -> tuple[int, bytes]:
+    return NLMSG_ERROR, _INT.pack(-error) + _HEADER.pack(_HEADER.size, 0, 0, b'')

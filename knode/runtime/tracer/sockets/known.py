@@ -71,7 +71,7 @@ class WhileOpen(Generic[K, T]):
             self._forget_closed(thread.container.pod)
 
     def _forget_closed(self, pod: Pod) -> None:
-        descriptors = list(_descriptors(pod))
+        descriptors = [label for label, _ in descriptors_of(pod)]
         still_open = set(descriptors)
         for key in list(self._labels)[:-NEWEST_KEPT]:
             if self._labels[key] not in still_open:
@@ -80,8 +80,8 @@ class WhileOpen(Generic[K, T]):
         self._limit = len(self._labels) + max(NEWEST_KEPT, len(descriptors))
 
 
-def _descriptors(pod: Pod) -> Iterator[bytes]:
-    """What /proc says that each descriptor of the pod's processes is."""
+def descriptors_of(pod: Pod) -> Iterator[tuple[bytes, PodThread]]:
+    """What /proc says that each descriptor of the pod's processes is, with a thread that has it."""
     listed = set()
     for thread in pod.threads.values():
         if thread.process in listed:
@@ -90,7 +90,7 @@ def _descriptors(pod: Pod) -> Iterator[bytes]:
             numbers = os.listdir(f'/proc/{thread.tid}/fd')
             for number in numbers:
                 with contextlib.suppress(OSError):  # closed meanwhile
-                    yield thread.descriptor(int(number))
+                    yield thread.descriptor(int(number)), thread
             if os.listdir(f'/proc/{thread.tid}/fd'):  # it has outlived the listing
                 listed.add(thread.process)
 

@@ -19,6 +19,7 @@ from kcore.tracing.system import AT_FDCWD, failure
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.lending import Held
+from knode.runtime.tracer.processes import machine
 from knode.runtime.tracer.sockets.known import WhileOpen
 from knode.runtime.tracer.threads import Handler, PodThread
 
@@ -39,12 +40,16 @@ class Unix:
     def __init__(self, others: Mapping[str, Handler]) -> None:
         self._others = others
         self._names = WhileOpen[bytes, bytes]()
-        self._shown = self._names.values
+        self.shown = self._names.values
         """The name that the container gave, for each name that the kernel got."""
 
     def _other(self, t: PodThread) -> Answer:
         handler = self._others.get(t.call)
         return handler(t) if handler else PROCEED
+
+    def create_socket(self, t: PodThread) -> Answer:
+        is_audit = t.integer(0) == socket.AF_NETLINK and t.integer(2) == machine.NETLINK_AUDIT
+        return machine.audit_socket(t) if is_audit else self._other(t)
 
     def bind(self, t: PodThread) -> Answer:
         name = _read_name(t, t.arguments[1], t.integer(2))
@@ -82,7 +87,7 @@ class Unix:
 
     def _target(self, t: PodThread, name: bytes) -> tuple[bytes, Held | None]:
         """The kernel's name for the socket that a thread addresses, and what has to stay open for that."""
-        name = self._shown.get(name, name)  # recvfrom gives the kernel's name
+        name = self.shown.get(name, name)  # recvfrom gives the kernel's name
         if name.startswith(b'\0'):
             return _abstract(t, name), None
         node = t.view.find(t, AT_FDCWD, name, True)
@@ -118,7 +123,7 @@ class Unix:
         return held.during_call() if held else PROCEED
 
     def get_name(self, t: PodThread) -> Answer:
-        return self._correct_name(t) if self._shown else self._other(t)
+        return self._correct_name(t) if self.shown else self._other(t)
 
     def _correct_name(self, t: PodThread) -> Steps:
         fd, address, length = t.arguments[:3]
@@ -135,7 +140,7 @@ class Unix:
         if size > capacity:  # the real name was cut, but the one to show may fit
             whole = t.put(bytes(size))
             yield Injected(t.call, fd, whole, length)
-        name = self._shown.get(_read_name(t, whole, size))
+        name = self.shown.get(_read_name(t, whole, size))
         if name:
             shown = _FAMILY + name + (b'' if name.startswith(b'\0') else b'\0')
             t.write(address, shown.ljust(size, b'\0')[:capacity])

@@ -9,8 +9,8 @@ from knode.runtime.tracer.sockets import known
 
 def test_closed_sockets_are_forgotten_with_few_listings_of_the_open_ones(monkeypatch):
     labels = [b'socket:[%d]' % number for number in range(1000)]
-    listing = mock.Mock(return_value=labels[:100])
-    monkeypatch.setattr(known, '_descriptors', listing)
+    listing = mock.Mock(return_value=[(label, None) for label in labels[:100]])
+    monkeypatch.setattr(known, 'descriptors_of', listing)
     monkeypatch.setattr(known, 'NEWEST_KEPT', 10)
     table = known.WhileOpen()
     thread = mock.Mock()
