@@ -16,6 +16,8 @@ from kcore.env import Disk
 from kcore.statefile import Damaged
 
 HEADLINE = 'These things were not checked, so what passes here can fail on Kubernetes (kctl help strict):'
+TRACED = 'The pods were traced, which is no isolation (kctl help containers).'
+"""Ends the summary of a traced run. Tracing explains many gaps, but is none itself."""
 
 
 class Explanation(NamedTuple):
@@ -64,12 +66,14 @@ def parse_names(texts: Iterable[str]) -> frozenset[Gap]:
 
 @dataclass(slots=True)
 class GapReport:
-    """The gaps of some nodes. The fields hold only plain strings, so that they can be sent to another process."""
+    """The gaps of some nodes. The fields hold only plain values, so that they can be sent to another process."""
 
     pods: dict[str, list[str]] = field(default_factory=dict)
     """Examples of pods, by the name of their gap."""
     errors: list[str] = field(default_factory=list)
     """The reasons why the report may be incomplete."""
+    traced: bool = False
+    """Whether any of the pods was traced."""
 
     def add_cluster(self, disk: Disk, data: Path, *, since: float = 0.0) -> None:
         """Add the gaps of the nodes in a data directory, except those from before the time `since`."""
@@ -79,12 +83,15 @@ class GapReport:
             except (OSError, Damaged) as e:
                 self.errors.append(str(e))
                 continue
-            self.add(GapReport({gap.value: found.pods for gap, found in stored.items() if found.time >= since}))
+            for gap, found in stored.items():
+                if found.time >= since:
+                    self.add(GapReport({gap.value: found.pods}, traced=found.traced))
 
     def add(self, other: GapReport) -> None:
         for name, pods in other.pods.items():
             self.pods[name] = sorted({*self.pods.get(name, ()), *pods})[:PODS_KEPT]
         self.errors += other.errors
+        self.traced |= other.traced
 
     def unaccepted(self, accepted: Collection[Gap]) -> list[Gap]:
         return [gap for gap in Gap if gap in self.pods and gap not in accepted]
@@ -121,6 +128,8 @@ class GapPolicy:
     def summary(self, report: GapReport, accept_option: str) -> list[str]:
         """The lines for the end of a run. accept_option: the name of the option that accepts gaps."""
         lines = report.lines(self.accepted)
+        if lines and report.traced:
+            lines.append(TRACED)
         if self.fails(report):
             names = ','.join(report.unaccepted(self.accepted))
             advice = f' To accept them, add {accept_option}={names}' if names else ''

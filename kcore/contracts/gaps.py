@@ -42,6 +42,8 @@ class Occurrence:
     """Some of the pods that had the gap, as NAMESPACE/NAME."""
     time: float = 0.0
     """When the last of these pods was added, in seconds since 1970."""
+    traced: bool = False
+    """Whether the node traced these pods."""
 
 
 def save(disk: Disk, node: Path, gaps: Mapping[Gap, Occurrence]) -> None:

@@ -47,7 +47,7 @@ from knode.pods.stats.collector import Collector
 from knode.pods.statuses import Statuses
 from knode.pods.watchdog import Watchdog
 from knode.pods.workers import Workers
-from knode.runtime.capabilities import encoded, table
+from knode.runtime.capabilities import encoded, notices, table
 from knode.runtime.driver import DEFAULT, features
 from knode.server.access import Access
 from knode.server.api import NodeServer
@@ -116,7 +116,7 @@ class AgentParts:
         self._pods.on_change(events.forget_deleted)
         self._mirrors = Mirrors(client, env, self._pods, self._statuses, keeper.known_node)
         self._workers = workers = Workers()
-        self._gaps = GapRecorder(env, config.data_dir)
+        self._gaps = GapRecorder(env, config.data_dir, traced=config.is_traced)
         self._network = None
         if config.proxy_mode != 'none':
             from knode.agent.network import ServiceNetwork  # noqa: PLC0415 — a simulated node has no proxy
@@ -390,6 +390,8 @@ class Agent(AgentParts):
 
     async def _known(self, ready: Callable[[], None]) -> None:
         await self._keeper.registered.wait()
+        for reason, text in notices(self._drivers[DEFAULT].capabilities):
+            self._emit('Normal', reason, text)
         await self._keeper.leased.wait()
         await self._manager.adopted()
         if self._handover is not None and self._config.take_over:

@@ -19,9 +19,10 @@ log = structlog.get_logger('knode.gaps')
 class GapRecorder:
     """Writes the first few pods with each kind of gap to the node's file. Later pods cost no write."""
 
-    def __init__(self, env: Env, directory: Path) -> None:
+    def __init__(self, env: Env, directory: Path, *, traced: bool = False) -> None:
         self._env = env
         self._directory = directory
+        self._traced = traced
         self._written: dict[Gap, list[str]] = {}
         """The pods that this process has recorded. They replace the examples of an earlier agent."""
 
@@ -32,7 +33,7 @@ class GapRecorder:
             return
         if package_behind(pod):  # it shows a part of the cluster, and is not the user's
             return
-        occurrence = Occurrence([*known, key_of(pod)], self._env.clock.wall().timestamp())
+        occurrence = Occurrence([*known, key_of(pod)], self._env.clock.wall().timestamp(), self._traced)
         try:
             stored = gaps.load(self._env.disk, self._directory)
             gaps.save(self._env.disk, self._directory, stored | {gap: occurrence})

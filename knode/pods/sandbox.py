@@ -17,11 +17,6 @@ from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.runtime.driver import Sandbox
 
-NOT_ISOLATED = (
-    'This node traces its containers, which is no isolation: they have the rights of its agent on the machine, and '
-    'their users, capabilities and privileges are imitated. See `kctl cluster status`'
-)
-
 
 class Sandboxes:
     """Opens and closes the sandbox of one pod."""
@@ -115,8 +110,6 @@ class Sandboxes:
         if own_network and why:
             self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
         sysctls = isolation.sysctls(pod)
-        if can.is_traced:
-            self._emit('Normal', 'NotIsolated', NOT_ISOLATED)
         if can.is_traced and sysctls:
             self._emit('Warning', 'SysctlNotSet', f"A traced pod keeps the machine's {', '.join(sysctls)}")
             sysctls = {}

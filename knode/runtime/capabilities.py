@@ -53,6 +53,22 @@ def table(
     return (*rows, *(() if private else _ports(can, disk)))
 
 
+def notices(can: Capabilities) -> Iterator[tuple[str, str]]:
+    """The reason and the text of each Event by which a Node says what all its containers lack."""
+    if can.is_traced:
+        text = (
+            'This node traces its containers, which is no isolation: they have the rights of its agent on the machine, '
+            'and their users, capabilities and privileges are imitated. See `kctl cluster status`'
+        )
+        yield 'NotIsolated', text
+    if can.ids is Ids.SINGLE:
+        text = (
+            'This node has one user id for each container: file permissions are not checked, and chown and extra '
+            'groups have no effect. `kctl cluster status` shows how to get more ids'
+        )
+        yield 'SingleUser', text
+
+
 def encoded(rows: tuple[Row, ...]) -> str:
     return orjson.dumps([astuple(row) for row in rows]).decode()
 

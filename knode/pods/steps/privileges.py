@@ -16,9 +16,8 @@ from knode.runtime.shim import accounts
 
 SINGLE_USER = Note(
     'SingleUser',
-    'This node has one user id for each container: file permissions are not checked, and chown and extra groups have '
-    'no effect. `kctl cluster status` shows how to get more ids',
-    'Normal',
+    'fsGroup and supplementalGroups have no effect, because this node has one user id for each container. '
+    '`kctl cluster status` shows how to get more ids',
 )
 ROOTLESS = Note('SecurityNotEnforced', 'privileged gives no rights on the machine: this node agent is not root')
 IMITATED = Note(
@@ -102,7 +101,7 @@ def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: 
         notes.append(ROOTLESS)
     if can.is_traced and security.needs_kernel(context):
         notes.append(IMITATED)
-    if can.ids is Ids.SINGLE:
+    if can.ids is Ids.SINGLE and groups:
         notes.append(SINGLE_USER)
     return spec, notes
 

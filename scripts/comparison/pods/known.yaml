@@ -12,7 +12,7 @@
 - {row: A simulated container starts unless, pods: simulated, scenario: ^seed 29$}
 
 # All pods
-- {row: Pods get Events that a kubelet lacks, pods: tracing, key: 'events: notices'}
+- {row: Pods get Events that a kubelet lacks, pods: tracing, scenario: what root may not do|sysctl|a low port, key: 'events: notices'}
 - {row: Pods get Events that a kubelet lacks, scenario: a capability, here: ^Warning UnknownCapability main$}
 - {row: A container restarts as soon as its back-off ends, scenario: the back-off grows, key: ^seconds}
 - {row: A change of a mounted ConfigMap or Secret arrives, scenario: a changed ConfigMap arrives late, key: grep red}

@@ -175,7 +175,7 @@ def test_traced_pods_keep_running_with_exec_logs_and_restarts(cluster, machine, 
     cluster.ready(machine)
     kctl('image', 'build', '-t', 'app:1', str(quickstart.write(machine.home / 'app')))
     start('of-image', 'app:1')
-    assert 'NotIsolated' in kctl('describe', 'pod', 'of-image')
+    assert 'NotIsolated' in kctl('describe', 'nodes')
     installation.upgrade()
     start('stand-in', 'busybox')  # the old zygote starts this tracer, and its files are gone
     kctl('upgrade')

@@ -226,7 +226,9 @@ async def test_an_entry_point_below_an_init_gets_the_user_that_it_switches_to(po
     await says(pods, 'p', 'Ready to accept connections')
     assert pods.uid_of('p', '$(pidof redis-server)') == 999
     if pods.single_user:
-        assert 'file permissions are not checked' in await pods.event('SingleUser')
+        assert 'file permissions are not checked' in await pods.event('SingleUser', of_node=True)
+        await pods.create('q', 'true', securityContext={'fsGroup': 7})
+        assert 'fsGroup' in await pods.event('SingleUser')
 
 
 async def test_a_program_of_the_machine_with_another_user_may_enter_its_directory(pods):

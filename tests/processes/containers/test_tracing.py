@@ -30,13 +30,13 @@ def living(processes):
     return running.intersection(processes)
 
 
-async def test_the_status_and_one_event_say_that_a_pod_runs_without_isolation(pods):
+async def test_the_status_and_an_event_of_the_node_say_that_pods_run_without_isolation(pods):
     assert 'tracing, which is no isolation (the kernel gives user' in pods.machine.printed
     assert await pods.script('id -u', hostNetwork=True, hostPID=True) == ['0']
     await pods.event('Started')
-    assert 'no isolation' in await pods.event('NotIsolated')
+    assert 'no isolation' in await pods.event('NotIsolated', of_node=True)
     reasons = {event['reason'] for event in (await pods.client.list(EVENTS, pods.namespace)).items}
-    assert reasons - {'Scheduled', 'Pulling', 'Pulled', 'Created', 'Started', 'FailedMount'} == {'NotIsolated'}
+    assert reasons - {'Scheduled', 'Pulling', 'Pulled', 'Created', 'Started', 'FailedMount'} == set()
 
 
 async def test_no_container_starts_in_a_namespace_that_enforces_baseline(pods):

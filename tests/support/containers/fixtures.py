@@ -115,13 +115,14 @@ class Pods(World):
         column = f'cat /proc/{pid}/uid_map' if self.single_user else f'grep Uid /proc/{pid}/status | tr -d Uid:'
         return int(self.sh(pod, column).split()[0])
 
-    async def event(self, reason, saying=''):
+    async def event(self, reason, saying='', *, of_node=False):
         """Wait for an event with this reason whose message contains `saying`, and return the message.
 
         The agent repeats a failed step, and its first failure can be another one: a controller has yet to write.
         """
         seen = []
-        watch = self.client.watch(EVENTS, self.namespace, resource_version='', field_selector=f'reason={reason}')
+        namespace = 'default' if of_node else self.namespace
+        watch = self.client.watch(EVENTS, namespace, resource_version='', field_selector=f'reason={reason}')
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WITHIN_S):
                 async for event in watch:

@@ -68,6 +68,17 @@ def test_a_gap_outlasts_its_agent_and_can_be_left_out_by_its_time(node):
     assert report_of(node, restart).pods == {'cpu-limits': ['default/new']}
 
 
+def test_a_summary_says_once_that_the_pods_were_traced_which_fails_no_run(node):
+    recorder = GapRecorder(ENV, node, traced=True)
+    limits = frozenset({Gap.CPU_LIMITS, Gap.MEMORY_LIMITS})
+    for gap in limits:
+        recorder.record(gap, pod('p'))
+    assert '\n'.join(GapPolicy().summary(report_of(node), '--accept')).count('no isolation') == 1
+    accepting = GapPolicy(is_strict=True, accepted=limits)
+    assert accepting.summary(report_of(node), '--accept') == []
+    assert not accepting.fails(report_of(node))
+
+
 def test_the_pods_of_the_cluster_itself_have_no_gaps(node):
     GapRecorder(ENV, node).record(Gap.SIMULATED_PODS, pod('coredns', 'kube-system', f'{BUILT_IN_IMAGE}knode'))
     assert report_of(node).lines() == []
