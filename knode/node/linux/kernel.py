@@ -204,11 +204,21 @@ def create_files_as(number: int) -> None:
 
 def suspend_capabilities(*numbers: int) -> None:
     """Remove capabilities from the effective set. An exec computes that set anew. Raises OSError."""
+    set_effective(dict.fromkeys(numbers, False))
+
+
+def set_effective(wanted: dict[int, bool]) -> None:
+    """Turn capabilities on or off by their numbers. One that is not permitted stays off. Raises OSError."""
     header = _buffer(bytearray(struct.pack('Ii', _CAPABILITIES_V3, 0)))
     sets = (ctypes.c_uint32 * 6)()  # effective, permitted and inheritable: first the low words, then the high ones
     _call('capget', header, sets)
-    for number in numbers:
-        sets[number // 32 * 3] &= ~(1 << number % 32)
+    for number, is_on in wanted.items():
+        effective = number // 32 * 3
+        permitted = effective + 1
+        bit = 1 << number % 32
+        sets[effective] &= ~bit
+        if is_on:
+            sets[effective] |= sets[permitted] & bit
     _call('capset', header, sets)
 
 

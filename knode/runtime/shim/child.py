@@ -197,6 +197,8 @@ def _change_directory(cwd: str) -> None:
 def _exec(spec: Spec, sandbox: ShimSandbox, env: dict[str, str]) -> None:
     argv = list(spec['argv'])
     name = argv[0]
+    if spec.get('root'):
+        identity.take_file_access(spec)
     if '/' in name:
         path = name
         _check(path)
@@ -218,7 +220,7 @@ def _look_up(name: str, search: str) -> str:
     for folder in search.split(':'):
         path = f'{folder or "."}/{name}'
         # What is not there is no exception to `access`; the first one in a fork costs 60 µs.
-        if os.access(path, os.X_OK) and stat.S_ISREG(os.stat(path).st_mode):
+        if os.access(path, os.X_OK, effective_ids=True) and stat.S_ISREG(os.stat(path).st_mode):
             if not path.startswith('/'):  # Go's exec.ErrDot
                 raise StartError(f'exec: "{name}": cannot run executable found relative to current directory')
             return path
@@ -234,5 +236,5 @@ def _check(path: str) -> None:
         raise StartError(f'exec: "{path}": stat {path}: {_text(e)}') from e
     if stat.S_ISDIR(mode):
         raise StartError(f'exec: "{path}": is a directory')
-    if not os.access(path, os.X_OK):
+    if not os.access(path, os.X_OK, effective_ids=True):
         raise StartError(f'exec: "{path}": permission denied')

@@ -16,6 +16,9 @@ from knode.node.linux import host, kernel
 from knode.runtime.shim import accounts, seccomp_profile, single_user
 from knode.runtime.shim.users import Key, Users, enter_new
 
+FILE_ACCESS = (1, 2)
+"""DAC_OVERRIDE and DAC_READ_SEARCH, the capabilities that decide whether a program can be found and executed."""
+
 
 def of_image(spec: Mapping[str, Any]) -> dict[str, Any]:
     """The fields of a spec that depend on the image's accounts. The image is the caller's root. Raises LookupError."""
@@ -65,6 +68,16 @@ def take(spec: Mapping[str, Any], users: Users) -> dict[str, int]:
                 _check_range('group', 'gid', [gid or 0, *groups])
             raise
     return made
+
+
+def take_file_access(spec: Mapping[str, Any]) -> None:
+    """Let the container's capabilities decide whether its command may be executed, whoever its user is.
+
+    runc holds exactly these until the exec, which then takes them from a user other than root. So a user can start a
+    program that only root may execute, and root without capabilities cannot start another user's. Raises OSError.
+    """
+    kept = spec.get('capabilities')
+    kernel.set_effective({number: kept is None or number in kept for number in FILE_ACCESS})
 
 
 def _switch(uid: int | None, gid: int | None, groups: list[int]) -> None:

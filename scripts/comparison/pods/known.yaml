@@ -16,7 +16,6 @@
 - {row: Pods get Events that a kubelet lacks, scenario: a capability, here: ^Warning UnknownCapability main$}
 - {row: A container restarts as soon as its back-off ends, scenario: the back-off grows, key: ^seconds}
 - {row: A change of a mounted ConfigMap or Secret arrives, scenario: a changed ConfigMap arrives late, key: grep red}
-- {row: A command that only root may execute, scenario: a program that only root may run}
 - row: Containers get the variables `POD_IP` and `KUBELING_CONTAINER`
   scenario: all variables of a plain pod
   here: '^exit 0: HOME HOSTNAME KUBELING_CONTAINER (KUBERNETES_\w+ ){8}PATH POD_IP$'

@@ -10,6 +10,20 @@ a script with the line ends of Windows: {command: [/app/crlf]}
 a script whose interpreter is missing: {command: [/app/needs-bash]}
 an empty file as the program: {command: [/app/empty]}
 a program that only root may run: {command: [/app/only-root], securityContext: {runAsUser: 1000}}
+a program that only root may run, without capabilities:
+  command: [/app/only-root]
+  securityContext: {runAsUser: 1000, capabilities: {drop: [ALL]}}
+a binary that only root may run:
+  init: {copy: {run: cp /bin/busybox /m/id; chmod 744 /m/id, mounts: {/m: {emptyDir: {}}}}}
+  mounts: {/m: {emptyDir: {}}}
+  securityContext: {runAsUser: 1000}
+  inside: [/m/id -u]
+  steps: [until: ready, exec: [/m/id, -u]]
+root without capabilities and a user's program:
+  init: {copy: {run: cp /bin/busybox /m/id; chmod 700 /m/id; chown 1000 /m/id, mounts: {/m: {emptyDir: {}}}}}
+  mounts: {/m: {emptyDir: {}}}
+  securityContext: {capabilities: {drop: [ALL]}}
+  command: [/m/id, -u]
 no command in the pod or the image: {args: []}
 arguments without an entry point: {args: [echo, hello]}
 flags without an entry point: {args: [--verbose]}
