@@ -8,6 +8,7 @@ Kubernetes pkg/securitycontext/util.go (masked and read-only paths).
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 import sys
@@ -207,6 +208,20 @@ def _make_dev(trees: Sequence[Tree], flags: int) -> None:
         os.symlink(target, f'/dev/{name}')
     os.mkdir('/dev/pts')
     kernel.mount('devpts', '/dev/pts', 'devpts', MS_NOSUID | MS_NOEXEC, 'newinstance,ptmxmode=0666,mode=0620')
+    _mount_queues()
+
+
+def _mount_queues() -> None:
+    """Show the POSIX message queues of the pod in /dev/mqueue.
+
+    The directory stays empty if the kernel has no such queues, or if they are the machine's and the agent is not root.
+    """
+    os.mkdir('/dev/mqueue')
+    try:
+        kernel.mount('mqueue', '/dev/mqueue', 'mqueue', INERT)
+    except OSError as e:
+        if e.errno not in {errno.ENODEV, errno.EPERM, errno.EACCES}:
+            raise
 
 
 def _keep_writable(paths: Sequence[str]) -> None:
