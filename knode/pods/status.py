@@ -87,6 +87,26 @@ def status(view: View, place: Place) -> dict[str, Any]:
     return result
 
 
+def before_the_end(previous: Mapping[str, Any], final: Mapping[str, Any]) -> dict[str, Any]:
+    """The status that a kubelet shows between a live pod's `previous` one and the terminal one.
+
+    It reports the last exit at once, but keeps the old phase until it has stopped the sandbox. A pod that the node
+    fails, as for its deadline, is Failed before its unstarted containers are shown as terminated.
+    Source: status_manager.go mergePodStatus and TerminatePod.
+    """
+    result = dict(final)
+    if final.get('reason'):
+        for key in ('initContainerStatuses', 'containerStatuses'):
+            if key in final and key in previous:
+                pairs = zip(previous[key], final[key], strict=True)
+                result[key] = [old if new['state'] == {'terminated': NOT_FOUND} else new for old, new in pairs]
+        return result
+    kept = {c['type']: c for c in previous.get('conditions', ()) if c['type'] == 'PodReadyToStartContainers'}
+    result['conditions'] = [kept.get(c['type'], c) for c in final.get('conditions', ())]
+    result['phase'] = previous['phase']
+    return result
+
+
 def _by_name(statuses: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Container statuses in a kubelet's order, which is that of the spec only for init containers."""
     return sorted(statuses, key=lambda shown: shown['name'])

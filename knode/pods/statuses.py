@@ -22,10 +22,10 @@ from kclient.events import EventRecorder
 from kclient.queue import WorkQueue
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, key_of, status_of
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of
 from kcore.tasks import start_restarting
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.status import TERMINAL, obsolete
+from knode.pods.status import TERMINAL, before_the_end, obsolete
 
 log = structlog.get_logger('knode.statuses')
 
@@ -49,6 +49,8 @@ class _Pending:
     """The monotonic time of the first change that has not reached the API."""
     observed: Obj | None = None
     """The latest watch event that arrived while this status was in flight."""
+    interim: Mapping[str, Any] | None = None
+    """The status to send before this one, which is terminal. See `before_the_end`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +81,11 @@ class Statuses:
         uid = pod['metadata']['uid']
         before = self._pending.get(uid)
         since = before.since if before is not None else self._env.clock.monotonic()
-        self._pending[uid] = _Pending(pod, status, finished or (before is not None and before.finished), since)
-        if _is_starting(status) and not self._pending[uid].finished:
+        item = self._pending[uid] = _Pending(pod, status, finished or (before is not None and before.finished), since)
+        previous = before or self._reported.get(uid)
+        if previous is not None and _ends_pod(pod, previous.status, status):
+            item.interim = before_the_end(previous.status, status)
+        if _is_starting(status) and not item.finished:
             self._queue.add_after(uid, SETTLE_S)
         else:
             self._queue.add(uid)
@@ -146,6 +151,11 @@ class Statuses:
         if item is None:
             return
         meta = item.pod['metadata']
+        # It is tried only once. A repetition could take back a terminal phase whose answer was lost.
+        interim, item.interim = item.interim, None
+        if interim and interim != item.status:
+            with _unless_refused(item.pod):
+                await self._patch(item.pod, interim)
         if item.status:
             with _unless_refused(item.pod):
                 await self._deliver(uid, item)
@@ -208,6 +218,12 @@ def _is_starting(status: Mapping[str, Any]) -> bool:
     """Whether the status is only a step of the pod's start. A failed init container is more than that."""
     exits = (c['state'].get('terminated') or {} for c in status.get('initContainerStatuses') or ())
     return status.get('phase') == 'Pending' and not any(state.get('exitCode') for state in exits)
+
+
+def _ends_pod(pod: Obj, previous: Mapping[str, Any], status: Mapping[str, Any]) -> bool:
+    """Whether `status` is the first terminal one of a pod that nobody else has ended or deleted."""
+    is_first = status.get('phase') in TERMINAL and previous.get('phase') in {'Pending', 'Running'}
+    return is_first and not deleting(pod) and not is_pod_finished(pod)
 
 
 def _is_refusal(error: ApiError) -> bool:

@@ -20,8 +20,6 @@
   scenario: all variables of a plain pod
   here: '^exit 0: HOME HOSTNAME KUBELING_CONTAINER (KUBERNETES_\w+ ){8}PATH POD_IP$'
 - {row: A traced pod has no `/dev/mqueue`, pods: tracing, key: ls -d /dev/mqueue}
-- {row: If a pod's deadline passes before a container has started, scenario: the deadline of a pod that cannot start, key: ^status}
-- {row: A pod's last exit and its terminal phase come in one status, scenario: an exit shows before the terminal phase}
 - open: the last status of a deleted pod never has a `lastState`, and a kubelet's sometimes has
   key: 'status: at the end'
   there: main terminated Completed 0 restarts=1 \(last [^)]*\)$

@@ -22,7 +22,7 @@ deleted with a finalizer before it runs:
 the deadline of a running pod: {simulated: false, steps: [until: ready, wait: 1, patch: {spec: {activeDeadlineSeconds: 1}}, look: 'ended, terminated']}
 the deadline of a pod that cannot start:
   envFrom: [{configMapRef: {name: missing}}]
-  steps: [until: stuck, wait: 1, patch: {spec: {activeDeadlineSeconds: 1}}, until: ended]
+  steps: [until: stuck, wait: 1, patch: {spec: {activeDeadlineSeconds: 1}}, look: ended, wait: 4, look: now]
 a message after a success: {run: echo done >/dev/termination-log}
 a message of a user, at a path of its own: {run: echo done >/app/result, terminationMessagePath: /app/result, securityContext: {runAsUser: 1000}}
 a message that is too long: {run: seq 2000 >/dev/termination-log}

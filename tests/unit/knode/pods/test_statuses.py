@@ -58,9 +58,9 @@ async def test_the_delay_until_the_api_has_a_status_is_measured():
     assert 'kubelet_pod_status_sync_duration_seconds_count 1.0' in render(metrics.registry).decode()
 
 
-async def report(statuses: Statuses) -> None:
+async def report(statuses: Statuses, status: dict[str, Any] = STATUS) -> None:
     running = start_detached('statuses', statuses.run())
-    statuses.push(pod(1), STATUS, finished=False)
+    statuses.push(pod(1), status, finished=False)
     await statuses.sent({'u'})
     await stop(running)
 
@@ -135,3 +135,15 @@ async def test_a_finished_pod_is_deleted_although_its_last_status_is_refused():
     await statuses.sent({'u'})
     await stop(running)
     api.delete.assert_awaited_once()
+
+
+async def test_the_last_exit_comes_before_the_terminal_phase_which_no_retry_takes_back():
+    answers = [pod(10), pod(11), ApiError({'code': 504}), pod(12)]
+    api = SimpleNamespace(patch=AsyncMock(side_effect=answers))
+    statuses = Statuses(api, Env.real(seed=1))
+    await report(statuses)
+    exited = [{'name': 'c', 'state': {'terminated': {'exitCode': 0}}}]
+    await report(statuses, STATUS | {'phase': 'Succeeded', 'containerStatuses': exited})
+    _, *sent = (call.args[2]['status'] for call in api.patch.call_args_list)
+    assert [status['phase'] for status in sent] == ['Running', 'Succeeded', 'Succeeded']
+    assert sent[0]['containerStatuses'] == exited
