@@ -93,6 +93,7 @@ NAMED: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     'agnhost': (_python('knode.standins.agnhost:main'), ('pause',)),
 }
 """The entrypoint and default arguments of each stand-in, by the image's short name. Tags are ignored."""
+_WITHOUT_DISTRIBUTION = frozenset({'busybox', 'hello', 'pause', 'pause-amd64'})
 
 
 def is_program(reference: str) -> bool:
@@ -125,6 +126,11 @@ def stand_in(reference: str) -> Image | None:
 def is_server(image: Image) -> bool:
     """Whether a stand-in's own program only serves or waits, and writes no file whatever its arguments are."""
     return RUN_PY in image.entrypoint and image.id != f'{STAND_IN}agnhost'
+
+
+def links_var_run(image: Image) -> bool:
+    """Whether this stands in for an image in which /var/run is a link to /run, as it is in every distribution."""
+    return image.id.startswith(STAND_IN) and image.id.removeprefix(STAND_IN) not in _WITHOUT_DISTRIBUTION
 
 
 def existing_path(reference: str) -> str:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from kcore.env import Disk
-from knode.images.catalogue import Image
+from knode.images.catalogue import Image, links_var_run
 
 PYTHON = os.path.realpath(getattr(sys, '_base_executable', sys.executable))
 """The interpreter without the agent's virtual environment."""
@@ -45,8 +45,11 @@ def installed() -> list[str]:
 
 def confined(image: Image, layer: Path, disk: Disk) -> Image:
     """Give a stand-in a root of its own. layer: a directory of the pod, filled if incomplete. Raises OSError."""
+    has_link = links_var_run(image)
+    if has_link:  # a pod may have stand-ins of both kinds
+        layer = layer.with_name(f'{layer.name}-linked')
     if not disk.exists(layer / 'etc/group'):
-        _fill(layer, disk)
+        _fill(layer, disk, has_link=has_link)
     entrypoint, cmd = (
         tuple(PYTHON if a == sys.executable else a for a in argv) for argv in (image.entrypoint, image.cmd)
     )
@@ -62,12 +65,16 @@ def confined(image: Image, layer: Path, disk: Disk) -> Image:
     )
 
 
-def _fill(layer: Path, disk: Disk) -> None:
+def _fill(layer: Path, disk: Disk, *, has_link: bool) -> None:
     for name in ('etc', 'root', 'usr/local/bin'):
         (layer / name).mkdir(parents=True, exist_ok=True)
     for name in ('tmp', 'var/tmp', WORK.lstrip('/')):
         (layer / name).mkdir(parents=True, exist_ok=True)
         (layer / name).chmod(0o1777)
+    if has_link:
+        (layer / 'run').mkdir(exist_ok=True)
+        (layer / 'var/run').unlink(missing_ok=True)
+        (layer / 'var/run').symlink_to('/run')
     for link in {'/usr/local/bin/python', '/usr/local/bin/python3'} - {PYTHON}:
         (layer / link[1:]).unlink(missing_ok=True)
         (layer / link[1:]).symlink_to(PYTHON)

@@ -22,6 +22,7 @@ from knode.pods.steps.step import Step
 from knode.pods.steps.surroundings import surroundings
 from knode.pods.steps.sysctls import Sysctls
 from knode.pods.steps.termination import termination
+from knode.pods.steps.var_run import var_run
 from knode.pods.steps.volumes import Mounts
 
 
@@ -35,6 +36,7 @@ def steps(host: Host) -> tuple[Step, ...]:
         Command(host),
         ResourceLimits(host),
         Mounts(host),
+        var_run,
         Devices(host),
         Pages(host),
         SharedMemory(host),

@@ -67,7 +67,7 @@ def write(
     old = (directory / '..data').is_dir()
     if not old:
         _make_root(directory, mode, gid)
-    _make_mount_points(directory, nested)
+    make_mount_points(directory, nested)
     if old and _current(directory) == _bare(wanted):
         return False
     fresh = f'..{stamp}'
@@ -113,7 +113,8 @@ def _make_root(directory: Path, mode: int, gid: int | None) -> None:
     directory.chmod(mode)
 
 
-def _make_mount_points(directory: Path, nested: Collection[str]) -> None:
+def make_mount_points(directory: Path, nested: Collection[str]) -> None:
+    """Create the directories of a volume on which other volumes are mounted. Raises OSError."""
     for point in nested:
         for path in _prefixes(point):
             # A file is in the way if an ephemeral container has added the mount point. Only its start should fail.

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from kcore.meta.gvk import CONFIGMAPS, SECRETS
+from kcore.contracts.programs import ENFORCE
+from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, SECRETS
 from knode.pods.steps.sysctls import holds
 from tests.support.conformance.pods import ended
 from tests.support.containers.isolation import built
@@ -98,6 +99,18 @@ async def test_the_stand_in_of_nginx_serves_a_directory_of_its_own_at_the_usual_
     assert '<h1>Welcome to nginx!</h1>' in found
     assert found[-1] == 'mine'
     assert not os.path.exists(f'/usr/share/nginx/html/{name}')
+
+
+async def test_a_secret_at_run_secrets_fails_only_the_stand_ins_whose_images_link_var_run(pods):
+    await pods.make(SECRETS, 's', stringData={'key': hushed('value')})
+    secret = {'volumes': [{'name': 's', 'secret': {'secretName': 's'}}], 'container': mounted(('s', '/run/secrets'))}
+    files = ['/run/secrets/key', '/var/run/secrets/kubernetes.io/serviceaccount/token']
+    levels = ['privileged'] if pods.is_traced else ['privileged', 'baseline']  # the second confines stand-ins
+    for level in levels:
+        await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE: level}}})
+        assert await pods.script(f'ls {" ".join(files)}', level, image='docker.io/library/busybox', **secret) == files
+        await pods.create(f'alpine-{level}', 'false', image='docker.io/library/alpine', **secret)
+        assert 'read-only file system' in ended(await pods.phase(f'alpine-{level}', 'Failed'))['message']
 
 
 async def test_what_a_container_writes_into_a_closed_directory_counts_for_eviction(pods):
