@@ -24,6 +24,8 @@ from tests.support.registry.server import RegistryServer
 
 RECORDED_SEEDS = range(60)
 REAL_RUNS = 2
+BATCH = 200
+"""The real answers are saved after so many scenarios, so that an interrupted recording can go on."""
 
 
 def _seeds(text: str) -> range:
@@ -117,9 +119,10 @@ class Reference:
         while missing := [scenario for scenario in scenarios if len(self.answers.runs(scenario)) < runs]:
             if self._real is None:
                 raise SetupError(f'answers are missing, as for "{missing[0].name}"; pass --real KUBECONFIG')
-            print(f'playing {len(missing)} on the real cluster', file=sys.stderr)
-            observed = self._real.observe(missing)
-            for scenario in missing:
+            batch = missing[:BATCH]
+            print(f'playing {len(batch)} of {len(missing)} on the real cluster', file=sys.stderr)
+            observed = self._real.observe(batch)
+            for scenario in batch:
                 self.answers.add(scenario, observed[scenario.name])
             if self._file:
                 self.answers.save(self._file)
