@@ -154,6 +154,10 @@ def _noticed(view: View) -> View:
     if not hidden:
         return view
     records = {name: [r for r in rs if r.finished_ns or r.id not in hidden] for name, rs in view.records.items()}
+    if any(r.facts.kind == 'sidecar' and not records[r.name] for r in view.running()):
+        # A kubelet turns to the next container only when it has seen the sidecar run, so it knows no obstacle yet.
+        ephemeral = {c['name'] for c in view.spec.get('ephemeralContainers') or ()}
+        view = replace(view, waits={name: wait for name, wait in view.waits.items() if name in ephemeral})
     return replace(view, records=records)
 
 

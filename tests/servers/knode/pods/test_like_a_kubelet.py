@@ -102,3 +102,15 @@ async def test_a_container_that_fails_its_probe_is_restarted_even_after_a_clean_
     [shown] = (await cluster.get('pod/p'))['status']['containerStatuses']
     assert shown['restartCount'] == 1
     assert shown['lastState']['terminated']['exitCode'] == 0
+
+
+async def test_a_sidecar_is_shown_as_running_before_the_next_container_is_shown_as_stuck(cluster):
+    async def serve(container):
+        await asyncio.Event().wait()
+
+    cluster.image('side', serve)
+    sidecar = {'name': 'side', 'image': 'side', 'restartPolicy': 'Always'}
+    spec = objects.pod_spec('main', {'envFrom': [{'configMapRef': {'name': 'missing'}}]}, initContainers=[sidecar])
+    await cluster.apply(objects.pod('p', spec))
+    pod = await cluster.eventually('pod/p', lambda pod: 'CreateContainerConfigError' in str(pod['status']))
+    assert 'running' in pod['status']['initContainerStatuses'][0]['state']
