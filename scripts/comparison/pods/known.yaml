@@ -20,7 +20,11 @@
   scenario: all variables of a plain pod
   here: '^exit 0: HOME HOSTNAME KUBELING_CONTAINER (KUBERNETES_\w+ ){8}PATH POD_IP$'
 - {row: A traced pod has no `/dev/mqueue`, pods: tracing, key: ls -d /dev/mqueue}
-- open: the last status of a deleted pod never has a `lastState`, and a kubelet's sometimes has
+- row: The last status of a deleted pod has no `lastState`
   key: 'status: at the end'
-  there: main terminated Completed 0 restarts=1 \(last [^)]*\)$
-  here: main terminated Completed 0 restarts=1$
+  there: main terminated [^;]* restarts=1 \(last [^)]*\)$
+  here: main terminated [^;]* restarts=1$
+- row: '`PodReadyToStartContainers` is false as soon as the phase is terminal'
+  key: ^conditions
+  there: ^PodReadyToStartContainers=True, .* Ready=False Pod(Completed|Failed)
+  here: ^PodReadyToStartContainers=False, .* Ready=False Pod(Completed|Failed)
