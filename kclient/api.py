@@ -284,6 +284,8 @@ class Client:
         try:
             if response.status >= 400:
                 raise await _error(response)
+            if self.progress.component and not (RELEASE_HEADER in response.headers or self.release.known.is_set()):
+                await self.ask_release()
             self.release.hear(response.headers.get(RELEASE_HEADER))
             if RELEASE_HEADER in response.headers:
                 self.progress.aggregated.discard(r)
@@ -297,6 +299,15 @@ class Client:
             if response.connection is not None and response.connection.transport is not None:
                 response.connection.transport.abort()  # an orderly TLS close could outlast the event loop
             response.close()
+
+    async def ask_release(self) -> None:
+        """Ask the API server for its release of Kubernetes, and update `release`. Raises ClientError."""
+        async with await self.request('GET', '/version') as response:
+            if response.status not in {200, 404}:
+                raise await _error(response)
+            if response.status == 404 or RELEASE_HEADER in response.headers:
+                return self.release.hear(response.headers.get(RELEASE_HEADER))
+        return self.release.hear_version(await self._json('GET', '/version'))
 
     async def request(
         self,

@@ -12,7 +12,6 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kcore import tasks
 from kcore.backoff import Backoff
-from kcore.features.gates import HEADER
 
 log = structlog.get_logger('kclient.release')
 
@@ -37,10 +36,7 @@ async def _ask(client: Client) -> None:
     backoff = Backoff(0.1, 5.0, client.env.rng)
     while True:
         try:
-            async with await client.request('GET', '/version') as response:
-                if response.status in {200, 404}:
-                    return client.release.hear(response.headers.get(HEADER))
-                log.warning('the release is not known yet', err=f'status {response.status}')
+            return await client.ask_release()
         except ClientError as e:
             log.warning('the release is not known yet', err=str(e))
         await asyncio.sleep(backoff.next())

@@ -101,6 +101,7 @@ async def serve(
     data_dir = config.data_dir.absolute()
     env.disk.mkdir(data_dir, 0o700)
     env.disk.mkdir(data_dir / 'pods', 0o700)
+    client.release.assumed_gates = config.feature_gates
     remember(client.release, env.disk, data_dir)
     config = config.model_copy(update={'data_dir': data_dir})
     platform = _this_machine(config, env, client)

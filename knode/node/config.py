@@ -137,6 +137,7 @@ class NodeConfig(Config):
     host_address: IpAddress = Field(
         '', description="The address of host.docker.internal for pods, if that is not the agent's own machine."
     )
+    feature_gates: tuple[str, ...] = Field((), description="The gates of upstream's API server; ours announces them.")
     cluster_domain: str = Field(
         DOMAIN, pattern=r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$', description='Domain of Services and pods.'
     )

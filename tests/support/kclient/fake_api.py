@@ -83,6 +83,7 @@ class FakeApi:
     initial_limit: int | None = None
     """If set, a streamed list breaks off after this many objects."""
     kinds: list[Kind] = field(default_factory=lambda: list(KINDS))
+    version: dict = field(default_factory=lambda: {'major': '1', 'minor': '33'})
 
     def __post_init__(self) -> None:
         self._log: list[tuple[int, str, dict]] = []
@@ -192,7 +193,7 @@ class FakeApi:
     async def _route(self, request: web.Request) -> web.StreamResponse:
         parts = request.path.strip('/').split('/')
         if request.path == '/version':
-            return web.json_response({'major': '1', 'minor': '33'})
+            return web.json_response(self.version)
         if request.path == '/apis':
             groups = sorted({(k.group, k.version) for k in self.kinds if k.group})
             body = [{'name': g, 'preferredVersion': {'groupVersion': f'{g}/{v}'}} for g, v in groups]

@@ -68,6 +68,16 @@ async def test_a_watch_ends_cleanly_with_the_server_and_reports_errors_as_events
     assert [(e.type, e.object['code']) for e in events] == [('ERROR', 410)]
 
 
+@pytest.mark.parametrize('version', [{'minor': '35+'}, {'minor': '36', 'emulationMinor': '35'}])
+async def test_a_component_asks_a_server_that_does_not_announce_its_release(api, client, version):
+    api.version = version
+    api.compact()  # so that the watch ends at once
+    client.release.assumed_gates = ('EnvFiles=false', 'OnlyUpstreamKnows=true')
+    async for _ in client.of_component('node/a').watch(CONFIGMAPS, resource_version='0'):
+        pass
+    assert client.release.gates.text == '1.35,EnvFiles=false'
+
+
 async def test_a_watch_that_outlasts_its_timeout_is_given_up(client, monkeypatch):
     monkeypatch.setattr('kclient.api.WATCH_SILENCE_S', 0.0)
     with pytest.raises(Unavailable, match='watch broke: TimeoutError'):
