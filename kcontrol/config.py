@@ -76,6 +76,9 @@ class ControlConfig(Config):
     controllers: Annotated[tuple[str, ...], AfterValidator(_our_controllers)] = Field(
         ('*',), description='Controllers to run: * for all, -name to disable one.'
     )
+    beside_upstream: bool = Field(
+        False, description="Run on upstream's control plane: take another Lease, and publish no loopback endpoint."
+    )
     scheduler: bool = Field(True, description='Run the scheduler too.')
     scheduler_config: Path | None = Field(None, description='KubeSchedulerConfiguration file with the profiles.')
     ingress_kubeconfig: Path | None = Field(None, description='Kubeconfig of the ingress proxy; without it none runs.')

@@ -37,6 +37,7 @@ log = structlog.get_logger('kcontrol.manager')
 
 LEASE_NAMESPACE = 'kube-system'
 MANAGER_LEASE = 'kube-controller-manager'
+ADD_ONS_LEASE = 'kubeling-controllers'
 SCHEDULER_LEASE = 'kube-scheduler'
 
 
@@ -108,7 +109,8 @@ class Manager:
         return self.runner.stuck() if self.runner is not None else {}
 
     async def lead_controllers(self, client: Client, chosen: Sequence[Controller | Loop]) -> None:
-        elector = self._elector(client, MANAGER_LEASE)
+        lease = ADD_ONS_LEASE if self._config.beside_upstream else MANAGER_LEASE
+        elector = self._elector(client, lease)
         guarded = client.guarded(elector.check)
 
         async def lead() -> None:
@@ -120,7 +122,7 @@ class Manager:
             finally:
                 self.runner = None
 
-        await elector.run(self._counted(MANAGER_LEASE, lambda: following(client, lead)))
+        await elector.run(self._counted(lease, lambda: following(client, lead)))
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)

@@ -27,6 +27,8 @@ OWN_NETWORK = 'kubeling.dev/OwnNetwork'
 NOT_ENFORCED = 'NetworkPolicyNotEnforced'
 ANYWHERE: tuple[Obj, ...] = ({'ipBlock': {'cidr': '0.0.0.0/0'}}, {'ipBlock': {'cidr': '::/0'}})
 """The peers of a rule that names none."""
+INGRESS_ALIAS = '192.0.0.8'
+"""Stands for INGRESS_CLIENT on upstream's API server, which refuses loopback endpoints. It is RFC 7600's dummy."""
 NAMED_PAIRS_MAX = 1000
 """The most pairs of a peer and a named port in a policy's egress rules. A peer counts once for each KiB."""
 
@@ -61,7 +63,7 @@ class Group:
         return replace(self, port=port['port'], protocol=protocol_of(port))
 
 
-def built_in(cluster_dns: str) -> tuple[Obj, Obj]:
+def built_in(cluster_dns: str, *, aliased: bool = False) -> tuple[Obj, Obj]:
     """The name servers and the ingress as pods of kube-system, which is how policies written elsewhere name them."""
     ports = [{'name': n, 'protocol': p, 'containerPort': PORT} for n, p in (('dns', 'UDP'), ('dns-tcp', 'TCP'))]
     dns = {
@@ -70,7 +72,7 @@ def built_in(cluster_dns: str) -> tuple[Obj, Obj]:
         'status': {'podIP': cluster_dns},
     }
     labels = {'app.kubernetes.io/name': 'kubeling-ingress'}
-    return dns, {'metadata': {'labels': labels}, 'status': {'podIP': INGRESS_CLIENT}}
+    return dns, {'metadata': {'labels': labels}, 'status': {'podIP': INGRESS_ALIAS if aliased else INGRESS_CLIENT}}
 
 
 def named_pairs(egress: Iterable[Obj] | None) -> int:
@@ -111,6 +113,12 @@ def group_of(piece: Obj) -> Iterable[str]:
     """Index function of EndpointSlices: the name of their peer group."""
     name = labels_of(piece).get(LABEL)
     return (name,) if name and namespace_of(piece) == NAMESPACE else ()
+
+
+def addresses_in(piece: Obj) -> Iterator[str]:
+    """The addresses in an EndpointSlice of a peer group."""
+    for endpoint in piece.get('endpoints') or ():
+        yield from (INGRESS_CLIENT if address == INGRESS_ALIAS else address for address in endpoint['addresses'])
 
 
 def selector_of(policy: Obj) -> LabelSelector:

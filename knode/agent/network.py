@@ -329,4 +329,5 @@ class ServiceNetwork:
             published=self._published,
             api_address=api_address(self._pool.private[0]) if self._pool.private else '',
             api_port=self._config.api_port,
+            name_server=split_address(self._config.dns_listen) if self._config.dns_listen else None,
         )

@@ -124,7 +124,7 @@ def _candidates(c: Ctx, group: Group) -> Iterable[Obj]:
     for namespace in map(name_of, selected(c, NAMESPACES, '', group.namespaces)):
         yield from selected(c, PODS, namespace, group.pods)
         if namespace == NAMESPACE:
-            yield from built_in(c.config.cluster_dns)
+            yield from built_in(c.config.cluster_dns, aliased=c.config.beside_upstream)
 
 
 def _shares_network(pod: Obj | None) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
-from kcore.contracts.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
+from kcore.contracts.peers import Group, addresses_in, is_named, named_ports, protocol_of, rules_of, selector_of
 from kcore.ip import IPV4, IPV6, Family, family_of, ip_address
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from knode.node.linux.permits import NUMBERS, Permit, Permits, Ranges, clipped, contains, merged, span_of, without
@@ -97,7 +97,7 @@ def _ports(ports: Iterable[Obj]) -> Ranges:
 
 
 def _members(piece: Obj) -> Iterator[tuple[int, int]]:
-    numbers = (int(ip_address(a)) for e in piece.get('endpoints') or () for a in e['addresses'])
+    numbers = (int(ip_address(a)) for a in addresses_in(piece))
     return ((n, n) for n in numbers)
 
 

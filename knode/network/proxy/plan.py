@@ -13,8 +13,9 @@ from dataclasses import dataclass, replace
 from functools import cache
 from itertools import islice
 
+from kcore.contracts import clusterdns
 from kcore.contracts.balancer import entries_of, shifted_ports
-from kcore.contracts.nat64 import is_translated, untranslated
+from kcore.contracts.nat64 import in_family, is_translated, untranslated
 from kcore.contracts.private import NODE_PREFIX, Published
 from kcore.ip import (
     FAMILIES,
@@ -62,6 +63,7 @@ API_SERVICE = 'default/kubernetes'
 """The API's Service, which may lead pods to the machine's localhost and to components."""
 SYSTEM = 'kube-system'
 """The only namespace whose other Services may lead pods to the machine's localhost and to components."""
+DNS_SERVICE = f'{clusterdns.NAMESPACE}/{clusterdns.SERVICE}'
 AGENT = 'node agent'
 """The owner of the frontends that lead to the agent's API."""
 FRONTENDS_MAX = 4_096
@@ -92,6 +94,8 @@ class Facts:
     """The private address that stands for the API servers of localhost; empty if the cluster has no private ones."""
     api_port: int = 0
     """The port of a private node's addresses that leads to the API, as on a control-plane node; 0 if none does."""
+    name_server: Address | None = None
+    """Where this agent answers DNS queries."""
 
     def frontend(self, protocol: str, ip: str, port: int) -> Frontend:
         return Frontend(protocol, ip, port, on_node=ip in self.private)
@@ -261,6 +265,10 @@ class _Planner:
         if family is not self._of_machine:  # each family takes its own turns
             name += f'/{family}'
         backends = anywhere(offered, facts.zone, facts.node)
+        if key == DNS_SERVICE and facts.name_server and [b.ip for b in backends] == [facts.api_address]:
+            # Upstream's API server refuses the agents' loopback addresses as endpoints, so this one stands for them.
+            host, port = facts.name_server
+            backends = (Backend(in_family(family, host), port, facts.node),)
         inside = outside = shared = Target(key, name, backends, _affinity_s(spec), sources=sources)
         if spec.get('internalTrafficPolicy') == 'Local':
             inside = replace(shared, backends=on_each_node(offered), near=True)

@@ -25,7 +25,9 @@ PORTS_MAX = 64
 
 def ports_of(request: web.Request) -> list[int]:
     """The ports that the request's query names. Raises BadRequestError."""
-    texts = [p for value in request.query.getall('ports', []) for p in value.split(',')]
+    # Upstream's API server renames the client's `ports` to `port`, and ours up to release 0.3.0 does not.
+    values = request.query.getall('port', []) or request.query.getall('ports', [])
+    texts = [p for value in values for p in value.split(',')]
     if not texts:
         raise BadRequestError('query parameter "ports" is required')
     if len(texts) > PORTS_MAX:
