@@ -82,6 +82,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         '--kubeling-pod-network', choices=('loopback', 'private'), help='Default pod network of the fixtures.'
     )
+    group.addoption(
+        '--kubeling-control-plane', choices=('kubeling', 'upstream'), help='Control plane of the fixture local_cluster.'
+    )
     group.addoption('--kubeling-from', metavar='FILE', help='Start the fixtures from a file of `kctl cluster save`.')
     group.addoption('--kubeling-trust', action='store_true', help='Let the pods of that file reach this machine.')
     group.addoption(
@@ -155,7 +158,8 @@ def kubeling(_kubeling_processes: Any) -> Any:
 def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -> Iterator[Any]:
     """The cluster behind both fixtures, so that a project's own `local_cluster` does not change what `kubeling` is."""
     network = pytestconfig.getoption('kubeling_pod_network')
-    with _testing().local_cluster(pod_network=network, kubernetes=kubeling_kubernetes, **_file(pytestconfig)) as made:
+    options = {'control_plane': pytestconfig.getoption('kubeling_control_plane'), **_file(pytestconfig)}
+    with _testing().local_cluster(pod_network=network, kubernetes=kubeling_kubernetes, **options) as made:
         yield made
 
 

@@ -41,7 +41,8 @@ from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.reports import status
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.layout import TEST_PORT_BASE, Layout
-from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.model import PROGRAMS_VARIABLE
+from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.pod_ends import kill_pods
 from kubeling.gaps import TEST_CLUSTERS, GapReport
@@ -96,6 +97,8 @@ class Throwaway:
         layout = Layout.load(self._folder, self._env)
         if layout and layout.settings.registry:
             own['KUBELING_REGISTRY'] = layout.registry_host
+        if layout and layout.settings.is_upstream:  # a suite that creates its own cluster must not fall back to ours
+            own[PROGRAMS_VARIABLE] = layout.settings.control_plane_dir
         return environment.variables(Path(detail)) | own
 
     def adopt(self, pid: int) -> None:
@@ -149,6 +152,8 @@ class Throwaway:
     @contextmanager
     def _started(self) -> Iterator[Path]:
         given = override(stores=1, port_base=TEST_PORT_BASE) | self.given
+        if self.source or self.simulated:
+            with_implied(given).values.require_own_control_plane('--from' if self.source else '--pods simulated')
         origin = None
         progress = Progress(self._env, quiet=True)
         with ExitStack() as stack:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Mapping
-from typing import Any
+from pathlib import Path
+from typing import Any, Protocol
 
 import aiohttp
 import orjson
 from yarl import URL
 
-from kapi.config import ApiConfig
 from kapi.errors import BadRequest, InternalError
 from kapi.usage.figures import Unreachable
 from kapi.usage.trends import PERIOD_S
@@ -36,10 +36,23 @@ SEARCH_SILENCE_S = 5.0
 """How long an agent may be silent during a log search. It sends a byte each second while it searches."""
 
 
+class KubeletCredentials(Protocol):
+    """The settings with the files by which a server calls node agents."""
+
+    @property
+    def kubelet_client_cert(self) -> Path | None: ...
+    @property
+    def kubelet_client_key(self) -> Path | None: ...
+    @property
+    def kubelet_ca(self) -> Path | None: ...
+    @property
+    def client_ca(self) -> Path: ...
+
+
 class Kubelets:
     """One connection pool to all nodes; opened at the first use."""
 
-    def __init__(self, config: ApiConfig, env: Env) -> None:
+    def __init__(self, config: KubeletCredentials, env: Env) -> None:
         """Load the certificates for calls to agents. Raises BadCertificate."""
         pair = None
         if config.kubelet_client_cert is not None and config.kubelet_client_key is not None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from collections.abc import Iterable
 from typing import Any
 
 import aiohttp
@@ -30,6 +31,24 @@ from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
 
 REFUSAL_BYTES_MAX = 4096
 _NODES = '/registry/nodes/'
+
+
+def node_for(address: IPAddress, nodes: Iterable[Obj]) -> Obj:
+    """The node whose podCIDR has a private address, and for that of a Service any that is ready. Raises OSError."""
+    private = [node for node in nodes if MACHINE_ANNOTATION in annotations_of(node) and 'podCIDR' in spec_of(node)]
+    own = [node for node in private if any(address in ip_range(cidr, strict=False) for cidr in pod_cidrs(node))]
+    for node in own or (node for node in private if condition_is(node, 'Ready')):
+        return node
+    raise OSError('no node is ready')
+
+
+def agent_of(node: Obj, kubelets: Kubelets) -> upgrade.Address:
+    """Where a node's agent listens on the machine's network. Raises OSError."""
+    try:
+        url = URL(url_of(node))
+    except ApiError as e:
+        raise OSError(str(e)) from e
+    return upgrade.Address(url.host or '', url.port or 0, kubelets.tls)
 
 
 class PodNetwork(RealNetwork):
@@ -87,7 +106,8 @@ class NamedPods(RealNetwork):
     def network_of(self, host: str, scheme: str) -> PodNetwork:
         """The network that reaches a host through the node agent nearest to it. Raises OSError."""
         if host in self.private:
-            return self._through(self._node_for(ip_address(host)), host, scheme)
+            nodes = (entry.obj for entry in self._cache.resource(_NODES).select(_NODES))
+            return self._through(node_for(ip_address(host), nodes), host, scheme)
         name, _, namespace = host.rpartition('.')
         pod = self._cache.peek(f'/registry/pods/{namespace}/{name}')
         node = self._cache.peek(f'{_NODES}{spec_of(pod.obj).get("nodeName")}') if pod else None
@@ -95,22 +115,8 @@ class NamedPods(RealNetwork):
             raise OSError('the pod is on no node')
         return self._through(node.obj, f'{namespace}/{name}', scheme)
 
-    def _node_for(self, address: IPAddress) -> Obj:
-        """The node whose podCIDR has the address, and for the address of a Service any that is ready."""
-        nodes = (entry.obj for entry in self._cache.resource(_NODES).select(_NODES))
-        private = [node for node in nodes if MACHINE_ANNOTATION in annotations_of(node) and 'podCIDR' in spec_of(node)]
-        own = [node for node in private if any(address in ip_range(cidr, strict=False) for cidr in pod_cidrs(node))]
-        for node in own or (node for node in private if condition_is(node, 'Ready')):
-            return node
-        raise OSError('no node is ready')
-
     def _through(self, node: Obj, target: str, scheme: str) -> PodNetwork:
-        try:
-            url = URL(url_of(node))
-        except ApiError as e:
-            raise OSError(str(e)) from e
-        agent = upgrade.Address(url.host or '', url.port or 0, self._kubelets.tls)
-        return PodNetwork(self._net, agent, target, scheme)
+        return PodNetwork(self._net, agent_of(node, self._kubelets), target, scheme)
 
     def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:
         return _TlsConnector(self, limit=connections, keepalive_timeout=idle_s)

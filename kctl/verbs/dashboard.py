@@ -28,7 +28,9 @@ def command(session: Session, port: int | None, browser: bool) -> None:
     try:
         session.http.raw('GET', '/ui/')
     except Refused as e:
-        raise CommandError(f'{session.http.server} serves no dashboard at /ui/: {e}') from None
+        raise CommandError(
+            f"{session.http.server} serves no dashboard at /ui/, as only Kubeling's API server can: {e}"
+        ) from None
     session.http.get('/api')  # bad credentials are reported here, not in the browser
     acting_as = tuple(pair for pair in session.http.headers if pair[0].startswith('Impersonate-'))
     scope = {'namespace': session.namespace} if session.flags.namespace or session.namespace != 'default' else {}

@@ -18,6 +18,7 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore import __version__, goyaml, imports
 from kcore.env import Env
+from kcore.features.choice import RequestedChoice
 from kctl.verbs import image_nodes
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
@@ -33,7 +34,7 @@ from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 from kubeling.text import durations
 
 VERSION = '0.33.0'
@@ -200,18 +201,23 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     target = kubeconfig.target(file)
     defaults = user_defaults()
     kubeconfig.check(target, data, env)
-    planned = plan.plan(read, name, image, _warn)
+    is_upstream = with_implied(given).values.is_upstream
+    planned = plan.plan(read, name, image, _warn, is_upstream=is_upstream)
     release = planned.release or defaults.release.release
-    requested = in_a_fork(partial(nearest.choice, release, planned.gates, planned.apis, _warn))
+    if is_upstream:  # its programs judge the gates and APIs themselves
+        requested = RequestedChoice(release, tuple(planned.gates), tuple(planned.apis))
+    else:
+        requested = in_a_fork(partial(nearest.choice, release, planned.gates, planned.apis, _warn))
     given = defaults.where(lambda setting: Command.KIND in setting.commands) | given
     engine = placement.engine_for(data, given, env)
     of_file = creation.settings_of(planned, _warn_always, given.values.sandbox, in_container=engine is not None)
     given = creation.combined(given, of_file)
     _remark(f'Creating cluster "{name}" ...')
-    if engine:
+    if engine or is_upstream:
         given |= override(feature_gates=requested.feature_gates or (), runtime_config=requested.runtime_config or ())
         if requested.release:
             given |= override(kubernetes_version=requested.release)
+    if engine:
         layout = creation.create_in(engine, data, planned, StartRequest(given, quiet=_is_quiet()), env, retain=retain)
     else:
         progress = Progress(env, quiet=_is_quiet())

@@ -156,7 +156,7 @@ def _listeners(layout: Layout) -> Iterator[tuple[str, int]]:
     if layout.in_terminals:
         yield layout.common_api
     for component in everyone(layout):
-        if component.role not in ('node', 'simulator'):
+        if component.role != 'node' and layout.listens(component.role):
             yield layout.address(component.role, component.number)
         if component.role == 'store':
             yield layout.store_http(component.number)

@@ -3,6 +3,8 @@
 The store has the cluster's choice, and the API server copies it to a file of the data directory. The options reach the
 server as a request beside that file, which is fulfilled once. A flag would come back with each restart of the server,
 and undo a later change.
+
+Upstream's programs take flags. Their choice is a part of the settings: see `kubeling.cluster.upstream.options`.
 """
 
 from __future__ import annotations
@@ -24,6 +26,9 @@ def known(layout: Layout, env: Env) -> Choice | None:
 
     None if no API server of this Kubeling has run on these data.
     """
+    settings = layout.settings
+    if settings.is_upstream:
+        return Choice(settings.upstream_version, settings.upstream_gates, settings.upstream_apis)
     return load(env.disk, layout.release_file, Choice)
 
 
@@ -32,6 +37,8 @@ def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) 
 
     Raises ClusterError.
     """
+    if layout.settings.is_upstream:
+        return known(layout, env)
     try:
         if new:
             choice = Choice.of(requested)
@@ -61,6 +68,8 @@ def _check_apis(choice: Choice) -> None:
 
 def leave(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) -> None:
     """Leave the request for the next API servers, or withdraw that of a failed start. Raises ClusterError."""
+    if layout.settings.is_upstream:
+        return
     choice = checked(layout, requested, env, new=new)
     file = layout.release_file
     env.disk.mkdir(file.parent)

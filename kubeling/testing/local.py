@@ -17,7 +17,7 @@ from pathlib import Path
 from kcore.env import RealDisk
 from kcore.features.gates import DEFAULT
 from knode.images.door.directories import remove_tree, temporary_directory
-from kubeling.cluster.settings.model import LOOPBACK, PRIVATE
+from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, LOOPBACK, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import CommandFailed
@@ -81,6 +81,7 @@ def local_cluster(
     kubernetes: str = '',
     from_file: str | os.PathLike[str] | None = None,
     trust: bool = False,
+    control_plane: str | None = None,
 ) -> Iterator[LocalCluster]:
     """Start a cluster, and delete it at the end of the block.
 
@@ -89,6 +90,7 @@ def local_cluster(
     ip_family:   `ipv4`, `ipv6` or `dual`. The last two imply the private network.
     kubernetes:  the release to serve; by default the newest.
     from_file:   a file of `kctl cluster save`, whose settings are then the defaults. trust: as `--trust`.
+    control_plane: `kubeling` or `upstream`, which has the private network and the release of its programs.
     flags:       further ones of `kctl cluster up`.
 
     Raises CommandFailed.
@@ -98,7 +100,10 @@ def local_cluster(
     where = ('--data-dir', str(made.data))
     if ip_family not in {None, 'ipv4'}:
         pod_network = pod_network or PRIVATE
+    implied = UPSTREAM if os.environ.get(PROGRAMS_VARIABLE) else None
+    control_plane = control_plane or os.environ.get(CONTROL_PLANE_VARIABLE) or implied
     given = {
+        'control-plane': control_plane,
         'ip-family': ip_family,
         'nodes': nodes,
         'stores': stores,
@@ -106,6 +111,8 @@ def local_cluster(
         'kubernetes-version': kubernetes or None,
     }
     usual = {'from': os.fspath(from_file)} if from_file is not None else _USUAL
+    if control_plane == UPSTREAM:
+        usual = {name: value for name, value in usual.items() if name not in {'pod-network', 'kubernetes-version'}}
     options = {**usual, **{name: value for name, value in given.items() if value is not None}}
     shape = [*(f'--{name}={value}' for name, value in options.items()), '--with-parent']
     if trust:

@@ -9,12 +9,13 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from operator import itemgetter
 from typing import Any, NamedTuple
 
 import orjson
 
-from kclient.blocking.errors import CommandError
+from kclient.blocking.errors import CommandError, Refused
 from kcore.logql.model import API, CUT, LEVEL, LEVELS, LINES_MAX, pod_label_name
 from kcore.meta import selectors
 from kcore.meta.objects import Obj
@@ -76,6 +77,17 @@ def _quoted(text: str) -> str:
     return orjson.dumps(text.encode(errors='replace').decode()).decode()
 
 
+@contextmanager
+def _log_store() -> Iterator[None]:
+    """Explain the answer of a server that lacks the routes of the log store."""
+    try:
+        yield
+    except Refused as e:
+        if e.code == 404:
+            raise CommandError("this server cannot search logs: that needs Kubeling's own API server") from None
+        raise
+
+
 class LogSearch:
     """One search in the log store. Its methods raise CommandError, Refused, Unreachable."""
 
@@ -93,7 +105,8 @@ class LogSearch:
         seen: Counter[Line] = Counter()
         while most != 0:
             limit = LINES_MAX if most is None else min(LINES_MAX, most + seen.total())
-            answer = self._http.get(f'{API}query_range', params | {'limit': limit})
+            with _log_store():
+                answer = self._http.get(f'{API}query_range', params | {'limit': limit})
             lines = _lines(answer['data']['result'])[:: 1 if forward else -1]
             warnings = answer.get('warnings', ())
             self._report(set(warnings) - self.warnings - {CUT})
@@ -113,12 +126,13 @@ class LogSearch:
 
     def follow(self, count: int) -> Iterator[list[Line]]:
         """The last `count` lines, then new ones."""
-        for raw in self._http.lines(f'{API}tail', {**self._params, 'limit': str(count)}):
-            message = orjson.loads(raw)
-            if 'error' in message:
-                raise CommandError(message['error'])
-            self._report(message.get('warnings', ()))
-            yield _lines(message['streams'])
+        with _log_store():
+            for raw in self._http.lines(f'{API}tail', {**self._params, 'limit': str(count)}):
+                message = orjson.loads(raw)
+                if 'error' in message:
+                    raise CommandError(message['error'])
+                self._report(message.get('warnings', ()))
+                yield _lines(message['streams'])
 
     def with_context(self, pages: Iterable[list[Line]], before: int, after: int) -> Iterator[list[Line | None]]:
         """Each match with the lines of its container around it. No line comes twice, and None stands for a gap."""

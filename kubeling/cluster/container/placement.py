@@ -11,7 +11,7 @@ from kubeling.cluster.container import record
 from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.model import ENGINES, HERE
-from kubeling.cluster.settings.overrides import Overrides
+from kubeling.cluster.settings.overrides import Overrides, with_implied
 
 
 def engine_for(data: Path, given: Overrides, env: Env) -> Engine | None:
@@ -26,6 +26,8 @@ def engine_for(data: Path, given: Overrides, env: Env) -> Engine | None:
             f'{data} holds a cluster with --in {present}; to have one with --in {asked}, name another --data-dir.'
         )
     place = present or asked or _default(given)
+    if place != HERE:
+        with_implied(given).values.require_own_control_plane(f'--in {place}')
     return None if place == HERE else Engine(place)
 
 

@@ -129,9 +129,9 @@ def redirect(log: Path) -> None:
     os.close(fd)
 
 
-def die_with_parent(parent: int) -> None:
-    """Ask the kernel for SIGTERM when the parent dies (Linux; elsewhere see `supervisor/fresh.py`)."""
-    _prctl(PR_SET_PDEATHSIG, ctypes.c_int(signal.SIGTERM))
+def die_with_parent(parent: int, number: signal.Signals = signal.SIGTERM) -> None:
+    """Ask the kernel for a signal when the parent dies (Linux; elsewhere see `supervisor/fresh.py`)."""
+    _prctl(PR_SET_PDEATHSIG, ctypes.c_int(number))
     if os.getppid() != parent:  # it died before the kernel was asked
         os._exit(1)
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from kcore.contracts.components import SUFFIX, Run, Runs
 from kcore.env import Env
 from kcore.meta.times import format_time
-from kubeling.cluster.settings.components import ENTRIES, Component
-from kubeling.cluster.settings.layout import Layout, Role
+from kubeling.cluster.settings.components import Component
+from kubeling.cluster.settings.layout import PROGRAMS, Layout, Role
 
 NAMES: dict[Role, str] = {
     'store': 'kstore',
@@ -21,6 +21,8 @@ NAMES: dict[Role, str] = {
     'simulator': 'node-simulator',
     'coordinator': 'coordinator',
     'registry': 'registry',
+    'bridge': 'bridge',
+    **{program: program for program in PROGRAMS},
 }
 """The label `component` of each role: kubeadm's, where Kubernetes has the same part."""
 KIND_NAMES: dict[Role, tuple[str, ...]] = {'store': ('etcd',), 'manager': (NAMES['manager'], 'kube-scheduler')}
@@ -60,7 +62,7 @@ class Recorder:
             found = log.stat()
             run.log_inode = found.st_ino
             run.log_offset = found.st_size
-        runs = Runs(title, title, ENTRIES[component.role].package, str(log), 0, run)
+        runs = Runs(title, title, component.package, str(log), 0, run)
         before = Runs.load(self._env.disk, self._path(component))
         if before:
             runs.restarts = before.restarts + 1
@@ -93,6 +95,8 @@ class Recorder:
     def _records(self, component: Component) -> dict[Path, str]:
         """The file of each of a component's pods, with its label `component`."""
         special = KIND_NAMES if self._layout.settings.is_kind else {}
+        if self._layout.settings.is_upstream:  # upstream's programs have the names of the manager's pods
+            special = special | {'manager': ('kcontrol',)}
         first, *others = special.get(component.role, (NAMES[component.role],))
         path = self._path(component)
         return {path: first} | {path.with_stem(f'{path.stem}-{title}'): title for title in others}

@@ -11,7 +11,7 @@ import psutil
 from kcore.env import Env
 from kubeling.cluster.directory.processes import running, survivors
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.settings.layout import Layout, Role
+from kubeling.cluster.settings.layout import PROGRAMS, Layout, Role
 
 STOP_GRACE_S: Mapping[Role, float] = {
     'manager': 10.0,
@@ -21,6 +21,8 @@ STOP_GRACE_S: Mapping[Role, float] = {
     'coordinator': 5.0,
     'simulator': 5.0,
     'registry': 5.0,
+    'bridge': 2.0,
+    **dict.fromkeys(PROGRAMS, 3.0),
 }
 """The time between SIGTERM and SIGKILL at an orderly stop, by role."""
 

@@ -81,6 +81,10 @@ def _supervise(
 
 
 def _kind_of_supervisor(layout: Layout) -> type[Supervisor]:
+    if layout.settings.is_upstream:
+        from kubeling.cluster.supervisor.upstream import UpstreamSupervisor  # noqa: PLC0415 — other clusters' forks would inherit it
+
+        return UpstreamSupervisor
     if layout.in_terminals:
         return terminal_supervisor.TerminalSupervisor
     return SingleSupervisor if layout.settings.single_process else Supervisor

@@ -61,6 +61,9 @@ class LocalOperations:
 
     def upgrade(self, requested: RequestedChoice, *, check: bool, force: bool) -> None:
         lay = self.layout
+        if lay.settings.is_upstream:
+            how = hints.cluster(lay, 'restart')
+            raise ClusterError(f"upstream's control plane changes its release by `{how}` with these options.")
         if not (requested or check):
             raise ClusterError(
                 f'a cluster on one machine changes its release by a restart: `{hints.cluster(lay, "restart")}`. '

@@ -18,12 +18,12 @@ from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings import configfile, network, systems
 from kubeling.cluster.settings.components import Component, everyone
 from kubeling.cluster.settings.layout import CONTAINER_FILE, DNS_PORT, HEALTHZ_PORT, Layout, join
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override, with_implied
+from kubeling.cluster.supervisor.upkeep import local_plan
 
 TERMINALS = 3
 """The number of terminals in which `kctl cluster server` runs one cluster."""
@@ -35,12 +35,13 @@ def layout_for(data: Path, given: Overrides, env: Env, *, in_terminals: bool = F
     Raises ClusterError.
     """
     before = _existing(data, env)
+    given = with_implied(given)
     if before is None:
         base = network.chosen(Layout(data), given)
     else:
         network.require_same(before, given)
         base = before
-    given = with_implied(given).without(*network.NAMES)
+    given = given.without(*network.NAMES)
     if in_terminals and not base.settings.storage:
         given |= override(stores=TERMINALS)
     given.validate()
@@ -62,7 +63,11 @@ def layout_for(data: Path, given: Overrides, env: Env, *, in_terminals: bool = F
     network.check(wanted)
     _check_registry(wanted, before)
     network.require_published_ports(wanted, holder_of, but=base.settings.published)  # before `restart` stops anything
-    return wanted
+    if wanted.settings.is_upstream:
+        from kubeling.cluster.upstream.options import completed  # noqa: PLC0415 — other clusters' forks would inherit it
+
+        return completed(wanted, given, env)
+    return wanted.changed(override(control_plane_dir=''))
 
 
 def _with_new_workers(settings: ClusterSettings) -> tuple[str, ...]:
@@ -155,7 +160,7 @@ def check_storage(layout: Layout, env: Env, *, new: bool) -> None:
 
 def check_ports(layout: Layout, components: Iterable[Component]) -> None:
     """Raises ClusterError that names the first address in use and who uses it."""
-    for component in (c for c in components if c.role != 'simulator'):
+    for component in (c for c in components if layout.listens(c.role)):
         addresses = [layout.address(component.role, component.number)]
         if component.role == 'store':
             addresses.append(layout.store_http(component.number))
@@ -211,7 +216,7 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
             raise ClusterError(f'{conflict}; give each terminal its own number: 1, 2 or 3.')
     intact.require_majority(layout, env)
     network.require_namespaces(layout)
-    plan = Plan(layout, env)
+    plan = local_plan(layout, env)
 
     def certified() -> list[Component]:
         plan.prepare()

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.contracts.simulation import REAL_NODES, SIMULATED
 from kcore.env import Env
-from kcore.meta.gvk import NAMESPACES, NODES
+from kcore.meta.gvk import NAMESPACES, NODES, SERVICEACCOUNTS
 from kcore.tasks import start
 from kubeling.cluster.directory.intact import RESTORE
 from kubeling.cluster.errors import ClusterError
@@ -23,13 +24,15 @@ from kubeling.cluster.lifecycle.simulated import delete_surplus
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.crashes import Crashes
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.reports.waiting import START_TIMEOUT_S, STORE_START_S, Watcher, holds
-from kubeling.cluster.settings.components import name_of
-from kubeling.cluster.settings.layout import Layout, Role
+from kubeling.cluster.reports.waiting import START_TIMEOUT_S, STORE_START_S, UPSTREAM_START_S, Watcher, holds
+from kubeling.cluster.settings.components import everyone, name_of
+from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, SCHEDULER, Layout, Role
 from kubeling.text.counts import counted
 
 LOOK_S = 0.25
 """The time between two looks at the logs."""
+_REFUSED_FLAG = re.compile(r'--|Error: |E\d{4} .*"command failed"')
+"""How the last line of a component begins if it has refused its flags: of one of ours, or of upstream's."""
 
 
 class Reports:
@@ -73,7 +76,7 @@ class Reports:
         def hopeless() -> bool:
             troubles = [self._trouble.get(name, '') for name in names]
             damaged = sum(RESTORE in text for text in troubles)
-            return self._ended or damaged > len(names) - need or all(text.startswith('--') for text in troubles)
+            return self._ended or damaged > len(names) - need or all(map(_REFUSED_FLAG.match, troubles))
 
         async with self._changed:
             await self._changed.wait_for(lambda: hopeless() or len(names & self._ready) >= need)
@@ -109,6 +112,10 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
                 progress.say(f'Nodes become Ready when a controller gives them a podCIDR in {layout.cluster_cidr}.')
             elif layout.settings.nodes:
                 await _real_nodes(layout, client, progress)
+            if layout.settings.is_upstream and 'controllers' not in layout.settings.without:
+                # Upstream's controllers start some time after their manager is healthy. Until then, pods are refused.
+                what = 'the default ServiceAccount'
+                await Watcher(client, progress).until(what, SERVICEACCOUNTS, bool, namespace='default')
         for line in reports.warnings():
             progress.say(line)
         reading.cancel()
@@ -157,23 +164,28 @@ async def _components(layout: Layout, reports: Reports, progress: Progress) -> N
     majority = layout.settings.stores // 2 + 1
     simulated = layout.settings.simulated_nodes
     managers = f'manager without {" and ".join(layout.settings.without)}' if layout.settings.without else ''
-    parts: tuple[tuple[Role, int, int, str], ...] = (
-        ('store', layout.settings.stores, majority, f'store with {counted(layout.settings.stores, "member")}'),
-        ('api', layout.settings.apis, layout.settings.apis, 'API server at ' + layout.api_urls()[0]),
+    if layout.settings.is_upstream:
+        managers = "Kubeling's controllers for volumes and networks"
+    url = layout.api_urls()[0]
+    parts: tuple[tuple[Role, int, str], ...] = (
+        ('store', majority, f'store with {counted(layout.settings.stores, "member")}'),
+        ('api', layout.settings.apis, f'API server at {url}'),
+        (API_SERVER, 1, f'{API_SERVER} {layout.settings.upstream_version} at {url}'),
+        ('bridge', 1, "bridge to Kubeling's nodes"),
+        (CONTROLLER_MANAGER, 1, CONTROLLER_MANAGER),
+        (SCHEDULER, 1, SCHEDULER),
         # An agent is ready once its Node and pods are as they are now, not as an earlier life left them in the store.
-        (
-            'node',
-            layout.settings.nodes,
-            layout.settings.nodes,
-            counted(layout.settings.nodes, 'node agent'),
-        ),
-        ('manager', layout.settings.managers, 1, managers or 'controller manager and scheduler'),
-        ('simulator', layout.simulators, layout.simulators, counted(simulated, 'simulated node')),
-        ('registry', layout.settings.registry, 1, f'registry at {layout.registry_host}'),
+        ('node', layout.settings.nodes, counted(layout.settings.nodes, 'node agent')),
+        ('manager', 1, managers or 'controller manager and scheduler'),
+        ('simulator', layout.simulators, counted(simulated, 'simulated node')),
+        ('registry', 1, f'registry at {layout.registry_host}'),
     )
-    for role, count, need, what in (part for part in parts if part[1]):
-        timeout_s = STORE_START_S if role == 'store' else START_TIMEOUT_S * (count if role == 'simulator' else 1)
-        names = {name_of(role, n) for n in range(1, count + 1)}
+    longer_s = {'store': STORE_START_S, API_SERVER: UPSTREAM_START_S, 'simulator': START_TIMEOUT_S * layout.simulators}
+    for role, need, what in parts:
+        names = {component.name for component in everyone(layout) if component.role == role}
+        if not names:
+            continue
+        timeout_s = longer_s.get(role, START_TIMEOUT_S)
         try:
             await progress.wait(what, reports.until_ready(names, need), timeout_s=timeout_s)
         except (TimeoutError, ClusterError) as e:

@@ -14,15 +14,18 @@ from kclient.blocking.http import for_command
 from kclient.blocking.jointokens import PUBLIC, publish, token_secrets
 from kclient.kubeconfig import load
 from kcore.env import Env
+from kubeling.cluster.directory import supervisors
 from kubeling.cluster.directory.lock import exclusive
-from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.supervisor.upkeep import local_plan
 
 
 def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> Iterator[str]:
     """Rotate the keys and certificates, and yield sentences about what was done."""
     with exclusive(layout, env):
-        plan = Plan(layout, env)
+        if supervisors.of(layout, env):  # kube-apiserver reads most keys only at its start
+            layout.settings.require_own_control_plane('a rotation while the cluster runs')
+        plan = local_plan(layout, env)
         if authorities or not forget_old:
             plan.rotate(authorities=authorities)
             yield 'Every component has a new key and certificate; service account tokens and Secrets have new keys.'

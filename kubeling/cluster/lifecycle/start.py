@@ -17,7 +17,7 @@ from kubeling.cluster.lifecycle import down, launch, preparation
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings import backups, systems
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.settings.overrides import Overrides
+from kubeling.cluster.settings.overrides import Overrides, with_implied
 
 
 class Template(Protocol):
@@ -57,6 +57,7 @@ def start_cluster(
     down.finish_stop(data, env, progress.say)
     if template:
         systems.require_linux('--from')
+        with_implied(given).values.require_own_control_plane('--from')
         given = template.settings(given, progress)
     given = systems.adapted(given, Layout.load_or_default(data, env).settings, progress.say)
     layout = preparation.layout_for(data, given, env)

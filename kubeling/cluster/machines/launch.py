@@ -135,6 +135,7 @@ def _prepare(start: Start, env: Env, heard: Heard | None = None) -> MachineLayou
         case Join() as join:
             return asyncio.run(_join(join, start, env))
         case TakeOver(old):
+            old.settings.require_own_control_plane('`kctl server`')
             stop_pods(old.data, (c.name for c in everyone(old) if c.role == 'node'), env)
             layout = asyncio.run(founding.take_over(old, start.given, env))
             say(f'✓ took over the cluster in {old.data}; its pods and volumes are now on the node {layout.machine}')

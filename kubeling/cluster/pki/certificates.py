@@ -239,6 +239,18 @@ class Authority:
             self._env.disk.replace(file, key_pem(new_key()))
         return file
 
+    def verifying_keys(self, name: str) -> Path:
+        """Write the public halves of the signing keys to a file. kube-apiserver cannot derive them from PKCS #8."""
+        blocks = re.findall(rb'-----BEGIN.*?END [A-Z ]+-----', self._env.disk.read(self.signing_key(name)), re.DOTALL)
+        try:
+            keys = [serialization.load_pem_private_key(block, None).public_key() for block in blocks]
+        except DAMAGE as e:
+            raise ClusterError(f'{self.signing_key(name)} is damaged; restore it.') from e
+        form = serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
+        file = self._folder / f'{name}.pub'
+        self._env.disk.replace(file, b''.join(key.public_bytes(*form) for key in keys), mode=0o644)
+        return file
+
     def renew_signing_key(self, name: str) -> None:
         """Add a new signing key. Tokens of the earlier keys stay valid."""
         file = self.signing_key(name)

@@ -130,6 +130,8 @@ def show_release(layout: Layout, env: Env) -> None:
     choice = release.known(layout, env)
     if choice:
         print(f'\nThe cluster serves {choice}.')
+    if layout.settings.is_upstream:
+        print(f"Its control plane is upstream's, from {layout.settings.control_plane_dir}.")
 
 
 def show_damage(layout: Layout, env: Env) -> None:
@@ -147,7 +149,7 @@ async def show_etcd(layout: Layout, env: Env) -> None:
 
 
 def row(layout: Layout, component: Component, env: Env) -> tuple[str, str, str, str, str, str]:
-    address = '' if component.role == 'simulator' else join(layout.address(component.role, component.number))
+    address = join(layout.address(component.role, component.number)) if layout.listens(component.role) else ''
     process = running(layout, component.name, env)
     if process is None:
         return title_of(component, layout), 'down', '', '', '', address
@@ -175,6 +177,8 @@ async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
         return _kill_shared(layout, who, number, env)
     if who == 'store-leader':
         target = await store_leader(layout, env)
+    elif who in LEASE_OF and layout.settings.is_upstream:
+        target = f'{LEASE_OF[who]}-1'  # there is no election, and the Lease would have the program's name
     elif who in LEASE_OF:
         target = await lease_holder(layout, LEASE_OF[who], env)
     if target is None:

@@ -13,6 +13,8 @@ from kubeling.cluster.reports.progress import Progress
 
 STORE_START_S = 120.0
 """The time that a store member may take to start. It verifies all its tables before it serves."""
+UPSTREAM_START_S = 240.0
+"""The time that upstream's API server may take to start, as in kubeadm."""
 START_TIMEOUT_S = 60.0
 """The time for one step of a start. After it, `up` names the step and stops everything."""
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from kcore import imports, process
-from kubeling.cluster.settings.layout import Layout, Role
+from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, SCHEDULER, Layout, Role
 from kubeling.cluster.settings.systems import IS_LINUX
 
 if TYPE_CHECKING:
@@ -48,6 +48,11 @@ ENTRIES: dict[Role, Entry] = {
     'registry': Entry(
         'kubeling.build.registry', 'kubeling.build.registry.server', 'kubeling.build.registry.server:RegistryConfig'
     ),
+    'bridge': Entry(
+        'kubeling.cluster.upstream.bridge',
+        'kubeling.cluster.upstream.bridge.server',
+        'kubeling.cluster.upstream.bridge.server:BridgeConfig',
+    ),
 }
 START_STAGES: tuple[tuple[Role, ...], ...] = (
     ('store', 'api', 'coordinator'),
@@ -58,7 +63,10 @@ START_STAGES: tuple[tuple[Role, ...], ...] = (
 
 The roles of a stage are imported together, and their forks inherit no later stage.
 """
-STOP_ORDER: tuple[Role, ...] = ('registry', 'manager', 'simulator', 'node', 'coordinator', 'api', 'store')
+STOP_ORDER: tuple[Role, ...] = (
+    *('registry', 'manager', SCHEDULER, CONTROLLER_MANAGER, 'simulator', 'node'),
+    *('coordinator', 'bridge', 'api', API_SERVER, 'store'),
+)
 """The order in which roles stop: clients before the servers that they act on."""
 SHARED_PROCESS = 'components'
 """The name of the process that runs all components of a cluster with `--single-process`."""
@@ -73,7 +81,13 @@ class Component:
 
     @property
     def command(self) -> str:
-        return f'python -m {ENTRIES[self.role].package} {shlex.join(self.flags)}'
+        program = f'python -m {self.package}' if self.role in ENTRIES else self.role
+        return f'{program} {shlex.join(self.flags)}'
+
+    @property
+    def package(self) -> str:
+        """The component's Python package, or the name of upstream's program."""
+        return ENTRIES[self.role].package if self.role in ENTRIES else self.role
 
     def flag(self, name: str) -> str:
         return self.flags[self.flags.index(f'--{name}') + 1]
@@ -91,9 +105,13 @@ def title_of(component: Component, layout: Layout) -> str:
 
 def everyone(layout: Layout) -> list[Component]:
     """The components of a layout, without their flags."""
+    is_upstream = layout.settings.is_upstream
     shape: Iterable[tuple[Role, int]] = (
         ('store', layout.settings.stores),
-        ('api', layout.settings.apis),
+        (API_SERVER if is_upstream else 'api', layout.settings.apis),
+        (CONTROLLER_MANAGER, int(is_upstream and 'controllers' not in layout.settings.without)),
+        (SCHEDULER, int(is_upstream and 'scheduler' not in layout.settings.without)),
+        ('bridge', int(is_upstream)),
         ('manager', layout.settings.managers),
         ('node', layout.settings.nodes),
         ('simulator', layout.simulators),

@@ -26,7 +26,7 @@ from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import configpaths
 from kubeling.cluster.settings.components import ENTRIES, Component
-from kubeling.cluster.settings.layout import CONFIG_FILE, Role
+from kubeling.cluster.settings.layout import API_SERVER, CONFIG_FILE, Role
 
 if TYPE_CHECKING:
     from kcore.config import Config
@@ -129,6 +129,8 @@ def check(data: Path, components: Iterable[Component], env: Env) -> None:
     """Refuse settings that a flag would override. Raises ClusterError; SystemExit for a wrong value."""
     content = _read(data / CONFIG_FILE, env).texts
     for component in components:
+        if component.role == API_SERVER and content.get('api'):
+            raise ClusterError(f"{data / CONFIG_FILE}: api sets up Kubeling's own API server, not upstream's.")
         if component.number == 1 and (section := content.get(component.role)):
             for key in section.keys() - PASSED_ON:
                 if f'--{key}' in component.flags:

@@ -30,7 +30,7 @@ import os
 import re
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import ClassVar, Literal, Self
+from typing import ClassVar, Final, Literal, Self
 
 import orjson
 
@@ -79,7 +79,13 @@ PORTS = {
 _OWN_KEYS = {'members': list, 'agent_ports': int, 'machine': str, 'uid': str, 'ip': str}
 """The keys of cluster.json that are fields of a layout and no settings, with their types."""
 
-Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator', 'registry']
+UpstreamRole = Literal['kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'bridge']
+Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator', 'registry', UpstreamRole]
+API_SERVER: Final = 'kube-apiserver'
+CONTROLLER_MANAGER: Final = 'kube-controller-manager'
+SCHEDULER: Final = 'kube-scheduler'
+PROGRAMS: tuple[Role, ...] = (API_SERVER, CONTROLLER_MANAGER, SCHEDULER)
+"""The programs of `--control-plane upstream`. Each is a role of its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,17 +200,21 @@ class Layout:
         """The port that an agent has instead of one of AGENT_PORTS."""
         return self.agent_ports + AGENT_PORTS.index(usual) if self.agent_ports else usual
 
+    def listens(self, role: Role) -> bool:
+        """Whether the components of a role have an `address`."""
+        return role not in {'simulator', 'bridge'} and not (role == 'manager' and self.settings.is_upstream)
+
     def address(self, role: Role, n: int) -> tuple[str, int]:
         """Where member `n` (from 1) of a role serves its clients."""
         match role:
             case 'api' if n == 1 and self.in_terminals:  # the first port is the common one
                 return self._port('api', self.settings.apis + 1)
-            case 'api' | 'coordinator':
+            case 'api' | 'coordinator' | 'kube-apiserver':
                 return self._port('api', 1 if self.settings.shared_api_port else n)
-            case 'store':
-                return self._port('store', n)
-            case 'manager':
-                return self._port('manager', n)
+            case 'store' | 'manager':
+                return self._port(role, n)
+            case 'kube-controller-manager' | 'kube-scheduler':  # our only manager leaves these ports free
+                return self._port('manager', 1 + PROGRAMS.index(role))
             case 'node' if not IS_LINUX:  # macOS has only one loopback address
                 return LOCALHOST, self.port_base + OWN_AGENT_PORTS + n - 1
             case 'node':
@@ -215,8 +225,8 @@ class Layout:
                     if self.settings.registry_port
                     else self._port('registry', n)
                 )
-            case 'simulator':
-                raise ValueError('a simulator listens nowhere')
+            case 'simulator' | 'bridge':
+                raise ValueError(f'a {role} listens nowhere')
 
     def store_http(self, n: int) -> tuple[str, int]:
         """Health and metrics of store member `n`."""
@@ -284,6 +294,11 @@ class Layout:
     def release_file(self) -> Path:
         """The file in which the API server copies the store's record of the Kubernetes release."""
         return self.data / 'run' / 'release.json'
+
+    @property
+    def bridge_sockets(self) -> Path:
+        """The directory of the bridge's sockets, in which upstream's programs run."""
+        return self.data / 'run' / 'bridge'
 
     def pid_file(self, component: str) -> Path:
         return self.data / 'run' / f'{component}.pid'

@@ -13,6 +13,7 @@ from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR
 from kcore.features.gates import DEFAULT
 from kcore.ip import IPV4, IPV6, Family, families_of
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import values
 from kubeling.cluster.settings.declaration import UNLIMITED, Command, declared, setting
 
@@ -28,6 +29,9 @@ LOOPBACK: Final = 'loopback'
 PRIVATE: Final = 'private'
 OWN_ADDRESS = '{address}'
 """Stands for the address of a node's agent in `component_flags`."""
+UPSTREAM = 'upstream'
+CONTROL_PLANE_VARIABLE = 'KUBELING_CONTROL_PLANE'
+PROGRAMS_VARIABLE = 'KUBELING_CONTROL_PLANE_DIR'
 HERE = 'here'
 ENGINES = ('docker', 'podman')
 
@@ -62,8 +66,11 @@ class _KindSettings:
 
     def flags_of(self, role: str, n: int) -> dict[str, str]:
         """The further flags of a component. One with an empty value is a switch."""
-        texts = _addressed_to(role, self.component_flags) + _addressed_to(f'{role}-{n}', self.component_flags)
-        return {flag: value for flag, _, value in (text.partition('=') for text in texts)}
+        return {flag: value for flag, _, value in (text.partition('=') for text in self.flag_texts(role, n))}
+
+    def flag_texts(self, role: str, n: int) -> list[str]:
+        """The further flags of a component as `NAME=VALUE`, with those that are repeated."""
+        return _addressed_to(role, self.component_flags) + _addressed_to(f'{role}-{n}', self.component_flags)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -130,6 +137,29 @@ class ClusterSettings(_KindSettings):
         commands=_LOCAL | Command.SERVER,
         travels=True,
     )
+
+    # The control plane
+    control_plane: str = setting(
+        'kubeling',
+        'For a new cluster. upstream: the API server, controller manager and scheduler of Kubernetes itself, with '
+        "Kubeling's nodes. It implies --pod-network private (kubeling).",
+        commands=_LOCAL | Command.KIND,
+        fixed=True,
+        variable=CONTROL_PLANE_VARIABLE,
+        choices=('kubeling', UPSTREAM),
+    )
+    control_plane_dir: str = setting(
+        '',
+        'The directory of those three programs; implies --control-plane upstream. Default: the PATH, else a pull.',
+        commands=_LOCAL | Command.KIND,
+        metavar='DIR',
+        variable=PROGRAMS_VARIABLE,
+        parse=values.absolute,
+    )
+    # Our API server keeps these three in the store.
+    upstream_version: str = setting('', "The version of upstream's programs at the last start.", commands=Command.NONE)
+    upstream_gates: tuple[str, ...] = setting((), 'Their --feature-gates.', commands=Command.NONE)
+    upstream_apis: tuple[str, ...] = setting((), "Their API server's --runtime-config.", commands=Command.NONE)
 
     # The network
     port_base: int = setting(
@@ -342,6 +372,15 @@ class ClusterSettings(_KindSettings):
     backup_command: str = setting(
         '', 'Shell command that copies a complete backup, "$1".', commands=_LASTING, restored=False, metavar='COMMAND'
     )
+
+    @property
+    def is_upstream(self) -> bool:
+        return self.control_plane == UPSTREAM
+
+    def require_own_control_plane(self, feature: str) -> None:
+        """Raise ClusterError if the cluster has upstream's control plane, which lacks this feature."""
+        if self.is_upstream:
+            raise ClusterError(f"{feature} needs Kubeling's own API server, not --control-plane upstream.")
 
     @property
     def is_private(self) -> bool:

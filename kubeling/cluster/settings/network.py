@@ -57,6 +57,8 @@ SERVICE_PREFIXES = {IPV4: range(12, 28), IPV6: range(48, 124)}
 
 def chosen(layout: L, given: Overrides) -> L:
     """The layout of a new cluster with the network that the options ask for. Raises ClusterError."""
+    if given.values.is_upstream:
+        given = override(pod_network=PRIVATE) | given
     asked = given.values
     given.only('ip_family').validate()
     needs_private = IPV6 in IP_FAMILIES.get(asked.ip_family, ())

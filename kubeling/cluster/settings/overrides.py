@@ -10,7 +10,7 @@ from typing import Any, ParamSpec
 from kcore.features.choice import RequestedChoice
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Setting
-from kubeling.cluster.settings.model import REMEMBERED, SETTINGS, ClusterSettings, StartSettings
+from kubeling.cluster.settings.model import REMEMBERED, SETTINGS, UPSTREAM, ClusterSettings, StartSettings
 
 P = ParamSpec('P')
 
@@ -100,13 +100,18 @@ def with_user_defaults(given: Overrides, defaults: Overrides, *, is_copy: bool) 
     """Add those of the user's own defaults that fit a new cluster. is_copy: it starts from a saved cluster."""
     if is_copy:
         defaults = defaults.where(lambda setting: not setting.travels)
-    if is_copy or not (defaults | given).values.is_private:
+    is_upstream = with_implied(given).values.is_upstream
+    if is_upstream:  # it has no choice of network
+        defaults = defaults.without('pod_network')
+    if is_copy or not (is_upstream or (defaults | given).values.is_private):
         defaults = defaults.without('pod_range', 'service_range')
     return defaults | given
 
 
 def with_implied(given: Overrides) -> Overrides:
     """Add the settings that follow from the given ones."""
+    if given.values.control_plane_dir:
+        given = override(control_plane=UPSTREAM) | given
     if 'mounts' in given:  # they replace all earlier ones
         given = override(node_mounts=()) | given
     return override(registry=True) | given if 'registry_port' in given else given

@@ -125,9 +125,9 @@ class Supervisor:
         if sys.platform == 'linux':  # elsewhere each component is a new interpreter
             self._warm.load(shared(stage))
 
-    def _await_ready(self, *roles: Role) -> None:
+    def _await_ready(self, *roles: Role, within_s: float = MANAGERS_WAIT_S) -> None:
         awaited = [c for c in self._children.values() if c.component.role in roles]
-        deadline = self.env.clock.monotonic() + MANAGERS_WAIT_S
+        deadline = self.env.clock.monotonic() + within_s
         while any(c.readiness >= 0 for c in awaited) and not self._stopping:
             left = deadline - self.env.clock.monotonic()
             if left <= 0:

@@ -23,6 +23,15 @@ Report = Callable[[str, str, str], None]
 """Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""
 
 
+def local_plan(layout: Layout, env: Env) -> Plan:
+    """The plan of a local cluster with either control plane."""
+    if not layout.settings.is_upstream:
+        return Plan(layout, env)
+    from kubeling.cluster.upstream.plan import UpstreamPlan  # noqa: PLC0415 — other clusters' forks would inherit it
+
+    return UpstreamPlan(layout, env)
+
+
 class Upkeep(ABC):
     """Watches a data directory, which may be moved or deleted. A machine has `kubeling.cluster.machines.upkeep`."""
 
@@ -77,14 +86,14 @@ class LocalUpkeep(Upkeep):
         """Whether no certificate needs renewal. They are first read when the store and the agents have been forked."""
         try:
             if self._fresh is None:  # with a single child, nothing else makes this process keep `cryptography`
-                read = Plan(self._layout, self._env).fresh
+                read = local_plan(self._layout, self._env).fresh
                 self._fresh = in_a_fork(read) if self._layout.settings.single_process else read()
         except (ClusterError, FileNotFoundError, ValueError):
             return False
         return self._fresh[0] <= self._env.clock.wall() < self._fresh[1]
 
     def _plan(self) -> Plan:
-        return Plan(Layout.load(self._layout.data, self._env) or self._layout, self._env)
+        return local_plan(Layout.load(self._layout.data, self._env) or self._layout, self._env)
 
     def components(self) -> list[Component]:
         return self._plan().components(self._machine)
@@ -93,7 +102,9 @@ class LocalUpkeep(Upkeep):
         try:
             now = Layout.load(self._layout.data, self._env)
             return (
-                Plan(now, self._env).again(component) if now and component.number <= now.settings.stores else component
+                local_plan(now, self._env).again(component)
+                if now and component.number <= now.settings.stores
+                else component
             )
         except (ClusterError, OSError):
             return component

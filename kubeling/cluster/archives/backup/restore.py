@@ -65,6 +65,8 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
     here = None
     with contextlib.suppress(ClusterError):  # it is damaged, which is one reason for a restore
         here = Layout.load(data, env)
+    if here is not None:
+        here.settings.require_own_control_plane('a restore')
     with contextlib.closing(_Unpacked(data, options, env)) as unpacked:
         with reading(file, passphrase) as (head, parts):
             saved, keys, roster = _parse(head, data)

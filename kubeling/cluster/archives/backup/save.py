@@ -44,6 +44,7 @@ def default_name(layout: Layout, env: Env) -> str:
 
 def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool = True) -> Saved:
     """Write a backup of the cluster to a file. Raises ClusterError, StoreError, OSError."""
+    layout.settings.require_own_control_plane('a backup')
     keys = SharedKeys.read(layout.pki, env)
     lost = [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]
     if lost:

@@ -75,6 +75,7 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
 
     Raises ClusterError, StorageError, OSError.
     """
+    layout.settings.require_own_control_plane('`kctl cluster save`')
     if layout.data.stat().st_uid != os.geteuid():
         raise ClusterError(f'{layout.data} belongs to another user, who has to save it.')
     _require_replaceable(path)

@@ -42,6 +42,7 @@ from kubeling.cluster.settings.overrides import override
 
 def destination(old: Layout, url: str, env: Env) -> Layout:
     """The layout after a move to `url`, which is empty for the built-in store. Raises ClusterError."""
+    old.settings.require_own_control_plane('`kctl store move`')
     if old.settings.storage and not old.settings.storage.startswith(external_store.SCHEME):
         raise ClusterError(f'only the built-in store and etcd can be moved, not {shown(old.settings.storage)}.')
     roster = Roster.of(old, env)

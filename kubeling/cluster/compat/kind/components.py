@@ -30,6 +30,8 @@ OWN_API_FLAGS = (
     *('requestheader-client-ca-file', 'requestheader-allowed-names'),
 )
 """The flags for the certificates by which the components know each other."""
+OWN_ADDRESS_FLAGS = ('advertise-address', 'bind-address', 'secure-port', 'etcd-servers', 'egress-selector-config-file')
+"""The flags that would open upstream's programs to other machines, or cut them off from the other components."""
 MANAGER_FLAGS = {
     'controllers': 'controllers',
     'cluster-signing-duration': 'cluster_signing_duration_s',
@@ -110,6 +112,26 @@ def of_scheduler(flags: Flags, locate: Locate, warn: Warn) -> list[str]:
     """Our flags for those of kube-scheduler. Raises BadSetting."""
     file = flags.one('config', '')
     return _checked(ControlConfig, _with_files(ControlConfig, {'scheduler_config': file} if file else {}, locate, warn))
+
+
+def for_upstream(flags: Flags, locate: Locate, audit_log: str, warn: Warn) -> list[str]:
+    """The flags of a program that runs itself, with the files of this machine in the place of a node's."""
+    for name in (*OWN_API_FLAGS, *OWN_ADDRESS_FLAGS):
+        if flags.each(name):
+            warn(f'--{name} is ignored: the cluster chooses its own addresses and certificates')
+    found = []
+    for name in list(flags.left):
+        for value in flags.left.pop(name):
+            is_file = value.startswith('/') and name != 'authorization-always-allow-paths'
+            located = locate(value) if is_file else value
+            if located is None and name == 'audit-log-path':
+                warn(f'no extraMounts lead to {value}, so the audit log is {audit_log}')
+                located = audit_log
+            if located is None:
+                warn(f'{value} is ignored: no extraMounts lead to it')
+            else:
+                found.append(f'{name}={located}')
+    return found
 
 
 def of_kubelet(fields: Fields, flags: Flags, locate: Locate, warn: Warn) -> list[str]:

@@ -21,7 +21,7 @@ from kubeling.cluster.compat.kind.patches import CLUSTER, INIT, JOIN, KUBELET, S
 from kubeling.cluster.compat.nearest import Warn
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import values
-from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, SCHEDULER, Layout, Role
 
 PKI = PurePosixPath('/etc/kubernetes/pki')
 PKI_FILES = {'ca.crt': 'ca.crt', 'front-proxy-ca.crt': 'front-proxy-ca.crt', 'sa.key': 'sa.key', 'sa.pub': 'sa.key'}
@@ -53,6 +53,8 @@ class PatchedCluster:
 
 class Reader:
     """Reads the patches of one configuration. The first of the nodes is the one that kubeadm initialises."""
+
+    _pki_files = PKI_FILES
 
     def __init__(self, config: Config, nodes: Sequence[Node], mounts: Mounts, layout: Layout, warn: Warn) -> None:
         self._config = config
@@ -102,19 +104,28 @@ class Reader:
         patched.tls_sans = tuple(fields.items('apiServer.certSANs', str) or ())
         with self._flags(fields, 'apiServer.extraArgs') as (flags, warn):
             patched.apis = flags.many('runtime-config')
-            patched.release = apiserver.release(flags, warn)
             patched.service_subnet = flags.one('service-cluster-ip-range', fields.text('networking.serviceSubnet'))
             if patched.domain:
                 flags.left.setdefault('service-account-issuer', [f'https://kubernetes.default.svc.{patched.domain}'])
-            locate = self._locator(fields, 'apiServer')
-            of_api = components.of_api_server(flags, locate, str(self._layout.log('audit')), warn)
+            patched.flags += self._flags_for(API_SERVER, flags, self._locator(fields, 'apiServer'), warn)
         with self._flags(fields, 'controllerManager.extraArgs') as (flags, warn):
             patched.pod_subnet = flags.one('cluster-cidr', fields.text('networking.podSubnet'))
-            of_manager = components.of_controller_manager(flags)
+            patched.flags += self._flags_for(
+                CONTROLLER_MANAGER, flags, self._locator(fields, 'controllerManager'), warn
+            )
         with self._flags(fields, 'scheduler.extraArgs') as (flags, warn):
-            of_manager += components.of_scheduler(flags, self._locator(fields, 'scheduler'), warn)
-        patched.flags = [f'api={flag}' for flag in of_api] + [f'manager={flag}' for flag in of_manager]
+            patched.flags += self._flags_for(SCHEDULER, flags, self._locator(fields, 'scheduler'), warn)
         fields.warn_of_rest(self._warn)
+
+    def _flags_for(self, program: Role, flags: Flags, locate: components.Locate, warn: Warn) -> list[str]:
+        """Take the flags of one of upstream's programs, and return the `component_flags` for them."""
+        if program == API_SERVER:
+            self._patched.release = apiserver.release(flags, warn)
+            found = components.of_api_server(flags, locate, str(self._layout.log('audit')), warn)
+            return [f'api={flag}' for flag in found]
+        if program == SCHEDULER:
+            return [f'manager={flag}' for flag in components.of_scheduler(flags, locate, warn)]
+        return [f'manager={flag}' for flag in components.of_controller_manager(flags)]
 
     def _locator(self, fields: Fields, component: str) -> components.Locate:
         """Follows a path through the component's `extraVolumes` and the first node's `extraMounts`."""
@@ -123,8 +134,8 @@ class Reader:
 
         def locate(path: str) -> str | None:
             on_node = PurePosixPath(through(sources, path) or path)
-            if on_node.parent == PKI and on_node.name in PKI_FILES:
-                return str(self._layout.pki / PKI_FILES[on_node.name])
+            if on_node.parent == PKI and on_node.name in self._pki_files:
+                return str(self._layout.pki / self._pki_files[on_node.name])
             return self._mounts.use(0, str(on_node))
 
         return locate
@@ -142,6 +153,16 @@ class Reader:
         patched.nodes.append(PatchedNode(labels, found, own_taints is not None))
         registration.warn_of_rest(self._warn)
         kubelet.warn_of_rest(self._warn)
+
+
+class UpstreamReader(Reader):
+    """The reader for `--control-plane upstream`, whose programs get their flags untranslated."""
+
+    _pki_files = PKI_FILES | {'sa.pub': 'sa.pub'}
+
+    def _flags_for(self, program: Role, flags: Flags, locate: components.Locate, warn: Warn) -> list[str]:
+        found = components.for_upstream(flags, locate, str(self._layout.log('audit')), warn)
+        return [f'{program}={flag}' for flag in found]
 
 
 def _as_flag(taint: Obj) -> str:

@@ -44,14 +44,15 @@ class Plan:
     """The workloads of `system` that kind would not install."""
 
 
-def plan(config: Config, name: str, image: str, warn: Warn) -> Plan:
+def plan(config: Config, name: str, image: str, warn: Warn, *, is_upstream: bool = False) -> Plan:
     """Plan the cluster `name`. `image` replaces the images of the nodes. Raises ClusterError, CommandError."""
     warn = functools.cache(warn)  # a patch for all nodes gets its warnings once
     nodes = sorted(config.nodes or [Node()], key=lambda node: node.role != CONTROL_PLANE)
     if nodes[0].role != CONTROL_PLANE:
         raise ClusterError(f'nodes: there must be at least one {CONTROL_PLANE} node.')
     mounts = Mounts(nodes, warn)
-    patched = kubeadm.Reader(config, nodes, mounts, Layout(clusters.data_of(name)), warn).read()
+    reader = kubeadm.UpstreamReader if is_upstream else kubeadm.Reader
+    patched = reader(config, nodes, mounts, Layout(clusters.data_of(name)), warn).read()
     settings = Registries(warn).read(config, mounts)
     mounts.warn_of_unused(warn)
     shared_mounts, own_mounts = _shared_and_own(mounts.as_options())

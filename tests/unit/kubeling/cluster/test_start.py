@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from types import SimpleNamespace
+from typing import get_args
 
 import pytest
 
 from kcore.env import Env
 from kubeling.cluster.settings.components import ENTRIES, START_STAGES, Component, everyone
-from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.layout import Layout, Role
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.supervisor import core as supervisor
+from kubeling.cluster.supervisor import upstream
 from kubeling.cluster.supervisor.warm import Warm
 
 
 def test_every_role_belongs_to_exactly_one_start_stage():
-    assert sorted(role for stage in START_STAGES for role in stage) == sorted(ENTRIES)
+    assert sorted(role for stage in START_STAGES for role in stage) == sorted(ENTRIES.keys() - {'bridge'})
+    assert {role for stage in (*START_STAGES, *upstream.STAGES) for role in stage} == set(get_args(Role))
 
 
 def test_bad_settings_are_reported_by_the_component_and_not_by_the_supervisor(capsys):
