@@ -32,9 +32,10 @@ from kcore.network.grpc.status import GrpcError
 from kcore.network.tls import ClientTls
 from kstore.client import StoreClient
 from kstore.errors import StoreError
+from kubeling.cluster.upstream.programs import version_of
 from scripts.lab import guard, progress
 from scripts.lab.etcd import EtcdMembers
-from scripts.lab.upstream import SetupError, version_of
+from scripts.lab.upstream import SetupError
 from tests.support.ports import free_ports
 
 VALUE = b'x' * 256

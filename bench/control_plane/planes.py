@@ -19,6 +19,7 @@ from kcore.env import Env
 from kcore.features.gates import Gates, gates_of
 from kubeling.cluster.directory import supervisors
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.upstream.programs import version_of
 from scripts.lab import localcluster
 from scripts.lab.rawclient import Client, Request
 from scripts.lab.upstream import (
@@ -29,7 +30,6 @@ from scripts.lab.upstream import (
     start_etcd,
     start_manager,
     start_scheduler,
-    version_of,
 )
 from scripts.lab.usage import cpu_s
 from scripts.lab.waiting import until_sync

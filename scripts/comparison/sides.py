@@ -15,8 +15,10 @@ from pathlib import Path
 from kcore.features.gates import Gates, gates_of
 from kcore.tasks import BadSetting
 from kubeling.cluster.settings.model import API_PROCESSES_MAX
+from kubeling.cluster.upstream.commands import ISSUER
+from kubeling.cluster.upstream.programs import version_of
 from scripts.lab.rawclient import Request
-from scripts.lab.upstream import ISSUER, SERVICE_CIDR, SetupError, Side, start_api_server, start_etcd, version_of
+from scripts.lab.upstream import SERVICE_CIDR, SetupError, Side, start_api_server, start_etcd
 from tests.support.ports import free_port
 
 

@@ -1,5 +1,8 @@
 """Starts the real control plane of Kubernetes on loopback, for the twin, the chaos script and the benchmarks.
 
+The programs have the flags of `--control-plane upstream`, but not its supervisor: a script must notice a program that
+ends, combines them with parts of ours, and compares a server without add-ons.
+
 side = Side('real', folder, stack)
 start_api_server(side, start_etcd(side))
 side.wait_until_ready()
@@ -12,19 +15,20 @@ import contextlib
 import functools
 import http.client
 import os
-import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
-
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.features.gates import DEFAULT
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf, kubeconfig
+from kubeling.cluster.plan import TOKEN_KEY
+from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, LOCALHOST, SCHEDULER
+from kubeling.cluster.upstream.commands import ControlPlaneFlags, arguments, environment
 from scripts.lab.etcd import EtcdMembers
 from scripts.lab.localcluster import ROOT
 from scripts.lab.rawclient import Client, Request
@@ -33,12 +37,9 @@ from tests.support.ports import free_port
 
 INSTALL = 'micromamba create -p DIR -c conda-forge kubernetes-server=1.34.3 etcd'
 SERVICE_CIDR = '127.96.0.0/16'
-ISSUER = 'https://kubernetes.default.svc.cluster.local'
 START_S = 120.0
-
-
-class SetupError(Exception):
-    """A control plane cannot start, or has ended."""
+SetupError = ClusterError
+"""A control plane cannot start, or has ended."""
 
 
 class Side:
@@ -49,7 +50,7 @@ class Side:
         self.folder = folder / name
         self.authority = Authority(self.folder, Env.real())
         """The side's certificate authority. Its files are `ca.crt` and `ca.key` in `folder`."""
-        self.token_key = self.authority.signing_key('sa')
+        self.token_key = self.authority.signing_key(TOKEN_KEY)
         self.kubeconfig = self.folder / 'kubeconfig'
         self.service_cidr = SERVICE_CIDR
         self.gates = DEFAULT
@@ -60,6 +61,10 @@ class Side:
         self._programs = programs
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
+    @property
+    def flags(self) -> ControlPlaneFlags:
+        return ControlPlaneFlags(self.folder, self.service_cidr)
+
     def program(self, name: str) -> str:
         return program(name, self._programs)
 
@@ -68,10 +73,9 @@ class Side:
 
     def start(self, name: str, *command: str | Path) -> None:
         """Run a process until the side's stack closes. It logs to `<folder>/<name>.log`."""
-        environment = {key: value for key, value in os.environ.items() if not key.lower().endswith('_proxy')}
         with (self.folder / f'{name}.log').open('wb') as log:
             process = subprocess.Popen(
-                command, cwd=ROOT, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                command, cwd=ROOT, env=environment(), stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
         self._processes[name] = process
         self._stack.callback(process.wait)
@@ -134,15 +138,6 @@ def program(name: str, folder: Path | None) -> str:
     return found
 
 
-def version_of(path: str) -> str:
-    """The version of etcd or of a program of Kubernetes, such as `1.34.3`. Raises SetupError."""
-    printed = subprocess.run([path, '--version'], capture_output=True, text=True, check=False).stdout
-    found = re.search(r'\d+\.\d+\.\d+', printed)
-    if not found:
-        raise SetupError(f'{path} names no version: {printed!r}')
-    return found[0]
-
-
 def start_etcd(side: Side, *flags: str, count: int = 1) -> str:
     """Start etcd's members, and return their URLs as kube-apiserver takes them."""
     members = EtcdMembers([side.program('etcd'), *flags], side.folder, count)
@@ -152,61 +147,36 @@ def start_etcd(side: Side, *flags: str, count: int = 1) -> str:
 
 
 def start_api_server(side: Side, etcd_servers: str, *flags: str) -> None:
-    """Start the real kube-apiserver."""
+    """Start the real kube-apiserver. It publishes no endpoint, because it would refuse its own loopback address."""
     port, certificate, key = side.serving()
-    verifying = side.folder / 'sa.pub'  # kube-apiserver finds no public key in a PKCS #8 file
-    public = load_pem_private_key(side.token_key.read_bytes(), None).public_key()
-    verifying.write_bytes(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
-    side.start(
-        'api',
-        side.program('kube-apiserver'),
-        *('--etcd-servers', etcd_servers),
-        *('--secure-port', str(port)),
-        *('--bind-address', '127.0.0.1'),
-        *('--advertise-address', '127.0.0.1'),
-        *('--endpoint-reconciler-type', 'none'),
-        *('--tls-cert-file', certificate),
-        *('--tls-private-key-file', key),
-        *('--client-ca-file', side.authority.file),
-        *('--service-account-key-file', verifying),
-        *('--service-account-signing-key-file', side.token_key),
-        *('--service-account-issuer', ISSUER),
-        *('--service-cluster-ip-range', side.service_cidr),
-        *('--authorization-mode', 'Node,RBAC'),
-        *('--enable-admission-plugins', 'NodeRestriction'),
-        '--allow-privileged',
-        *flags,
-    )
+    side.authority.verifying_keys(TOKEN_KEY)
+    usual = side.flags.api_server(port, (certificate, key), etcd_servers)
+    usual |= {'advertise-address': LOCALHOST, 'endpoint-reconciler-type': 'none'}
+    side.start('api', side.program(API_SERVER), *arguments(usual), *flags)
 
 
 def start_manager(side: Side, *flags: str, user: Leaf | None = None) -> None:
     """Start kube-controller-manager, as `user` or else as the administrator."""
-    side.start(
-        'manager',
-        side.program('kube-controller-manager'),
-        *_client_flags(side, user),
-        *('--root-ca-file', side.authority.file),
-        *('--service-account-private-key-file', side.token_key),
-        *flags,
-    )
+    usual = side.flags.controller_manager(_kubeconfig_of(side, user))
+    side.start('manager', side.program(CONTROLLER_MANAGER), *arguments(usual), *flags)
 
 
 def signing_flags(side: Side) -> tuple[str, ...]:
     """The flags with which a controller manager, the real one or ours, signs certificates."""
-    authority = side.authority.file
-    return f'--cluster-signing-cert-file={authority}', f'--cluster-signing-key-file={authority.with_suffix(".key")}'
+    return arguments(side.flags.signing())
 
 
 def start_scheduler(side: Side, *flags: str, user: Leaf | None = None) -> None:
     """Start kube-scheduler, as `user` or else as the administrator."""
-    side.start('scheduler', side.program('kube-scheduler'), *_client_flags(side, user), *flags)
+    usual = side.flags.scheduler(_kubeconfig_of(side, user))
+    side.start('scheduler', side.program(SCHEDULER), *arguments(usual), *flags)
 
 
-def _client_flags(side: Side, user: Leaf | None) -> tuple[str, ...]:
-    """The flags of a client of the API server that listens nowhere. A user's kubeconfig is written for them."""
-    path = side.kubeconfig
-    if user:
-        servers = load(side.kubeconfig, Env.real()).servers
-        path = side.folder / f'{user.name}.kubeconfig'
-        path.write_bytes(kubeconfig(servers, side.authority.certificate_pem, *side.authority.issue(user), user.user))
-    return f'--kubeconfig={path}', '--secure-port=0'
+def _kubeconfig_of(side: Side, user: Leaf | None) -> Path:
+    """The administrator's kubeconfig, or a new one for a user."""
+    if user is None:
+        return side.kubeconfig
+    servers = load(side.kubeconfig, Env.real()).servers
+    path = side.folder / f'{user.name}.kubeconfig'
+    path.write_bytes(kubeconfig(servers, side.authority.certificate_pem, *side.authority.issue(user), user.user))
+    return path
