@@ -19,7 +19,7 @@ from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
 from kcore.ip import join_address
 from kcore.logql.model import AGENT_PATH, SEARCH_S, Search
-from kcore.meta.objects import Obj, name_of, status_of
+from kcore.meta.objects import Obj, get_path, name_of, status_of
 from kcore.network import http
 from kcore.network.tls import Identity
 
@@ -118,6 +118,12 @@ class Kubelets:
     async def close(self) -> None:
         await self._searches.close()
         await self._pool.close()
+
+
+def has_real_kubelet(node: Obj) -> bool:
+    """Whether upstream's kubelet runs a node. It lacks the routes that our agent adds, such as `/connect`."""
+    version = get_path(node, 'status.nodeInfo.kubeletVersion')
+    return bool(version) and '-kubeling.' not in version
 
 
 def url_of(node: Obj) -> str:

@@ -4,13 +4,16 @@ All of 127.0.0.0/8 is this machine. If the API server dialled a pod's address at
 program of the machine on 0.0.0.0 would answer, and take the caller for localhost. The agent dials inside the pod's
 network. It also reaches the ports below 1024, which an ordinary user cannot serve on the machine's side, and
 the private ranges of `--pod-network private`, which the machine does not reach at all.
+
+Upstream's kubelet makes no connections. Its pods are dialled directly, as upstream's API server does.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Iterable
+from collections.abc import Collection
+from functools import partial
 from typing import Any
 
 import aiohttp
@@ -18,25 +21,27 @@ from aiohttp.client_proto import ResponseHandler
 from yarl import URL
 
 from kapi.errors import ApiError
-from kapi.server.kubelet import Kubelets, url_of
+from kapi.server.kubelet import Kubelets, has_real_kubelet, url_of
 from kapi.storage.cache import Cache
 from kcore.contracts.private import MACHINE_ANNOTATION, PrivateRanges
 from kcore.env.connector import address_of, new_protocol
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
 from kcore.ip import IPAddress, ip_address, ip_range
-from kcore.meta.addresses import pod_cidrs
+from kcore.meta.addresses import pod_cidrs, pod_ips
 from kcore.meta.objects import Obj, annotations_of, condition_is, spec_of
 from kcore.network import upgrade
 from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
+from kcore.network.trust import foreign_client
 
 REFUSAL_BYTES_MAX = 4096
 _NODES = '/registry/nodes/'
 
 
-def node_for(address: IPAddress, nodes: Iterable[Obj]) -> Obj:
+def node_for(address: IPAddress, nodes: Collection[Obj]) -> Obj:
     """The node whose podCIDR has a private address, and for that of a Service any that is ready. Raises OSError."""
     private = [node for node in nodes if MACHINE_ANNOTATION in annotations_of(node) and 'podCIDR' in spec_of(node)]
-    own = [node for node in private if any(address in ip_range(cidr, strict=False) for cidr in pod_cidrs(node))]
+    owners = [*private, *filter(has_real_kubelet, nodes)]
+    own = [node for node in owners if any(address in ip_range(cidr, strict=False) for cidr in pod_cidrs(node))]
     for node in own or (node for node in private if condition_is(node, 'Ready')):
         return node
     raise OSError('no node is ready')
@@ -87,6 +92,38 @@ class PodNetwork(RealNetwork):
         return NetworkConnector(self, force_close=True)
 
 
+class DirectNetwork(RealNetwork):
+    """Connections from this machine to one pod of upstream's kubelet."""
+
+    def __init__(self, net: Network, address: str) -> None:
+        self._net = net
+        self._address = address
+
+    @classmethod
+    def to_pod(cls, net: Network, pod: Obj) -> DirectNetwork:
+        """The network to the address that a pod's node has reported. A tenant can forge that of an endpoint."""
+        return cls(net, next(iter(pod_ips(pod)), ''))
+
+    async def connect(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        """Connect a protocol to a port of the pod; `host` is ignored. Raises OSError."""
+        if not self._address:
+            raise OSError('the pod has no address')
+        return await self._net.connect(factory, self._address, port, tls=tls)
+
+    async def dial(self, port: int) -> upgrade.Duplex:
+        """Open a connection to a port of the pod. Raises OSError."""
+        connection = upgrade.Duplex()
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            await self.connect(lambda: connection, self._address, port)
+        return connection
+
+    def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:
+        """The proxy's connector. As upstream, it does not verify a pod's certificate."""
+        return NetworkConnector(self, partial(foreign_client, insecure=True), force_close=True)
+
+
 class NamedPods(RealNetwork):
     """A network that reaches the host `POD.NAMESPACE` and private addresses, for HTTPS requests.
 
@@ -103,16 +140,19 @@ class NamedPods(RealNetwork):
         """Open a connection to a port of the host. Raises OSError."""
         return await self.network_of(host, 'http').dial(port)
 
-    def network_of(self, host: str, scheme: str) -> PodNetwork:
+    def network_of(self, host: str, scheme: str) -> PodNetwork | DirectNetwork:
         """The network that reaches a host through the node agent nearest to it. Raises OSError."""
         if host in self.private:
-            nodes = (entry.obj for entry in self._cache.resource(_NODES).select(_NODES))
-            return self._through(node_for(ip_address(host), nodes), host, scheme)
+            nodes = [entry.obj for entry in self._cache.resource(_NODES).select(_NODES)]
+            owner = node_for(ip_address(host), nodes)
+            return DirectNetwork(self._net, host) if has_real_kubelet(owner) else self._through(owner, host, scheme)
         name, _, namespace = host.rpartition('.')
         pod = self._cache.peek(f'/registry/pods/{namespace}/{name}')
         node = self._cache.peek(f'{_NODES}{spec_of(pod.obj).get("nodeName")}') if pod else None
-        if node is None:
+        if pod is None or node is None:
             raise OSError('the pod is on no node')
+        if has_real_kubelet(node.obj):
+            return DirectNetwork.to_pod(self._net, pod.obj)
         return self._through(node.obj, f'{namespace}/{name}', scheme)
 
     def _through(self, node: Obj, target: str, scheme: str) -> PodNetwork:

@@ -2,7 +2,8 @@
 
 The name may say scheme and port: `https:web:8443`. Credentials of the client stay here. After an upgrade to
 WebSocket or SPDY only bytes pass. Redirects and links are rewritten by `kapi/server/links.py`.
-In a namespace that enforces a Pod Security level, only pods are reached, and only through their node agents.
+In a namespace that enforces a Pod Security level, only pods are reached: through their node agents, or at the address
+that upstream's kubelet has reported.
 Elsewhere the agents reach private addresses, and those ports of pods that the machine does not serve.
 Source: pkg/registry/core/{pod,service,node}/rest, apimachinery pkg/util/net SplitSchemeNamePort.
 """
@@ -27,14 +28,14 @@ from kapi.errors import BadRequest, InternalError, Unavailable
 from kapi.registry.kind import Kind
 from kapi.server import browsers, tunnel
 from kapi.server.context import Context
-from kapi.server.handlers.log import node_url
-from kapi.server.kubelet import url_of
+from kapi.server.kubelet import has_real_kubelet, url_of
 from kapi.server.links import PAGE_BYTES_MAX, Links
-from kapi.server.podnetwork import PodNetwork
+from kapi.server.podnetwork import DirectNetwork, PodNetwork
 from kapi.server.relay import end_to_end, pass_back
 from kapi.server.websockets import offered
 from kcore.contracts.programs import enforced_level
 from kcore.contracts.simulation import is_simulated_address
+from kcore.env.net import Network
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network.http import VERBATIM, failure_text, session
@@ -53,7 +54,7 @@ class Named:
 @dataclass(frozen=True, slots=True)
 class Target:
     url: str
-    net: PodNetwork | None = None
+    net: Network | None = None
     """The network through which the target is reached; None if this server dials the URL itself."""
     is_kubelet: bool = False
 
@@ -86,12 +87,14 @@ async def _is_confined(ctx: Context) -> bool:
     return enforced_level(await _get(ctx, 'namespaces', '', ctx.info.namespace)) != 'privileged'
 
 
-async def _network_of(ctx: Context, pod: Obj, scheme: str) -> PodNetwork:
+async def _network_of(ctx: Context, pod: Obj, scheme: str) -> Network:
     name = pod['metadata']['name']
-    agent = await node_url(ctx, pod)
-    if agent is None:
+    if not spec_of(pod).get('nodeName'):
         raise BadRequest(f'pod {name} does not have a host assigned')
-    address = tunnel.address_of(URL(agent), ctx.server.kubelets.tls)
+    node = await _get(ctx, 'nodes', '', spec_of(pod)['nodeName'])
+    if has_real_kubelet(node):
+        return DirectNetwork.to_pod(ctx.server.env.net, pod)
+    address = tunnel.address_of(URL(url_of(node)), ctx.server.kubelets.tls)
     return PodNetwork(ctx.server.env.net, address, f'{ctx.info.namespace}/{name}', scheme)
 
 
@@ -243,7 +246,7 @@ async def _rewritten(ctx: Context, answer: aiohttp.ClientResponse, links: Links)
 
 
 async def _upgraded(
-    ctx: Context, url: URL, headers: CIMultiDict[str], tls: ssl.SSLContext | Literal[False], net: PodNetwork | None
+    ctx: Context, url: URL, headers: CIMultiDict[str], tls: ssl.SSLContext | Literal[False], net: Network | None
 ) -> web.StreamResponse:
     """Relay a request for a protocol upgrade. `tls` is False for a server whose certificate is not verified."""
     raw = ctx.raw.headers

@@ -13,12 +13,14 @@ from yarl import URL
 
 from kapi.errors import BadRequest, InternalError
 from kapi.registry.kind import Kind
+from kapi.registry.options import Query, flag
 from kapi.server import tunnel
 from kapi.server.context import Context
 from kapi.server.handlers.log import node_url, pick_container
 from kapi.server.websockets import offered
 
 _ENDPOINTS = {'exec': 'exec', 'attach': 'attach', 'portforward': 'portForward'}
+_STREAMS = {'stdin': 'input', 'stdout': 'output', 'stderr': 'error', 'tty': 'tty'}
 _PASSED = frozenset(
     (
         'upgrade',
@@ -46,13 +48,21 @@ async def stream(ctx: Context, kind: Kind) -> web.StreamResponse:
     path = f'/{_ENDPOINTS[ctx.info.subresource]}/{quote(ctx.info.namespace)}/{quote(ctx.info.name)}'
     if ctx.info.subresource != 'portforward':
         path += f'/{quote(pick_container(pod, ctx.info.query))}'
-    params = urlencode([(k, v) for k, values in ctx.info.query.items() for v in values if k != 'container'])
+    params = urlencode(_kubelet_query(ctx.info.query))
     target = f'{path}?{params}' if params else path
     address = tunnel.address_of(URL(base), ctx.server.kubelets.tls)
     try:
         return await tunnel.through(ctx, address, target, _headers(ctx))
     except tunnel.Unreached as e:
         raise InternalError(f'error dialing backend: {e}') from e
+
+
+def _kubelet_query(query: Query) -> list[tuple[str, str]]:
+    """The client's options as a kubelet reads them. Source: streamParams in pkg/registry/core/pod/strategy.go."""
+    found = [('command', word) for word in query.get('command', ())]
+    found += [(name, '1') for option, name in _STREAMS.items() if flag(query, option)]
+    # Agents up to release 0.3.0 know only `ports`.
+    return found + [(name, ports) for name in ('port', 'ports') for ports in query.get('ports', ())]
 
 
 def _headers(ctx: Context) -> list[tuple[str, str]]:

@@ -11,7 +11,7 @@ import contextlib
 import re
 from dataclasses import dataclass
 
-from kapi.server.kubelet import Kubelets
+from kapi.server.kubelet import Kubelets, has_real_kubelet
 from kapi.server.podnetwork import PodNetwork, agent_of, node_for
 from kclient.informer import Informer
 from kcore.contracts.private import PrivateRanges
@@ -73,9 +73,10 @@ class Egress:
             await self.nodes.synced()
             node = node_for(ip_address(host), self.nodes.store.list())
             agent = agent_of(node, self.kubelets)
-            if host not in internal_ips(node) or port != agent.port:
+            if host in internal_ips(node) and port == agent.port:
+                host = agent.host  # the target is the agent itself
+            elif not has_real_kubelet(node):
                 return await PodNetwork(self.net, agent, host, 'http').dial(port)
-            host = agent.host  # the target is the agent itself
         await self.net.connect(lambda: connection, host, port)
         return connection
 

@@ -75,3 +75,18 @@ async def test_the_proxy_of_a_node_reaches_the_port_that_the_name_gives(api: Any
     await api.post('/api/v1/nodes', {'metadata': {'name': 'n'}, 'status': status})
     assert (await api.get(f'/api/v1/nodes/n:{port}/proxy/metrics')).json['target'] == '/metrics'
     assert (await api.get('/api/v1/nodes/n:web/proxy/')).status == 400
+
+
+async def test_a_tenants_pod_on_upstreams_kubelet_is_dialled_at_the_address_that_its_node_reports(
+    api: Any, prefix: str
+) -> None:
+    port = int(prefix.removesuffix('/proxy').rpartition(':')[2])
+    default = '/api/v1/namespaces/default'
+    named = {'metadata': {'name': 'web'}}
+    await api.post('/api/v1/nodes', {'metadata': {'name': 'n'}, 'status': {'nodeInfo': {'kubeletVersion': 'v1.33.4'}}})
+    await api.post(f'{PODS}/proxy-public/binding', {'metadata': {'name': 'proxy-public'}, 'target': {'name': 'n'}})
+    await api.post(f'{default}/services', named | {'spec': {'ports': [{'port': 80}]}})
+    forged = {'ip': '127.64.0.9', 'targetRef': {'kind': 'Pod', 'name': 'proxy-public'}}
+    await api.post(f'{default}/endpoints', named | {'subsets': [{'addresses': [forged], 'ports': [{'port': port}]}]})
+    await api.patch(default, {'metadata': {'labels': {'pod-security.kubernetes.io/enforce': 'baseline'}}})
+    assert '"target": "/x"' in (await api.get(f'{default}/services/web/proxy/x')).text

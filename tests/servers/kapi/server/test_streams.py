@@ -195,7 +195,7 @@ async def test_a_spdy_connection_is_passed_on_byte_for_byte(api: Any, agent: Any
     await run_pod(api)
     answer = await ask_for_spdy(api, authority, 'p/exec?command=cat&container=a&stdin=true&stdout=true')
     assert (answer.status, answer.headers['X-Stream-Protocol-Version']) == (101, 'v4.channel.k8s.io')
-    assert agent.seen[-1][:2] == ('/exec/default/p/a', {'command': 'cat', 'stdin': 'true', 'stdout': 'true'})
+    assert agent.seen[-1][:2] == ('/exec/default/p/a', {'command': 'cat', 'input': '1', 'output': '1'})
     payload = random.Random(1).randbytes(4_000_000)
     got = bytearray()
     pouring = asyncio.ensure_future(answer.connection.send(payload))
