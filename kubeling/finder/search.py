@@ -134,7 +134,10 @@ class _Search:
         project = read_project(options)
         scenario = read_scenario(Path(options.scenario), project.namespace) if options.scenario else Scenario()
         if not scenario.steps and not project.samples:
-            raise UsageError('the manifests have no sample of a custom resource; add one with -f, or pass --scenario')
+            raise UsageError(
+                'the manifests have no sample; add a custom resource with -f, or pass --scenario. An object of a '
+                'built-in kind is a sample if its folder is named samples, or if its file has "sample" in its name'
+            )
         self._remarks += [*project.remarks, *scenario.remarks]
         pods = scenario.pods | {'*': {**scenario.pods.get('*', {}), **options.pods}}
         setup = Setup(

@@ -12,6 +12,7 @@ from kclient.blocking.manifests import SUFFIXES, Manifest
 from kcore import goyaml
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of
 from kubeling import files
+from kubeling.finder.inputs import certificates, charts
 from kubeling.finder.model import Installation, group_of
 from kubeling.finder.options import Options
 from kubeling.testing.errors import UsageError, as_usage
@@ -38,7 +39,7 @@ def read_project(options: Options) -> Project:
     """Read the manifests of a search. Raises UsageError."""
     remarks: list[str] = []
     with as_usage():
-        found = _distinct([m for source in options.manifests for m in _read(Path(source), remarks)])
+        found = _distinct([m for source in options.manifests for m in _read(Path(source), options, remarks)])
     samples = _samples(found)
     others = [manifest for manifest in found if manifest.obj not in samples]
     workload = _workload([m.obj for m in others if not _lies_with_samples(m)], options.deployment)
@@ -49,6 +50,8 @@ def read_project(options: Options) -> Project:
         manifest.obj['metadata'].setdefault('namespace', namespace)
     if workload is None:
         remarks.append("The manifests have no Deployment, so the operator ran with an administrator's rights.")
+    else:
+        remarks += certificates.add_missing(objects, workload, home)
     return Project(Installation(tuple(objects), home, workload), tuple(samples), namespace, tuple(remarks))
 
 
@@ -64,12 +67,13 @@ def containers_of(workload: Obj | None) -> list[Obj]:
     return get_path(workload or {}, 'spec.template.spec.containers') or []
 
 
-def _read(path: Path, remarks: list[str]) -> Iterator[Manifest]:
+def _read(path: Path, options: Options, remarks: list[str]) -> Iterator[Manifest]:
+    if charts.is_chart(path):
+        yield from charts.render(path, options)
+        return
     if not path.is_dir():
         yield from read_source(str(path))
         return
-    if (path / 'Chart.yaml').exists():
-        raise UsageError(f'{path} is a Helm chart; pass the output of `helm template --include-crds {path}`')
     roots = [] if path.name in SAMPLE_FOLDERS else _kustomize_roots(path)
     for root in roots:
         yield from read_source(str(root))
@@ -125,7 +129,18 @@ def _samples(found: Sequence[Manifest]) -> list[Obj]:
         [obj for obj in objects if (group_of(obj), obj['kind']) in defined]
         or [obj for obj in objects if '.' in group_of(obj) and not group_of(obj).endswith(('.k8s.io', *ADD_ONS))]
         or [manifest.obj for manifest in found if _lies_with_samples(manifest)]
+        or _named_as_samples(found)
     )
+
+
+def _named_as_samples(found: Sequence[Manifest]) -> list[Obj]:
+    """The objects of files such as example-secret.yaml, unless the file is part of an installation."""
+    named = [m for m in found if any(word in Path(m.source).name for word in ('sample', 'example'))]
+    installing = {m.source for m in named if m.obj['kind'] in {'ServiceAccount', 'RoleBinding', 'ClusterRoleBinding'}}
+    if not any(m.obj['kind'] in WORKLOADS for m in found if m not in named):
+        # As in sample-controller.yaml, the only Deployment is that of the operator.
+        installing |= {m.source for m in named if m.obj['kind'] in WORKLOADS}
+    return [manifest.obj for manifest in named if manifest.source not in installing]
 
 
 def _workload(objects: Sequence[Obj], wanted: str) -> Obj | None:

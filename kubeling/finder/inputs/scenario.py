@@ -10,13 +10,17 @@ import orjson
 from pydantic import BaseModel, Field, ValidationError
 
 from kclient.blocking import manifests
+from kcore import goyaml
 from kcore.meta.objects import namespace_of
 from kcore.mistakes import describe
+from kubeling import files
 from kubeling.finder.inputs import imported
 from kubeling.finder.inputs.manifests import read_documents
 from kubeling.finder.model import NODES, Action, Assertion, Scripts, Step, target_of
 from kubeling.testing.clock import seconds
 from kubeling.testing.errors import UsageError, as_usage
+
+_STEP_KEYS = frozenset({'steps', 'apply', 'patch', 'with', 'delete', 'wait', 'expect'})
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +63,7 @@ def read_scenario(path: Path, namespace: str = 'default') -> Scenario:
             return _imported(path, documents, namespace)
         if len(documents) > 1 or 'kind' in documents[0]:
             raise UsageError(f'{path}: one mapping with `steps` is expected; for a kuttl test, pass its folder')
-        return _own(path, documents[0])
+        return _own(path)
 
 
 def _imported(path: Path, chainsaw_tests: list[Any], namespace: str) -> Scenario:
@@ -80,7 +84,12 @@ def _imported(path: Path, chainsaw_tests: list[Any], namespace: str) -> Scenario
     return Scenario(tuple(steps), remarks=tuple(remarks))
 
 
-def _own(path: Path, document: object) -> Scenario:
+def _own(path: Path) -> Scenario:
+    try:
+        document = goyaml.load_settings(files.read(path))  # it refuses a repeated key
+    except goyaml.ERRORS as e:
+        raise UsageError(goyaml.complaint(e, path)) from None
+    _refuse_misplaced(document.get('pods'), f'{path}: `pods`')
     try:
         file = _ScenarioFile.model_validate(document)
     except ValidationError as e:
@@ -89,11 +98,23 @@ def _own(path: Path, document: object) -> Scenario:
         str(entry.get('image', '*')): {key: str(value) for key, value in entry.items() if key != 'image'}
         for entry in file.pods
     }
+    if len(pods) < len(file.pods):
+        raise UsageError(f'{path}: `pods` has two entries for one image; join them')
     return Scenario(tuple(_step(entry, path, number) for number, entry in enumerate(file.steps, 1)), pods, file.nodes)
+
+
+def _refuse_misplaced(content: object, where: str) -> None:
+    """Refuse a part of a step that wrong indentation has put into other content, where nothing would heed it."""
+    for item in content if isinstance(content, list) else [content]:
+        misplaced = sorted(_STEP_KEYS & item.keys()) if isinstance(item, dict) else []
+        if misplaced:
+            raise UsageError(f'{where} contains `{misplaced[0]}`, which belongs to the steps; check its indentation')
 
 
 def _step(entry: _StepEntry, path: Path, number: int) -> Step:
     where = f'{path}: step {number}'
+    for key, content in (('apply', entry.apply), ('with', entry.body), ('expect', entry.expect)):
+        _refuse_misplaced(content, f'{where}: `{key}`')
     if len([verb for verb in (entry.apply, entry.patch, entry.delete, entry.wait) if verb]) != 1:
         raise UsageError(f'{where} needs exactly one of apply, patch, delete and wait')
     if bool(entry.patch) != (entry.body is not None):

@@ -12,7 +12,7 @@ from kubeling.finder.results import Finding, Severity, Trial, Verdict
 from kubeling.text.counts import counted
 
 INSISTS = 3
-"""An operator that tries something this often needs it. One read, or one write at its start, may be optional."""
+"""An operator that tries something this often needs it, unless it gives up after its start and does its work."""
 LINES_SHOWN = 12
 
 
@@ -27,11 +27,7 @@ def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record])
     """What held the operator back in an undisturbed run."""
     whole = joined([start, *records])
     has_progress = any(record.writes for record in records)
-    refusals = Counter(request for request in whole.forbidden if not request.split()[1].startswith('events'))
-    writes = {request for record in records for request in record.forbidden if not request.startswith(('get', 'list'))}
-    needed = [
-        request for request, count in refusals.items() if count >= INSISTS or request in writes or not has_progress
-    ]
+    needed = _needed_rights(start, records)
     if needed:
         return Obstacle(Verdict.LACKS_RIGHT, f'Its account may not {", ".join(needed)}. Add that to its role.')
     exits = [problem for problem in start.problems if problem.severity is Severity.EXIT]
@@ -53,6 +49,24 @@ def obstacle_of(start: Record, steps: Sequence[Step], records: Sequence[Record])
         hint = 'Check that it watches the namespace of the samples, and that they have all that they refer to.'
         return Obstacle(Verdict.NO_PROGRESS, f'It wrote nothing in any step. {hint}{last_output(whole)}')
     return None if whole.is_cut else _silence(steps, records)
+
+
+def _needed_rights(start: Record, records: Sequence[Record]) -> list[str]:
+    """The requests that RBAC refused, without those that the operator can do without."""
+    has_progress = any(record.writes for record in records)
+    needed = []
+    for request, count in Counter(joined([start, *records]).forbidden).items():
+        verb, resource = request.split()
+        if resource.startswith('events'):
+            continue
+        # A framework may try an optional request several times at its start, as kopf does with the list of CRDs.
+        # Its last tries may fall into the first step.
+        later = records[1:] or records
+        has_given_up = request in start.forbidden and not any(request in record.forbidden for record in later)
+        is_work = verb not in {'get', 'list'} and any(request in record.forbidden for record in records)
+        if not has_progress or ((is_work or count >= INSISTS) and not has_given_up):
+            needed.append(request)
+    return needed
 
 
 def _silence(steps: Sequence[Step], records: Sequence[Record]) -> Obstacle | None:

@@ -52,6 +52,31 @@ def test_the_operators_deployment_is_told_by_its_name(tmp_path: Path, wanted: st
     assert name_of(found.installation.workload or {}) == chosen
 
 
+def test_a_controller_without_a_crd_gets_its_samples_by_the_names_of_their_files(tmp_path: Path) -> None:
+    secret = {'apiVersion': 'v1', 'kind': 'Secret', 'metadata': {'name': 'a'}}
+    found = project(tmp_path, {'sample-controller.yaml': deployment('copier'), 'example-secret.yaml': secret})
+    assert found.samples == (secret,)
+    assert found.installation.workload == deployment('copier')
+
+
+def test_a_certificate_that_an_installer_would_provide_is_issued_and_trusted(tmp_path: Path) -> None:
+    manager = deployment('manager')
+    manager['spec']['template']['spec']['volumes'] = [
+        {'name': name, 'secret': {'secretName': name}} for name in ('webhook-server-cert', 'cloud-login')
+    ]
+    service = {'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': 'hooks'}}
+    hooks = {
+        'apiVersion': 'admissionregistration.k8s.io/v1',
+        'kind': 'ValidatingWebhookConfiguration',
+        'metadata': {'name': 'hooks'},
+        'webhooks': [{'name': 'a'}],
+    }
+    found = project(tmp_path, {'a.yaml': manager, 'b.yaml': service, 'c.yaml': hooks})
+    _, _, trusting, certificate = found.installation.objects
+    assert certificate['spec'] == {'secretName': 'webhook-server-cert', 'dnsNames': ['hooks.default.svc']}
+    assert trusting['metadata']['annotations'] == {'cert-manager.io/inject-ca-from': 'default/webhook-server-cert'}
+
+
 def test_a_size_that_is_in_use_is_the_first_number_to_change() -> None:
     sample = SITE | {'spec': {'port': 80, 'proxy': {'enabled': False, 'size': 2}, 'sets': [{'size': 3}]}}
     change, back = derived.changes(sample, int)[0]
@@ -82,6 +107,10 @@ def test_a_scenario_file_has_steps_with_assertions_and_scripts(tmp_path: Path) -
         ('steps: [{aply: a}]', 'steps[0].aply: unknown field'),
         ('steps: [a]', 'steps[0]: must be a mapping'),
         ('steps: [{delete: a/b, wait: 1}]', 'step 1 needs exactly one'),
+        ('steps: [{wait: 1, expect: {a/b: Ready, a/b: Synced}}]', 's.yaml:1:40: key "a/b" is repeated'),
+        ('steps: [{wait: 1}]\npods: [{delete: a/b}]', '`pods` contains `delete`'),
+        ('steps: [{patch: a/b, with: {spec: {}, expect: {a/b: Ready}}}]', 'step 1: `with` contains `expect`'),
+        ('pods: [{ready: false}, {run-for: 1}]', 'two entries for one image'),
         ('steps: [{patch: a/b}]', 'belong together'),
         ('steps: [{apply: absent.yaml}]', 'does not exist'),
         ('{apiVersion: chainsaw.kyverno.io/v1alpha1}', "the field 'spec' is missing"),

@@ -183,6 +183,14 @@ def test_an_operator_that_is_held_back_gets_its_verdict(record: Record, verdict:
     assert (obstacle.verdict if obstacle else None) == verdict
 
 
+@pytest.mark.parametrize(('asks_later', 'verdict'), [(0, None), (1, Verdict.LACKS_RIGHT)])
+def test_a_right_is_optional_if_the_operator_works_and_stops_asking(asks_later: int, verdict: Verdict | None) -> None:
+    request = ('list customresourcedefinitions',)
+    records = [replace(run('services/a'), forbidden=request * count) for count in (2, asks_later)]
+    obstacle = obstacle_of(replace(EMPTY, forbidden=request * 7), [STEP] * 2, records)
+    assert (obstacle.verdict if obstacle else None) == verdict
+
+
 def test_an_operator_that_reacts_only_to_the_first_step_made_no_progress() -> None:
     created = replace(EMPTY, events=(Event(0, 'scenario', '', change='create'), *run('services/a').events))
     deleted = replace(EMPTY, events=(Event(0, 'scenario', '', change='delete'),))
