@@ -262,7 +262,7 @@ async def serve(ctx: Context) -> Answer:
     account(ctx, reply.status, clock.monotonic() - begun, terminated=terminated)
     audit.answered(ctx, reply, crashed=crashed)
     if ctx.server.on_answer is not None:
-        ctx.server.on_answer(reply.status, reply.body if isinstance(reply, Reply) else None)
+        ctx.server.on_answer(reply.status, reply.body if isinstance(reply, Reply) else None, ctx.warnings)
     if not ctx.admitted:
         await _refuse(ctx)
     return await finish(ctx, reply) if isinstance(reply, Reply) else reply

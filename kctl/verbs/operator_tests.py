@@ -8,7 +8,7 @@ import click
 
 from kctl.verbs.lib import flags, values
 from kctl.verbs.lib.session import Verb
-from kubeling.finder.options import DIRECTORY, FaultKind, Options
+from kubeling.finder.options import CHANGES, DIRECTORY, FaultKind, Options
 from kubeling.text.durations import seconds
 
 PATH = click.Path(path_type=Path)
@@ -22,12 +22,19 @@ WITH_REPLAY = frozenset({'program', 'replay', 'directory', 'accepted', 'junit', 
 
 @click.command('test-operator', cls=Verb)
 @click.argument('program', metavar='-- COMMAND [ARGS]...', nargs=-1)
-@click.option('-f', '--filename', 'manifests', type=PATH, multiple=True, help="The operator's manifests and samples.")
+@click.option('-f', '--filename', 'manifests', type=PATH, multiple=True, help='Manifests, a Helm chart, and samples.')
 @click.option('--scenario', type=PATH, help='A file of steps, or a kuttl or chainsaw test. Default: from the samples.')
 @click.option('--deployment', metavar='NAME', default='', help="The operator's own, if the manifests have several.")
 @click.option('-n', '--namespace', metavar='NAME', default='', help="For objects without one. Default: the operator's.")
 @click.option('--pods', metavar='KEY=VALUE,...', default='', help='How simulated pods behave, such as ready=false.')
-@click.option('--faults', metavar='KINDS', multiple=True, callback=flags.listed, help=f'Default: {KINDS}.')
+@click.option('--faults', metavar='KINDS', multiple=True, callback=flags.listed, help=f'Or none. Default: {KINDS}.')
+@click.option(
+    '--changes',
+    metavar='N',
+    type=click.IntRange(min=0),
+    default=CHANGES,
+    help=f'The most changes of fields to try. Default: {CHANGES}.',
+)
 @click.option('--undisturbed', metavar='N', type=COUNT, help='Inject no fault, and judge N runs to see false alarms.')
 @click.option('--budget', metavar='DURATION', help='Try no further fault after this real time, such as 5m.')
 @click.option('--workers', metavar='N', type=COUNT, help='How many runs go on at once. Default: one for each core.')
@@ -48,6 +55,7 @@ def command(
     namespace: str,
     pods: str,
     faults: tuple[str, ...],
+    changes: int,
     undisturbed: int | None,
     budget: str | None,
     workers: int | None,
@@ -62,8 +70,8 @@ def command(
 ) -> int:
     """Find an operator's bugs by injecting faults.
 
-    `kctl test-operator -f config/ -- bin/manager` runs the program in simulated clusters of its own. It repeats each
-    step with one fault, and compares the outcome with undisturbed runs.
+    `kctl test-operator -f config/ -- bin/manager` runs the program in simulated clusters of its own. It changes the
+    fields of the samples. Then it repeats each step with one fault, and compares the outcome with undisturbed runs.
 
     Exit codes: 0 passed, 1 wrong input, 2 findings, 3 the operator could not be tested.
     """
@@ -83,7 +91,8 @@ def command(
         deployment=deployment,
         namespace=namespace,
         pods=dict(values.pair(part, '--pods') for part in pods.split(',') if part),
-        faults=tuple(map(_kind, faults or FaultKind)),
+        faults=() if list(faults) == ['none'] else tuple(map(_kind, faults or FaultKind)),
+        changes=changes,
         undisturbed=undisturbed or 0,
         budget_s=budget_s,
         workers=workers or 0,

@@ -1,10 +1,12 @@
-"""Finds an operator's bugs: it compares runs that have one fault with undisturbed runs.
+"""Finds an operator's bugs: it varies the samples, and compares runs that have one fault with undisturbed runs.
 
 1. `inputs` reads the manifests and the scenario.
-2. `running.first_run` goes through the steps once, and takes a snapshot before each. Two more runs follow.
-3. `judging.plan` derives the faults from the first run's writes.
-4. In forked workers, `running.trials` runs each fault from its snapshot, and `judging.comparison` names the effects.
-5. `tally` collects the alarms, `judging.findings` groups them, and `cases` stores each group for `replays`.
+2. `running.first_run` goes through the steps once, and takes a snapshot before each. `judging.undisturbed` judges it.
+3. `varying` tries what needs no fault: `inputs.variations` plans changes of fields and further steps,
+   `running.variations` makes them in forked workers, and `judging.variations` judges them.
+4. Two more undisturbed runs follow, and `judging.plan` derives the faults from the first run's writes.
+5. In forked workers, `running.trials` runs each fault from its snapshot, and `judging.comparison` names the effects.
+6. `tally` collects the alarms, `judging.findings` groups them, and `cases` stores each group for `replays`.
 
 `search` drives all this, and `report` presents its result.
 """

@@ -14,14 +14,15 @@ from kubeling.finder.judging.baseline import Baseline
 from kubeling.finder.judging.findings import Alarm
 from kubeling.finder.judging.names import Names
 from kubeling.finder.judging.records import Record
-from kubeling.finder.model import RunPlan, Setup, Step
+from kubeling.finder.model import RunPlan, Setup, Step, Variation
 from kubeling.testing import UsageError
 
 
 class Case(BaseModel, frozen=True):
     """A stored finding."""
 
-    version: Literal[1] = 1
+    version: Literal[1, 2] = 2
+    """Version 2 adds variations, and the flaws of records."""
     id: str
     setup: Setup
     steps: tuple[Step, ...]
@@ -30,6 +31,8 @@ class Case(BaseModel, frozen=True):
     controls: tuple[Record, ...]
     pause_s: float = 0.0
     """The longest pause within a step. A replay need not wait much longer for the earlier steps."""
+    variation: Variation | None = None
+    """If set, this shows the finding after the steps, and there is no plan to run."""
 
 
 def store(directory: Path, setup: Setup, baseline: Baseline, group: Sequence[Alarm]) -> list[str]:
@@ -42,6 +45,7 @@ def store(directory: Path, setup: Setup, baseline: Baseline, group: Sequence[Ala
         names=baseline.names,
         pause_s=baseline.pause_s,
         plan=alarm.plan,
+        variation=alarm.variation,
         controls=tuple(replace(control, log=()) for control in alarm.controls),
     )
     disk = Env.real().disk

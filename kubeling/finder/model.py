@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from kcore.meta.objects import Obj, name_of
 from kubeling.finder.options import FaultKind
+from kubeling.finder.results import Trial, TrialOutcome
 
 NODES = 3
 """Many applications want three members on different nodes."""
+MARKER = 'kubeling'
+"""The word in the keys and values that a variation invents."""
+NO_POD = 'it owns no long-running pod'
 Scripts = dict[str, dict[str, str]]
 """The scripts of simulated containers, by image. `*` stands for all images."""
 
@@ -31,17 +36,31 @@ def short(target: str) -> str:
     return kind.partition('.')[0] + slash + name
 
 
+def padded(name: str, length: int) -> str:
+    return name.ljust(length, 'x')
+
+
+def without_padding(text: str, sign: str = 'x…x') -> str:
+    """A text in which the names of `padded` are short enough to read."""
+    return re.sub(r'x{8,}', sign, text)
+
+
 @dataclass(frozen=True, slots=True)
 class Action:
     """One thing that the operator's user does."""
 
-    verb: Literal['apply', 'merge', 'patch', 'delete', 'wait']
-    """`merge` creates the object, or else sends it as a merge patch."""
+    verb: Literal[
+        'apply', 'merge', 'patch', 'delete', 'wait', 'create-longest', 'delete-foreground', 'delete-pod', 'set-ready'
+    ]
+    """`merge` creates the object, or else sends it as a merge patch. `create-longest` first lengthens its name.
+
+    `delete-pod` and `set-ready` act on a pod that descends from `owner`.
+    """
     target: str = ''
     """`KIND/NAME`. For a delete it may be a `KIND`."""
     namespace: str = ''
     body: Any = None
-    """The object, the patch, or the seconds to wait. A patch that is a list is a JSON patch."""
+    """The object, the patch, the readiness, or the seconds to wait. A patch that is a list is a JSON patch."""
     selector: str = ''
     owner: str = ''
     """If set, delete only the first object that has an owner of this name."""
@@ -63,6 +82,34 @@ class Step:
     title: str
     actions: tuple[Action, ...]
     assertions: tuple[Assertion, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Course:
+    """The steps of one run of a variation."""
+
+    start: int
+    """How many samples exist when the run begins."""
+    steps: tuple[Step, ...]
+    prelude: tuple[Step, ...] = ()
+    """Steps that come first, and are not judged."""
+
+
+@dataclass(frozen=True, slots=True)
+class Variation:
+    """Something else that a user may do with a sample, such as changing one field. It is tried without a fault."""
+
+    kind: Literal['field', 'name', 'deletion', 'pod']
+    title: str
+    course: Course
+    fresh: Course | None = None
+    """For a field, the run that creates the sample with the change."""
+    field: str = ''
+    is_guess: bool = False
+    """Whether the field's new value may be nonsense."""
+
+    def trial(self, outcome: TrialOutcome, detail: str = '') -> Trial:
+        return Trial(None, self.title, 'no fault', outcome, detail=detail, field=self.field)
 
 
 @dataclass(frozen=True, slots=True)

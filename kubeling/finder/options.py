@@ -8,6 +8,7 @@ from enum import StrEnum
 from pathlib import Path
 
 DIRECTORY = Path('.kubeling-findings')
+CHANGES = 60
 
 
 class FaultKind(StrEnum):
@@ -40,6 +41,8 @@ class Options:
     pods: Mapping[str, str] = field(default_factory=dict)
     """The script of the pods that the operator creates, such as `{'ready': 'false'}`."""
     faults: Sequence[FaultKind] = tuple(FaultKind)
+    changes: int = CHANGES
+    """The most changes of fields that are tried. A scenario with steps gets none."""
     undisturbed: int = 0
     """If positive, inject no fault, and judge this many further undisturbed runs as if they had one."""
     budget_s: float | None = None

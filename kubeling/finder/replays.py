@@ -13,8 +13,10 @@ from kcore.env import Env
 from kubeling.finder import cases
 from kubeling.finder.judging.comparison import compare, is_alarming
 from kubeling.finder.judging.findings import Alarm, finding_of
-from kubeling.finder.judging.records import Record
+from kubeling.finder.judging.records import Effect, Record
+from kubeling.finder.judging.undisturbed import effects_of
 from kubeling.finder.judging.verdicts import obstacle_of
+from kubeling.finder.model import Variation
 from kubeling.finder.options import DIRECTORY
 from kubeling.finder.results import Progress, Result, Verdict
 from kubeling.finder.running.actions import StepRefused
@@ -23,6 +25,7 @@ from kubeling.finder.running.forks import run_plan
 from kubeling.finder.running.limits import RUN_S, OutOfTime, interruptible, run_within
 from kubeling.finder.running.operator import AS_EXPECTED, BRIEF, SETTLED, Quiet
 from kubeling.finder.running.trials import planned
+from kubeling.finder.running.variations import make_variation, origin_of
 from kubeling.finder.search import OnProgress, require_program
 from kubeling.testing import UsageError
 
@@ -48,18 +51,22 @@ def replay(
 
     plan = case.plan
     steps = case.steps[: plan.start if case.controls else plan.start + len(plan.steps)]
+    if case.variation:
+        steps = case.steps
     quiet_s = case.pause_s + BRIEF.most_s
     quiet = Quiet(quiet_s, quiet_s + AS_EXPECTED.least_s, 1) if case.controls else SETTLED
     try:
         with interruptible():
             report()
             first = run_within(run_first(setup, steps, (), report, quiet))
-            result = _obstructed(case, first, len(steps)) or _judged(case, first)
+            result = _obstructed(case, first, len(steps))
+            if result is None:
+                result = _varied(case, case.variation, first) if case.variation else _judged(case, first)
     except OutOfTime:
         result = Result(verdict=Verdict.INCOMPLETE, reason=f'A run did not end within {RUN_S:g}s.')
     except KeyboardInterrupt:
         result = Result(verdict=Verdict.INCOMPLETE, reason='The replay was interrupted.', interrupted=True)
-    titles = tuple(step.title for step in case.steps[: plan.start + len(plan.steps)])
+    titles = tuple(step.title for step in case.steps[: max(len(steps), plan.start + len(plan.steps))])
     return replace(result, steps=titles, elapsed_s=clock.monotonic() - began_s)
 
 
@@ -67,19 +74,39 @@ def _obstructed(case: cases.Case, first: FirstRun, steps: int) -> Result | None:
     """The result of a replay that does not get as far as the finding."""
     obstacle = obstacle_of(first.start, first.steps, first.records)
     is_idle = obstacle is not None and obstacle.verdict is Verdict.NO_PROGRESS and steps > 0 and not case.controls
+    is_idle = is_idle and not any(record.flaws for record in first.records)  # all its writes may be refused
     if obstacle and (is_idle or obstacle.verdict is Verdict.DOES_NOT_RUN):
         return Result(verdict=obstacle.verdict, reason=obstacle.reason, runs=1)
-    if len(first.steps) < steps or (first.is_cut and case.controls):
+    if len(first.steps) < steps or (first.is_cut and (case.controls or case.variation)):
         causes = first.refusals or [problem.text for problem in [first.start, *first.records][-1].problems]
         return Result(verdict=Verdict.INCOMPLETE, reason=f'An earlier step failed: {causes[-1]}', runs=1)
     return None
+
+
+def _varied(case: cases.Case, variation: Variation, first: FirstRun) -> Result:
+    origin = run_within(origin_of(first))
+    trial, alarm, runs = make_variation(origin, variation)
+    result = Result(verdict=Verdict.PASSED, variations=(trial,), runs=runs, remarks=tuple(first.remarks))
+    if alarm:
+        # Whatever the variation shows now, this file is the one that repeats it.
+        finding = replace(finding_of([alarm], origin.names), id=case.id)
+        return replace(result, verdict=Verdict.FINDINGS, findings=(finding,))
+    if trial.outcome in {'unconfirmed', 'not compared', 'not tried'}:
+        return replace(result, verdict=Verdict.INCOMPLETE, reason=f'The variation was {trial.outcome}: {trial.detail}')
+    return result
+
+
+def _effects(case: cases.Case, record: Record) -> list[Effect]:
+    if case.version == 1:  # its controls have no flaws recorded, so each would seem due to the fault
+        record = replace(record, flaws=())
+    return compare(record, case.controls, case.names, case.plan.kind)
 
 
 def _records(case: cases.Case, first: FirstRun) -> Iterator[Record | None]:
     if not case.controls:
         yield [first.start, *first.records][-1]
         return
-    judge = partial(compare, controls=case.controls, names=case.names, kind=case.plan.kind)
+    judge = partial(_effects, case)
     whole = replace(first, steps=list(case.steps))
     for number in range(1, TRIES + 1):
         record = None
@@ -100,7 +127,10 @@ def _judged(case: cases.Case, first: FirstRun) -> Result:
         runs += 1
         if record is None:
             continue
-        effects = compare(record, case.controls, case.names, case.plan.kind)
+        if case.controls or case.version == 1 or not first.records:
+            effects = _effects(case, record)
+        else:
+            effects = effects_of(first.records, len(first.records) - 1, case.names)
         effects.sort(key=lambda effect: effect.id != case.id)
         if effects and effects[0].id == case.id:
             trial = replace(trial, outcome='alarm', finding=case.id)

@@ -8,6 +8,19 @@ from typing import Literal
 
 from kubeling.finder.options import FaultKind
 
+TrialOutcome = Literal[
+    'passed',
+    'alarm',
+    'unconfirmed',
+    'not reached',
+    'not tried',
+    'error',
+    'refused',
+    'declined',
+    'no effect',
+    'not compared',
+]
+
 
 class Severity(StrEnum):
     """The class of a finding's effect, worst first. A note does not fail a search."""
@@ -55,7 +68,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One planned fault, and what became of it."""
+    """One planned fault or variation, and what became of it."""
 
     kind: FaultKind | None
     """None for a run without a fault."""
@@ -63,14 +76,20 @@ class Trial:
     """The step of the scenario, such as `create site/web`."""
     fault: str
     """A phrase such as `a crash after create secrets/db-tls`."""
-    outcome: Literal['passed', 'alarm', 'unconfirmed', 'not reached', 'not tried', 'error']
-    """`unconfirmed`: a second run did not show the alarm. `not tried`: the search ended before."""
+    outcome: TrialOutcome
+    """`unconfirmed`: a second run did not show the alarm. `not tried`: the search ended before.
+
+    Only a variation can be `refused` by the cluster, be `declined` by the operator, have `no effect` on any child, or
+    be `not compared`.
+    """
     finding: str = ''
     """The id of an alarm's finding."""
     detail: str = ''
-    """The text of an error, or the effect of an unconfirmed alarm."""
+    """The text of an error, the effect of an unconfirmed alarm, or the reason for the outcome of a variation."""
     cpu_s: float = 0.0
     """The CPU time of the run, without that of the operator and of its monitor."""
+    field: str = ''
+    """The field that a variation changes, such as `site.spec.replicas`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,13 +112,15 @@ class Finding:
     """The operator's output around that write."""
     undisturbed: tuple[Entry, ...]
     faulted: tuple[Entry, ...]
+    aliases: tuple[str, ...] = ()
+    """The ids of the same effect on other samples. Accepting any of them accepts the finding."""
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
     """The state of a running search."""
 
-    phase: Literal['undisturbed runs', 'faults']
+    phase: Literal['undisturbed runs', 'variations', 'faults']
     done: int
     total: int
     findings: tuple[Finding, ...]
@@ -118,6 +139,8 @@ class Result:
     findings: tuple[Finding, ...] = ()
     """Worst first. There may be some with any verdict."""
     trials: tuple[Trial, ...] = ()
+    variations: tuple[Trial, ...] = ()
+    """The changes of fields and the further steps, which need no fault. Those that were not tried are included."""
     steps: tuple[str, ...] = ()
     remarks: tuple[str, ...] = ()
     """Sentences about what was left out or assumed, and whether the operator ran in real time."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import shutil
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -19,17 +20,19 @@ from kubeling.finder.judging.comparison import problems_of, unsteady
 from kubeling.finder.judging.findings import Alarm, finding_of, grouped
 from kubeling.finder.judging.names import Names, learn_names
 from kubeling.finder.judging.plan import plan_faults, plan_undisturbed
-from kubeling.finder.judging.records import Record, joined
+from kubeling.finder.judging.records import LASTING, Record, joined
+from kubeling.finder.judging.undisturbed import effects_of
 from kubeling.finder.judging.verdicts import Obstacle, last_output, obstacle_of, verdict_of
 from kubeling.finder.model import RunPlan, Setup, Step
 from kubeling.finder.options import Options
-from kubeling.finder.results import Finding, Progress, Result, Verdict
+from kubeling.finder.results import Finding, Progress, Result, Severity, Trial, Verdict
 from kubeling.finder.running.first_run import FirstRun, run_first
 from kubeling.finder.running.forks import run_again
 from kubeling.finder.running.limits import OutOfTime, interruptible, run_within
 from kubeling.finder.running.trials import make_trial, planned
 from kubeling.finder.running.workers import Failure, Workers, cores
 from kubeling.finder.tally import Tally
+from kubeling.finder.varying import Varying
 from kubeling.testing import UsageError, run
 from kubeling.text.counts import counted
 
@@ -71,6 +74,7 @@ class _Search:
         self._tally = Tally(Baseline((), (), Names()), ())
         self._faultless: list[Alarm] = []
         """The alarms of the undisturbed runs."""
+        self._varying: Varying | None = None
         self._runs = 0
 
     def run(self) -> None:
@@ -85,9 +89,15 @@ class _Search:
         first = self._first = self._first_run(*self._read())
         has_progress = any(record.writes for record in first.records)
         lacks_right = self._obstacle is not None and self._obstacle.verdict is Verdict.LACKS_RIGHT
+        names = learn_names([joined([first.start, *first.records])])
+        self._tally = Tally(Baseline(tuple(first.steps), (tuple(first.records),), names), ())
+        self._faultless = list(_faultless_alarms(first, self._tally.baseline, self._obstacle))
         if first.is_cut or lacks_right or not has_progress:
-            self._tally = Tally(Baseline(tuple(first.steps), (tuple(first.records),), Names()), ())
-            self._faultless = list(_faultless_alarms(first, self._tally.baseline, self._obstacle))
+            return
+        if first.samples and not options.undisturbed:
+            self._vary(first)
+        if not (options.faults or options.undisturbed):
+            self._remarks += _gaps(replace(self._tally.baseline, forbidden=first.start.forbidden))
             return
         baseline = self._baseline(first)
         self._remarks += _gaps(baseline)
@@ -102,17 +112,36 @@ class _Search:
                 self._tally.add(job, outcome)
                 self._report()
 
+    def _vary(self, first: FirstRun) -> None:
+        """Make the variations. They leave half of the remaining time to the faults."""
+        varying = self._varying = Varying(first, self._options.changes)
+        reserved_s = self._left_s() / 2 if self._options.faults and self._options.budget_s else 0
+
+        def report() -> None:
+            if self._on_progress:
+                total = len(varying.trials)
+                self._on_progress(Progress('variations', varying.done, total, self._findings(), self._elapsed_s()))
+
+        report()
+        with suppress(OutOfTime):  # they stay "not tried"
+            varying.run(self._workers, lambda: self._left_s() - reserved_s, report)
+
     def finish(self, *, interrupted: bool) -> Result:
         """Store the findings for their replays, and return the result."""
         first = self._first
         tally = self._tally
         findings = self._findings()
-        verdict, reason = self._obstacle or verdict_of(findings, tally.trials, interrupted=interrupted)
+        varying = self._varying
+        variations = (*varying.trials, *varying.omitted) if varying else ()
+        verdict, reason = self._obstacle or verdict_of(findings, tally.trials, variations, interrupted=interrupted)
         remarks = self._remarks
         if first:
             remarks = [*first.remarks, *first.refusals, *remarks]
-            for group in grouped([*self._faultless, *tally.alarms]):
-                remarks += cases.store(self._options.directory, first.setup, tally.baseline, group)
+            for group in self._groups():
+                baseline = tally.baseline
+                if varying and group[0].variation:
+                    baseline = replace(baseline, steps=varying.steps)
+                remarks += cases.store(self._options.directory, first.setup, baseline, group)
         untried = [trial for trial in tally.trials if trial.outcome == 'not tried']
         if untried and not interrupted:
             remarks.append(f'The time ran out before {counted(len(untried), "fault")} could be tried.')
@@ -120,11 +149,12 @@ class _Search:
             verdict=verdict,
             reason=reason,
             findings=findings,
-            trials=(*(alarm.trial for alarm in self._faultless), *tally.trials),
+            trials=_attributed((*(alarm.trial for alarm in self._faultless), *tally.trials), findings),
+            variations=_attributed(variations, findings),
             steps=tuple(step.title for step in first.steps) if first else (),
             remarks=tuple(dict.fromkeys(remarks)),
             interrupted=interrupted,
-            runs=self._runs + tally.runs,
+            runs=self._runs + tally.runs + (varying.runs if varying else 0),
             elapsed_s=self._elapsed_s(),
         )
 
@@ -139,6 +169,8 @@ class _Search:
                 'built-in kind is a sample if its folder is named samples, or if its file has "sample" in its name'
             )
         self._remarks += [*project.remarks, *scenario.remarks]
+        if scenario.steps:
+            self._remarks.append('Only the steps of the scenario were made. Without them, the samples are also varied.')
         pods = scenario.pods | {'*': {**scenario.pods.get('*', {}), **options.pods}}
         setup = Setup(
             command=tuple(options.command),
@@ -193,11 +225,16 @@ class _Search:
             raise OutOfTime
         names = learn_names([joined(records) for records in runs])
         start_keys = {write.key for write in first.start.writes} - {write.key for write in joined(first.records).writes}
-        return Baseline(tuple(first.steps), tuple(runs), names, first.start.forbidden, frozenset(start_keys))
+        return Baseline(
+            tuple(first.steps), tuple(runs), names, first.start.forbidden, frozenset(start_keys), first.start.flaws
+        )
+
+    def _groups(self) -> list[list[Alarm]]:
+        varied = self._varying.alarms if self._varying else ()
+        return grouped([*self._faultless, *varied, *self._tally.alarms], self._tally.baseline.names)
 
     def _findings(self) -> tuple[Finding, ...]:
-        groups = grouped([*self._faultless, *self._tally.alarms])
-        return tuple(finding_of(group, self._tally.baseline.names) for group in groups)
+        return tuple(finding_of(group, self._tally.baseline.names) for group in self._groups())
 
     def _report(self, step: str = '') -> None:
         if self._on_progress is None:
@@ -207,7 +244,9 @@ class _Search:
             done = len([trial for trial in trials if trial.outcome != 'not tried'])
             self._on_progress(Progress('faults', done, len(trials), self._findings(), self._elapsed_s()))
         else:
-            self._on_progress(Progress('undisturbed runs', self._runs, UNDISTURBED_RUNS, (), self._elapsed_s(), step))
+            self._on_progress(
+                Progress('undisturbed runs', self._runs, UNDISTURBED_RUNS, self._findings(), self._elapsed_s(), step)
+            )
 
     def _elapsed_s(self) -> float:
         return self._clock.monotonic() - self._began_s
@@ -220,22 +259,37 @@ class _Search:
         return math.inf if budget_s is None else budget_s - self._elapsed_s()
 
 
+def _attributed(trials: Sequence[Trial], findings: Sequence[Finding]) -> tuple[Trial, ...]:
+    """The trials, each with the id of the finding that its alarm has joined."""
+    ids = {alias: finding.id for finding in findings for alias in finding.aliases}
+    return tuple(replace(trial, finding=ids.get(trial.finding, trial.finding)) for trial in trials)
+
+
 def _faultless_alarms(first: FirstRun, baseline: Baseline, obstacle: Obstacle | None) -> Iterator[Alarm]:
     """An alarm for each problem of the undisturbed runs.
 
     An exit at the start is none, because some operators exit on purpose once they have their certificates.
     Neither is unfinished work that the obstacle explains.
     """
-    explained = {'held', 'unmet', 'unsettled'} if obstacle else set()
-    plans = [(RunPlan(0, ()), first.start)] if first.start.is_cut and not obstacle else []
-    plans += [(RunPlan(step, (step,)), record) for records in baseline.runs for step, record in enumerate(records)]
+    names = baseline.names
+    explained = {'held', 'unmet', 'unsettled', 'behind', 'unstartable'} if obstacle else set()
+    start = first.start if first.start.is_cut and not obstacle else replace(first.start, problems=())
+    judged = [(RunPlan(0, ()), start, problems_of(start, names))]
+    for records in baseline.runs:
+        judged += [(RunPlan(n, (n,)), record, effects_of(records, n, names)) for n, record in enumerate(records)]
     seen = set()
-    for plan, record in plans:
-        for problem in problems_of(record, baseline.names):
-            if problem.id not in seen and problem.kind not in explained:
-                seen.add(problem.id)
-                trial = replace(planned(plan, baseline.steps), outcome='alarm', finding=problem.id)
-                yield Alarm(plan, trial, record, (), (problem,))
+    for plan, record, found in judged:
+        effects = [effect for effect in found if effect.kind not in explained]
+        # A panic or a refused write explains the other unfinished work of its step.
+        cause = next((effect for effect in effects if effect.kind in {'exit', 'panic', 'refused'}), None)
+        consequences = [e for e in effects if cause and e is not cause and e.kind in LASTING]
+        seen |= {effect.id for effect in consequences}
+        for effect in effects:
+            identity = effect.text if effect.severity is Severity.NOTE else effect.id
+            if identity not in seen:
+                seen.add(identity)
+                trial = replace(planned(plan, baseline.steps), outcome='alarm', finding=effect.id)
+                yield Alarm(plan, trial, record, (), (effect, *consequences) if effect is cause else (effect,))
 
 
 def _gaps(baseline: Baseline) -> Iterator[str]:

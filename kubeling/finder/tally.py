@@ -55,7 +55,7 @@ class Tally:
         effects = compare(run, controls, self.baseline.names, plan.kind)
         trial = replace(self.trials[number], outcome='passed', finding='')
         self._alarms.pop(number, None)
-        if effects and effects[0].id in self._confirmed:
+        if effects and self.baseline.names.family(effects[0]) in self._confirmed:
             trial = replace(trial, outcome='alarm', finding=effects[0].id)
             self._alarms[number] = Alarm(plan, trial, run, controls, tuple(effects))
         elif is_alarming(effects):

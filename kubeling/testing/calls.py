@@ -55,6 +55,8 @@ class Call:
     """The HTTP status of the answer. It is 0 until the answer is complete."""
     message: str = field(default='', repr=False, compare=False)
     """The text of the error, if the request failed."""
+    warnings: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    """The warnings in the answer."""
 
     @property
     def user(self) -> str:

@@ -175,12 +175,13 @@ class Journal(Observer):
         if request.info.is_resource and not request.user.startswith(OWN_USERS):
             self.calls.append(call)
 
-    def note_answer(self, status: int, body: object) -> None:
+    def note_answer(self, status: int, body: object, warnings: list[str]) -> None:
         call = _CALL.get()
         if call is None:  # the request was not authenticated
             return
         _CALL.set(None)
         call.status = status
+        call.warnings = tuple(warnings)
         if status >= HTTPStatus.BAD_REQUEST and isinstance(body, bytes):
             call.message = body.decode(errors='replace')
             with suppress(ValueError, LookupError, TypeError):  # not every error is a Status

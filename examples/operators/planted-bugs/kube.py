@@ -22,6 +22,11 @@ class ApiError(Exception):
     """The API server refused a request."""
 
 
+def url(path: str) -> str:
+    group = 'apis/example.com' if path.startswith('databases') else 'api'
+    return f'/{group}/v1/namespaces/default/{path}'
+
+
 class Api:
     """A client for the first cluster in $KUBECONFIG. A path is `PLURAL` or `PLURAL/NAME`."""
 
@@ -64,10 +69,9 @@ class Api:
 
     async def _send(self, method: str, path: str, body: bytes) -> AsyncIterator[bytes]:
         """Make one HTTP request, and yield the parts of the response's body."""
-        group = 'apis/example.com' if path.startswith('databases') else 'api'
         media = 'merge-patch+json' if method == 'PATCH' else 'json'
         head = (
-            f'{method} /{group}/v1/namespaces/default/{path} HTTP/1.1\r\nHost: {self._server.netloc}\r\n'
+            f'{method} {url(path)} HTTP/1.1\r\nHost: {self._server.netloc}\r\n'
             f'Authorization: Bearer {self._token}\r\nUser-Agent: database-operator\r\nConnection: close\r\n'
             f'Content-Type: application/{media}\r\nContent-Length: {len(body)}\r\n\r\n'
         )

@@ -33,6 +33,10 @@ def child_deletion(sample: Obj, resource: str, namespace: str) -> Step:
     return Step(title, (Action('delete', resource, namespace, owner=name_of(sample)),))
 
 
+def pod_deletion(sample: Obj) -> Step:
+    return Step(f'delete a pod of {short(target_of(sample))}', (Action('delete-pod', owner=name_of(sample)),))
+
+
 def changes(sample: Obj, kind: type[int]) -> list[tuple[Step, Step]]:
     """Steps that change one number or one flag, each with the step that changes it back. The likeliest come first."""
     leaves = [(path, value) for path, value in _leaves(('spec',), sample.get('spec')) if type(value) is kind]

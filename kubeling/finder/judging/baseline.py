@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from kubeling.finder.judging.names import Names
-from kubeling.finder.judging.records import Key, Record, joined
+from kubeling.finder.judging.records import Effect, Key, Record, joined
 from kubeling.finder.model import RunPlan, Step
 from kubeling.finder.options import FaultKind
 
@@ -22,6 +22,8 @@ class Baseline:
     """The requests that RBAC refuses at each start, and that the operator does without."""
     start_keys: frozenset[Key] = frozenset()
     """The objects that the operator writes only at its start, such as its own certificate."""
+    start_flaws: tuple[Effect, ...] = ()
+    """The flaws of each start. They are reported once, and are not due to a restart."""
 
     @property
     def pause_s(self) -> float:
@@ -32,7 +34,12 @@ class Baseline:
     def controls(self, plan: RunPlan) -> list[Record]:
         """The parts of these runs that have the steps of a plan."""
         return [
-            replace(part, forbidden=part.forbidden + self.forbidden, masked=self.start_keys)
+            replace(
+                part,
+                forbidden=part.forbidden + self.forbidden,
+                flaws=part.flaws + self.start_flaws,
+                masked=self.start_keys,
+            )
             for part in self._parts(plan)
         ]
 
@@ -40,7 +47,9 @@ class Baseline:
         if plan.steps:
             return [joined([run[step] for step in plan.steps]) for run in self.runs if len(run) > plan.steps[-1]]
         ends = [run[plan.start - 1] for run in self.runs if len(run) >= plan.start]
-        return [Record(end.after, end.after, problems=end.problems, restless=end.restless) for end in ends]
+        return [
+            Record(end.after, end.after, problems=end.problems, restless=end.restless, flaws=end.flaws) for end in ends
+        ]
 
 
 def step_title(plan: RunPlan, steps: tuple[Step, ...]) -> str:

@@ -1,6 +1,6 @@
 """Compares a run with its controls, which are undisturbed runs of the same steps.
 
-Whatever differs among the controls is masked. So is a difference that the run had before it began.
+`masks` has the reason for each rule by which a difference is no finding.
 """
 
 from __future__ import annotations
@@ -8,9 +8,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
+from kubeling.finder.judging import health
+from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.names import Names
-from kubeling.finder.judging.records import Effect, Item, Key, Record, State
+from kubeling.finder.judging.records import UNDONE, Effect, Item, Key, Record, State
 from kubeling.finder.options import FaultKind
 from kubeling.finder.results import Severity
 from kubeling.text.counts import counted
@@ -19,8 +22,11 @@ DATA = frozenset({'persistentvolumeclaims', 'persistentvolumes', 'namespaces'})
 """The resources whose deletion loses data. That of a Secret does so only if its content does not come back."""
 WORK = frozenset({'pods', 'jobs.batch'})
 """The resources of which even a passing object does something twice."""
-_PROSE = re.compile(r'^status\b.*(message|reason|error|history|duration|elapsed|retries|attempts)', re.IGNORECASE)
-_ZERO = frozenset({'', '0', 'false'})
+_PROSE = re.compile(
+    r'^status\b.*(history|last_?error|error_?count|(message|reason|duration|elapsed|retries|attempts)\w*$)',
+    re.IGNORECASE,
+)
+ZERO = frozenset({'', '0', 'false'})
 _Values = frozenset[str]
 
 
@@ -28,8 +34,8 @@ class _View:
     """A record by the general names of its objects."""
 
     def __init__(self, record: Record, names: Names) -> None:
-        self.before = _grouped(record.before, names)
-        self.after = _grouped(record.after, names)
+        self.before = by_name(record.before, names)
+        self.after = by_name(record.after, names)
         self.restless = {(names.general(key), path) for key, path in record.restless}
         self.touched: dict[Key, None] = {}
         self.written: set[Key] = set()
@@ -56,20 +62,20 @@ class _View:
         return {path for item in self.after.get(key, ()) for path in item.fields}
 
     def values(self, key: Key, path: str) -> _Values:
-        return _values(self.after.get(key, ()), path)
+        return values_at(self.after.get(key, ()), path)
 
     def keeps(self, key: Key, path: str) -> bool:
-        return key in self.before and _values(self.before[key], path) == self.values(key, path)
+        return key in self.before and values_at(self.before[key], path) == self.values(key, path)
 
 
-def _grouped(state: State, names: Names) -> dict[Key, list[Item]]:
+def by_name(state: State, names: Names) -> dict[Key, list[Item]]:
     found: dict[Key, list[Item]] = {}
     for item in state.values():
         found.setdefault(names.general(item.key), []).append(item)
     return found
 
 
-def _values(items: Sequence[Item], path: str) -> _Values:
+def values_at(items: Sequence[Item], path: str) -> _Values:
     return frozenset(item.fields[path] for item in items if path in item.fields)
 
 
@@ -84,19 +90,21 @@ def compare(run: Record, controls: Sequence[Record], names: Names, kind: FaultKi
     if others and not run.is_cut:
         written = view.written.union(*(other.written for other in others))
         for key in sorted(others[0].touched | view.touched, key=lambda key: key not in written):
-            if key in controls[0].masked:
+            if key in controls[0].masked:  # Mask.START
                 continue
             effects += _existence(key, view, others)
             effects += _lifecycle(key, view, others, kind)
             effects += _content(key, view, others)
-    return sorted(effects, key=lambda effect: effect.severity.rank)
+            effects += _unobserved(key, view, others)
+    # After a fault, unfinished work mostly follows from a difference.
+    return sorted(effects, key=lambda effect: (effect.severity.rank, effect.kind in UNDONE))
 
 
 def problems_of(record: Record, names: Names) -> list[Effect]:
     """What is wrong with a run in itself, worst first."""
     found = {}
-    for problem in record.problems:
-        general = Effect(problem.severity, problem.kind, problem.text, names.general(problem.key), problem.mark)
+    for problem in (*record.problems, *record.flaws):
+        general = replace(problem, key=names.general(problem.key))
         found[general.id] = general
     return sorted(found.values(), key=lambda effect: effect.severity.rank)
 
@@ -135,17 +143,24 @@ def _existence(key: Key, run: _View, controls: Sequence[_View]) -> Iterator[Effe
 
 
 def _lifecycle(key: Key, run: _View, controls: Sequence[_View], kind: FaultKind | None) -> Iterator[Effect]:
-    severity = Severity.CHURN if key in run.written else Severity.NOTE
+    severity = Severity.CHURN if key in run.written else Severity.NOTE  # Mask.BUILT_IN
     most = max(control.created[key] for control in controls)
     if run.ended[key] > max(control.ended[key] for control in controls):
         text = f'{key} is deleted while it is still wanted'
         yield Effect(Severity.LOST_DATA if key.resource in DATA else severity, 'deleted', text, key)
     elif run.created[key] > most and run.count(key) <= max(control.count(key) for control in controls):
-        # An operator with a stale cache cannot know that a child is no longer wanted.
+        # Mask.PASSING: an operator with a stale cache cannot know that a child is no longer wanted.
         is_stale = kind in {FaultKind.PAST, FaultKind.LAG, FaultKind.MISSED_STATE} and not most
         is_harmless = not run.count(key) and key.resource not in WORK
         text = f'{key} is created {counted(run.created[key], "time")} instead of {most}'
         yield Effect(Severity.NOTE if is_stale or is_harmless else severity, 'recreated', text, key)
+
+
+def _unobserved(key: Key, run: _View, controls: Sequence[_View]) -> Iterator[Effect]:
+    """The effect that the operator has not confirmed an object's generation, as it has in all controls."""
+    usual = {item.observed for control in controls for item in control.after.get(key, ())}
+    if usual == {'current'} and any(item.observed != 'current' for item in run.after.get(key, ())):
+        yield health.behind(key)
 
 
 def _content(key: Key, run: _View, all_controls: Sequence[_View]) -> Iterator[Effect]:
@@ -154,18 +169,18 @@ def _content(key: Key, run: _View, all_controls: Sequence[_View]) -> Iterator[Ef
         return
     known = [control.paths(key) for control in controls]
     steady = set.intersection(*known)
-    varying = {_shape(path) for path in set.union(*known) - steady}
+    varying = {shape(path) for path in set.union(*known) - steady}
     for path in sorted(steady | run.paths(key), key=_telling_first):
-        if any((key, path) in view.restless for view in (run, *controls)):
+        if any((key, path) in view.restless for view in (run, *controls)):  # Mask.RESTLESS
             continue
-        if path not in steady and _shape(path) in varying:
+        if path not in steady and shape(path) in varying:  # Mask.RANDOM
             continue
         effect = _field(key, path, run, controls)
         if effect:
             yield effect
 
 
-def _shape(path: str) -> str:
+def shape(path: str) -> str:
     """A path without the keys of its lists and maps, which may be random."""
     return re.sub(r'\[.*?\]', '[]', path)
 
@@ -183,27 +198,41 @@ def _field(key: Key, path: str, run: _View, controls: Sequence[_View]) -> Effect
         return None
     kept = [control.keeps(key, path) for control in controls]
     if run.keeps(key, path) and any(kept):
-        # Neither side changed the field. It differed before this step, as a generated password does.
+        # Mask.EARLIER: neither side changed the field. It differed before this step, as a generated password does.
         return None
     wanted = controls[0].values(key, path)
     if key.resource == 'secrets' and path.startswith('data') and wanted and all(kept):
         return Effect(Severity.LOST_DATA, 'overwritten', f'{path} of {key} is replaced', key)
     if found and len(expected) > 1:
-        # The controls disagree among themselves, so the value is random. Only its absence could be wrong.
+        # Mask.RANDOM: the controls disagree among themselves. Only its absence could be wrong.
         return None
-    if not (found and wanted) and found | wanted <= _ZERO:
-        # One side lacks the field, and the other has its zero value. Go's clients read both alike.
+    if not (found and wanted) and found | wanted <= ZERO:
+        # Mask.ZERO: one side lacks the field, and the other has its zero value.
         return None
-    text = f'{path} of {key} is {_shown(found)} instead of {_shown(wanted)}'
-    # A correct operator may leave traces of a fault that it has overcome: a condition that the controls never needed,
-    # a message, a count of retries or an annotation. These are notes, which fail nothing.
-    is_passing_condition = 'conditions[' in path and not (wanted and path.endswith('.status'))
-    if is_passing_condition or _PROSE.search(path) or path.startswith('metadata.annotations'):
-        return Effect(Severity.NOTE, 'trace', text, key)
+    text = f'{path} of {key} is {shown(found)} instead of {shown(wanted)}'
+    mask = _trace_mask(path, found, wanted, is_superseded=bool(run.values(key, health.superseded_path(path))))
+    if mask:
+        return Effect(Severity.NOTE, 'trace', f'{text} (rule {mask.label})', key)
     # A word in a status, such as a phase, tells two bugs apart. A number would split one bug into many findings.
-    word = _shown(found) if path.startswith('status') and _shown(found).isalpha() else ''
+    word = shown(found) if path.startswith('status') and shown(found).isalpha() else ''
     return Effect(Severity.WRONG_STATE, 'wrong', text, key, f'{path}={word}')
 
 
-def _shown(values: _Values) -> str:
+def _trace_mask(path: str, found: _Values, wanted: _Values, *, is_superseded: bool) -> Mask | None:
+    """The rule by which a difference is only the trace of a fault that the operator has overcome."""
+    if path.startswith('metadata.annotations'):
+        return Mask.ANNOTATION
+    if not health.is_condition(path):
+        is_of_condition = path.startswith('status') and 'conditions[' in path
+        return Mask.PROSE if is_of_condition or _PROSE.search(path) else None
+    if found and wanted:
+        return None
+    if not found:
+        return Mask.HARMLESS_CONDITION if wanted == {'False'} else None
+    if is_superseded:
+        return Mask.PAST_ERROR
+    return None if any(health.is_bad(path, value) for value in found) else Mask.HARMLESS_CONDITION
+
+
+def shown(values: _Values) -> str:
     return ' and '.join(value or 'empty' for value in sorted(values)) or 'unset'

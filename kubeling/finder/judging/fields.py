@@ -1,4 +1,7 @@
-"""An object as flat fields, without what differs between any two runs: times, uids, addresses and versions."""
+"""An object as flat fields, without what differs between any two runs: times, uids, addresses and versions.
+
+This module applies the masks ASSIGNED and ORDER.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +18,11 @@ from kcore.meta.objects import Obj
 Fields = dict[str, str]
 """The values of an object's leaves, by their paths, such as `spec.ports[web].port`."""
 VALUE_CHARS_MAX = 100
+SUPERSEDED = '(superseded)'
+"""The field that is added to all but the last entry of a history of conditions."""
+_TIME = r'\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z| ?[+-]\d\d:?\d\d)?'
 _ACCIDENTS = re.compile(
-    r'(?P<time>\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z| ?[+-]\d\d:?\d\d)?)'
+    rf'(?P<time>{_TIME})'
     r'|(?P<uid>[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})'
     r'|(?P<address>\b127(?:\.\d{1,3}){3}\b)'
     r'|(?P<node>(?<![\w-])node-\d+\b)'
@@ -42,6 +48,12 @@ def flatten(obj: Obj | None) -> Fields:
     return fields
 
 
+def without_times(obj: Obj) -> str:
+    """The content of an object as a text that a heartbeat does not change."""
+    content = obj | {'metadata': {key: obj['metadata'].get(key) for key in _METADATA}}
+    return re.sub(_TIME, '', orjson.dumps(content, option=orjson.OPT_SORT_KEYS).decode())
+
+
 def digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:6]
 
@@ -54,7 +66,7 @@ def _collect(fields: Fields, path: str, value: Any) -> None:
     if isinstance(value, dict):
         for key, item in value.items():
             step = _step(key)
-            if step:
+            if step and not (isinstance(item, int | str) and str(item).isdigit() and _ASSIGNED.search(key)):
                 _collect(fields, path + step, item)
     elif isinstance(value, list):
         _collect_list(fields, path, value)
@@ -79,12 +91,14 @@ def _collect_list(fields: Fields, path: str, items: list[Any]) -> None:
         named = {str(index): item for index, item in enumerate(items)}
     for name, item in named.items():
         _collect(fields, f'{path}[{_masked(name)}]', item)
+        if len(named) < len(items) and item is not items[-1]:
+            fields[f'{path}[{_masked(name)}].{SUPERSEDED}'] = 'true'
 
 
 @sized_cache(4096)
 def _step(key: str) -> str:
     """The part of a path for a key; empty if the field is left out."""
-    if key.startswith(_IGNORED_KEYS) or _ASSIGNED.search(key):
+    if key.startswith(_IGNORED_KEYS):
         return ''
     return f'.{key}' if key.isidentifier() else f'[{_masked(key)}]'
 

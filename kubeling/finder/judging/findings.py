@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from kubeling.finder.judging.names import Names
 from kubeling.finder.judging.records import Effect, Event, Record
-from kubeling.finder.model import RunPlan
-from kubeling.finder.results import Entry, Finding, Severity, Trial
+from kubeling.finder.model import RunPlan, Variation, without_padding
+from kubeling.finder.results import Entry, Finding, Trial
 
 CAUSES_MAX = 6
 EFFECTS_MAX = 12
@@ -28,13 +28,14 @@ class Alarm:
     controls: tuple[Record, ...]
     """Empty if the run is wrong in itself, without a fault."""
     effects: tuple[Effect, ...]
+    variation: Variation | None = None
 
 
-def grouped(alarms: Iterable[Alarm]) -> list[list[Alarm]]:
-    """The alarms by their worst effect, worst first."""
+def grouped(alarms: Iterable[Alarm], names: Names) -> list[list[Alarm]]:
+    """The alarms by their worst effect, whichever sample has it, worst first."""
     groups: dict[str, list[Alarm]] = {}
     for alarm in alarms:
-        groups.setdefault(alarm.effects[0].id, []).append(alarm)
+        groups.setdefault(names.family(alarm.effects[0]), []).append(alarm)
     return sorted(groups.values(), key=lambda group: group[0].effects[0].severity.rank)
 
 
@@ -48,24 +49,30 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
     fault = next((index for index, event in enumerate(events) if event.actor == 'fault'), 0)
     done = [index for index in extra if index >= fault]
     sentence, place = _first_difference(alarm, done, [control[index] for index in lacking], names)
+    if not alarm.controls:  # the last write to the object shows what the operator did instead
+        writes = (index for index, e in enumerate(events) if e.request and names.general(e.key) == worst.key)
+        place = max(writes, default=None)
+    causes = _causes(events, place, alarm.controls) if alarm.controls else _faultless_causes(events, place)
     faulted = _timeline(events, extra)
     traces = [effect for effect in alarm.effects if effect.kind == 'trace']
-    further = list(dict.fromkeys(effect.text for effect in alarm.effects[1:] if effect not in traces[1:]))
+    others = [effect for effect in alarm.effects[1:] if effect not in traces[1:]]
+    others += [member.effects[0] for member in group if not (member.controls or member.variation)]
+    further = list(dict.fromkeys(effect.text for effect in others if effect.text != worst.text))
     if len(further) > EFFECTS_MAX:
         further[EFFECTS_MAX:] = [f'and {len(further) - EFFECTS_MAX} more']
-    is_exit = worst.severity is Severity.EXIT
-    around_s = None if place is None or is_exit else events[place].time_s
+    around_s = events[place].time_s if alarm.controls and place is not None else None
     return Finding(
         id=worst.id,
         severity=worst.severity,
         title=worst.text,
         effects=tuple(further),
-        trials=tuple(member.trial for member in group),
+        trials=tuple(replace(member.trial, finding=worst.id) for member in group),
         first_difference=sentence,
-        causes=tuple(faulted[index] for index in _causes(events, place, alarm.controls)),
-        log=_log(alarm.run.log if is_exit else _without_frames(alarm.run.log), around_s),
+        causes=tuple(faulted[index] for index in causes),
+        log=worst.log or _log(_without_frames(alarm.run.log), around_s),
         undisturbed=_timeline(control, lacking)[:TIMELINE_MAX],
         faulted=faulted[:TIMELINE_MAX],
+        aliases=tuple(sorted({member.effects[0].id for member in group} - {worst.id})),
     )
 
 
@@ -126,10 +133,23 @@ def _causes(events: Sequence[Event], place: int | None, controls: Sequence[Recor
     return sorted(set(found))
 
 
+def _faultless_causes(events: Sequence[Event], place: int | None) -> list[int]:
+    """The positions of the steps, of one write, and of the last write that failed."""
+    steps = [index for index, event in enumerate(events) if event.actor == 'scenario'][:CAUSES_MAX]
+    failed = [index for index, event in enumerate(events) if event.actor == 'operator' and not event.change]
+    return sorted([*steps, *failed[-1:], *([] if place is None else [place])])
+
+
 def _timeline(events: Sequence[Event], differing: Sequence[int]) -> tuple[Entry, ...]:
     zero_s = next((event.time_s for event in events if event.actor == 'scenario'), events[0].time_s if events else 0)
     return tuple(
-        Entry(round(event.time_s - zero_s, 3), event.actor, event.text, event.detail, index in differing)
+        Entry(
+            round(event.time_s - zero_s, 3),
+            event.actor,
+            without_padding(event.text),
+            without_padding(event.detail),
+            index in differing,
+        )
         for index, event in enumerate(events)
     )
 

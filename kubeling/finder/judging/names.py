@@ -6,12 +6,14 @@ import itertools
 import re
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from kubeling.finder.judging.records import Key, Record
+from kubeling.finder.judging.records import Effect, Key, Record
 
 RANDOM_CHARS_MIN = 4
 """A shorter part that differs is an ordinal."""
+_HASH = re.compile(r'(?<=[-.])(?:[0-9a-f]{6,}|[0-9bcdfghjklmnpqrstvwxz]{5,})\b')
+"""A part of a name that is hexadecimal, or that has no vowels, as Kubernetes' own hashes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +23,17 @@ class Names:
     patterns: tuple[Key, ...] = ()
     stable: frozenset[Key] = frozenset()
     """The names that several runs had."""
+    samples: tuple[Key, ...] = ()
+    """The objects that the steps create, those with the longest names first."""
+
+    def family(self, effect: Effect) -> str:
+        """What an effect has in common with the same effect on another sample of the same kind."""
+        name = effect.key.name
+        for sample in self.samples:
+            name, count = re.subn(rf'\b{re.escape(sample.name)}\b', f'<{sample.resource}>', name, count=1)
+            if count:
+                break
+        return replace(effect, key=effect.key._replace(name=without_hashes(name))).id
 
     def general(self, key: Key) -> Key:
         """The name that this object has in every run."""
@@ -40,7 +53,13 @@ def learn_names(runs: Sequence[Record]) -> Names:
             candidates = list(filter(None, (_common(key, other) for other in others - stable)))
             if candidates:
                 patterns.add(min(candidates, key=_vagueness))
-    return Names(tuple(sorted(patterns, key=_vagueness)), stable)
+    samples = {e.key for run in runs for e in run.events if e.actor == 'scenario' and e.change == 'create'}
+    longest_first = sorted(samples, key=lambda key: (-len(key.name), key))
+    return Names(tuple(sorted(patterns, key=_vagueness)), stable, tuple(longest_first))
+
+
+def without_hashes(name: str) -> str:
+    return _HASH.sub('*', name)
 
 
 def _vagueness(pattern: Key) -> tuple[int, Key]:

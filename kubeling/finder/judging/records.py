@@ -14,6 +14,10 @@ from kubeling.finder.results import Severity
 RETRY_S = 2.0
 """What the operator does this long after the last change is a retry, and no reaction."""
 Actor = Literal['operator', 'scenario', 'cluster', 'fault']
+LASTING = frozenset({'behind', 'unstartable'})
+"""The kinds of flaws that describe a state. The record of each later step has them again, until they are mended."""
+UNDONE = LASTING | {'refused'}
+"""The kinds of flaws that are unfinished work. A wrong sample causes them too."""
 
 
 class Key(NamedTuple):
@@ -41,6 +45,10 @@ class Item:
     """The uids of its owners."""
     held_by: tuple[str, ...] = ()
     """Its finalizers, if it is being deleted."""
+    observed: Literal['current', 'behind', ''] = ''
+    """How its `observedGeneration` compares with its generation. It is empty if it has none."""
+    is_unready: bool = False
+    """Whether it is a pod that is neither ready nor finished."""
 
 
 State = dict[str, Item]
@@ -78,6 +86,8 @@ class Effect:
     key: Key = NO_KEY
     mark: str = ''
     """What tells it from other effects of this kind on the same object."""
+    log: tuple[str, ...] = ()
+    """For a panic or an exit, the output that shows its cause."""
 
     def __str__(self) -> str:
         return f'{self.severity}: {self.text}'
@@ -112,6 +122,29 @@ class Record:
     """Whether the run was ended before it settled."""
     masked: frozenset[Key] = frozenset()
     """In a control, the objects that are not compared."""
+    flaws: tuple[Effect, ...] = ()
+    """Further problems, which do not hinder later steps: a caught panic, and work that is left undone."""
+    warnings: tuple[str, ...] = ()
+    """The warnings of the API server to the operator."""
+
+    @property
+    def unready(self) -> bool:
+        return any(item.is_unready for item in self.after.values())
+
+    @property
+    def loses_pods(self) -> bool:
+        before, after = ([i for i in state.values() if i.key.resource == 'pods'] for state in (self.before, self.after))
+        return len(after) < len(before)
+
+    @property
+    def keeps_failing(self) -> bool:
+        """Whether the operator still logged errors when nothing changed any more."""
+        rest_s = self._rest_s
+        return any(time_s > rest_s and 'error' in text.lower() for time_s, text in self.log)
+
+    @property
+    def _rest_s(self) -> float:
+        return max((e.time_s for e in self.events if e.change and not e.is_routine), default=0.0) + RETRY_S
 
     @property
     def writes(self) -> list[Event]:
@@ -121,8 +154,8 @@ class Record:
     @property
     def awaited(self) -> str:
         """The pod or Service that the operator still tried to reach when nothing changed any more."""
-        changed_s = max((event.time_s for event in self.events if event.change and not event.is_routine), default=0.0)
-        return next((address for time_s, address in self.dials if time_s > changed_s + RETRY_S), '')
+        rest_s = self._rest_s
+        return next((address for time_s, address in self.dials if time_s > rest_s), '')
 
     @property
     def has_reaction(self) -> bool:
@@ -138,6 +171,7 @@ def joined(records: Sequence[Record]) -> Record:
         before=records[0].before,
         events=tuple(event for record in records for event in record.events),
         problems=tuple(problem for record in records for problem in record.problems),
+        flaws=(*(f for record in records[:-1] for f in record.flaws if f.kind not in LASTING), *records[-1].flaws),
         log=tuple(line for record in records for line in record.log),
         dials=tuple(dial for record in records for dial in record.dials),
         forbidden=tuple(request for record in records for request in record.forbidden),

@@ -14,6 +14,8 @@ from kubeling.text.counts import counted
 INSISTS = 3
 """An operator that tries something this often needs it, unless it gives up after its start and does its work."""
 LINES_SHOWN = 12
+OUT_OF_TIME = 'the search ended before'
+"""The detail of a variation that was planned, and not made."""
 
 
 class Obstacle(NamedTuple):
@@ -60,8 +62,8 @@ def _needed_rights(start: Record, records: Sequence[Record]) -> list[str]:
         if resource.startswith('events'):
             continue
         # A framework may try an optional request several times at its start, as kopf does with the list of CRDs.
-        # Its last tries may fall into the first step.
-        later = records[1:] or records
+        # The last tries of a read may fall into the first step.
+        later = records[1:] if verb in {'get', 'list', 'watch'} and len(records) > 1 else records
         has_given_up = request in start.forbidden and not any(request in record.forbidden for record in later)
         is_work = verb not in {'get', 'list'} and any(request in record.forbidden for record in records)
         if not has_progress or ((is_work or count >= INSISTS) and not has_given_up):
@@ -97,9 +99,11 @@ def last_output(record: Record) -> str:
     return '\n  '.join([' Its last output:', *lines]) if lines else ' It printed nothing.'
 
 
-def verdict_of(findings: Sequence[Finding], trials: Sequence[Trial], *, interrupted: bool) -> tuple[Verdict, str]:
+def verdict_of(
+    findings: Sequence[Finding], trials: Sequence[Trial], variations: Sequence[Trial] = (), *, interrupted: bool
+) -> tuple[Verdict, str]:
     """The verdict on an operator that nothing held back, with its reason."""
-    errors = [trial for trial in trials if trial.outcome == 'error']
+    errors = [trial for trial in (*variations, *trials) if trial.outcome == 'error']
     if interrupted:
         return Verdict.INCOMPLETE, 'The search was interrupted.'
     if errors:
@@ -112,6 +116,11 @@ def verdict_of(findings: Sequence[Finding], trials: Sequence[Trial], *, interrup
         return Verdict.INCOMPLETE, 'One run lost data, but a second one did not. Search again with another --seed.'
     if outcomes['not tried'] > len(trials) / 2:
         return Verdict.INCOMPLETE, 'Most faults were not tried. Allow more time, or choose fewer kinds.'
+    made = [variation for variation in variations if variation.outcome != 'not tried']
+    if len(made) < len([variation for variation in variations if variation.detail == OUT_OF_TIME]):
+        return Verdict.INCOMPLETE, 'Most variations were not tried. Allow more time, or pass fewer --changes.'
+    if not trials and any(variation.outcome == 'passed' for variation in variations):
+        return Verdict.PASSED, ''
     if outcomes.keys() <= {'not reached', 'not tried'}:
         return Verdict.INCOMPLETE, 'No fault was reached.'
     return Verdict.PASSED, ''

@@ -1,4 +1,4 @@
-"""The report as JUnit XML: a case for the search, one for each finding, and one for each fault without a finding."""
+"""The report as JUnit XML: a case for the search, one for each finding, and one for each trial without a finding."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def render(report: Report) -> str:
         for finding in findings:
             case = add(suite, 'testcase', classname='findings', name=finding.id)
             add(case, tag, text.evidence(report, finding), message=report.heading(finding))
-    for trial in result.trials:
-        if trial.outcome == 'alarm':
+    for trial in (*result.variations, *result.trials):
+        if trial.outcome == 'alarm' or (trial.field and trial.outcome == 'not tried'):  # a schema may have thousands
             continue
         case = add(suite, 'testcase', classname=f'faults.{trial.kind or "none"}', name=described(trial))
         if trial.outcome != 'passed':

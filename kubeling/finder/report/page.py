@@ -8,9 +8,10 @@ from difflib import SequenceMatcher
 from itertools import zip_longest
 from xml.etree.ElementTree import Element, tostring
 
+from kubeling.finder.judging.masks import Mask
 from kubeling.finder.report.markup import add
 from kubeling.finder.report.summary import Report, described
-from kubeling.finder.results import Entry, Finding
+from kubeling.finder.results import Entry, Finding, Trial
 
 ENTRIES_MAX = 1_000
 """The most entries of one timeline on the page."""
@@ -68,7 +69,7 @@ def render(report: Report) -> str:
 def _add_finding(section: Element, report: Report, finding: Finding) -> None:
     add(section, 'h2', report.heading(finding))
     faults = [described(trial) for trial in finding.trials]
-    _add_list(section, 'Accepted because', [report.accepted.get(finding.id, '')])
+    _add_list(section, 'Accepted because', [report.accepted.get(report.accepted_as(finding), '')])
     _add_list(section, 'Fault', faults[:1])
     _add_list(section, 'Further effects', finding.effects)
     _add_list(section, 'First difference', [finding.first_difference])
@@ -125,10 +126,19 @@ def _add_entry(row: Element, entry: Entry | None) -> None:
 def _add_coverage(section: Element, report: Report) -> None:
     add(section, 'h2', 'What was tested')
     _add_list(section, 'Steps', report.result.steps)
+    if report.result.variations:
+        add(section, 'h3', 'Variations')
+        _add_trials(section, report.result.variations)
     add(section, 'h3', 'Faults')
     _add_table(section, report.coverage())
-    for outcome in sorted({trial.outcome for trial in report.result.trials}):
-        rows = [[trial.step, trial.fault, trial.finding or trial.detail] for trial in report.with_outcome(outcome)]
+    _add_trials(section, report.result.trials)
+    rules = [[mask.label, mask.value] for mask in Mask]
+    _add_table(_add_fold(section, 'The rules by which a difference is no finding'), [['rule', 'reason'], *rules])
+
+
+def _add_trials(section: Element, trials: Sequence[Trial]) -> None:
+    for outcome in sorted({trial.outcome for trial in trials}):
+        rows = [[t.step, t.fault, f'{t.finding} {t.detail}'.strip()] for t in trials if t.outcome == outcome]
         _add_table(_add_fold(section, f'{outcome.capitalize()}: {len(rows)}'), [['step', 'fault', 'result'], *rows])
 
 

@@ -26,8 +26,11 @@ class Display:
 
     def __call__(self, progress: Progress) -> None:
         for finding in progress.findings:
-            if finding.id not in self._announced:
-                self._announced.add(finding.id)
+            # A finding's id may change while further alarms join it, and when random names become known.
+            known_as = {finding.id, *finding.aliases, finding.title}
+            is_new = self._announced.isdisjoint(known_as)
+            self._announced |= known_as
+            if is_new:
                 self._write(printable(f'Found: [{finding.severity}] {finding.title}\n'))
         line = f'{progress.phase.capitalize()}: {progress.done} of {progress.total}'
         line += f', {counted(len(progress.findings), "finding")}, {human_duration(progress.elapsed_s)}'

@@ -15,6 +15,17 @@ from kubeling.finder.results import Finding, Result, Severity, Trial, Verdict
 from kubeling.text.counts import counted
 
 _USUAL_OUTCOMES = ('passed', 'alarm', 'not reached')
+_TELLING_FIRST = (
+    'alarm',
+    'error',
+    'unconfirmed',
+    'passed',
+    'no effect',
+    'declined',
+    'not compared',
+    'refused',
+    'not tried',
+)
 
 
 class ExitCode(IntEnum):
@@ -40,7 +51,7 @@ class Report:
     @property
     def failing(self) -> list[Finding]:
         """The findings that are neither notes nor accepted."""
-        return [f for f in self.result.findings if f.severity != Severity.NOTE and f.id not in self.accepted]
+        return [f for f in self.result.findings if f.severity != Severity.NOTE and not self.accepted_as(f)]
 
     @property
     def tolerated(self) -> list[Finding]:
@@ -76,11 +87,12 @@ class Report:
             return f'Failed: {counted(len(self.failing), "finding")}{besides}.'
         if self.obstacle:
             return f'Not tested: {self.obstacle}.'
-        accepted = [finding for finding in self.tolerated if finding.id in self.accepted]
+        accepted = [finding for finding in self.tolerated if self.accepted_as(finding)]
         counts = {
             'accepted finding': len(accepted),
             'note': len(self.tolerated) - len(accepted),
             'unconfirmed alarm': len(self.with_outcome('unconfirmed')),
+            'uncompared variation': len(self.with_outcome('not compared')),
         }
         reservations = [counted(count, noun) for noun, count in counts.items() if count]
         if reservations:
@@ -92,22 +104,44 @@ class Report:
         """Sentences about how much was run, and how much was not."""
         result = self.result
         sentences = [f'{counted(result.runs, "run")} in {human_duration(result.elapsed_s)}.']
+        faults = [trial for trial in result.trials if trial.kind or trial.outcome != 'alarm']
         for outcome in ('not reached', 'not tried'):
-            count = len(self.with_outcome(outcome))
+            count = len([trial for trial in faults if trial.outcome == outcome])
             if count:
-                sentences.append(f'Faults {outcome}: {count} of {len(result.trials)}.')
+                sentences.append(f'Faults {outcome}: {count} of {len(faults)}.')
+        if result.variations and not self.is_replay:
+            fields = self.fields()
+            count = len(fields.get('not tried', ()))
+            sentences.append(f'Fields tried: {sum(map(len, fields.values())) - count}; not tried: {count}.')
+            if not faults:
+                sentences.append('No fault was tried.')
         return ' '.join(sentences)
 
     @property
     def remarks(self) -> list[str]:
         remarks = list(self.result.remarks)
-        absent = sorted(self.accepted.keys() - {finding.id for finding in self.result.findings})
+        absent = sorted(self.accepted.keys() - {name for f in self.result.findings for name in (f.id, *f.aliases)})
         if absent and not (self.is_replay or self.obstacle):
             remarks.append(f'These accepted findings did not show: {", ".join(absent)}.')
         return remarks
 
+    def accepted_as(self, finding: Finding) -> str:
+        """The id by which a finding is accepted. It is empty if it is not."""
+        return next((name for name in (finding.id, *finding.aliases) if name in self.accepted), '')
+
+    def fields(self) -> dict[str, list[str]]:
+        """The fields of the samples, each under the most telling outcome of its changes."""
+        outcomes: dict[str, str] = {}
+        for trial in sorted(self.result.variations, key=lambda trial: _TELLING_FIRST.index(trial.outcome)):
+            if trial.field:
+                outcomes.setdefault(trial.field, trial.outcome)
+        found: dict[str, list[str]] = {}
+        for name, outcome in outcomes.items():
+            found.setdefault(outcome, []).append(name)
+        return found
+
     def with_outcome(self, *outcomes: str) -> list[Trial]:
-        return [trial for trial in self.result.trials if trial.outcome in outcomes]
+        return [trial for trial in (*self.result.variations, *self.result.trials) if trial.outcome in outcomes]
 
     def coverage(self) -> list[list[str]]:
         """A table, with its header, that counts the outcomes for each kind of fault."""
@@ -124,7 +158,7 @@ class Report:
         return rows
 
     def heading(self, finding: Finding) -> str:
-        label = f'{finding.severity}, accepted' if finding.id in self.accepted else finding.severity
+        label = f'{finding.severity}, accepted' if self.accepted_as(finding) else finding.severity
         return f'[{label}] {finding.title}'
 
     def replay_command(self, finding: Finding) -> str:

@@ -12,6 +12,8 @@ from kubeling.text.columns import aligned
 
 ITEMS_MAX = 4
 """The most items of a list that the text shows. The web page has all, and has whole lines."""
+FIELDS_MAX = 12
+WIDTH = 120
 LOG_LINES_MAX = 12
 LINE_CHARS_MAX = 300
 _INDENT = ' ' * 15
@@ -27,7 +29,8 @@ def _paragraphs(report: Report) -> Iterator[str]:
         yield f'{number}. {evidence(report, finding)}'
     if not report.is_replay:
         yield '\n'.join(f'{report.heading(finding)} ({finding.id})' for finding in report.tolerated)
-    if result.trials and not report.is_replay:
+        yield from _tried(report)
+    if any(trial.kind or trial.outcome != 'alarm' for trial in result.trials) and not report.is_replay:
         header, *rows = report.coverage()
         yield aligned([[name.upper() for name in header], *rows]).rstrip()
     for outcome, title in (('error', 'Runs that broke off'), ('unconfirmed', 'Alarms that a second run did not show')):
@@ -37,6 +40,26 @@ def _paragraphs(report: Report) -> Iterator[str]:
     yield '\n'.join(report.remarks)
     reason = '' if result.interrupted and result.verdict == Verdict.INCOMPLETE else result.reason
     yield f'{report.headline} {report.effort}\n{reason}'.rstrip()
+
+
+def _tried(report: Report) -> Iterator[str]:
+    """A paragraph on the steps, and one on the fields."""
+    steps = list(report.result.steps)
+    for trial in report.result.variations:
+        if not trial.field:
+            reason = '' if trial.outcome in {'alarm', 'error'} or not trial.detail else f' ({trial.detail})'
+            steps.append(_shortened(f'{trial.step}: {trial.outcome}{reason}'))
+    if steps:
+        yield '\n  '.join(['Steps:', *steps])
+    lines = []
+    for outcome, fields in report.fields().items():
+        more = f' and {len(fields) - FIELDS_MAX} more' if len(fields) > FIELDS_MAX else ''
+        line = f'  {outcome}:'.ljust(len(_INDENT)) + f' {", ".join(fields[:FIELDS_MAX])}{more}'
+        lines += textwrap.wrap(
+            line, WIDTH, subsequent_indent=f'{_INDENT} ', break_long_words=False, break_on_hyphens=False
+        )
+    if lines:
+        yield '\n'.join(['Fields:', *lines])
 
 
 def evidence(report: Report, finding: Finding) -> str:

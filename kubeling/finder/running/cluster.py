@@ -37,6 +37,20 @@ class FinderCluster(Cluster):
     async def serves(self, obj: Obj) -> bool:
         return (await self._catalog()).find_kind(obj['apiVersion'], obj['kind']) is not None
 
+    def stored(self, resource: str) -> list[Obj]:
+        """The objects of `pods` or `GROUP/PLURAL`, without a request. They must not be changed."""
+        return self._parts.stored(resource)
+
+    async def accepts(self, obj: Obj, namespace: str | None) -> bool:
+        """Whether a dry run of an object's creation succeeds."""
+        resource, _, scope = await self._locate(target_of(obj), namespace)
+        response = await self._tester.request('POST', resource.path(scope), params={'dryRun': 'All'}, body=obj)
+        await response.read()
+        return response.ok
+
+    async def delete_in_foreground(self, target: str, namespace: str | None) -> None:
+        await self._tester.delete(*await self._one(target, namespace), propagation='Foreground')
+
     def script_pods(self, setup: Setup, timing: Mapping[str, str]) -> None:
         """Give the new containers their scripts."""
         common = POD_DEFAULTS | setup.pods.get('*', {})

@@ -44,6 +44,10 @@ class FirstRun:
     """One before each step, and one after the last."""
     refusals: list[str] = field(default_factory=list)
     """The samples, or the step of a given scenario, that the cluster refused."""
+    samples: list[Obj] = field(default_factory=list)
+    """The samples that the first steps have created. It is empty if a scenario gave the steps."""
+    crds: list[Obj] = field(default_factory=list)
+    """The cluster's CRDs, including those that the operator has installed itself."""
 
     @property
     def is_cut(self) -> bool:
@@ -114,8 +118,11 @@ class _StepChooser:
         chosen: dict[str, Obj] = {}
         for sample in samples:
             record = await self._add(derived.creation(sample), first.refusals)
+            if record:
+                first.samples.append(sample)
             if record and record.writes and name_of(sample):
                 chosen.setdefault(sample['kind'], sample)
+        first.crds = self._operator.cluster.stored('apiextensions.k8s.io/customresourcedefinitions')
         for sample in chosen.values():
             await self._change(sample, int)
             await self._change(sample, bool)
@@ -123,11 +130,23 @@ class _StepChooser:
             await self._add(derived.deletion(sample), first.remarks)
             await self._add(derived.creation(sample, again=True), first.remarks)
         for sample in chosen.values():
-            record = await self._delete_child(sample)
-            if record and not (record.writes or record.problems):  # a fault that restored the child would be no bug
-                first.records.pop()
-                first.remarks.append(f'The operator restores nothing after "{first.steps.pop().title}".')
+            record = await self._add(derived.pod_deletion(sample), [])
+            if record and record.loses_pods and not record.problems:
+                self._drop_unrestored()
                 return
+            if record and not (record.writes or record.problems):  # the built-in controllers did all the work
+                del first.steps[-1], first.records[-1], first.checkpoints[-1]
+        for sample in chosen.values():
+            record = await self._delete_child(sample)
+            if record and not (record.writes or record.problems):
+                self._drop_unrestored()
+                return
+
+    def _drop_unrestored(self) -> None:
+        """Take back the last step, since a fault that restored what it has deleted would be no bug."""
+        first = self._first
+        first.records.pop()
+        first.remarks.append(f'The operator restores nothing after "{first.steps.pop().title}".')
 
     async def _add(self, step: Step, refusals: list[str]) -> Record | None:
         if self._operator.is_cut:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 
 from kubeling.finder.judging.comparison import may_heal
 from kubeling.finder.judging.names import Names
@@ -22,22 +22,28 @@ BETWEEN_STEPS = Quiet(5, 5)
 Judge = Callable[[Record], list[Effect]]
 
 
-async def run_again(first: FirstRun, number: int) -> tuple[Record, ...]:
-    """Run all steps once more, with one operator. Returns the records up to the first step that fails."""
-    checkpoint = first.checkpoints[0]
-    records = []
-    async with FinderCluster(
-        snapshot=checkpoint.snapshot, seed=first.setup.seed + number, allow_unmatched=['*']
-    ) as cluster:
-        await cluster.clock.advance(number * LATER_S)
+@asynccontextmanager
+async def forked(first: FirstRun, step: int, *, seed: int, later_s: float) -> AsyncIterator[OperatorRun]:
+    """Run a new operator during the block, in a fork of the cluster before a step."""
+    checkpoint = first.checkpoints[step]
+    cluster = FinderCluster(snapshot=checkpoint.snapshot, seed=first.setup.seed + seed, allow_unmatched=['*'])
+    async with cluster:
+        await cluster.clock.advance(later_s)
         async with run_operator(cluster, first.setup, checkpoint.state) as operator:
             operator.start_marks = first.start_marks
             await operator.settle(BRIEF)
-            with suppress(StepRefused):  # the step before has the cause among its problems
-                for step in first.steps:
-                    if operator.is_cut:
-                        break
-                    records.append(await operator.run_step(step))
+            yield operator
+
+
+async def run_again(first: FirstRun, number: int) -> tuple[Record, ...]:
+    """Run all steps once more, with one operator. Returns the records up to the first step that fails."""
+    records = []
+    async with forked(first, 0, seed=number, later_s=number * LATER_S) as operator:
+        with suppress(StepRefused):  # the step before has the cause among its problems
+            for step in first.steps:
+                if operator.is_cut:
+                    break
+                records.append(await operator.run_step(step))
     return tuple(records)
 
 

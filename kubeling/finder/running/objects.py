@@ -8,8 +8,18 @@ from typing import Literal
 
 from kapi.history.fields import summary
 from kapi.registry.metadata import GENERATED_BASE_CHARS_MAX, SUFFIX_LENGTH
-from kcore.meta.objects import Obj, annotations_of, deleting, finalizers_of, is_pod_ready, labels_of, status_of, uid_of
-from kubeling.finder.judging.fields import Fields, changed_paths, flatten
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    deleting,
+    finalizers_of,
+    is_pod_finished,
+    is_pod_ready,
+    labels_of,
+    status_of,
+    uid_of,
+)
+from kubeling.finder.judging.fields import Fields, changed_paths, flatten, without_times
 from kubeling.finder.judging.records import Actor, Event, Item, Key, State
 from kubeling.finder.model import short
 from kubeling.testing import Write
@@ -19,6 +29,8 @@ FOLLOWED = frozenset({'pods', 'persistentvolumeclaims', 'jobs.batch'})
 """The resources that count even if a built-in controller created the object."""
 RESTLESS_CHANGES = 8
 """Further changes of one field within a step no longer delay the step's end."""
+_MASKED = '(masked)'
+"""The path under which the changes of masked fields are counted."""
 _LEADER = 'control-plane.alpha.kubernetes.io/leader'
 
 
@@ -60,20 +72,24 @@ class Tracker:
         if is_edit and not paths and actor != 'operator':
             return None
         edited = tuple(paths) if is_edit else ()
-        self.changes.update((uid, path) for path in edited)
+        counted = edited
+        if before and after and not paths and without_times(before) != without_times(after):
+            counted = (_MASKED,)  # a new observedGeneration or address is real work, which must get its faults
+        self.changes.update((uid, path) for path in counted)
         verb = 'remove' if change == 'update' and after is None else change
         return Event(
             write.time.timestamp(),
             actor,
             f'{verb} {short(write.resource)}/{write.name}',
-            summary([{'path': path, 'old': old.get(path), 'new': new.get(path)} for path in edited]),
+            summary([{'path': path, 'old': old.get(path), 'new': new.get(path)} for path in edited])
+            or _author(write, actor),
             item.key,
             change,
             uid,
             self._request(write) if actor == 'operator' else None,
             edited,
             write.resource_version,
-            is_routine=is_edit and all(self.changes[uid, path] > RESTLESS_CHANGES for path in edited),
+            is_routine=is_edit and all(self.changes[uid, path] > RESTLESS_CHANGES for path in counted),
         )
 
     def _request(self, write: Write) -> tuple[str, str] | None:
@@ -82,6 +98,14 @@ class Tracker:
             return None
         self._requests.add(id(call))
         return call.verb, call.resource
+
+
+def _author(write: Write, actor: Actor) -> str:
+    """Which built-in controller made a write, if one did."""
+    controller = write.cause.controller if actor == 'cluster' else ''
+    if controller == 'gc':
+        return 'by the garbage collector'
+    return f'by the {controller} controller' if controller else ''
 
 
 def _key(write: Write, obj: Obj) -> Key:
@@ -119,4 +143,20 @@ def _updated(item: Item, obj: Obj, written: dict[str, str | None]) -> Item:
         fields=fields,
         owners=tuple(owner['uid'] for owner in obj['metadata'].get('ownerReferences') or ()),
         held_by=tuple(finalizers_of(obj)) if deleting(obj) else (),
+        observed=_observed(obj),
+        is_unready=item.key.resource == 'pods' and not (is_pod_ready(obj) or is_pod_finished(obj)),
     )
+
+
+def _observed(obj: Obj) -> Literal['current', 'behind', '']:
+    """Compare the generation with that in the status, or else with the newest in its conditions."""
+    status = obj.get('status')
+    if not isinstance(status, dict) or deleting(obj) or obj.get('kind') == 'Pod':
+        return ''
+    conditions = status.get('conditions')
+    parts = conditions if isinstance(conditions, list) and 'observedGeneration' not in status else [status]
+    stated = [str(part.get('observedGeneration')) for part in parts if isinstance(part, dict)]
+    newest = max((int(text) for text in stated if text.isdecimal()), default=0)
+    if not newest:
+        return ''
+    return 'behind' if newest < obj['metadata'].get('generation', 0) else 'current'

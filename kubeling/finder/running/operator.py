@@ -13,7 +13,8 @@ from kclient.errors import NotFound, ServerFailed
 from kcore.contracts.simulation import PREFIX
 from kcore.meta.objects import Obj, name_of, namespace_of
 from knode.runtime import scripts
-from kubeling.finder.judging.records import Effect, Record, State
+from kubeling.finder.judging.panics import exit_of
+from kubeling.finder.judging.records import UNDONE, Effect, Record, State
 from kubeling.finder.model import Setup, Step, target_of
 from kubeling.finder.results import Severity
 from kubeling.finder.running.actions import StepRefused, attempt, unmet
@@ -64,6 +65,8 @@ class OperatorRun:
         self._started_s = recorder.now_s
         self._restart_s = math.inf
         self._exits = 0
+        self._known_flaws: set[str] = set()
+        """The ids of the flaws that an earlier step has waited for in vain."""
         self._pod_s = _longest_s(*setup.pods.values())
 
     @property
@@ -124,15 +127,18 @@ class OperatorRun:
         """Run a step without a fault, and return its own record. Raises StepRefused."""
 
         async def is_sound() -> bool:
-            problems = (await self.record(step)).problems
-            return not any(problem.kind in {'held', 'unmet'} for problem in problems)
+            record = await self.record(step)
+            undone = {flaw.id for flaw in record.flaws if flaw.kind in UNDONE} - self._known_flaws
+            return not (undone or any(problem.kind in {'held', 'unmet'} for problem in record.problems))
 
         self.begin_anew()
         await self.perform(step)
         await self.settle(quiet)
         if not await is_sound():
             await self.settle(PATIENT, is_sound)
-        return await self.record(step)
+        record = await self.record(step)
+        self._known_flaws |= {flaw.id for flaw in record.flaws}
+        return record
 
     def begin_anew(self) -> None:
         self.recorder.begin_anew(self.process)
@@ -166,9 +172,16 @@ class OperatorRun:
         if self._restart_s == math.inf:
             self._exits += 1
             self._restart_s = recorder.now_s + BACKOFF_S * (self._exits - 1)
-            problem = Effect(Severity.EXIT, 'exit', f'the operator exits with code {self.process.returncode}')
+            code = await self.process.wait()  # its last output arrives before its end
+            problem = exit_of(code, recorder.output(self.process))
             if self._exits >= EXITS_MAX:
-                recorder.cut(replace(problem, text=f'{problem.text} again and again', mark='always'))
+                recorder.cut(
+                    replace(
+                        problem,
+                        text=problem.text.replace(f'code {code}', f'code {code} again and again', 1),
+                        mark='always',
+                    )
+                )
                 return
             recorder.problems.append(problem)
         if recorder.now_s >= self._restart_s:

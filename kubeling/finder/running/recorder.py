@@ -9,9 +9,11 @@ from collections.abc import Iterator
 from http import HTTPStatus
 
 from kcore.meta.objects import Obj, annotations_of, status_of
+from kubeling.finder.judging.panics import panic_in
 from kubeling.finder.judging.records import Actor, Effect, Event, Key, Record, State
-from kubeling.finder.model import short
+from kubeling.finder.model import short, without_padding
 from kubeling.finder.results import Severity
+from kubeling.finder.running import flaws
 from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.objects import Tracker, is_election
 from kubeling.testing import Call, Process, Write
@@ -126,9 +128,24 @@ class Recorder:
             restless,
             tuple((line.time.timestamp(), _shortened(line.text)) for line in lines),
             tuple(self._dials),
-            tuple(f'{call.verb} {call.resource}' for call in calls if _lacks_right(call)),
+            tuple(f'{call.verb} {call.resource}' for call in calls if flaws.lacks_right(call)),
             self.is_cut.is_set(),
+            flaws=tuple(self._flaws(calls, self.output(process))),
+            warnings=tuple(dict.fromkeys(warning for call in calls for warning in call.warnings)),
         )
+
+    def output(self, process: Process) -> list[str]:
+        """What the operator has printed in this step."""
+        return [line.text for line in process.log.since(self._first_line)]
+
+    def _flaws(self, calls: list[Call], output: list[str]) -> Iterator[Effect]:
+        panic = panic_in(output)
+        if panic and not any(problem.kind == 'exit' for problem in self.problems):  # an exit names its panic
+            yield panic
+        if not self.is_cut.is_set():
+            yield from flaws.refused_writes(calls, self._events, self.state)
+            yield from flaws.unstartable(self._cluster, self.state)
+            yield from flaws.unobserved(self.state)
 
     def begin_anew(self, process: Process) -> None:
         self.read()
@@ -206,7 +223,7 @@ class Recorder:
             text = f'{call.verb} {key} fails with {call.status}'
             if (text, call.message) not in seen:
                 seen.add((text, call.message))
-                yield Event(call.time.timestamp(), 'operator', text, call.message[:LOG_CHARS_MAX], revision=revision)
+                yield Event(call.time.timestamp(), 'operator', text, _shortened(call.message), revision=revision)
 
     def _is_in_cluster(self, address: str) -> bool:
         """Whether `HOST:PORT` means a pod or a Service, and not the Internet."""
@@ -220,15 +237,9 @@ class Recorder:
 
 def _shortened(line: str) -> str:
     """Both ends of a long line, because loggers put the error last. A stack trace in JSON is dropped."""
-    line = re.sub(r',"(?:stacktrace|errorVerbose)":"(?:[^"\\]|\\.)*"', '', line)
+    line = re.sub(r',"(?:stacktrace|errorVerbose)":"(?:[^"\\]|\\.)*"', '', without_padding(line))
     half = LOG_CHARS_MAX // 2
     return line if len(line) <= LOG_CHARS_MAX else f'{line[:half]}…{line[-half:]}'
-
-
-def _lacks_right(call: Call) -> bool:
-    """Whether RBAC refused a request. Admission answers with 403 too."""
-    words = (f'cannot {call.verb} resource', 'attempting to grant')
-    return call.status == HTTPStatus.FORBIDDEN and any(word in call.message for word in words)
 
 
 def _held(state: State) -> Iterator[Effect]:

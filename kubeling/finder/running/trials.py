@@ -32,7 +32,7 @@ class TrialJob:
     controls: tuple[Record, ...]
     """The known runs of the plan's control."""
     confirmed: frozenset[str]
-    """The ids of the effects that need no second run."""
+    """The families of the effects that need no second run."""
 
 
 @dataclass(slots=True)
@@ -45,7 +45,7 @@ class Outcome:
     controls: list[Record] = field(default_factory=list)
     """The new runs of the plan's control."""
     confirmed: frozenset[str] = frozenset()
-    """The ids of the effects that two runs have shown."""
+    """The families of the effects that two runs have shown."""
     runs: int = 0
 
 
@@ -61,6 +61,7 @@ class _TrialRuns:
     def __init__(self, first: FirstRun, baseline: Baseline, job: TrialJob) -> None:
         self._first = first
         self._baseline = baseline
+        self._family = baseline.names.family
         self._job = job
         self._outcome = Outcome(planned(job.plan, baseline.steps))
 
@@ -86,7 +87,7 @@ class _TrialRuns:
         """The effects that remain when the plan has also been run without its fault."""
         effects = self._judge(record)
         for known in range(len(self._job.controls), CONTROLS):
-            if not effects or (not is_alarming(effects) and effects[0].id in self._job.confirmed):
+            if not effects or (not is_alarming(effects) and self._family(effects[0]) in self._job.confirmed):
                 break
             is_long = may_heal(effects) and known == CONTROLS - 1  # time alone may have made the difference
             control = self._run(control_of(self._job.plan), PATIENT if is_long else SETTLED)
@@ -96,13 +97,13 @@ class _TrialRuns:
         return effects
 
     def _confirms(self, effects: list[Effect]) -> bool:
-        if effects[0].id in self._job.confirmed:
+        if self._family(effects[0]) in self._job.confirmed:
             return True
         for _ in range(CONFIRMATIONS if is_alarming(effects) else 1):
             again = self._run(self._job.plan, self._judge)
             repeated = {effect.id for effect in self._judge(again)} if again else set()
             if effects[0].id in repeated:
-                self._outcome.confirmed = frozenset(repeated & {effect.id for effect in effects})
+                self._outcome.confirmed = frozenset(self._family(e) for e in effects if e.id in repeated)
                 return True
         return False
 

@@ -15,6 +15,10 @@ spec:
           type: object
           required: [spec]
           properties:
+            metadata:
+              type: object
+              properties:
+                name: {type: string, maxLength: 63}  # the names of its children are longer, and must still be valid
             spec:
               type: object
               required: [connections]

@@ -23,7 +23,7 @@ from tests.support.finder import CRD, SITE, deployment, write_tree
 pytestmark = pytest.mark.timeout(300)
 EXAMPLE = ROOT / 'examples/operators/planted-bugs'
 OPERATOR = """
-import asyncio, socket, sys
+import asyncio, os, socket, sys
 sys.path.insert(0, {example!r})
 import kube
 kube.WATCHED = ('databases', 'pods')
@@ -61,7 +61,8 @@ def test_a_lost_answer_a_restart_and_slow_pods_each_show_their_own_bug(tmp_path:
         await asyncio.sleep(20)
         await api.patch('databases/shop/status', {'status': {'phase': (await api.get('pods/db'))['status']['phase']}})
     elif database.get('status'):
-        sys.exit(7)
+        print('it is there already')
+        os._exit(7)
     api.done = True
     """
     kinds = FaultKind.LOST_ANSWER, FaultKind.REST, FaultKind.POD_TIMING, FaultKind.LAG
@@ -71,6 +72,7 @@ def test_a_lost_answer_a_restart_and_slow_pods_each_show_their_own_bug(tmp_path:
         'status.phase of databases/shop is Pending instead of Succeeded': FaultKind.POD_TIMING,
         'the operator exits with code 7': FaultKind.REST,
     }
+    assert result.findings[0].log[-1] == 'it is there already'
     assert [trial.outcome for trial in result.trials if trial.kind is FaultKind.LAG] == ['passed', 'passed']
 
 
@@ -122,7 +124,7 @@ def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp
     owner = {'apiVersion': 'example.com/v1', 'kind': 'Database', 'name': 'shop', 'uid': database['metadata']['uid']}
     await api.create('configmaps', {'metadata': {'name': 'unwatched', 'ownerReferences': [owner]}})
     """
-    result = find(options(tmp_path, body, faults=tuple(FaultKind)), terminate)
+    result = find(replace(options(tmp_path, body, faults=tuple(FaultKind)), changes=0), terminate)
     assert result.steps == ('create database/shop', 'delete database/shop', 'create database/shop again')
     assert (result.verdict, result.interrupted) == (Verdict.INCOMPLETE, True)
     assert {trial.outcome for trial in result.trials} == {'passed', 'not tried'}
@@ -163,3 +165,14 @@ def test_of_kubebuilders_tree_the_default_overlay_and_the_samples_are_read(tmp_p
         2,
     )
     assert project.samples == (SITE,)
+
+
+def test_a_chart_is_rendered_by_helm_without_the_hooks_of_its_tests(tmp_path: Path, monkeypatch) -> None:
+    hook = deployment('check') | {'metadata': {'name': 'check', 'annotations': {'helm.sh/hook': 'test'}}}
+    helm = '#!/bin/sh\n[ "$1 $4" = "template --include-crds" ] && cat "$3"/templates/*'
+    templates = {f'chart/templates/{name_of(obj)}.yaml': obj for obj in (hook, deployment('sites'))}
+    write_tree(tmp_path, {'helm': helm, 'chart/Chart.yaml': '', **templates})
+    (tmp_path / 'helm').chmod(0o755)
+    monkeypatch.setenv('PATH', str(tmp_path), prepend=os.pathsep)
+    project = read_project(Options(command=['true'], manifests=[tmp_path / 'chart']))
+    assert project.installation.objects == (deployment('sites'),)

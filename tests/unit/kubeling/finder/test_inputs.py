@@ -41,7 +41,10 @@ def test_a_plain_folder_may_have_a_bundle_beside_its_parts_and_files_of_other_pu
         ({f'{name}/kustomization.yaml': 'resources: [../base]' for name in 'ab'}, 'several overlays'),
     ],
 )
-def test_manifests_that_leave_a_doubt_are_refused(tmp_path: Path, tree: dict[str, object], message: str) -> None:
+def test_manifests_that_leave_a_doubt_are_refused(
+    tmp_path: Path, tree: dict[str, object], message: str, monkeypatch
+) -> None:
+    monkeypatch.setenv('PATH', '')
     with pytest.raises(UsageError, match=message):
         project(tmp_path, tree)
 

@@ -10,51 +10,21 @@ from kcore.meta.objects import Obj
 from kubeling.finder import FaultKind, Severity, Trial, Verdict
 from kubeling.finder.judging.baseline import Baseline
 from kubeling.finder.judging.comparison import compare
-from kubeling.finder.judging.fields import flatten
-from kubeling.finder.judging.findings import finding_of, grouped
+from kubeling.finder.judging.findings import Alarm, finding_of, grouped
+from kubeling.finder.judging.health import behind
 from kubeling.finder.judging.names import Names, learn_names
+from kubeling.finder.judging.panics import panic_in
 from kubeling.finder.judging.plan import named_writes, plan_faults
-from kubeling.finder.judging.records import Event, Item, Key, Record
-from kubeling.finder.judging.verdicts import obstacle_of, verdict_of
+from kubeling.finder.judging.records import Event, Key, Record
+from kubeling.finder.judging.undisturbed import effects_of
+from kubeling.finder.judging.verdicts import OUT_OF_TIME, obstacle_of, verdict_of
 from kubeling.finder.model import RunPlan, Step
 from kubeling.finder.running.trials import Outcome
 from kubeling.finder.tally import Tally
+from tests.support.finder_records import EMPTY, effects, run, secret, site
 
-EMPTY = Record({}, {})
 STEP = Step('create', ())
 CLAIM = 'persistentvolumeclaims/data-0'
-
-
-def run(*writes: str | tuple[str, Obj], after: Record = EMPTY) -> Record:
-    """The record of an operator's writes. Each is `RESOURCE/NAME` with its content, or `-RESOURCE/NAME`."""
-    state = dict(after.after)
-    events = []
-    for number, write in enumerate(writes):
-        target, content = (write, {}) if isinstance(write, str) else write
-        resource, name = target.lstrip('-').split('/')
-        key = Key(resource, 'default', name)
-        known = next((uid for uid, item in state.items() if item.key == key), '')
-        event = Event(number, 'operator', '', key=key, change='update', uid=known)
-        if not known:
-            event = replace(event, change='create', uid=f'{len(after.events)}-{number}')
-        state[event.uid] = Item(key, 'operator', flatten({'metadata': {}, **content}))
-        if target.startswith('-'):
-            event = replace(event, change='delete')
-            del state[known]
-        events.append(replace(event, text=f'{event.change} {key}', request=(event.change, resource)))
-    return Record(after.after, state, tuple(events))
-
-
-def effects(faulted: Record, *controls: Record, kind: FaultKind = FaultKind.CRASH) -> list[str]:
-    return [f'{e.severity}: {e.text}' for e in compare(faulted, controls, learn_names(controls), kind)]
-
-
-def site(**status: object) -> tuple[str, Obj]:
-    return 'sites/web', {'status': status}
-
-
-def secret(password: str) -> tuple[str, Obj]:
-    return 'secrets/db', {'kind': 'Secret', 'data': {'password': password}}
 
 
 def test_differences_of_the_state_come_worst_first() -> None:
@@ -159,7 +129,7 @@ def test_alarms_share_a_finding_until_a_run_without_the_fault_shows_their_effect
     ids = frozenset(effect.id for effect in compare(faulted, [control], Names()))
     for job in jobs:
         tally.add(job, Outcome(tally.trials[job.number], faulted, confirmed=ids))
-    (finding,) = (finding_of(group, Names()) for group in grouped(tally.alarms))
+    (finding,) = (finding_of(group, Names()) for group in grouped(tally.alarms, Names()))
     assert finding.id == 'missing-services-549f16'  # files of accepted findings keep it
     assert (finding.severity, len(finding.trials)) == (Severity.STUCK, 2)
     assert finding.first_difference == 'Only the undisturbed run has: create services/c'
@@ -206,6 +176,60 @@ def test_a_search_that_tested_little_does_not_pass() -> None:
     untried = replace(passed, outcome='not tried')
     assert verdict_of((), [passed, untried], interrupted=False)[0] == Verdict.PASSED
     assert verdict_of((), [passed], interrupted=True)[0] == Verdict.INCOMPLETE
+    late = replace(untried, detail=OUT_OF_TIME)
+    assert verdict_of((), [passed], [passed, late, late], interrupted=False)[0] == Verdict.INCOMPLETE
     failed = replace(passed, outcome='error')
     for trials in ([], [replace(passed, outcome='not reached')], [passed, failed], [passed, untried, untried]):
         assert verdict_of((), trials, interrupted=False)[0] == Verdict.INCOMPLETE
+
+
+def test_one_effect_on_two_samples_is_one_finding_that_keeps_both_ids() -> None:
+    names = Names(samples=(Key('sites', 'default', 'shop'), Key('sites', 'default', 'web')))
+    alarms = []
+    for leaked in ('configmaps/web-6d4b8f7c9', 'configmaps/shop-57fd96bcc', 'configmaps/shop-settings'):
+        found = tuple(compare(run(leaked), [EMPTY], names))
+        alarms.append(Alarm(RunPlan(0, ()), Trial(None, '', '', 'alarm'), run(leaked), (EMPTY,), found))
+    both, other = (finding_of(group, names) for group in grouped(alarms, names))
+    assert [both.id, *both.aliases, other.id] == [alarm.effects[0].id for alarm in alarms]
+
+
+def test_a_leak_leads_before_a_condition_that_is_unset_instead_of_false() -> None:
+    control = run(site(conditions=[{'type': 'Progressing', 'status': 'False'}]))
+    assert effects(run(site(), 'services/a'), control)[0] == 'leak: services/a is left behind'
+
+
+def test_a_sample_may_wait_for_one_that_is_created_after_it() -> None:
+    created = replace(EMPTY, events=(Event(0, 'scenario', '', change='create', uid='a'),))
+    waiting = replace(created, flaws=(behind(Key('sites', 'default', 'web')),))
+    assert effects_of([waiting, created], 0, Names()) == []
+    assert effects_of([waiting, waiting], 0, Names()) == list(waiting.flaws)
+
+
+def test_warnings_and_children_that_outlive_their_sample_are_notes() -> None:
+    made = run(site(), 'secrets/copy')
+    made = replace(made, events=(replace(made.events[0], actor='scenario'), made.events[1]))
+    deleted = replace(run('-sites/web', after=made), warnings=('unknown field "a"',))
+    assert list(map(str, effects_of([made, deleted], 1, Names()))) == [
+        'note: the API server warns: unknown field "a"',
+        'note: secrets/copy outlives sites/web',
+    ]
+
+
+@pytest.mark.parametrize(
+    ('output', 'text'),
+    [
+        ('panic: nil map\n\ngoroutine 1:\nmain.f()\n\t/src/op/main.go:12 +0x1', 'at main.go:12: nil map'),
+        (
+            r'{"msg":"Observed a panic","panic":"nil map","stacktrace":"a/hook.go:1\nruntime/panic.go:2\nop/b.go:3"}',
+            'at b.go:3: nil map',
+        ),
+        ('  File "/src/op.py", line 7, in f\nKeyError: 1', 'at op.py:7: KeyError: 1'),
+        ('TypeError: no function\n    at f (/src/op.js:3:9)', 'at op.js:3: TypeError: no function'),
+        ('  File "/src/op.py", line 7, in f\nKeyError: 1\n\nDuring handling of the above exception', None),
+        ('  File "/src/op.py", line 7, in f\nApiException: (409)', None),
+        ('starting with recover-panic: true', None),
+    ],
+)
+def test_a_panic_is_told_from_an_error(output: str, text: str | None) -> None:
+    panic = panic_in(output.splitlines())
+    assert (panic and panic.text.removeprefix('the operator panics ')) == text

@@ -52,6 +52,7 @@ def parsed(report: Report) -> ElementTree.Element:
         ({'verdict': Verdict.STUCK_ON_APPLICATION}, True, 3, 'Not tested: the operator is stuck on its application.'),
         ({'trials': (ALARM, BROKEN)}, True, 3, 'Not tested: the search is incomplete.'),
         ({'findings': (), 'trials': (replace(ALARM, outcome='unconfirmed'),)}, False, 0, 'from 1 unconfirmed alarm.'),
+        ({'findings': (), 'variations': (replace(ALARM, outcome='not compared'),)}, False, 0, '1 uncompared variation'),
         ({'interrupted': True}, True, 130, 'Not tested: the search was interrupted.'),
     ],
 )
@@ -162,3 +163,19 @@ def test_a_fault_that_leads_only_to_a_note_is_not_counted_as_an_alarm():
         ['fault', 'passed', 'alarm', 'not reached', 'note'],
         ['crash', '0', '1', '0', '1'],
     ]
+
+
+def test_a_finding_is_accepted_by_the_id_that_it_has_for_any_sample():
+    report = Report(replace(RESULT, findings=(replace(FINDING, aliases=('other',)),)), accepted={'other': ''})
+    assert (report.exit_code, report.remarks) == (0, [])
+
+
+def test_the_verdict_says_which_fields_and_steps_were_tried():
+    size = Trial(None, 'set spec.size to 2', 'no fault', 'passed', field='site.spec.size')
+    untried = replace(size, outcome='not tried')
+    pod = Trial(None, 'delete a pod', 'no fault', 'not tried', detail='it has none')
+    variations = (untried, size, replace(untried, field='site.spec.tls'), pod)
+    shown = text.render(Report(Result(verdict=Verdict.PASSED, variations=variations)))
+    assert 'delete a pod: not tried (it has none)' in shown
+    assert re.search(r'passed: +site.spec.size\n +not tried: +site.spec.tls\n', shown), shown
+    assert shown.endswith('Fields tried: 1; not tried: 1. No fault was tried.')

@@ -1,0 +1,100 @@
+"""Compares the operator's children after a change of a sample with those of a sample that was created that way."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from kubeling.finder.judging.comparison import DATA, ZERO, by_name, shape, shown, values_at
+from kubeling.finder.judging.masks import Mask
+from kubeling.finder.judging.names import Names, without_hashes
+from kubeling.finder.judging.records import Effect, Item, Key, Record, State
+from kubeling.finder.model import MARKER
+from kubeling.finder.results import Severity
+
+_OF_THE_PAST = re.compile(r'^jobs\.|^replicasets\.|revisions\.')
+"""The resources that record what has happened."""
+_COUNTER = re.compile(r'(labels|annotations|selector)[.\[].*(revision|hash|checksum|restart)', re.IGNORECASE)
+
+
+class Children:
+    """The comparison of states, with what the reference runs have taught about randomness."""
+
+    def __init__(self, references: Sequence[Record], runs: Sequence[Record], names: Names) -> None:
+        self._names = names
+        self._references = [self._of(record.after) for record in references]
+        records = (*references, *runs)
+        # Mask.BUILT_IN and Mask.START: only what the operator wrote during a step is compared.
+        self._keys = dict.fromkeys(names.general(write.key) for record in records for write in record.writes)
+        self._restless = {(names.general(key), path) for record in records for key, path in record.restless}
+
+    def count(self, state: State) -> int:
+        return sum(len(items) for key, items in self._of(state).items() if key in self._keys)
+
+    def differences(self, state: State, controls: Sequence[State]) -> list[Effect | Mask]:
+        """An effect for each difference from all controls, or the rule that excuses it."""
+        ours = self._of(state)
+        theirs = [self._of(control) for control in controls]
+        found: list[Effect | Mask] = []
+        for key in self._keys:
+            items = ours.get(key, [])
+            expected = [control.get(key, []) for control in theirs]
+            if _OF_THE_PAST.search(key.resource):  # Mask.HISTORY
+                continue
+            if len(items) < min(map(len, expected)):
+                found.append(Effect(Severity.WRONG_STATE, 'stale', f'{key} is missing', key))
+            elif len(items) > max(map(len, expected)):
+                found.append(_surplus(key, theirs[0]))
+            elif items and all(expected):
+                found += self._content(key, items, expected)
+        return found
+
+    def _of(self, state: State) -> dict[Key, list[Item]]:
+        return by_name({uid: item for uid, item in state.items() if item.creator == 'operator'}, self._names)
+
+    def _content(self, key: Key, items: list[Item], expected: list[list[Item]]) -> Iterator[Effect | Mask]:
+        references = [reference[key] for reference in self._references if key in reference]
+        random_keys = _varying_shapes(expected) | _varying_shapes(references)
+        for path in sorted(_paths(items) | _paths(expected[0]), key=lambda path: (path.startswith('metadata'), path)):
+            found = values_at(items, path)
+            wanted = values_at(expected[0], path)
+            if path.startswith('status') or (key, path) in self._restless:  # Mask.HISTORY and Mask.RESTLESS
+                continue
+            if any(found == values_at(control, path) for control in expected):
+                continue
+            if found and wanted and (_varies(expected, path) or _varies(references, path)):  # Mask.RANDOM
+                continue
+            if not (found and wanted) and (found | wanted <= ZERO or shape(path) in random_keys):  # also Mask.ZERO
+                continue
+            text = f'{path} of {key} is {shown(found)} instead of {shown(wanted)}'
+            if key.resource in DATA - {'namespaces'} or 'volumeClaimTemplates' in path:
+                yield Mask.RETAINED
+            elif path.startswith('metadata.annotations') and MARKER not in path:
+                continue  # Mask.ANNOTATION
+            elif not _COUNTER.search(path):  # Mask.HISTORY
+                # The id has no path, because an operator that never updates a child shows that in every field.
+                yield Effect(Severity.WRONG_STATE, 'stale', text, key)
+
+
+def _surplus(key: Key, expected: dict[Key, list[Item]]) -> Effect | Mask:
+    if key.resource in DATA or key.resource == 'secrets':
+        return Mask.RETAINED
+    # Earlier revisions of a workload still name the ConfigMaps that have a hash of their content in their names.
+    stems = {without_hashes(other.name) for other in expected if other.resource == key.resource and other != key}
+    if key.resource == 'configmaps' and without_hashes(key.name) in stems:
+        return Mask.HISTORY
+    return Effect(Severity.LEAK, 'remains', f'{key} is left behind', key)
+
+
+def _paths(items: Sequence[Item]) -> set[str]:
+    return {path for item in items for path in item.fields}
+
+
+def _varies(runs: Sequence[Sequence[Item]], path: str) -> bool:
+    return len({values_at(items, path) for items in runs}) > 1
+
+
+def _varying_shapes(runs: Sequence[Sequence[Item]]) -> set[str]:
+    """The shapes of the paths that only some of these runs have, because a key in them is random."""
+    known = [_paths(items) for items in runs]
+    return {shape(path) for paths in known for path in paths if any(path not in others for others in known)}

@@ -1,0 +1,243 @@
+"""Judges the runs of one variation.
+
+For a field, A is the sample and B the changed sample. "A, then B" must give the children of "created as B", and
+"A, B, A" those of A. Every other variation must only end without a problem.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from kubeling.finder.judging import health
+from kubeling.finder.judging.children import Children
+from kubeling.finder.judging.comparison import ZERO, problems_of
+from kubeling.finder.judging.masks import Mask
+from kubeling.finder.judging.names import Names, learn_names
+from kubeling.finder.judging.records import UNDONE, Effect, Key, Record, State, joined
+from kubeling.finder.model import Variation, without_padding
+from kubeling.finder.results import Severity, TrialOutcome
+
+_ONLY_AT_CREATION = re.compile(r'bootstrap|initial(?!Delay)|restoreFrom', re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class Played:
+    """The records of a course, as far as it got."""
+
+    records: tuple[Record, ...] = ()
+    prelude: tuple[Record, ...] = ()
+    refusal: str = ''
+    """Why the cluster refused the step of the last record."""
+
+
+@dataclass(frozen=True, slots=True)
+class Judgement:
+    """What the runs of a variation have shown."""
+
+    outcome: TrialOutcome
+    detail: str = ''
+    effects: tuple[Effect, ...] = ()
+    run: Record | None = None
+    """The evidence for an alarm."""
+
+
+def judge(variation: Variation, references: Sequence[Record], fresh: Sequence[Played], played: Played) -> Judgement:
+    """Judge a variation by the runs so far.
+
+    references:  runs that created the unchanged samples.
+    fresh:       for a field, runs that created the changed sample.
+    played:      the run of the variation's own steps.
+    """
+    return _Judge(variation, references, fresh, played).judgement()
+
+
+class _Judge:
+    def __init__(
+        self, variation: Variation, references: Sequence[Record], fresh: Sequence[Played], played: Played
+    ) -> None:
+        self._variation = variation
+        self._references = references
+        self._reference = references[0]
+        self._played = played
+        self._fresh = [joined(run.records) for run in fresh]
+        self._fresh_refusal = fresh[0].refusal if fresh else ''
+        self._names = _joined_names(learn_names(references), learn_names(self._fresh))
+        self._children = Children(references, (*self._fresh, *played.records), self._names)
+        usual = (*references, *played.prelude)
+        self._usual = {self._names.family(effect) for run in usual for effect in problems_of(run, self._names)}
+
+    def judgement(self) -> Judgement:
+        played = self._played
+        for record in (*self._fresh[-1:], *played.records):
+            failures = [effect for effect in self._problems(record) if effect.kind not in {*UNDONE, 'unsettled'}]
+            if failures:
+                return self._alarm(failures, record)
+            if record.is_cut:
+                return Judgement('not compared', 'the objects never come to rest')
+        if self._variation.kind == 'field':
+            return self._of_field()
+        if played.refusal:
+            return Judgement('not tried', played.refusal)
+        if self._variation.kind == 'deletion':
+            return self._of_deletion(played.records[-1])
+        return self._of_name(played.records[-1]) if self._variation.kind == 'name' else self._of_pod()
+
+    def _problems(self, record: Record) -> list[Effect]:
+        """What is wrong with a run in itself, and is not wrong with the unchanged samples."""
+        found = [
+            replace(effect, key=effect.key._replace(name=without_padding(effect.key.name, '')))
+            for effect in problems_of(record, self._names)
+            if effect.severity is not Severity.NOTE
+        ]
+        if record.awaited:  # Mask.UNREADY
+            found = [effect for effect in found if effect.kind not in {'held', 'behind'}]
+        return [effect for effect in found if self._names.family(effect) not in self._usual]
+
+    def _alarm(self, effects: Sequence[Effect], record: Record) -> Judgement:
+        """An alarm whose headline begins with its cause."""
+        records = self._played.records
+        position = next((index for index, other in enumerate(records) if other is record), None)
+        cause = f'after "{self._variation.title}"'
+        if self._variation.kind == 'name':
+            lengths = (len(e.key.name) for e in record.events if e.actor == 'scenario' and e.change == 'create')
+            cause = next((f'with a name of {length} characters' for length in lengths), cause)
+        elif position is None:
+            cause = f'for a new object with "{self._variation.title}"'
+        elif position and self._variation.kind == 'field':
+            cause += ' is undone'
+        worst, *others = (replace(effect, text=without_padding(effect.text)) for effect in effects)
+        run = record if position is None else joined(records[: position + 1])
+        return Judgement('alarm', worst.text, (replace(worst, text=f'{cause}, {worst.text}'), *others), run)
+
+    def _of_name(self, record: Record) -> Judgement:
+        usual = {path for _, path, _ in health.complaints(self._reference.after) | health.complaints(record.before)}
+        if any(path not in usual for _, path, _ in health.complaints(record.after)):
+            return _excused(Mask.DECLINED)
+        effects = self._problems(record)
+        if not effects:
+            return Judgement('passed' if record.writes else 'no effect')
+        sample = next(event.key for event in record.events if event.actor == 'scenario' and event.change == 'create')
+        # The bug is that the name is accepted, whichever child fails first.
+        worst = Effect(Severity.WRONG_STATE, 'name', effects[0].text, Key(sample.resource))
+        return self._alarm([worst, *effects[1:]], record)
+
+    def _of_deletion(self, record: Record) -> Judgement:
+        if any(not earlier.writes for earlier in self._played.prelude):
+            return Judgement('not tried', 'it cannot be deleted, and the operator ignores other namespaces')
+        deleted = [event for event in record.events if event.actor == 'scenario' and event.change == 'delete']
+        staying = [event.key for event in deleted if event.uid in record.after]
+        if not staying:
+            return Judgement('passed')
+        if record.awaited:
+            return _excused(Mask.UNREADY)
+        return self._alarm([Effect(Severity.STUCK, 'held', f'{staying[0]} never goes away', staying[0])], record)
+
+    def _of_pod(self) -> Judgement:
+        records = self._played.records
+        whole = joined(records)
+        if whole.loses_pods:
+            return Judgement('not compared', 'nothing replaces the pod')
+        if len(records) < len(self._variation.course.steps) or whole.unready or whole.awaited:
+            return _excused(Mask.UNREADY)
+        effects = [*self._problems(records[-1]), *_lingering(whole.before, whole.after)]
+        return self._alarm(effects, records[-1]) if effects else Judgement('passed')
+
+    def _of_field(self) -> Judgement:
+        if self._fresh_refusal:
+            return Judgement('refused', self._fresh_refusal)
+        created = self._fresh[-1]
+        refused = [effect for effect in self._problems(created) if effect.kind == 'refused']
+        if refused and not self._variation.is_guess and not _complains(self._reference.after, created.after):
+            return self._alarm(refused, created)
+        played = self._played
+        accepted = played.records[:-1] if played.refusal else played.records
+        if not accepted:
+            return Judgement('refused', played.refusal) if played.refusal else Judgement('not tried')
+        there = self._of_change(accepted[0], created)
+        if there.effects or len(accepted) == 1:
+            return there
+        back = self._of_undoing(*accepted)
+        if back.effects or (there.outcome == 'passed' and back.outcome == 'not compared'):
+            return back
+        return Judgement('no effect') if there.outcome == 'passed' and not accepted[0].has_reaction else there
+
+    def _of_change(self, record: Record, created: Record) -> Judgement:
+        """Judge "A, then B"."""
+        field = self._variation.field
+        is_worse = health.bad_fields(record.after) - health.bad_fields(record.before) - health.bad_fields(created.after)
+        if _complains(record.before, record.after) or (is_worse and not record.unready):
+            return _excused(Mask.DECLINED)
+        if self._is_invalid(created):
+            return _excused(Mask.INVALID)
+        judgement = self._compared(record, [run.after for run in self._fresh])
+        if judgement.effects and (health.PAUSING.search(field) or _ONLY_AT_CREATION.search(field)):
+            return _excused(Mask.PAUSED)
+        return judgement
+
+    def _is_invalid(self, created: Record) -> bool:
+        """Whether the operator does not get through its work for a sample that was created with the change."""
+        reference = self._reference
+        if self._problems(created) or _complains(reference.after, created.after):
+            return True
+        if set(created.forbidden) - set(reference.forbidden) or (created.keeps_failing and not reference.keeps_failing):
+            return True
+        # A flag may switch a child off. A guessed value with that effect rather names something that does not exist.
+        count = self._children.count(created.after)
+        return count < self._children.count(reference.after) and (self._variation.is_guess or not count)
+
+    def _of_undoing(self, there: Record, back: Record) -> Judgement:
+        """Judge "A, B, A"."""
+        if health.complaints(back.after) - health.complaints(there.after) - health.complaints(there.before):
+            return _excused(Mask.DECLINED)
+        controls = [there.before, *(reference.after for reference in self._references)]
+        return self._compared(back, controls, _lingering(there.before, back.after))
+
+    def _compared(self, record: Record, controls: Sequence[State], further: Sequence[Effect] = ()) -> Judgement:
+        # A refused write comes first, because it explains the differences.
+        problems = self._problems(record)
+        refused = [effect for effect in problems if effect.kind == 'refused']
+        differences = self._children.differences(record.after, controls)
+        effects = [*refused, *(found for found in differences if isinstance(found, Effect)), *further]
+        effects += [effect for effect in problems if effect not in refused]
+        if not effects:
+            return next((_excused(found) for found in differences if isinstance(found, Mask)), Judgement('passed'))
+        if not refused and any(run.unready or run.awaited for run in (record, *self._fresh)):
+            return _excused(Mask.UNREADY)
+        if _requested(record.after) not in map(_requested, controls):
+            return _excused(Mask.DEFAULTED)
+        return self._alarm(effects, record)
+
+
+def _excused(mask: Mask) -> Judgement:
+    return Judgement('declined' if mask is Mask.DECLINED else 'not compared', str(mask))
+
+
+def _complains(before: State, after: State) -> bool:
+    return bool(health.complaints(after) - health.complaints(before))
+
+
+def _lingering(before: State, after: State) -> list[Effect]:
+    """The bad conditions that stay although all is as it was before."""
+    return [
+        Effect(Severity.WRONG_STATE, 'wrong', f'{path} of {key} stays {value}', key, f'{path}={value}')
+        for key, path, value in sorted(health.bad_fields(after) - health.bad_fields(before))
+    ]
+
+
+def _requested(state: State) -> set[tuple[Key, str, str]]:
+    """What the stored samples ask for."""
+    return {
+        (item.key, path, value)
+        for item in state.values()
+        for path, value in item.fields.items()
+        if item.creator == 'scenario' and path.startswith('spec') and value not in ZERO
+    }
+
+
+def _joined_names(of_references: Names, of_fresh: Names) -> Names:
+    patterns = (*of_references.patterns, *of_fresh.patterns)
+    # Forks of one run share the random names of the earlier samples, so those only seem stable.
+    stable = {key for key in of_fresh.stable if of_references.general(key) == key}
+    return replace(of_references, patterns=patterns, stable=of_references.stable | stable)

@@ -1,0 +1,69 @@
+"""The changes of fields that the finder takes from a sample and its schema."""
+
+from __future__ import annotations
+
+import copy
+
+import pytest
+
+from kcore.meta.objects import Obj
+from kcore.meta.patch.merge import merge_patch
+from kubeling.finder.inputs.changes import as_stored, changes_of
+from kubeling.finder.inputs.values import others
+from kubeling.finder.inputs.variations import plan_variations
+from kubeling.finder.model import Installation, Setup
+from tests.support.finder import SITE
+
+SETUP = Setup(command=(), installation=Installation((), 'default', None), namespace='default', pods={})
+
+
+def section(**properties: Obj) -> Obj:
+    return {'type': 'object', 'properties': properties}
+
+
+def test_the_fields_of_the_sample_and_the_absent_options_of_the_schema_are_changed() -> None:
+    policy = section(kind={'enum': ['Near', 'Far'], 'default': 'Near'}, size={'type': 'integer', 'minimum': 5})
+    schema = section(spec=section(policy=policy | {'required': ['size']}))
+    sample = SITE | {'spec': {'hosts': ['a', 'c']}}
+    original = copy.deepcopy(sample)
+    changes = changes_of(sample, schema)
+    assert changes[0].result['spec'] == {'hosts': ['a', 'c'], 'policy': {'size': 5, 'kind': 'Far'}}
+    assert {change.words for change in changes} == {
+        'set spec.policy.kind to "Far"',
+        'set spec.policy.size to 6',
+        'add an item to spec.hosts',
+        'remove the last item of spec.hosts',
+        'set spec.hosts.0 to "ab"',
+        'set spec.hosts.1 to "cb"',
+        'add the key kubeling to metadata.labels',
+        'add the key kubeling to metadata.annotations',
+    }
+    assert sample == original
+
+
+@pytest.mark.parametrize(
+    ('name', 'value', 'other'),
+    [('memory', '512Mi', '513Mi'), ('image', 'a.example/db:1.2', 'a.example/kubeling-db:1.2'), ('sync', 'yes', 'no')],
+)
+def test_a_changed_text_keeps_its_form(name: str, value: str, other: str) -> None:
+    assert others(name, value, {}) == [other]
+
+
+def test_the_changes_of_a_secret_do_not_show_its_values() -> None:
+    secret = as_stored({'kind': 'Secret', 'metadata': {}, 'stringData': {'password': 'sesame'}})
+    words = ', '.join(change.words for change in changes_of(secret, {}))
+    assert 'remove data.password' in words
+    assert 'sesam' not in words
+    assert secret['data']['password'][:3] not in words
+
+
+def test_undoing_a_change_keeps_the_operators_labels_and_a_change_beyond_the_limit_is_listed() -> None:
+    planned = plan_variations(SETUP, [SITE], [SITE], [], changes_max=2, has_pods=False)
+    stored = SITE | {'metadata': {'name': 'web', 'labels': {'own': 'a'}}}
+    there, back = (step.actions[0].body for step in planned.variations[-1].course.steps)
+    assert there == {'metadata': {'labels': {'kubeling': 'kubeling'}}}
+    assert merge_patch(merge_patch(stored, there), back) == stored
+    assert {trial.field: trial.detail for trial in planned.omitted if trial.field} == {
+        'site.spec.*': 'no schema names its other options',
+        'site.metadata.annotations': 'beyond --changes 2',
+    }

@@ -1,0 +1,164 @@
+"""Each rule that masks a difference hides a harmless case, and does not hide a bug that looks much like it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from kcore.meta.objects import Obj
+from kubeling.finder.judging.masks import Mask
+from kubeling.finder.judging.records import Key, Record
+from kubeling.finder.judging.variations import Played, judge
+from kubeling.finder.model import Course, Variation
+from scripts.lab.localcluster import ROOT
+from tests.support.finder_records import EMPTY, effects, run, secret, site
+
+Write = str | tuple[str, Obj]
+WEB = Key('sites', 'default', 'web')
+RED = run(site(color='red'))
+BLUE = run(site(color='blue'))
+STARTED = run(secret('first'))
+
+
+def conditions(*texts: str) -> tuple[str, Obj]:
+    return site(conditions=[dict(zip(('type', 'status'), text.split('='), strict=True)) for text in texts])
+
+
+def by_the_cluster(record: Record) -> Record:
+    return replace(record, events=tuple(replace(event, actor='cluster') for event in record.events))
+
+
+PARTS = run('pods/a', 'persistentvolumeclaims/a')
+OF_FAULTS: list[tuple[Mask, list[Record], Record, Record]] = [
+    # The rule, the controls, a harmless run, and a run with a bug.
+    (Mask.ASSIGNED, [run(site(url='127.1.0.1:80'))], run(site(url='127.1.0.2:80')), run(site(url='127.1.0.2:0'))),
+    (Mask.ASSIGNED, [run(site())], run(site(generation=2)), run(site(keyGeneration='pending'))),
+    (Mask.ORDER, [run(site(peers=['a', 'b']))], run(site(peers=['b', 'a'])), run(site(peers=['b', 'a', 'a']))),
+    (Mask.RANDOM, [RED, BLUE], run(site(color='green')), run(site())),
+    (
+        Mask.EARLIER,
+        [run(site(color='blue'), after=BLUE)],
+        run(site(color='red'), after=RED),
+        run(site(color='red'), after=BLUE),
+    ),
+    (Mask.ZERO, [run(site(failed=0, ready=1))], run(site(ready=1)), run(site(ready=0))),
+    (
+        Mask.RESTLESS,
+        [replace(run(site(beat=1, size=1)), restless=((WEB, 'status.beat'),))],
+        run(site(beat=2, size=1)),
+        run(site(beat=2, size=2)),
+    ),
+    (
+        Mask.START,
+        [replace(run(after=STARTED), masked=frozenset({STARTED.events[0].key}))],
+        run(secret('second'), after=STARTED),
+        run('secrets/db-second', after=STARTED),
+    ),
+    (
+        Mask.BUILT_IN,
+        [run(after=PARTS)],
+        by_the_cluster(run('-pods/a', 'pods/a', after=PARTS)),
+        by_the_cluster(run('-persistentvolumeclaims/a', 'persistentvolumeclaims/a', after=PARTS)),
+    ),
+    (Mask.PASSING, [EMPTY], run('secrets/a', '-secrets/a'), run('jobs.batch/a', '-jobs.batch/a')),
+    (Mask.PROSE, [run(site())], run(site(lastError='timeout')), run(site(error='timeout'))),
+    (
+        Mask.PROSE,
+        [run(conditions('ReconcileError=False'))],
+        run(site(conditions=[{'type': 'ReconcileError', 'status': 'False', 'reason': 'Recovered'}])),
+        run(conditions('ReconcileError=True')),
+    ),
+    (
+        Mask.ANNOTATION,
+        [run('deployments/a')],
+        run(('deployments/a', {'metadata': {'annotations': {'a': 'b'}}})),
+        run(('deployments/a', {'spec': {'template': {'metadata': {'annotations': {'a': 'b'}}}}})),
+    ),
+    (Mask.HARMLESS_CONDITION, [run(site())], run(conditions('Degraded=False')), run(conditions('Degraded=True'))),
+    (Mask.HARMLESS_CONDITION, [run(site())], run(conditions('Synced=True')), run(conditions('Synced=False'))),
+    (
+        Mask.PAST_ERROR,
+        [run(conditions('Ready=True'))],
+        run(conditions('Ready=True', 'Error=True', 'Ready=True')),
+        run(conditions('Error=True', 'Ready=True', 'Error=True')),
+    ),
+]
+
+
+@pytest.mark.parametrize(('mask', 'controls', 'harmless', 'buggy'), OF_FAULTS, ids=[c[0].label for c in OF_FAULTS])
+def test_after_a_fault(mask: Mask, controls: list[Record], harmless: Record, buggy: Record) -> None:
+    assert [text for text in effects(harmless, *controls) if not text.startswith('note')] == [], mask
+    assert [text for text in effects(buggy, *controls) if not text.startswith('note')] != [], mask
+
+
+def size(value: int) -> tuple[str, Obj]:
+    return 'deployments/web', {'spec': {'replicas': value}}
+
+
+A = run(site(), size(1), 'services/web')
+B = run(site(), size(2), 'services/web')
+
+
+def outcome(*writes: Write, back: tuple[Write, ...] = (), fresh: Record = B, field: str = '', unready: str = '') -> str:
+    """The outcome of a change from A to B, at which the operator makes `writes`, and `back` when it is undone."""
+    there = run(*writes, after=A)
+    records = [there, run(*back, after=there)] if back else [there]
+    pods = {uid: replace(item, is_unready=True) for uid, item in there.after.items() if str(item.key) == unready}
+    records[0] = replace(there, after=there.after | pods)
+    variation = Variation('field', 'a change', Course(0, ()), field=field, is_guess=True)
+    judgement = judge(variation, [A, A], [Played((fresh,))], Played(tuple(records)))
+    return judgement.detail.partition(':')[0] if judgement.outcome == 'not compared' else judgement.outcome
+
+
+OF_CHANGES = [
+    # The rule, a harmless change, and a change that shows a bug.
+    (Mask.DECLINED, lambda: outcome(site(message='size is immutable')), lambda: outcome(site(message='all is well'))),
+    (
+        Mask.DECLINED,
+        lambda: outcome(conditions('Degraded=True'), back=(site(),)),
+        lambda: outcome(conditions('Degraded=True'), back=(size(1),)),
+    ),
+    (
+        Mask.INVALID,
+        lambda: outcome(size(2), back=(size(1),), fresh=run(site(), size(2))),
+        lambda: outcome(size(2), back=(size(2),), fresh=run(site(), size(2))),
+    ),
+    (
+        Mask.DEFAULTED,
+        lambda: outcome(('sites/web', {'spec': {'most': 1}})),
+        lambda: outcome(('sites/web', {'spec': {'debug': False}})),
+    ),
+    (
+        Mask.PAUSED,
+        lambda: outcome(field='spec.paused'),
+        lambda: outcome(size(0), back=(site(),), field='spec.paused'),
+    ),
+    (
+        Mask.UNREADY,
+        lambda: outcome('pods/a', unready='pods/a'),
+        lambda: outcome('pods/a', size(2), back=('-pods/a',), unready='pods/a'),
+    ),
+    (
+        Mask.HISTORY,
+        lambda: outcome(size(2), 'controllerrevisions.apps/web-2'),
+        lambda: outcome(size(2), 'cronjobs.batch/web'),
+    ),
+    (
+        Mask.RETAINED,
+        lambda: outcome(size(2), secret('old')),
+        lambda: outcome(size(2), secret('old'), fresh=run(site(), size(2), 'services/web', secret('new'))),
+    ),
+]
+
+
+@pytest.mark.parametrize(('mask', 'harmless', 'buggy'), OF_CHANGES, ids=[case[0].label for case in OF_CHANGES])
+def test_after_a_change(mask: Mask, harmless, buggy) -> None:
+    assert harmless() == ('passed' if mask is Mask.HISTORY else mask.label)
+    assert buggy() == 'alarm'
+
+
+def test_every_rule_is_tested_and_is_in_the_manual() -> None:
+    assert {case[0] for case in (*OF_FAULTS, *OF_CHANGES)} == set(Mask)
+    page = (ROOT / 'docs/finding-bugs.md').read_text()
+    assert [mask for mask in Mask if f'| `{mask.label}` | {mask.value} |' not in page] == []
