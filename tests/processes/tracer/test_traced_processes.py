@@ -23,6 +23,7 @@ from kcore.tracing.syscalls import NUMBERS
 from knode.node.linux import host
 from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.loader import launcher
+from knode.runtime.tracer.processes.machine import NETLINK_AUDIT
 from knode.runtime.tracer.settings import Mount, Settings
 from tests.support.tracer.running import Fork, shell, start, traced
 
@@ -55,17 +56,28 @@ def test_a_dynamic_program_gets_the_loader_of_the_image(tmp_path, layer):
 
 
 def test_the_kernels_copies_of_the_auxiliary_vector_describe_the_program(tmp_path):
-    """Rust's coreutils choose their command by the AT_EXECFN (31) of these copies."""
+    """Rust's coreutils choose their command by the AT_EXECFN of these copies."""
     script = """if True:
         import ctypes, struct
+        AT_EXECFN = 31
         copies = [open('/proc/self/auxv', 'rb').read()]
         buffer = ctypes.create_string_buffer(1024)
         if ctypes.CDLL(None).prctl(0x41555856, buffer, 1024, 0, 0) > 0:  # PR_GET_AUXV, since Linux 6.4
             copies.append(buffer.raw)
-        print(*{ctypes.string_at(dict(struct.iter_unpack('2Q', copy))[31]).decode() for copy in copies})
+        print(*{ctypes.string_at(dict(struct.iter_unpack('2Q', copy))[AT_EXECFN]).decode() for copy in copies})
     """
     out = traced(tmp_path, [], lambda: subprocess.check_output([sys.executable, '-Sc', script], text=True))
     assert out.split() == [sys.executable]
+
+
+def test_a_set_id_program_is_told_to_distrust_its_environment(inside):
+    at_secure = 23
+    script = """
+        cp /bin/busybox /tmp/od; chown 9 /tmp/od; chmod 4755 /tmp/od
+        for od in /bin/od /tmp/od; do $od -v -An -tu8 /proc/self/auxv; done
+    """
+    entries = [line.split() for line in inside(lambda: shell(script), owners=True).splitlines()]
+    assert [value for key, value in entries if int(key) == at_secure] == ['0', '1']
 
 
 def test_a_script_may_be_the_interpreter_of_a_script_with_many_arguments(inside):
@@ -152,7 +164,7 @@ def test_a_process_that_clears_its_dumpable_flag_keeps_its_files(inside):
 
 
 def test_root_finds_no_audit_log_that_would_refuse_the_records_of_sshd(inside):
-    assert inside(lambda: error_of(socket.socket, socket.AF_NETLINK, socket.SOCK_RAW, 9)) == 'EPROTONOSUPPORT'
+    assert inside(lambda: error_of(socket.socket, socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_AUDIT)) == 'EPROTONOSUPPORT'
 
 
 def test_calls_that_would_pass_the_tracer_are_missing(inside):

@@ -74,9 +74,13 @@ def _move(t: PodThread, fd: int) -> Steps:
     offset = yield from _call('lseek', fd, 0, os.SEEK_CUR)
     t.used = 0  # the path of the previous descriptor is no longer needed
     new = yield from _call('openat', AT_FDCWD, t.put(copy.path + b'\0'), flags & ~os.O_NOFOLLOW)
-    yield from _call('lseek', new, offset, os.SEEK_SET)
-    yield from _call('dup3', new, fd, os.O_CLOEXEC if closes_at_exec else 0)
-    return (yield from _call('close', new))
+    result = yield Injected('lseek', new, offset, os.SEEK_SET)
+    if result >= 0:
+        result = yield Injected('dup3', new, fd, os.O_CLOEXEC if closes_at_exec else 0)
+    yield Injected('close', new)
+    if result < 0:
+        raise failure(-result)
+    return 0
 
 
 def _call(name: str, *arguments: int) -> Steps:

@@ -136,8 +136,11 @@ def _of_node(t: PodThread, result: _Stat, node: Node, address: int) -> int:
 def _of_descriptor(t: PodThread, result: _Stat, fd: int, address: int) -> Answer:
     link = b'/proc/%d/fd/%d' % (t.tid, fd)
     try:
-        key = result.fill(link, 0)
         host = os.readlink(link)
+        latest = t.last_opened  # most programs ask right after they have opened a file
+        if latest and latest.host == host and latest.kind and not latest.tree.shows_machine:
+            return _of_node(t, result, latest, address)
+        key = result.fill(link, 0)
     except OSError:
         return PROCEED  # the kernel names the fault
     overlays = t.view.overlays

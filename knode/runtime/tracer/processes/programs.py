@@ -38,6 +38,7 @@ _AT_UID = 11
 _AT_EUID = 12
 _AT_GID = 13
 _AT_EGID = 14
+_AT_SECURE = 23
 _AT_EXECFN = 31
 
 
@@ -124,6 +125,7 @@ def executed(t: PodThread) -> None:
         _AT_EUID: uids.effective,
         _AT_GID: gids.real,
         _AT_EGID: gids.effective,
+        _AT_SECURE: int(t.user.is_secure),
         _AT_EXECFN: _write_table(t, launch, stack),
     }
     vector = AuxiliaryVector(t, stack)  # the kernel has described the launcher and the real user
