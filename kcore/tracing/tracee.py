@@ -29,6 +29,8 @@ _PTRACE_POKEDATA = 5
 _PTRACE_DETACH = 17
 _PTRACE_SYSCALL = 24
 _PTRACE_GETEVENTMSG = 0x4201
+_PTRACE_GETSIGINFO = 0x4202
+_PTRACE_SETSIGINFO = 0x4203
 _PTRACE_SEIZE = 0x4206
 _PTRACE_INTERRUPT = 0x4207
 _PTRACE_LISTEN = 0x4208
@@ -46,6 +48,8 @@ _SIGSET_BYTES = 8
 _ALL_SIGNALS = b'\xff' * _SIGSET_BYTES
 _Word = ctypes.c_ulong * 1
 _message = _Word()
+_SIGINFO_BYTES = 128
+_signal_info = ctypes.create_string_buffer(_SIGINFO_BYTES)
 
 
 class Tracee(Registers):
@@ -88,6 +92,15 @@ class Tracee(Registers):
         if ptrace(_PTRACE_GETEVENTMSG, self.tid, None, _message):
             raise ProcessLookupError(errno.ESRCH, 'the thread has ended')
         return int(_message[0])
+
+    def signal_info(self) -> bytearray:
+        """The siginfo_t of the signal at which it has stopped."""
+        if ptrace(_PTRACE_GETSIGINFO, self.tid, None, _signal_info):
+            raise ProcessLookupError(errno.ESRCH, 'the thread has ended')
+        return bytearray(_signal_info)
+
+    def set_signal_info(self, info: bytearray) -> None:
+        system.trace(_PTRACE_SETSIGINFO, self.tid, 0, info)
 
     def write_without_proc(self, address: int, data: bytes | bytearray) -> None:
         """Write to its memory, word by word if the kernel has no better call. Raises OSError."""

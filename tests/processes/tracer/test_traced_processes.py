@@ -164,7 +164,9 @@ def test_a_process_that_clears_its_dumpable_flag_keeps_its_files(inside):
 
 
 def test_root_finds_no_audit_log_that_would_refuse_the_records_of_sshd(inside):
-    assert inside(lambda: error_of(socket.socket, socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_AUDIT)) == 'EPROTONOSUPPORT'
+    assert (
+        inside(lambda: error_of(socket.socket, socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_AUDIT)) == 'EPROTONOSUPPORT'
+    )
 
 
 def test_calls_that_would_pass_the_tracer_are_missing(inside):

@@ -146,19 +146,27 @@ def get_vector(t: PodThread) -> Steps:
 
 
 def _write_table(t: PodThread, launch: Launch, stack: int) -> int:
-    """Write the launcher's calls, and after them their strings. Returns the address of the program's name."""
-    size = sum(len(binary.rows) for _, binary in launch.files) + _OTHER_ROWS * launcher.ROW.size
-    name = launcher.DATA + size
-    texts = launch.name + b'\0'
-    rows = elf.row('prctl', _PR_SET_NAME, name + launch.name.rfind(b'/') + 1)
-    for program, binary in launch.files:
-        rows += elf.row('openat', AT_FDCWD, name + len(texts)) + binary.rows
-        texts += (program.held.path if program.held else program.node.host) + b'\0'
-    if launch.files[0][1].runs_stack:
-        rows += elf.row('mprotect', stack & -mmap.PAGESIZE, mmap.PAGESIZE, _EXECUTABLE_STACK)
-    rows += launcher.ROW.pack(launcher.JUMP, launch.files[-1][1].entry, 0, 0, 0, 0, 0)
-    t.write(launcher.DATA, rows.ljust(size, b'\0') + texts)
+    """Write the launcher's calls. Returns the address of the program's name."""
+    files = tuple([(file.held.path if file.held else file.node.host, binary) for file, binary in launch.files])
+    table, name = _table(launch.name, files, stack if launch.files[0][1].runs_stack else 0)
+    t.write(launcher.DATA, table)
     return name
+
+
+@functools.lru_cache(32)  # a script runs the same few programs again and again
+def _table(name: bytes, files: tuple[tuple[bytes, Binary], ...], executable_stack: int) -> tuple[bytes, int]:
+    """The launcher's calls with their strings after them, and the address of `name`, which is the first string."""
+    size = sum(len(binary.rows) for _, binary in files) + _OTHER_ROWS * launcher.ROW.size
+    address = launcher.DATA + size
+    texts = name + b'\0'
+    rows = elf.row('prctl', _PR_SET_NAME, address + name.rfind(b'/') + 1)
+    for path, binary in files:
+        rows += elf.row('openat', AT_FDCWD, address + len(texts)) + binary.rows
+        texts += path + b'\0'
+    if executable_stack:
+        rows += elf.row('mprotect', executable_stack & -mmap.PAGESIZE, mmap.PAGESIZE, _EXECUTABLE_STACK)
+    rows += launcher.ROW.pack(launcher.JUMP, files[-1][1].entry, 0, 0, 0, 0, 0)
+    return rows.ljust(size, b'\0') + texts, address
 
 
 def execve(t: PodThread) -> Answer:

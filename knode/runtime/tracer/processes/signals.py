@@ -27,9 +27,6 @@ _UNCATCHABLE = frozenset((signal.SIGKILL, signal.SIGSTOP))
 _ALWAYS_PASSED = frozenset((signal.SIGSTOP, signal.SIGCONT, signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH))
 """A SIGSTOP that arrives has come from outside. The others do nothing to a process without a handler."""
 
-_PTRACE_GETSIGINFO = 0x4202
-_PTRACE_SETSIGINFO = 0x4203
-_SIGINFO_BYTES = 128
 _SIGINFO = struct.Struct('8si4xiI')
 """The start of siginfo_t: what precedes si_code, then si_code, si_pid and si_uid."""
 _SI_USER = 0
@@ -43,10 +40,9 @@ def delivered(t: PodThread, number: int) -> int:
     if number in _DUMPING:  # the kernel would write the dump into the working directory, which may be a layer's
         with contextlib.suppress(PermissionError):  # gVisor, which writes none
             resource.prlimit(t.tid, resource.RLIMIT_CORE, (0, 0))
-    info = bytearray(_SIGINFO_BYTES)
-    system.trace(_PTRACE_GETSIGINFO, t.tid, 0, info)
+    info = t.signal_info()
     if _correct_sender(t, info):
-        system.trace(_PTRACE_SETSIGINFO, t.tid, 0, info)
+        t.set_signal_info(info)
     if number in _ALWAYS_PASSED or not t.container.pids.is_init(t.process.pid):
         return number
     _, code, _, _ = _SIGINFO.unpack_from(info)
