@@ -9,7 +9,7 @@ from typing import Generic
 
 from kcore.tracing import tracee
 from kcore.tracing.stops import Stops, T
-from kcore.tracing.system import status_field
+from kcore.tracing.system import awake_threads, status_field
 from kcore.tracing.thread import Errand
 
 _STOPPED = 0x7F
@@ -30,6 +30,8 @@ class Engine(Generic[T]):
         """A subclass sets this to end `follow` while threads are left."""
         self.unannounced: dict[int, int] = {}
         """The status of each new thread that has stopped before its parent reported it. Either can come first."""
+        self._possible_parents: dict[int, set[int]] = {}
+        """For some of those, the threads that may still report them."""
 
     def on_birth(self, parent: T, tid: int) -> T:
         """Describe a new thread or process. Neither it nor its parent runs yet."""
@@ -59,7 +61,10 @@ class Engine(Generic[T]):
         options = tracee.WALL if wait else tracee.WALL | os.WNOHANG
         threads = self.threads
         at_filter = self.stops.at_filter
+        tid = 0
         while not self.is_done:
+            if self.unannounced and wait:
+                self._end_orphans(tid)
             self.is_waiting = True
             try:
                 tid, status = os.waitpid(-1, options)
@@ -121,6 +126,7 @@ class Engine(Generic[T]):
     def _forked(self, parent: T) -> None:
         tid = parent.other_thread()
         status = self.unannounced.pop(tid, None)
+        self._possible_parents.pop(tid, None)
         if status is None:
             try:
                 found, first = os.waitpid(tid, tracee.WALL | os.WNOHANG)
@@ -143,6 +149,7 @@ class Engine(Generic[T]):
 
     def _ended(self, tid: int, status: int) -> None:
         self.unannounced.pop(tid, None)
+        self._possible_parents.pop(tid, None)
         t = self.threads.pop(tid, None)
         if t is None:
             return
@@ -151,6 +158,26 @@ class Engine(Generic[T]):
             if not {status_field(child, b'Tgid'), status_field(child, b'PPid')} & self.threads.keys():
                 kill(child)
         self.on_end(t, status)
+
+    def _end_orphans(self, reporter: int) -> None:
+        """Kill the new processes that nobody will report. reporter: the thread of the latest status.
+
+        An orphan that a traced process has adopted looks like a child that this one is about to report. But the next
+        status of a real parent is the birth. So each thread that is awake is made to give a status.
+        """
+        for parents in self._possible_parents.values():
+            parents.discard(reporter)
+        if os.waitid(os.P_ALL, 0, os.WEXITED | os.WSTOPPED | os.WNOHANG | os.WNOWAIT | tracee.WALL):
+            return  # most likely that is the report
+        for child in self.unannounced:
+            if status_field(child, b'Tgid') != child:
+                continue  # a thread is killed together with its parent
+            if child not in self._possible_parents:
+                self._possible_parents[child] = awake_threads(status_field(child, b'PPid')) & self.threads.keys()
+                for tid in self._possible_parents[child]:
+                    self.threads[tid].interrupt()
+            if not self._possible_parents[child]:
+                kill(child)
 
 
 def kill(tid: int) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import functools
 import os
@@ -49,6 +50,19 @@ def status_field(pid: int, name: bytes, base: int = 10) -> int:
     except (FileNotFoundError, ProcessLookupError, PermissionError):
         return -1
     return int(rest.split(maxsplit=1)[0], base) if rest else -1
+
+
+def awake_threads(pid: int) -> set[int]:
+    """The threads of a process that neither sleep nor have ended."""
+    found = set()
+    gone = contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError)
+    with gone:
+        for tid in os.listdir(f'/proc/{pid}/task'):
+            with gone, open(f'/proc/{pid}/task/{tid}/stat', 'rb', buffering=0) as file:
+                state = file.read().rpartition(b') ')[2][:1]
+                if state not in {b'S', b'Z'}:
+                    found.add(int(tid))
+    return found
 
 
 def has_handler(tid: int, signal: int) -> bool:

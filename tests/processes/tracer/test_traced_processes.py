@@ -7,6 +7,7 @@ import ctypes
 import errno
 import os
 import re
+import select
 import shutil
 import signal
 import socket
@@ -25,6 +26,7 @@ from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.processes.machine import NETLINK_AUDIT
 from knode.runtime.tracer.settings import Mount, Settings
+from knode.runtime.tracer.threads import PodThread
 from tests.support.tracer.running import Fork, shell, start, traced
 
 pytestmark = pytest.mark.needs('busybox')
@@ -134,6 +136,24 @@ def test_a_waiting_open_keeps_its_path_through_signals_and_job_control(inside, m
         return reader.result()
 
     assert inside(run) == b'text'
+
+
+def test_a_child_whose_parent_is_killed_in_the_fork_does_not_stay_stopped(inside, monkeypatch):
+    other_thread = PodThread.other_thread
+
+    def killed_before_its_report(t):
+        if t.tid != t.container.first:
+            os.kill(t.tid, signal.SIGKILL)
+        return other_thread(t)
+
+    def run():
+        reading, writing = os.pipe()
+        Fork(os.fork)
+        os.close(writing)
+        return bool(select.select([reading], [], [], 20)[0])  # the pipe ends with the last of the two
+
+    monkeypatch.setattr(PodThread, 'other_thread', killed_before_its_report)
+    assert inside(run)
 
 
 def test_threads_create_a_file_that_others_keep_removing(inside):
