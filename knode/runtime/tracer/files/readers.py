@@ -59,6 +59,7 @@ def _move_all(t: PodThread) -> Steps:
                 yield from _move(t, fd)
             except OSError as e:
                 t.container.report(f'read of a changed file of the image ({e.strerror})')
+        yield Injected('close', -1)  # gVisor repeats the call that was interrupted only if the latest one has failed
     return 0
 
 
