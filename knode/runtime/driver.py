@@ -149,7 +149,7 @@ class Mount:
     is_device: bool = False
     """Whether the source is a device file that is allocated to the container, which may therefore open it."""
     has_data: bool = False
-    group: int = 0
+    group: int | None = None
     users: Sequence[tuple[str, int]] = ()
     """With `has_data` and `group`, who owns the files for a tracer. See `knode.runtime.tracer.settings.Mount`."""
 

@@ -148,9 +148,9 @@ def _mount(state: PodState, m: Obj, volume: Obj, sub: str) -> Mount:
 
 def _with_owners(mount: Mount, pod: Obj, volume: Obj) -> Mount:
     """Add what a tracer needs to know the owners of the files that the node writes. It cannot give them real ones."""
-    group = (pod['spec'].get('securityContext') or {}).get('fsGroup', 0)
+    group = (pod['spec'].get('securityContext') or {}).get('fsGroup')
     if not volume.keys() & CONTENT_KINDS:
-        return replace(mount, has_data=True, group=group if 'emptyDir' in volume else 0)
+        return replace(mount, has_data=True, group=group if 'emptyDir' in volume else None)
     users = []
     for path, user in credential_users(pod, volume).items():
         if Path(path).is_relative_to(mount.sub_path):

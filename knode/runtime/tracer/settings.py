@@ -22,8 +22,8 @@ class Mount(NamedTuple):
     no_exec: bool = False
     has_data: bool = False
     """Whether pods keep their own files in it. One without a note then belongs to anyone, and otherwise to root."""
-    group: int = 0
-    """The group of the files that the node has written."""
+    group: int | None = None
+    """The pod's `fsGroup`. The files that the node has written have this group, which may read them."""
     users: Sequence[tuple[str, int]] = ()
     """Those of the node's files that are not root's: the rest of the path after `source`, and the user."""
 

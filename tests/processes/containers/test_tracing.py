@@ -8,11 +8,11 @@ import psutil
 import pytest
 
 from kcore.contracts.programs import ENFORCE
-from kcore.meta.gvk import EVENTS, NAMESPACES, SECRETS
+from kcore.meta.gvk import EVENTS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SECRETS
 from knode.runtime.shim.state import STATE_FILE, latest
 from tests.support.conformance.pods import PATIENTLY, first
 from tests.support.containers.isolation import secured
-from tests.support.containers.volumes import mounted
+from tests.support.containers.volumes import host_paths, mounted
 from tests.support.hush import hushed
 from tests.support.waiting import until
 
@@ -121,3 +121,32 @@ with open('/dev/termination-log', 'w') as log:
 def test_a_shell_in_the_network_of_a_traced_cluster_is_refused(private_machine):
     done = private_machine.kctl('shell', '--data-dir', str(private_machine.data), '--', 'true', check=False)
     assert 'this cluster traces its pods' in done.stderr
+
+
+async def test_volumes_have_the_owners_that_a_kubelet_gives_them(pods):
+    await pods.make(SECRETS, 's', stringData={'key': hushed('key')})
+    request = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}
+    await pods.make(PERSISTENTVOLUMECLAIMS, 'c', spec=request)
+    volumes = [
+        {'name': 's', 'secret': {'secretName': 's', 'defaultMode': 0o400}},
+        {'name': 'e', 'emptyDir': {}},
+        {'name': 'c', 'persistentVolumeClaim': {'claimName': 'c'}},
+        *host_paths(h=f'{pods.host_path()}/new'),
+    ]
+    container = mounted(('s', '/s'), ('e', '/e', {'subPath': 'below'}), ('c', '/c'), ('h', '/h'))
+    script = 'umask 77; echo >> /c/f; ls -ULdn /s/key /run/secrets/*/*/token /e /c /c/f /h'
+
+    async def seen_by(name, **context):
+        lines = await pods.script(script, name, volumes=volumes, container=container, securityContext=context)
+        return [f'{mode} {uid}:{gid}' for mode, _, uid, gid, *_ in map(str.split, lines)]
+
+    alone = ['-r-------- 0:0', '-rw------- 7:0', 'drwxrwxrwx 0:0', 'drwxrwxrwx 0:0', '-rw------- 7:0', 'drwxr-xr-x 0:0']
+    shared = ['-r--r----- 0:9', '-rw-r----- 8:9', 'drwxrwsrwx 0:9', 'drwxrwsrwx 0:9', '-rw-rw---- 7:9', alone[-1]]
+    assert await seen_by('p', runAsUser=7) == alone
+    assert await seen_by('q', runAsUser=8, fsGroup=9) == shared
+
+
+async def test_a_pod_is_warned_when_it_uses_files_whose_owner_is_unknown(pods):
+    spec = {'volumes': host_paths(h=pods.host_path()), 'container': mounted(('h', '/h'))}
+    assert await pods.script('echo > /h/f', securityContext={'runAsUser': 7}, **spec) == []
+    await pods.event('FilesWithoutOwner', saying='chown')

@@ -30,11 +30,13 @@ async def empty_dir(volume: Volume) -> None:
     volume.host.env.disk.mkdir(path, 0o777)
     if gid is not None:
         os.chown(path, -1, gid)
-    inherited = 0 if gid is None else stat.S_ISGID
+    is_traced = volume.state.driver.capabilities.is_traced
+    group = volume.fs_group if is_traced else gid
+    inherited = 0 if group is None else stat.S_ISGID
     sticky = stat.S_ISVTX if medium else 0  # as the root of a new tmpfs is
     path.chmod(0o777 | inherited | sticky)  # the umask must not narrow it: other users share it
-    if volume.state.driver.capabilities.is_traced:
-        stored.give_to_root(path, volume.fs_group or 0)
+    if is_traced:
+        stored.give_to_root(path, group or 0)
 
 
 def _in_shared_memory(volume: Volume) -> Path:

@@ -67,11 +67,11 @@ class Volume:
     def gid(self) -> int | None:
         """The group to give the volume's files, if any.
 
-        An ordinary user can give only its own, which containers get too. A tracer shows `fs_group` in its place.
+        An ordinary user can give only its own, which containers get too. A tracer applies `fs_group` by itself.
         """
         wanted = self.fs_group
-        if wanted is not None and self.state.driver.capabilities.is_traced:
-            return os.getegid()
+        if self.state.driver.capabilities.is_traced:
+            return None
         if wanted is None or os.geteuid() == 0:
             return wanted
         return os.getegid() if self.state.driver.capabilities.ids is Ids.RANGE else None

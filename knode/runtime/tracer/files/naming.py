@@ -58,7 +58,7 @@ def _free(t: PodThread, at: int, *, directory: bool = False) -> Node:
 def _mkdir(t: PodThread, at: int) -> int:
     node = _free(t, at, directory=True)
     rights.check_entry(t, node)
-    mode = t.arguments[at + 1] & 0o1777 & ~t.process.umask
+    mode = rights.new_mode(t, node.parent, t.arguments[at + 1] & 0o1777)
     os.mkdir(node.tree.own(node), disk_mode(stat.S_IFDIR | mode))
     rights.created(t, node, mode)
     return 0
@@ -71,7 +71,7 @@ def _mknod(t: PodThread, at: int) -> int:
     if kind in {stat.S_IFCHR, stat.S_IFBLK}:
         t.container.report('mknod')
         return -errno.EPERM
-    mode = t.arguments[at + 1] & 0o7777 & ~t.process.umask
+    mode = rights.new_mode(t, node.parent, t.arguments[at + 1])
     os.mknod(node.tree.own(node), kind | disk_mode(mode))
     rights.created(t, node, mode)
     return 0

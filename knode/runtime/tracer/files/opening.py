@@ -88,7 +88,7 @@ def _open(t: PodThread, at: int, flags: int, mode: int, resolve: int = 0) -> Ans
     if flags & os.O_NOFOLLOW and node.anchor and node.kind != S_IFDIR:
         flags &= ~os.O_NOFOLLOW  # a removed source is reached by a link of /proc
     if flags & _CHANGING:
-        return _open_to_change(t, at, node, flags, mode & 0o7777 & ~t.process.umask)
+        return _open_to_change(t, at, node, flags, mode & 0o7777)
     if not node.kind:
         return -errno.ENOENT
     if node.kind == S_IFDIR:
@@ -143,6 +143,7 @@ def _create(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
     if flags & os.O_DIRECTORY:
         return -errno.EINVAL
     rights.check_entry(t, node)
+    mode = rights.new_mode(t, node.parent, mode)
     if not (node.tree.remembers or t.container.owners) and disk_mode(mode) == mode:
         return _proceed(t, at, node.host, flags, mode)
     try:
@@ -171,6 +172,7 @@ def _open_created(t: PodThread, node: Node, flags: int) -> Steps:
 def _open_unnamed(t: PodThread, directory: Node, flags: int, mode: int) -> Steps:
     directory.tree.check_writable(directory)
     rights.check(t, directory, os.W_OK | os.X_OK)
+    mode = rights.new_mode(t, directory, mode)
     fd = yield from _inject(t, directory.tree.own(directory), flags, disk_mode(mode))
     if fd >= 0:
         link = b'/proc/%d/fd/%d' % (t.tid, fd)

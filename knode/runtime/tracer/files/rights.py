@@ -12,7 +12,7 @@ import os
 import stat
 
 from kcore.tracing.system import KIND, failure
-from knode.runtime.tracer.filesystem import layers
+from knode.runtime.tracer.filesystem import access_lists, layers
 from knode.runtime.tracer.filesystem.layers import ANYONE, Note
 from knode.runtime.tracer.filesystem.nodes import Nameless, Node, Tree
 from knode.runtime.tracer.threads import PodThread
@@ -96,6 +96,13 @@ def check_entry(t: PodThread, node: Node) -> None:
         return
     if note_of(t, directory).mode & stat.S_ISVTX and not (owns(t, node) or owns(t, directory)):
         raise failure(errno.EPERM)
+
+
+def new_mode(t: PodThread, directory: Node, asked: int) -> int:
+    """The mode of a new file. A directory's default access control list takes the place of the umask."""
+    inherited = access_lists.inherited_mode(directory)
+    mask = t.process.umask if inherited is None else 0o777 & ~inherited
+    return asked & 0o7777 & ~mask
 
 
 def note_new(t: PodThread, directory: Node, host: bytes, found: os.stat_result, mode: int) -> None:

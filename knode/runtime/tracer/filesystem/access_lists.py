@@ -16,9 +16,21 @@ DEFAULT = 'system.posix_acl_default'
 _VERSION_BYTES = 4
 _ENTRY = struct.Struct('<HHI')
 """A tag, rights, and an id."""
+_OWNER = 0x01
 _USER = 0x02
 _OWNING_GROUP = 0x04
 _GROUP = 0x08
+_MASK = 0x10
+_OTHERS = 0x20
+
+
+def inherited_mode(directory: Node) -> int | None:
+    """The most permission bits that a directory's default list leaves to a new file; None without such a list."""
+    value = directory.attribute(DEFAULT)
+    if not value:
+        return None
+    given = {tag: bits for tag, bits, _ in _ENTRY.iter_unpack(value[_VERSION_BYTES:])}
+    return int(given[_OWNER] << 6 | given.get(_MASK, given[_OWNING_GROUP]) << 3 | given[_OTHERS])
 
 
 def grants(node: Node, note: Note, user: User, wanted: int) -> bool:

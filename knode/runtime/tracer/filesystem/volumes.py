@@ -45,19 +45,22 @@ class Volume(Tree):
         if self.has_data:
             return self._of_data(host, found)
         stored = None if self.read_only else self._notes.read(host, found)
-        return stored or Note(self._user_of(host), self._group, stat.S_IMODE(mode))
+        return stored or self._of_node(host, mode)
 
     def _of_data(self, host: bytes, found: os.stat_result) -> Note:
         note = self._notes.read(host, found) or without_note(found)
         if note.uid == ANYONE and key(found) == self._top and found.st_mode & ~0o7000 == _OPEN_DIRECTORY:
             # The top is as the node has made it, and no pod needs to own it in order to use it.
-            return Note(0, self._group if note.gid == ANYONE else note.gid, note.mode)
+            return Note(0, (self._group or 0) if note.gid == ANYONE else note.gid, note.mode)
         return note
 
-    def _user_of(self, host: bytes) -> int:
-        if not self._users:
-            return 0
-        return self._users.get(_VERSION.sub(b'', host.removeprefix(self._source)), 0)
+    def _of_node(self, host: bytes, mode: int) -> Note:
+        """The note of a file that the node has written. Source: pkg/volume/volume_linux.go."""
+        uid = self._users.get(_VERSION.sub(b'', host.removeprefix(self._source)), 0) if self._users else 0
+        if self._group is None:
+            return Note(uid, 0, stat.S_IMODE(mode))
+        for_group = stat.S_ISGID | 0o550 if stat.S_ISDIR(mode) else 0o440
+        return Note(uid, self._group, stat.S_IMODE(mode) | for_group)
 
     def set_note(self, host: bytes, found: os.stat_result, note: Note) -> None:
         self._notes.removals.update(found)

@@ -14,10 +14,12 @@ import pytest
 from knode.images.layers import operations
 from knode.images.layers.checksum import checksum
 from knode.images.layers.roots import OWNER
+from knode.localvolumes.operations import mark_unowned, perform_all
 from knode.node.linux import asroot
 from knode.node.linux.userns import Ids
 from knode.runtime.shim import adoption
 from knode.runtime.shim.contract import UNOWNED, UNOWNED_FOR_ROOT
+from knode.runtime.tracer.filesystem import stored
 from kubeling.cluster.archives.saved import copier, parts
 from tests.support import subordinate
 from tests.support.containers.fixtures import ORDINARY
@@ -69,6 +71,42 @@ def test_the_owners_of_a_volume_survive_a_range_and_one_id(run, tmp_path):
     assert owners(back) == owners(tree) | {'new': (0, 0, 0o600)}
     adoption.adopt([{'target': str(back), 'read_only': False}], 70, UNOWNED_FOR_ROOT)
     assert (owners(back)['new'][0], owners(back)['db'][0]) == (70, 999), 'the first user gets what has no owner'
+
+
+def restored(run, tree: Path, old: str, new: str) -> Path:
+    """Like `moved`, but through the archive of a backup."""
+    home = tree.with_name(f'home-{new}')
+    with home.with_suffix('.archive').open('w+b', buffering=0) as stream:
+        fd = stream.fileno()
+        assert run(old, perform_all, [('export_copy', str(tree), fd)], Ids(old), fds=[fd]) == [{}]
+        stream.seek(0)
+        assert run(new, perform_all, [('unpack', str(home), 0, fd)], Ids(new), fds=[fd]) == [{'disowned': 0}]
+    return home / 'data'
+
+
+@pytest.mark.parametrize('way', ['save', 'backup', 'change of sandbox'])
+def test_the_owners_of_a_volume_survive_a_time_of_tracing(run, tmp_path, way):
+    def move(tree, old, new):
+        return moved(run, tree, 'volume', old, new) if way == 'save' else restored(run, tree, old, new)
+
+    tree = tmp_path / 'tree'
+    (tree / 'db').mkdir(parents=True)
+    (tree / 'db/key').touch()
+    (tree / 'tool').touch()
+    os.mkfifo(tree / 'db/pipe')
+    for name, uid, mode in (('db', 999, 0o500), ('db/key', 0, 0o040), ('db/pipe', 7, 0o200), ('tool', 8, 0o4755)):
+        os.chown(tree / name, uid, 5)
+        (tree / name).chmod(mode)
+    back = traced = move(tree, 'root', 'traced')
+    assert os.getxattr(traced / 'db/key', stored.ATTRIBUTE) == b'0:5:40'
+    (traced / 'old').touch(0o600)
+    if way == 'change of sandbox':
+        mark_unowned(str(traced), UNOWNED_FOR_ROOT)
+    else:
+        back = move(traced, 'traced', 'root')
+    assert owners(back) == owners(tree) | {'old': (0, 0, 0o600)}
+    assert os.listxattr(back / 'db') == []
+    assert os.listxattr(back) == ([] if way == 'backup' else [UNOWNED_FOR_ROOT])
 
 
 def test_a_container_of_root_cannot_give_its_files_away_or_ask_for_those_of_root(run, tmp_path):
