@@ -36,7 +36,7 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
     ),
     Gap.FILE_PERMISSIONS: Explanation(
         'the owners and modes of files were not enforced',
-        'Use namespaces outside a container, as root or with the package uidmap.',
+        'Install the package uidmap, or use `--sandbox tracing`. A traced pod has an Event with the cause.',
     ),
     Gap.NETWORK_POLICIES: Explanation(
         'NetworkPolicies were not enforced', 'Run real images, or annotate the pod with kubeling.dev/network: own.'
@@ -121,6 +121,10 @@ class GapPolicy:
     @property
     def refuses_stand_ins(self) -> bool:
         return self.is_strict and Gap.STAND_INS not in self.accepted
+
+    @property
+    def needs_file_permissions(self) -> bool:
+        return self.is_strict and Gap.FILE_PERMISSIONS not in self.accepted
 
     def fails(self, report: GapReport) -> bool:
         return self.is_strict and bool(report.lines(self.accepted))

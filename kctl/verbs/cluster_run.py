@@ -78,6 +78,10 @@ def run(
     foreground.exit_on_signals()
     try:
         given = with_user_defaults(given, user_defaults(), is_copy=source is not None)
+        if policy.needs_file_permissions and pods == 'process':
+            from kubeling.cluster.settings.sandbox import with_file_permissions  # noqa: PLC0415 — Linux only
+
+            given = with_file_permissions(given)
         if logs:
             logs.mkdir(parents=True, exist_ok=True)
         with throwaway.Throwaway(pods == 'simulated', given, logs, source, trust) as cluster:

@@ -18,6 +18,7 @@ from kcore.env import RealDisk
 from kcore.features.gates import DEFAULT
 from knode.images.door.directories import remove_tree, temporary_directory
 from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, LOOPBACK, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
+from kubeling.cluster.settings.overrides import override
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import CommandFailed
@@ -70,6 +71,15 @@ class LocalCluster:
         return done.stdout
 
 
+def _for_file_permissions(ip_family: str | None) -> list[str]:
+    """The option that gives a strict run a sandbox with file permissions, if it needs one. A test's flags follow it."""
+    from kubeling.cluster.settings.sandbox import with_file_permissions  # noqa: PLC0415 — Linux only
+
+    given = override(ip_family=ip_family or '', sandbox=os.environ.get('KNODE_SANDBOX') or 'auto')
+    chosen = with_file_permissions(given)
+    return [] if chosen == given else [f'--sandbox={chosen.values.sandbox}']
+
+
 @contextlib.contextmanager
 def local_cluster(
     *,
@@ -115,6 +125,8 @@ def local_cluster(
         usual = {name: value for name, value in usual.items() if name not in {'pod-network', 'kubernetes-version'}}
     options = {**usual, **{name: value for name, value in given.items() if value is not None}}
     shape = [*(f'--{name}={value}' for name, value in options.items()), '--with-parent']
+    if TEST_CLUSTERS.policy.needs_file_permissions and sys.platform == 'linux':
+        shape += _for_file_permissions(ip_family)
     if trust:
         shape.append('--trust')
     try:

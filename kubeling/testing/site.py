@@ -170,7 +170,7 @@ class Site:
         from kubeling.cluster.directory import claims  # noqa: PLC0415 — Linux only
         from kubeling.cluster.lifecycle import ports  # noqa: PLC0415 — Linux only
         from kubeling.cluster.plan import Plan  # noqa: PLC0415
-        from kubeling.cluster.settings import network  # noqa: PLC0415 — Linux only
+        from kubeling.cluster.settings import network, sandbox  # noqa: PLC0415 — Linux only
 
         if not claims.SOCKETS.exists():
             raise UsageError('pods="process" needs Linux')
@@ -179,6 +179,8 @@ class Site:
         given = override(managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)) | self._shape.overrides
         if self._shape.ip_family != 'ipv4':
             given |= self._named_ranges()
+        if TEST_CLUSTERS.policy.needs_file_permissions:
+            given = sandbox.with_file_permissions(given)
         layout = Layout(self.folder).changed(given | override(stores=1))  # the store runs in this process
         try:
             layout = network.chosen(layout, given)

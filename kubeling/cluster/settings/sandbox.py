@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import cast
 
+from kcore.ip import IPV6
 from kcore.tasks import BadSetting
 from knode.node.linux import userns
 from knode.runtime.choice import SandboxKind, SandboxSetting, choose, choose_for_node
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings, family_option
+from kubeling.cluster.settings.overrides import Overrides, override
 
 
 def has_sandbox(settings: ClusterSettings) -> bool:
@@ -28,6 +30,19 @@ def is_traced(layout: Layout) -> bool:
     store = layout.data if 'registry' in settings.image_sources else None
     choice = choose_for_node(cast('SandboxSetting', settings.sandbox), store, settings.machine_programs)
     return choice.kind is SandboxKind.TRACING
+
+
+def with_file_permissions(given: Overrides) -> Overrides:
+    """Let `auto` mean tracing where namespaces would have one user id, with which no file permissions are checked."""
+    wanted = given.values
+    has_ipv6 = wanted.ip_family not in {'', 'ipv4'} or IPV6 in wanted.families
+    needs_namespaces = has_ipv6 or wanted.machine_programs == 'refuse'
+    if wanted.sandbox != 'auto' or needs_namespaces or userns.available() is not userns.Ids.SINGLE:
+        return given
+    try:
+        return given | override(sandbox=choose('tracing', None).kind.value)
+    except BadSetting:  # the run will name the gap
+        return given
 
 
 def require_ipv6(layout: Layout) -> None:

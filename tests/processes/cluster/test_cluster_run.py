@@ -14,11 +14,13 @@ from pathlib import Path
 import psutil
 import pytest
 
+from kcore.contracts.capabilities import TRACED
 from kcore.env import Env
 from kctl.verbs import cluster_run
 from knode.runtime import cgroups
 from kubeling.cluster.directory.processes import survivors
 from tests.support.clusters import command_line
+from tests.support.containers.fixtures import ORDINARY
 from tests.support.paths import ROOT
 
 OFFLINE = '--image-sources=catalogue'
@@ -32,8 +34,8 @@ def start(tmp_path):
     home.mkdir()
     env = {**os.environ, 'TMPDIR': str(home), 'HOME': str(home), 'KUBERNETES_SERVICE_HOST': '127.0.0.1'}
 
-    def started(*args):
-        argv = [sys.executable, '-m', 'kctl', 'cluster', 'run', OFFLINE, *args]
+    def started(*args, prefix=()):
+        argv = [*prefix, sys.executable, '-m', 'kctl', 'cluster', 'run', OFFLINE, *args]
         pipe = subprocess.PIPE
         process = subprocess.Popen(argv, env=env, stdin=pipe, stdout=pipe, stderr=pipe, text=True, process_group=0)
         stack.callback(stack.enter_context(process).kill)
@@ -144,6 +146,13 @@ def test_a_strict_run_uses_no_stand_in_and_says_nothing_without_a_gap(start):
     out, err = process.communicate()
     assert (process.returncode, err) == (0, '')
     assert 'a strict run uses no stand-ins' in ' '.join(out.split())
+
+
+@pytest.mark.needs('root', 'userns')
+def test_a_strict_run_traces_where_namespaces_would_check_no_file_permissions(start):
+    process = start('--nodes=1', '--strict', '--', 'kubectl', 'get', 'nodes', '-o=json', prefix=ORDINARY)
+    out, err = process.communicate()
+    assert TRACED in out, err
 
 
 def test_without_strict_a_gap_changes_neither_the_output_nor_the_exit_code(start):
