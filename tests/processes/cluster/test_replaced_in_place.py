@@ -52,6 +52,26 @@ spec:
 
 It keeps the pipe open for writing too, so that it reads no end of file when a writer leaves.
 """
+CLAIM_USER = """
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: NAME}
+spec:
+  restartPolicy: Never
+  securityContext: {runAsUser: 999}
+  containers:
+  - name: c
+    image: app:1
+    command: [sh, -ec, 'umask 77; mkdir -p /data/db; cd /data/db; echo NAME >>rows; cat rows; stat -c %u . /bin']
+    volumeMounts: [{name: data, mountPath: /data}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+"""
+"""Adds its name to a private file of a claim. Logs that file, and the owners of its directory and of /bin."""
 
 
 class Installation:
@@ -154,7 +174,7 @@ def test_a_running_server_keeps_working_and_the_command_of_its_unit_starts_it_ag
 
 @pytest.mark.needs('lab', 'busybox')
 @pytest.mark.parametrize('released', ['0.3.0'], indirect=True)
-def test_traced_pods_keep_running_with_exec_logs_and_restarts(cluster, machine, installation):
+def test_traced_pods_keep_running_with_exec_logs_and_restarts_and_keep_their_claims(cluster, machine, installation):
     kctl = partial(cluster.kctl, machine)
     images = {'of-image': 'app:1', 'stand-in': 'busybox'}
 
@@ -175,7 +195,9 @@ def test_traced_pods_keep_running_with_exec_logs_and_restarts(cluster, machine, 
     cluster.ready(machine)
     kctl('image', 'build', '-t', 'app:1', str(quickstart.write(machine.home / 'app')))
     start('of-image', 'app:1')
-    assert 'NotIsolated' in kctl('describe', 'nodes')
+    assert 'NotIsolated' in kctl('describe', 'pod', 'of-image')
+    kctl('apply', '-f', '-', input=CLAIM_USER.replace('NAME', 'old'))
+    expect_log('old', 'old\n999\n999\n')
     installation.upgrade()
     start('stand-in', 'busybox')  # the old zygote starts this tracer, and its files are gone
     kctl('upgrade')
@@ -185,6 +207,8 @@ def test_traced_pods_keep_running_with_exec_logs_and_restarts(cluster, machine, 
         tell(name, 'upgraded')
         expect_log(name, 'started\nupgraded\n')
     assert restarts() == '0 0'
+    kctl('apply', '-f', '-', input=CLAIM_USER.replace('NAME', 'new'))
+    expect_log('new', 'old\nnew\n999\n0\n')
     for name in images:
         tell(name, 'end', check=False)  # the exec ends with its container
     until('the restarts by the old shims', lambda: restarts() == '1 1', WAIT_S)
