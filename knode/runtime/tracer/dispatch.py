@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import errno
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from types import MethodType
 
 from kcore.tracing import seccomp
+from kcore.tracing.answers import Answer
 from kcore.tracing.registers import CALL_BYTES
 from kcore.tracing.seccomp import ERRNO
 from kcore.tracing.syscalls import AARCH64
@@ -29,16 +30,13 @@ _IN_FILTER_ORDER = sorted(calls.ROWS, key=lambda row: row.stops is always)
 """Rows with a condition come first. Their calls, such as send, mostly pass, and should do so after few comparisons."""
 
 
-class Dispatch:
-    """The `table` of one pod's handlers, and the `filter` for its processes."""
+class _Plan:
+    """The filter and the handlers of all pods that lack the same parts."""
 
-    def __init__(self, network: object, objects: IpcObjects) -> None:
-        ipc = Ipc(objects)
-        socket_parts, network_files = _socket_parts(network)
-        parts = {type(part): part for part in (ipc, *socket_parts)}
-        self.table: dict[int, tuple[str, Handler]] = {}
-        self.generated: dict[bytes, Content] = ipc.generated() | network_files
-        """The value for `Pod.generated`."""
+    def __init__(self, *lacking: type) -> None:
+        self.functions: dict[int, tuple[str, Handler]] = {}
+        self.methods: list[tuple[int, str, Callable[..., Answer], type]] = []
+        """The number, name and handler of each call that a part of the pod serves, and the class of that part."""
         rules = []
         for row in _IN_FILTER_ORDER:
             number = row.aarch64 if AARCH64 else row.x86_64
@@ -48,11 +46,35 @@ class Dispatch:
                 rules.append(row.fails(number))
             if row.handler is None:
                 rules.append(seccomp.answer([number], _MISSING))
-            elif row.of is None or row.of in parts:
-                self.table[number] = row.name, MethodType(row.handler, parts[row.of]) if row.of else row.handler
+            elif row.of is None:
+                self.functions[number] = row.name, row.handler
+                rules.append(row.stops(number))
+            elif row.of not in lacking:
+                self.methods.append((number, row.name, row.handler, row.of))
                 rules.append(row.stops(number))
         program = seccomp.program(*rules, seccomp.answer_newer(calls.NEWEST, _MISSING), foreign=_MISSING)
         self.filter = seccomp.untraced_at(program, *(address + CALL_BYTES for address in launcher.FREE_CALLS))
+
+
+# These are made at the import, so that all tracers share them. A fork that reads a Python object copies its page.
+_ON_OWN_NETWORK = _Plan()
+_ON_MACHINE_NETWORK = _Plan(Connections, Messages)
+
+
+class Dispatch:
+    """The `table` of one pod's handlers, and the `filter` for its processes."""
+
+    def __init__(self, network: object, objects: IpcObjects) -> None:
+        ipc = Ipc(objects)
+        socket_parts, network_files = _socket_parts(network)
+        parts = {type(part): part for part in (ipc, *socket_parts)}
+        self.generated: dict[bytes, Content] = ipc.generated() | network_files
+        """The value for `Pod.generated`."""
+        plan = _ON_OWN_NETWORK if Connections in parts else _ON_MACHINE_NETWORK
+        self.filter = plan.filter
+        self.table = dict(plan.functions)
+        for number, name, method, owner in plan.methods:
+            self.table[number] = name, MethodType(method, parts[owner])
 
 
 def _socket_parts(network: object) -> tuple[list[object], dict[bytes, Content]]:

@@ -72,8 +72,7 @@ class Tracer:
         if answer['is_init']:
             host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)  # orphans become its children, also after an exec
         sys.meta_path.clear()  # from here on an import would run the image's code
-        for program in answer['filters']:
-            seccomp.install(bytes.fromhex(program))
+        seccomp.install(bytes.fromhex(answer['filter']))
         os.chdir('/')
 
     def read_reports(self) -> list[tuple[str, str]]:

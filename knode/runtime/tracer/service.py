@@ -29,6 +29,7 @@ from knode.runtime.tracer.settings import Mount, Settings
 from knode.runtime.tracer.threads import Pod
 
 WAKE_UP = signal.SIGURG
+_LAUNCHER = launcher.content()
 _KEPT_CAPABILITIES = (
     user.CAP_DAC_OVERRIDE | user.CAP_FOWNER | user.CAP_FSETID | user.CAP_NET_BIND_SERVICE | user.CAP_NET_RAW
 )
@@ -52,7 +53,7 @@ def prepare(directory: str) -> None:
     remove_recorded(directory)
     os.makedirs(f'{directory}/shm', exist_ok=True)
     os.chmod(f'{directory}/shm', 0o1777)  # noqa: S103 — the mode of /dev/shm
-    host.replace_file(f'{directory}/launcher', launcher.content(), mode=0o700, sync=False)
+    host.replace_file(f'{directory}/launcher', _LAUNCHER, mode=0o700, sync=False)
 
 
 class Service:
@@ -134,4 +135,4 @@ class Service:
         except OSError as e:
             where = f'{os.fsdecode(e.filename)}: ' if e.filename else ''
             return {'error': f'{where}{e.strerror}', 'errno': e.errno}
-        return {'filters': [self._dispatch.filter.hex()], 'is_init': container.pids.is_init(request['pid'])}
+        return {'filter': self._dispatch.filter.hex(), 'is_init': container.pids.is_init(request['pid'])}
