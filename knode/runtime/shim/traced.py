@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterator, Mapping
 
 from knode.node.linux import host
-from knode.runtime.shim import cgroup_view, identity, mounts
+from knode.runtime.shim import cgroup_view, identity, mounts, rootfs
 from knode.runtime.shim.contract import CONTROLLER_LIST
 from knode.runtime.shim.sandbox import Spec
 from knode.runtime.shim.users import Users
@@ -47,12 +47,18 @@ class TracingSandbox:
         """Kill all traced processes, and wait for the tracer. Raises OSError if the tracer has failed."""
         self.tracer.close()
 
+    def _masks(self) -> list[Mount]:
+        """The mounts that cover what runc hides of /proc and /sys."""
+        empty = self.tracer.empty_directory
+        return [Mount(empty if os.path.isdir(path) else os.devnull, path, read_only=True) for path in rootfs.MASKED]
+
     def _settings(self, spec: Spec) -> Settings:
         root = spec['root']
         volumes = [*_limit_files(spec.get('cgroup_view')), *map(_volume, spec['mounts'])]
         if root:
             sysctls = [Mount(file, path) for path, file in root.get('sysctls', {}).items()]
-            files = Settings(root['layers'], root['upper'], [*sysctls, *volumes], writable=root['volumes'])
+            masks = [] if spec.get('privileged') or spec.get('unmasked') else self._masks()
+            files = Settings(root['layers'], root['upper'], [*masks, *sysctls, *volumes], writable=root['volumes'])
         elif spec.get('layer'):
             files = Settings((), spec['layer']['directory'], volumes, layer_over_machine=True)
         else:

@@ -42,6 +42,9 @@ class Tracer:
         """
         self._directory = os.path.realpath(directory)
         service.prepare(self._directory)
+        self.empty_directory = f'{self._directory}/empty'
+        """A source for read-only mounts that only hide something."""
+        os.makedirs(self.empty_directory, 0o755, exist_ok=True)
         self._requests, inside = socket.socketpair()
         self.reports, reporting = os.pipe()
         """Becomes readable for `read_reports`."""

@@ -19,11 +19,14 @@ CAP_DAC_OVERRIDE = 1 << 1
 CAP_DAC_READ_SEARCH = 1 << 2
 CAP_FOWNER = 1 << 3
 CAP_FSETID = 1 << 4
+CAP_KILL = 1 << 5
 CAP_SETGID = 1 << 6
 CAP_SETPCAP = 1 << 8
 CAP_NET_BIND_SERVICE = 1 << 10
 CAP_NET_RAW = 1 << 13
+CAP_IPC_OWNER = 1 << 15
 CAP_SYS_PTRACE = 1 << 19
+CAP_SYS_ADMIN = 1 << 21
 CAP_MKNOD = 1 << 27
 CAP_SETFCAP = 1 << 31
 CAPABILITIES_V3 = 0x20080522
@@ -78,6 +81,13 @@ class User(NamedTuple):
 
     def is_in(self, group: int) -> bool:
         return group == self.gid or group in self.groups
+
+    def may_inspect(self, other: User) -> bool:
+        """Whether it may follow the links in /proc of another user's process. Source: ptrace(2), "access mode"."""
+        if self.effective & CAP_SYS_PTRACE:
+            return True
+        has_same_ids = set(other.ids.uids) == {self.uid} and set(other.ids.gids) == {self.gid}
+        return has_same_ids and not other.permitted & ~self.effective
 
     def after(self, call: str, arguments: Sequence[int]) -> User:
         """The result of a call that changes ids. Raises OSError as the call does."""

@@ -6,7 +6,6 @@
 - {row: The `/dev/shm` of a traced pod, pods: tracing, scenario: shared memory is small, key: ^inside}
 - {row: A traced pod's `emptyDir` in memory, pods: tracing, scenario: an emptyDir (in memory|at /dev/shm), key: ', (dd|df) '}
 - {row: A traced pod's `sysctls`, pods: tracing, scenario: a safe sysctl$|a low port, key: ^inside}
-- {row: A traced pod has the machine's process ids, pods: tracing, scenario: the kernel's files|the program is process 1}
 
 # Simulated pods. This one has runAsNonRoot, and an image of root.
 - {row: A simulated container starts unless, pods: simulated, scenario: ^seed 29$}

@@ -64,6 +64,7 @@ def signals_without_a_handler():
         os.kill(0, number)
         signal.raise_signal(number)
         signal.pidfd_send_signal(linux.open_process(1), number)
+        signal.pidfd_send_signal(os.open('/proc/1', os.O_RDONLY), number)
     return shell('kill -KILL 1; echo $?; kill -KILL 0; echo not reached'), outcome(os.kill, -1, 0)
 
 
@@ -95,6 +96,28 @@ def signals_between_users():
     other = Fork(lambda: os.kill(0, signal.SIGSTOP))
     os.waitpid(other.pid, os.WUNTRACED)
     return Fork(as_user).result(), stat_of(other.pid)[1]
+
+
+def look_into_another_user():
+    def as_user():
+        os.setuid(70)
+        return (
+            outcome(os.readlink, '/proc/1/cwd'),
+            outcome(Path('/proc/1/maps').read_text),
+            os.readlink('/proc/self/root'),
+        )
+
+    return Fork(as_user).result()
+
+
+def credentials_in_a_message():
+    def send(*ids):
+        return outcome(ours.sendmsg, [b'.'], [(socket.SOL_SOCKET, socket.SCM_CREDENTIALS, struct.pack('3i', *ids))])
+
+    os.setuid(70)
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        return send(1, 70, 0), send(1, 0, 0), send(2, 70, 0)
 
 
 def orphan():
@@ -131,6 +154,8 @@ SCENARIOS = (
     sender_of_a_signal,
     change_of_user_with_threads,
     signals_between_users,
+    look_into_another_user,
+    credentials_in_a_message,
     orphan,
     terminal,
     owner_and_peer_of_a_socket,

@@ -24,6 +24,8 @@ _PID = re.compile(rb'[1-9]\d*')
 _LIST_OF_PIDS = re.compile(rb'/proc(/\d+/task)?')
 _MAPPED_PATH = re.compile(rb'(?<= )/.*')
 _SPECIAL = re.compile(rb'[ \t\n\\]')
+_PRIVATE = frozenset((b'auxv', b'environ', b'maps', b'mem', b'smaps', b'smaps_rollup'))
+"""The files of a process that are as closed to other users as its links."""
 _CORRECTED = {b'stat': process_status.stat, b'status': process_status.status}
 _OF_PAUSE = {b'cmdline': b'/%s\0' % process_status.PAUSE, b'comm': process_status.PAUSE + b'\n', b'environ': b''}
 
@@ -86,6 +88,8 @@ class Proc(Tree):
         owner, name = _owner(t, node)
         if not name:
             return node.link or os.readlink(node.host)
+        if owner:
+            _check_inspection(t, owner)
         if owner and name == b'root':
             return owner.view.current_root()
         if owner and name == b'exe':
@@ -108,6 +112,8 @@ class Proc(Tree):
         if node.host == b'/proc/sys/kernel/hostname' and t.container.hostname:
             return t.container.hostname + b'\n'
         owner, name = _owner(t, node)
+        if owner and name in _PRIVATE:
+            _check_inspection(t, owner)
         if owner and name in _TEXTS:
             return _TEXTS[name](owner)
         reader = t.container if t.container.pids.has_init and not self._whole else None
@@ -124,6 +130,12 @@ def _owner(t: PodThread, node: Node) -> tuple[PodThread | None, bytes]:
     """The traced thread that a file describes, and the file's path in the directory of that thread."""
     found = _OF_PROCESS.match(node.host)
     return (t.container.pod.threads.get(int(found[1])), found[2]) if found else (None, b'')
+
+
+def _check_inspection(t: PodThread, owner: PodThread) -> None:
+    """Raise OSError unless a thread may look into another. Even root needs CAP_SYS_PTRACE for another user's."""
+    if owner.process is not t.process and not t.user.may_inspect(owner.user):
+        raise failure(errno.EACCES)
 
 
 def _maps(t: PodThread) -> bytes:

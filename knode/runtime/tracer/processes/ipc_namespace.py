@@ -10,12 +10,13 @@ from __future__ import annotations
 import ctypes
 import errno
 import struct
+from collections import deque
 from typing import NamedTuple
 
 from kcore.tracing import system
 from kcore.tracing.system import failure
 from knode.runtime.tracer.ipc_objects import IPC_RMID, IpcObjects
-from knode.runtime.tracer.user import User
+from knode.runtime.tracer.user import CAP_IPC_OWNER, CAP_SYS_ADMIN, User
 
 IPC_PRIVATE = 0
 IPC_CREAT = 0o1000
@@ -25,8 +26,6 @@ PERMISSIONS = struct.Struct('i5I')
 RIGHTS = 0o777
 REAL_MODE = 0o700
 _STATUS_BYTES_MAX = 120
-_CAP_IPC_OWNER = 1 << 15
-_CAP_SYS_ADMIN = 1 << 21
 
 
 class Permissions(NamedTuple):
@@ -46,12 +45,12 @@ class Permissions(NamedTuple):
             granted >>= 6
         elif user.is_in(self.gid) or user.is_in(self.cgid):
             granted >>= 3
-        if wanted & ~granted and not user.effective & _CAP_IPC_OWNER:
+        if wanted & ~granted and not user.effective & CAP_IPC_OWNER:
             raise failure(errno.EACCES)
 
     def check_owner(self, user: User) -> None:
         """Raise OSError unless a user may change or remove the object."""
-        if user.ids.uids.effective not in {self.uid, self.cuid} and not user.effective & _CAP_SYS_ADMIN:
+        if user.ids.uids.effective not in {self.uid, self.cuid} and not user.effective & CAP_SYS_ADMIN:
             raise failure(errno.EPERM)
 
 
@@ -75,7 +74,7 @@ class IpcTable:
         self.objects: dict[int, SystemVObject] = {}
         self.by_key: dict[int, int] = {}
         self._record = record
-        self._removed: set[int] = set()
+        self._removed: deque[int] = deque()
         """The objects that may outlast their removal: a segment stays until its last process has detached it."""
 
     def find(self, number: int) -> SystemVObject:
@@ -104,9 +103,12 @@ class IpcTable:
         found = self.objects[number]
         self.by_key.pop(found.permissions.key, None)
         found.permissions = found.permissions._replace(key=IPC_PRIVATE)
-        self._removed.add(number)
-        for removed in list(self._removed):
+        # Each removal also looks at two earlier ones. So the queue shrinks faster than it grows.
+        earlier = [self._removed.popleft() for _ in range(min(2, len(self._removed)))]
+        for removed in self.objects.keys() & {number, *earlier}:
             self.forget_if_gone(removed)
+            if removed in self.objects:
+                self._removed.append(removed)
 
     def forget_if_gone(self, number: int) -> None:
         """Drop an object that the kernel no longer has, because a stranger's can get its id."""
@@ -114,5 +116,4 @@ class IpcTable:
             self.control(number, IPC_STAT)
         except OSError:
             self.by_key.pop(self.objects.pop(number).permissions.key, None)
-            self._removed.discard(number)
             self._record.discard(f'{self.kind}ctl', number)

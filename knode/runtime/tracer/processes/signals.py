@@ -19,12 +19,14 @@ from kcore.tracing.answers import PROCEED, Answer, Steps
 from knode.node.linux import host
 from knode.runtime.tracer.processes.pids import named_process
 from knode.runtime.tracer.threads import PodThread
+from knode.runtime.tracer.user import CAP_KILL
 
-_CAP_KILL = 1 << 5
 _FAULTS = frozenset((signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP, signal.SIGSYS))
 _DUMPING = _FAULTS | {signal.SIGQUIT, signal.SIGABRT, signal.SIGXCPU, signal.SIGXFSZ}
 _UNCATCHABLE = frozenset((signal.SIGKILL, signal.SIGSTOP))
-_ALWAYS_PASSED = frozenset((signal.SIGSTOP, signal.SIGCONT, signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH))
+_FREQUENT = frozenset((signal.SIGCHLD, signal.SIGURG))
+"""These pass unread. The kernel sends the first, Go preempts with the second, and by default both are ignored."""
+_ALWAYS_PASSED = frozenset((signal.SIGSTOP, signal.SIGCONT, signal.SIGWINCH))
 """A SIGSTOP that arrives has come from outside. The others do nothing to a process without a handler."""
 
 _SIGINFO = struct.Struct('8si4xiI')
@@ -32,11 +34,14 @@ _SIGINFO = struct.Struct('8si4xiI')
 _SI_USER = 0
 _SI_MESGQ = -3
 _SI_TKILL = -6
+_PID_OF_DIRECTORY = re.compile(rb'/proc/(\d+)')
 _PID_OF_PIDFD = re.compile(rb'^Pid:\t(\d+)', re.MULTILINE)
 
 
 def delivered(t: PodThread, number: int) -> int:
     """The signal that a thread gets in place of one that has been sent to it; 0 for none."""
+    if number in _FREQUENT:
+        return number
     if number in _DUMPING:  # the kernel would write the dump into the working directory, which may be a layer's
         with contextlib.suppress(PermissionError):  # gVisor, which writes none
             resource.prlimit(t.tid, resource.RLIMIT_CORE, (0, 0))
@@ -81,7 +86,7 @@ def rt_sigtimedwait(t: PodThread) -> Steps:
 
 def _may_send(t: PodThread, tid: int, number: int) -> bool:
     """Whether a thread's user may signal another thread. A process outside the pod counts as root's."""
-    if t.user.effective & _CAP_KILL:
+    if t.user.effective & CAP_KILL:
         return True
     threads = t.container.pod.threads
     ours = {t.user.ids.uids.real, t.user.ids.uids.effective}
@@ -125,10 +130,12 @@ def to_thread(t: PodThread) -> Answer:
 
 
 def pidfd_send_signal(t: PodThread) -> Answer:
-    try:
-        found = _PID_OF_PIDFD.search(host.read_file(f'/proc/{t.tid}/fdinfo/{t.integer(0)}'))
-    except FileNotFoundError:
-        return PROCEED  # the kernel names the fault
+    """Its descriptor is a pidfd, or the directory of a process in /proc."""
+    fd = t.integer(0)
+    if fd < 0:
+        return PROCEED  # a constant for the caller itself, or a fault that the kernel names
+    found = _PID_OF_DIRECTORY.fullmatch(t.descriptor(fd))
+    found = found or _PID_OF_PIDFD.search(host.read_file(f'/proc/{t.tid}/fdinfo/{fd}'))
     return _send(t, int(found[1]), t.integer(1)) if found else PROCEED
 
 

@@ -20,6 +20,7 @@ from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.lending import Held
 from knode.runtime.tracer.processes import machine
+from knode.runtime.tracer.sockets.credentials import UCRED, with_real_credentials
 from knode.runtime.tracer.sockets.known import WhileOpen
 from knode.runtime.tracer.threads import Handler, PodThread
 
@@ -30,7 +31,6 @@ _AUTOMATIC = re.compile(rb'\0[0-9a-f]{5}')
 """The abstract names that the kernel itself gives to sockets."""
 _MESSAGE = struct.Struct('qI44s')
 """struct msghdr: the pointer to an address, its size, and the rest."""
-_UCRED = struct.Struct('iII')
 _INT = struct.Struct('i')
 
 
@@ -116,10 +116,14 @@ class Unix:
     def sendmsg(self, t: PodThread) -> Answer:
         address, size, rest = _MESSAGE.unpack(t.read(t.arguments[1], _MESSAGE.size))
         name = _read_name(t, address, size)
+        tail = with_real_credentials(t, rest)
+        if not address and tail != rest:
+            t.change(1, t.put(_MESSAGE.pack(0, 0, tail)))
+            return PROCEED
         if not name:
             return self._other(t)
         real, held = self._target(t, name)
-        t.change(1, t.put(_MESSAGE.pack(t.put(_FAMILY + real), len(_FAMILY + real), rest)))
+        t.change(1, t.put(_MESSAGE.pack(t.put(_FAMILY + real), len(_FAMILY + real), tail)))
         return held.during_call() if held else PROCEED
 
     def get_name(self, t: PodThread) -> Answer:
@@ -172,10 +176,10 @@ def _change_address(t: PodThread, at: int, name: bytes) -> None:
 def getsockopt(t: PodThread) -> Steps:
     """Answer SO_PEERCRED with the ids that the peer sees for itself; for a peer outside the pod, with the caller's."""
     result = yield PROCEED
-    if result == 0 and t.read(t.arguments[4], 4) == _INT.pack(_UCRED.size):
-        pid, uid, _ = _UCRED.unpack(t.read(t.arguments[3], _UCRED.size))
+    if result == 0 and t.read(t.arguments[4], 4) == _INT.pack(UCRED.size):
+        pid, uid, _ = UCRED.unpack(t.read(t.arguments[3], UCRED.size))
         if uid == os.geteuid():
             peer = t.container.pod.threads.get(pid, t)
             shown = t.container.pids.shown(pid)
-            t.write(t.arguments[3], _UCRED.pack(shown, *(ids.effective for ids in peer.user.ids)))
+            t.write(t.arguments[3], UCRED.pack(shown, *(ids.effective for ids in peer.user.ids)))
     return result
