@@ -2,7 +2,8 @@
 
 Theory: the same (source, object, type, reason, message) becomes one Event whose `count` grows; from the tenth different
 message of one reason on they are combined into one, until ten minutes pass without any; each object has a bucket of 25
-events, refilled by one every five minutes, and what the bucket holds back still counts. `Correlator` is pure.
+events for each type, refilled by one every five minutes, and what a bucket holds back still counts.
+`Correlator` is pure.
 Events are sent at once, except under load. Repetitions that wait together are sent in one write.
 Source: client-go tools/record/events_cache.go.
 """
@@ -162,11 +163,12 @@ class Correlator:
         return str(ref.get('uid') or _named(ref)), *rest
 
     def _allowed(self, fact: Fact, now: float) -> bool:
-        """Whether the object's token bucket allows another event.
+        """Whether the object's token bucket allows another event of this type.
 
+        Each type has its own bucket, so that the warnings of a probe do not hide the restart that follows them.
         A bucket is kept as the time at which it was last empty.
         """
-        key = self._object_key(fact)
+        key = (*self._object_key(fact), fact.type)
         base = max(self._buckets.get(key, float('-inf')), now - BURST / REFILL_PER_S)
         after = base + 1 / REFILL_PER_S
         if after > now + 1e-6:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from datetime import UTC, datetime
 from unittest.mock import AsyncMock, Mock
 
@@ -57,6 +58,14 @@ def test_an_object_with_too_many_events_is_throttled_without_affecting_others():
     assert sent.count(None) == 5
     assert correlator.take(fact('x', name='q'), 0, 'a') is not None
     assert correlator.take(fact('x'), 301, 'a')[2] == BURST + 6, 'what was held back counts'
+
+
+def test_warnings_are_throttled_apart_from_the_normal_events_of_their_object():
+    correlator = Correlator('me', '')
+    failed_probe = replace(fact('Readiness probe failed'), type='Warning')
+    sent = [correlator.take(failed_probe, 0, 'a') for _ in range(BURST + 1)]
+    assert sent[-1] is None
+    assert correlator.take(fact('Container failed liveness probe, will be restarted'), 0, 'b') is not None
 
 
 async def test_recorded_events_reach_the_api_and_are_counted_there(api, client, env):
