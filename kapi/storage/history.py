@@ -1,7 +1,7 @@
 """Recent changes of a resource, kept for watches that resume: bounded by number, and by bytes for all resources.
 
-An event holds two versions of its object, so that both count. When all histories together are too large, the largest
-one gives up its oldest changes: frequent writes of large objects shorten their own resource's history alone.
+When all histories together are too large, the largest one gives up its oldest changes: frequent writes of large objects
+shorten their own resource's history alone.
 """
 
 from __future__ import annotations
@@ -15,7 +15,9 @@ from kapi.storage.entries import CacheEvent, within
 HISTORY_EVENTS_MAX = 10_000
 """The most changes that are kept for one resource. A watch with an older start gets 410 and lists again."""
 HISTORY_BYTES_MAX = 64 * 1024 * 1024
-"""The default size limit of the recent changes of all resources together, in stored bytes."""
+"""The default size limit of the recent changes of all resources together."""
+EVENT_BYTES = 400
+"""The memory of a change besides its texts: the event, its entry, the key and the revision."""
 
 
 @dataclass(slots=True)
@@ -38,7 +40,7 @@ class WatchHistory:
 
     def add(self, event: CacheEvent) -> None:
         self._events.append(event)
-        self._count(event.size)
+        self._count(_held_bytes(event))
         if len(self._events) > HISTORY_EVENTS_MAX:
             self.forget_oldest()
 
@@ -50,7 +52,7 @@ class WatchHistory:
     def forget_oldest(self) -> None:
         oldest = self._events.popleft()
         self.floor = oldest.rv
-        self._count(-oldest.size)
+        self._count(-_held_bytes(oldest))
 
     def restart(self, floor: int) -> None:
         """Forget all changes, and begin the history anew after `floor`."""
@@ -71,6 +73,16 @@ class WatchHistory:
     def _count(self, size: int) -> None:
         self.size += size
         self._total.size += size
+
+
+def _held_bytes(event: CacheEvent) -> int:
+    """The memory that is freed when this event is forgotten.
+
+    That includes the version which it has replaced. Its new version is still the current one, or counts for the next
+    event. Only the last version of a deleted object has neither owner.
+    """
+    shared = 0 if event.type == 'DELETED' else event.entry.size
+    return EVENT_BYTES + event.size - shared
 
 
 def trim(total: Total, histories: Iterable[WatchHistory]) -> None:

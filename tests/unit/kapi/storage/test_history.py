@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import tracemalloc
 import weakref
 from typing import Any
 
@@ -42,14 +43,32 @@ def test_large_objects_shorten_the_history_of_their_own_resource(cache: Cache) -
     assert cache.resource(PODS).history.floor == 0, 'no pod is forgotten'
     left = list(cache.resource(MAPS).history.since(cache.resource(MAPS).history.floor, MAPS))
     assert [e.rv for e in left][-1] == 200
-    assert 3 <= len(left) <= 5
+    assert 6 <= len(left) <= 8
+
+
+@pytest.mark.parametrize(('size', 'versions'), [(0, 1), (KIB, 1), (5 * KIB, 20)])
+def test_a_full_history_takes_the_same_memory_whatever_its_changes_are(cache: Cache, size, versions) -> None:
+    """Under churn, small objects slowly displace the changes of pods. The server must not grow by that."""
+    limit = 200 * KIB
+    cache = Cache(cache.storage, Env.real(), history_bytes=limit)
+    tracemalloc.start()
+    try:
+        for first in range(1000, 1600, versions + 1):
+            deleted = first + versions
+            for rv in range(first, deleted):
+                put(cache, f'{MAPS}a/{first}', rv, size)
+            cache._absorb(Batch(deleted, [Event(f'{MAPS}a/{first}', deleted, value('a', size), None, deleted=True)]))
+        held, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held == pytest.approx(limit, rel=0.2)
 
 
 def test_forgotten_events_are_subtracted_from_the_history_size(cache: Cache) -> None:
     for rv in range(1, 20):
         put(cache, f'{PODS}a/one', rv, KIB)
     history = cache.resource(PODS).history
-    assert cache._remembered.size == history.size == sum(e.size for e in history.since(0, PODS)) > 19 * KIB
+    assert cache._remembered.size == history.size > 19 * KIB
     while history.size:
         history.forget_oldest()
     assert (cache._remembered.size, history.floor) == (0, 19)
