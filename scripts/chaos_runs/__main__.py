@@ -1,6 +1,8 @@
 """Break a store on purpose while clients write and watch, then count what was lost or wrong.
 
     ./scripts/chaos --seconds 120 [--seed S] [--stores 3] [--data-dir DIR]
+    ./scripts/chaos --plot [FILE]        # also draws the run: see plot.py
+    ./scripts/chaos --vs etcd [--bin DIR]   # a real etcd then gets the same faults: see peer.py
     ./scripts/chaos --cluster            # damages all files of a whole cluster instead: see cluster.py
     ./scripts/chaos --machines 3         # pulls the cables of whole servers instead: see machines.py
     ./scripts/chaos --kubernetes [--bin DIR]   # the real kube-apiserver is the store's client: see kubernetes.py
@@ -13,123 +15,50 @@ the simulation (gets, puts, transactions, leases, watches), and its checkers jud
 
 The exit code is 0 if all is well, and 2 if the cluster did not come up or back. It is 1 if anything was lost, wrong,
 duplicated, missed or has no explanation, or if a sound member ended by itself. A signal ends the faults early; the run
-so far is judged, and the exit code is 128 plus the signal's number.
+so far is judged, and the exit code is 128 plus the signal's number. What is found in etcd is only printed.
 """
 
 from __future__ import annotations
 
 import argparse
 import asyncio
-import contextlib
+import importlib.util
 import math
+import os
 import random
+import shutil
 import sys
 import tempfile
+from collections.abc import Coroutine, Mapping
 from pathlib import Path
 
 from kclient.blocking.errors import Refused, Unreachable
 from kcore import log, tasks
 from kcore.env import Env
-from kstore.client import StoreClient
 from kstore.errors import StoreError
-from scripts.chaos_runs import clock, kubernetes, machines
 from scripts.chaos_runs import cluster as chaos_cluster
+from scripts.chaos_runs import comparison, kubernetes, machines, trial
 from scripts.chaos_runs.deck import NoSuchFault
-from scripts.chaos_runs.faults import Torment
-from scripts.chaos_runs.history import Witness
-from scripts.chaos_runs.record import COUNTER, Record, State, count, follow, judge, write
+from scripts.chaos_runs.peer import ComparedCluster, EtcdCluster
 from scripts.chaos_runs.report import Report
-from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster, Died
+from scripts.chaos_runs.store import Cluster, Died
 from scripts.comparison.sides import add_api_processes
-from scripts.lab import guard, progress, waiting
+from scripts.lab import guard, progress
 from scripts.lab.machines import LabError
 from scripts.lab.systems import require_linux
-from scripts.lab.upstream import SetupError
+from scripts.lab.upstream import SetupError, version_of
 
 STORES_MAX = 25
 WRITERS_MAX = 1000
+OURS = 'Kubeling'
 LEFT_OUT = 'left out, since they need Linux: power cuts of a real file system (--cluster), pulled cables (--machines)'
 
 
-async def settle(cluster: Cluster, record: Record) -> list[State]:
-    """Read the whole state from each member by itself."""
-    await cluster.recover()
-    states: list[State] = []
-    for member in cluster.members:
-        async with cluster.client_of(member, HEAL_S) as client:
-            states.append({key: found async for page in record.pages(client) for key, found in page.items()})
-            kv = (await client.get(COUNTER)).kv
-            states[-1][COUNTER] = (kv.value, kv.mod_revision, kv.version) if kv else (b'0', 0, 0)
-    return states
-
-
-async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
-    """Run the faults, and judge what the clients saw."""
-    cluster = Cluster(env, directory, args.stores, args.flag or ())
-    record = Record()
-    until = asyncio.Event()
-    clients = [StoreClient(cluster.endpoints, env, deadline_s=20.0) for _ in range(args.writers + 2)]
-    witness = Witness(cluster.endpoints, env, random.Random(args.seed + 1))
-    torment = Torment(cluster, record, random.Random(args.seed), args.only)
-    workers: list[asyncio.Task[None]] = []
-    stack = contextlib.ExitStack()
-    try:
-        await cluster.prepare()
-        for member in cluster.members:
-            await cluster.start(member)
-        for client in clients:
-            await client.start()
-        await clients[0].put(b'/chaos-start', b'')
-        record.started = record.last_ack = asyncio.get_running_loop().time()
-        work = [write(clients[i], f'w{i}', record, until) for i in range(args.writers)]
-        work += [count(clients[-2], record, until), torment.run(lambda: clients[0].endpoint, until)]
-        workers = [tasks.start_detached('chaos', job) for job in (*work, follow(clients[-1], record))]
-        for worker in workers:
-            worker.add_done_callback(lambda _: until.set())  # before its time, only an error ends one
-        await witness.start(args.seconds)
-        stack.enter_context(clock.breaking_until(until, args.seconds))
-        record.say(f'{args.stores} members serve; breaking things for {args.seconds:g} s')
-        await until.wait()
-        clock.judging()
-        await asyncio.gather(*workers[:-1])
-        record.say('comparing all members')
-        states = await settle(cluster, record)
-        watcher = workers[-1]
-        with contextlib.suppress(TimeoutError):  # the judge counts what is missing
-            await waiting.until(
-                lambda: len(record.seen) >= len(states[0]) - 1 or watcher.done(),
-                within_s=HEAL_S,
-                every_s=POLL_S,
-                failure=TimeoutError,
-            )
-        record.say('looking for one order of all operations')
-        violation = await witness.judge()
-    finally:
-        until.set()
-        await tasks.stop(*(worker for worker in workers if not worker.done()))
-        await witness.close()
-        for client in clients:
-            await client.close()
-        await cluster.close()
-        stack.close()
-    figures = judge(record, states) | {'unexplained': int(bool(violation)), 'died by itself': len(cluster.deaths)}
-    acknowledged = figures.pop('acknowledged')
-    notes = {
-        'unsynced bytes at power cuts': torment.unsynced_bytes,
-        'members replaced': cluster.replaced,
-        'operations in one order': len(witness.history.operations),
-        'longest write unavailability': f'{record.longest_gap_s:.2f} s',
-    }
-    problems = [violation, *cluster.deaths, '' if acknowledged else 'no write was acknowledged']
-    return Report({'acknowledged': acknowledged}, figures, torment.struck, notes, list(filter(None, problems)))
-
-
-def break_store(args: argparse.Namespace, directory: Path) -> Report:
-    """Run the faults against a store, with Kubernetes on it if asked. Raises Died, SetupError."""
-    run = kubernetes.drive if args.kubernetes else drive
+def break_store(run: Coroutine[None, None, Report], directory: Path) -> Report:
+    """Run the faults against a store whose logs are in `directory`. Raises Died, SetupError."""
     failure: BaseException
     try:
-        return asyncio.run(run(args, Env.real(args.seed), directory))
+        return asyncio.run(run)
     except* (Died, SetupError) as e:
         failure = tasks.leaves(e)[0]
     except* (StoreError, TimeoutError) as e:
@@ -138,15 +67,44 @@ def break_store(args: argparse.Namespace, directory: Path) -> Report:
     raise failure
 
 
-def break_things(args: argparse.Namespace) -> Report:
-    directory = (args.data_dir or Path(tempfile.mkdtemp(prefix='chaos-'))).resolve()
+def break_ours(args: argparse.Namespace, directory: Path) -> Report:
     if args.machines:
         return machines.run(directory, args.machines, args.seconds, args.seed)
     if args.cluster:
         return chaos_cluster.run(
             directory, args.stores, args.seconds, args.seed, args.only, api_processes=args.api_processes
         )
-    return break_store(args, directory)
+    env = Env.real(args.seed)
+    if args.kubernetes:
+        return break_store(kubernetes.drive(args, env, directory), directory)
+    kind = ComparedCluster if args.vs else Cluster
+    return break_store(trial.drive(args, kind(env, directory, args.stores, args.flag or ())), directory)
+
+
+def break_things(args: argparse.Namespace) -> dict[str, Report]:
+    """Break our store and then its peer, if one is wanted. Returns their reports by their names."""
+    directory = (args.data_dir or Path(tempfile.mkdtemp(prefix='chaos-'))).resolve()
+    peer = f'etcd {version_of(args.etcd)}' if args.vs else ''
+    reports = {OURS: break_ours(args, directory)}
+    if peer and not guard.stopped():
+        print(f'chaos: the same faults for {peer}', file=sys.stderr)
+        directory /= 'etcd'
+        directory.mkdir()
+        cluster = EtcdCluster(Env.real(args.seed), directory, args.stores, args.etcd)
+        reports[peer] = break_store(trial.drive(args, cluster), directory)
+    return reports
+
+
+def draw(reports: Mapping[str, Report], path: Path, seed: int) -> None:
+    from scripts.chaos_runs import plot  # noqa: PLC0415 — needs matplotlib
+
+    results = (
+        f'{name}: {report.struck.total()} faults, {report.violations["lost"]:,} of {report.work["acknowledged"]:,} '
+        'writes lost'
+        for name, report in reports.items()
+    )
+    plot.draw({name: report.timeline for name, report in reports.items()}, path, f'{"; ".join(results)} (seed {seed})')
+    print(f'chaos: wrote {path}', file=sys.stderr)
 
 
 def parse() -> argparse.Namespace:
@@ -160,8 +118,10 @@ def parse() -> argparse.Namespace:
     whole.add_argument('--machines', type=int, choices=(3, 5), help='servers in network namespaces; needs root')
     whole.add_argument('--cluster', action='store_true', help='a whole cluster on a file system of its own; needs root')
     whole.add_argument('--kubernetes', action='store_true', help='the real kube-apiserver and its controllers write')
+    whole.add_argument('--vs', choices=('etcd',), help='then give a real etcd the same faults, and compare')
+    add('--plot', nargs='?', type=Path, const=Path('chaos.svg'), metavar='FILE', help='draw the run (chaos.svg)')
     add_api_processes(parser)
-    add('--bin', type=Path, metavar='DIR', help='where kube-apiserver is; default: the PATH')
+    add('--bin', type=Path, metavar='DIR', help='where kube-apiserver or etcd is; default: the PATH')
     add('--only', default='', metavar='WORD', help='the faults whose name contains this')
     add('--writers', type=int, default=4, help='clients that write all the time (4)')
     add('--data-dir', type=Path, metavar='DIR', help="keep the members' data and logs here (must be empty)")
@@ -175,8 +135,9 @@ def parse() -> argparse.Namespace:
         parser.error(f'--stores takes 1 to {STORES_MAX}, and --writers 0 to {WRITERS_MAX}')
     if args.machines and args.only:
         parser.error('--machines has no choice of faults')
-    if args.bin and not args.kubernetes:
-        parser.error('--bin needs --kubernetes')
+    args.etcd = shutil.which('etcd', path=args.bin)
+    if mistake := _mistake_of_peer(args) or _mistake_of_plot(args):
+        parser.error(mistake)
     if args.api_processes > 1 and not args.cluster:
         parser.error('--api-processes needs --cluster')
     if args.cluster:
@@ -193,6 +154,30 @@ def parse() -> argparse.Namespace:
     return args
 
 
+def _mistake_of_peer(args: argparse.Namespace) -> str:
+    if args.bin and not (args.kubernetes or args.vs):
+        return '--bin needs --kubernetes or --vs'
+    if args.vs and not args.etcd:
+        return f'there is no etcd in {args.bin or "the PATH"}; try `apt-get install etcd-server` or `brew install etcd`'
+    if args.vs and args.writers < args.stores:
+        return '--vs needs at least as many --writers as --stores'
+    return ''
+
+
+def _mistake_of_plot(args: argparse.Namespace) -> str:
+    if not args.plot:
+        return ''
+    if args.machines or args.cluster or args.kubernetes or not args.writers:
+        return '--plot draws the writers of a store, so it does not go with the other forms or with --writers 0'
+    if args.plot.suffix not in {'.svg', '.png'}:
+        return '--plot takes a file that ends in .svg or .png'
+    if args.plot.is_dir() or not os.access(args.plot.parent, os.W_OK):
+        return f'--plot: cannot write {args.plot}'
+    if importlib.util.find_spec('matplotlib') is None:
+        return '--plot needs matplotlib, which ./scripts/test installs into .venv'
+    return ''
+
+
 def main() -> int:
     args = parse()
     guard.begin('chaos')
@@ -200,7 +185,7 @@ def main() -> int:
     failed = f'FAILED; again with --seed {args.seed}'
     try:
         with guard.on_stop(lambda: print(f'partial: not judged to the end (seed {args.seed})')), progress.shown():
-            report = break_things(args)
+            reports = break_things(args)
     except NoSuchFault as e:
         print(f'chaos: {e}', file=sys.stderr)
         return 2
@@ -211,7 +196,13 @@ def main() -> int:
         print(f'chaos: {e}', file=sys.stderr)
         print(failed)
         return 2
-    report.show()
+    report = reports[OURS]
+    if args.vs:
+        comparison.show(reports)
+    else:
+        report.show()
+    if args.plot:
+        draw(reports, args.plot, args.seed)
     if sys.platform != 'linux':
         print(LEFT_OUT)
     verdict = f'clean (seed {args.seed})' if report.is_clean else failed

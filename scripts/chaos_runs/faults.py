@@ -20,10 +20,14 @@ from scripts.chaos_runs.deck import deal
 from scripts.chaos_runs.member import POWER_FAILS
 from scripts.chaos_runs.record import Record
 from scripts.chaos_runs.store import HEAL_S, Cluster, Member
+from scripts.chaos_runs.timeline import Strike
 
 FILES = {'log': r'/wal/', 'tables': r'/data\.mdb$', 'snapshot': r'\.(chunk|meta)$'}
 YEAR_S = 365 * 86400.0
 OUTAGE = 'power cut of all'
+KILL_OF_ALL = 'kill -9 of all'
+LEADER_SHARE = 2 / 3
+"""The share of the faults that hit the leader."""
 DYING_S = 0.05
 """Time for a member to reach its next sync once the power fails."""
 
@@ -31,10 +35,7 @@ Fault = Callable[[Member, float], Awaitable[None]]
 
 
 class Torment:
-    """Inflicts the faults.
-
-    At most a minority suffers at once, except in a power cut of all. Half of them hit the leader.
-    """
+    """Inflicts the faults. At most a minority suffers at once, unless a fault is one of all members."""
 
     def __init__(self, cluster: Cluster, record: Record, rng: random.Random, only: str) -> None:
         self._cluster = cluster
@@ -47,40 +48,72 @@ class Torment:
             'SIGSTOP': self._stop,
             'cut': partial(self._cut, both=True),
             'cut one way': partial(self._cut, both=False),
+        }
+        self._faults |= {KILL_OF_ALL: self._kill_all} if cluster.is_compared else self._faults_with_hooks()
+        # A fault draws more or fewer numbers as it goes. The schedule must not depend on that.
+        self._schedule = random.Random(rng.random())
+        self._deck = deal(self._faults, only, self._schedule)
+
+    def _faults_with_hooks(self) -> dict[str, Fault]:
+        """The faults that need the hooks of `member.py`, or know our files."""
+        members = self._cluster.members
+        faults: dict[str, Fault] = {
             'full disk': partial(self._fill, tables=False),
             'full tables': partial(self._fill, tables=True),
             'clock jump': self._jump,
             'power cut': lambda member, pause_s: self._cut_power([member], pause_s),
-            OUTAGE: lambda _, __: self._cut_power(cluster.members, 0.0),
+            OUTAGE: lambda _, __: self._cut_power(members, 0.0),
         }
-        if len(cluster.members) >= 3:  # else no member could replace the damaged one
-            self._faults |= {f'flipped bit ({kind})': partial(self._flip, kind=kind) for kind in (*FILES, 'other')}
-        self._deck = deal(self._faults, only, rng)
+        if len(members) >= 3:  # else no member could replace the damaged one
+            faults |= {f'flipped bit ({kind})': partial(self._flip, kind=kind) for kind in (*FILES, 'other')}
+        return faults
 
-    async def run(self, leader: Callable[[], tuple[str, int] | None], until: asyncio.Event) -> None:
+    async def run(
+        self,
+        leads: Callable[[Member], bool],
+        until: asyncio.Event,
+        *,
+        between: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """Inflict faults until the event is set. With `between` they come singly, and it is awaited around each."""
         members = self._cluster.members
-        rng = self._rng
         under_way: dict[int, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             for kind in self._deck:
-                await asyncio.sleep(rng.uniform(0.3, 2.0))
-                faults_max = 1 if kind == OUTAGE else max(1, (len(members) - 1) // 2)
+                await asyncio.sleep(self._schedule.uniform(0.3, 2.0))
+                hits_all = kind in {OUTAGE, KILL_OF_ALL}
+                faults_max = 1 if hits_all or between else max(1, (len(members) - 1) // 2)
                 while len(under_way := {p: t for p, t in under_way.items() if not t.done()}) >= faults_max:
                     await asyncio.wait(under_way.values(), return_when=asyncio.FIRST_COMPLETED)
+                if between:
+                    await between()
                 if until.is_set():
                     break
-                healthy = [m for m in members if m.place not in under_way]
-                leading = [m for m in healthy if m.address == leader()]
-                victim = rng.choice(leading if leading and rng.random() < 0.5 else healthy)
-                role = ' (leader)' if victim in leading else ''
-                self._record.say(kind if kind == OUTAGE else f'{kind}: member {victim.id}{role}')
-                under_way[victim.place] = group.create_task(self._strike(kind, victim, rng.uniform(0.3, 4.0)))
-                if kind == OUTAGE:
+                victim = self._choose([m for m in members if m.place not in under_way], leads)
+                role = ' (leader)' if leads(victim) else ''
+                self._record.say(kind if hits_all else f'{kind}: member {victim.id}{role}')
+                now = asyncio.get_running_loop().time()
+                strike = Strike(kind, None if hits_all else victim.place, hits_all or leads(victim), now, now)
+                pause_s = self._schedule.uniform(0.3, 4.0)
+                under_way[victim.place] = group.create_task(self._strike(strike, victim, pause_s))
+                if hits_all:
                     await under_way[victim.place]
 
-    async def _strike(self, kind: str, member: Member, pause_s: float) -> None:
-        self.struck[kind] += 1
-        await self._faults[kind](member, pause_s)
+    def _choose(self, healthy: Sequence[Member], leads: Callable[[Member], bool]) -> Member:
+        """Choose a victim. This always draws two numbers, so that a seed gives the same roles in every store."""
+        wants_leader = self._schedule.random() < LEADER_SHARE
+        candidates = [member for member in healthy if leads(member) == wants_leader] or healthy
+        return candidates[int(self._schedule.random() * len(candidates))]
+
+    async def _strike(self, strike: Strike, member: Member, pause_s: float) -> None:
+        self.struck[strike.kind] += 1
+        self._record.timeline.strikes.append(strike)
+        await self._faults[strike.kind](member, pause_s)
+        strike.ended = asyncio.get_running_loop().time()
+
+    async def _kill_all(self, _: Member, __: float) -> None:
+        await asyncio.gather(*(member.kill() for member in self._cluster.members))
+        await self._restart(self._cluster.members)
 
     async def _kill(self, member: Member, pause_s: float) -> None:
         await member.kill()

@@ -9,11 +9,10 @@ from __future__ import annotations
 import asyncio
 import random
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable
 from typing import Any
 
 from kcore import tasks
-from kcore.env import Env
 from kstore.client import StoreClient
 from kstore.errors import LeaseNotFound, StoreError
 from tests.support.sim.kstore import judges
@@ -27,6 +26,7 @@ OURS = (b'/k/', b'/l/')
 PACE_S = 0.25
 """Mean pause between two requests of one of the witnesses: the order of all of them has to be found afterwards."""
 CLIENTS = 6
+DEADLINE_S = 5.0
 FINISH_S = 30.0
 """Longest wait at the end for clients and watches."""
 
@@ -34,10 +34,11 @@ FINISH_S = 30.0
 class Witness:
     """Clients whose every request and answer is written down."""
 
-    def __init__(self, endpoints: Sequence[tuple[str, int]], env: Env, rng: random.Random) -> None:
+    def __init__(self, client: Callable[[float], StoreClient], rng: random.Random) -> None:
+        """client: makes a client with a deadline in seconds."""
         self.history = History()
         self._rng = rng
-        self._clients = [StoreClient(endpoints, env, deadline_s=5.0) for _ in range(CLIENTS)]
+        self._clients = [client(DEADLINE_S) for _ in range(CLIENTS)]
         self._workers: list[asyncio.Task[None]] = []
         self._watchers: list[asyncio.Task[None]] = []
         self._ledger = Ledger(self.history.now, asyncio.get_running_loop().time)

@@ -139,7 +139,7 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
         stack.enter_context(clock.breaking_until(until, args.seconds))
         record.say(f'Kubernetes runs on {args.stores} members; breaking things for {args.seconds:g} s')
         work = [churn.write(f'w{n}') for n in range(args.writers)]
-        work += [churn.deploy(), torment.run(lambda: store.endpoint, until)]
+        work += [churn.deploy(), torment.run(lambda member: member.address == store.endpoint, until)]
         workers = [tasks.start(group, 'chaos', job) for job in work]
         await until.wait()
         clock.judging()

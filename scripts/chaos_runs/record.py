@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import random
 import sys
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
 
+from kcore import tasks
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kstore.model import prefix_end
+from scripts.chaos_runs.timeline import Timeline, Write
 
 PREFIX = b'/chaos/'
 COUNTER = b'/chaos-counter'
@@ -41,6 +43,7 @@ class Record:
     out_of_order: int = 0
     wrong: int = 0
     """Keys that a damaged member served with another value, left out or invented."""
+    timeline: Timeline = field(default_factory=Timeline)
 
     def ack(self, now: float) -> None:
         self.longest_gap_s = max(self.longest_gap_s, now - self.last_ack)
@@ -58,7 +61,7 @@ class Record:
 
     async def pages(self, client: StoreClient) -> AsyncIterator[State]:
         cuts = [PREFIX, *sorted({*self.acknowledged, *self.uncertain})[READ_KEYS::READ_KEYS], prefix_end(PREFIX)]
-        for start, end in pairwise(cuts):
+        for start, end in itertools.pairwise(cuts):
             yield {kv.key: (kv.value, kv.mod_revision, kv.version) for kv in (await client.range(start, end)).kvs}
 
     async def compare(self, client: StoreClient) -> None:
@@ -74,22 +77,29 @@ def _value_of(key: bytes) -> bytes:
     return b'value of ' + key.removeprefix(PREFIX).replace(b'/', b':')
 
 
-async def write(client: StoreClient, name: str, record: Record, until: asyncio.Event) -> None:
-    """Put keys that no other client writes, until stopped."""
+async def write(client: StoreClient, name: str, record: Record, until: asyncio.Event, patience_s: float | None) -> None:
+    """Put keys that no other client writes, until stopped. After `patience_s`, the next put no longer waits."""
+    async with asyncio.TaskGroup() as group:
+        for n in itertools.count(1):
+            put = tasks.start(group, 'put', _put(client, PREFIX + f'{name}/{n:08d}'.encode(), record))
+            await asyncio.wait([put], timeout=patience_s)
+            if until.is_set():
+                break
+            await asyncio.sleep(WRITE_PAUSE_S)
+
+
+async def _put(client: StoreClient, key: bytes, record: Record) -> None:
     loop = asyncio.get_running_loop()
-    n = 0
-    while not until.is_set():
-        n += 1
-        key = PREFIX + f'{name}/{n:08d}'.encode()
-        value = _value_of(key)
-        try:
-            reply = await client.put(key, value)
-        except StoreError:
-            record.uncertain.add(key)
-            continue
+    began = loop.time()
+    value = _value_of(key)
+    try:
+        reply = await client.put(key, value)
+    except StoreError:
+        record.uncertain.add(key)
+    else:
         record.acknowledged[key] = (value, reply.revision)
         record.ack(loop.time())
-        await asyncio.sleep(WRITE_PAUSE_S)
+    record.timeline.writes.append(Write(began, loop.time(), key in record.acknowledged))
 
 
 async def count(client: StoreClient, record: Record, until: asyncio.Event) -> None:

@@ -11,6 +11,7 @@ from rich import box
 from rich.table import Column, Table
 from rich.text import Text
 
+from scripts.chaos_runs.timeline import Timeline
 from scripts.lab import terminal
 
 MEANINGS = {
@@ -41,6 +42,7 @@ class Report:
     notes: Mapping[str, object] = field(default_factory=dict)
     problems: Sequence[str] = ()
     """The details of the violations."""
+    timeline: Timeline = field(default_factory=Timeline)
 
     @property
     def is_clean(self) -> bool:

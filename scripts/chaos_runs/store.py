@@ -78,6 +78,13 @@ class Member:
 
 
 class Cluster:
+    """The members of a store, and the links between them."""
+
+    is_compared = False
+    """Whether it gets only the faults that any program can suffer, one at a time."""
+    patience_s: float | None = None
+    """How long a writer waits for one put before it sends the next."""
+
     def __init__(self, env: Env, directory: Path, stores: int, flags: Sequence[str]) -> None:
         self.env = env
         self._flags = flags
@@ -100,10 +107,7 @@ class Cluster:
     def endpoints(self) -> list[tuple[str, int]]:
         return [m.address for m in self.members]
 
-    async def start(self, member: Member) -> None:
-        """Start a member, unless it is running."""
-        if member.process is not None:
-            return
+    def argv(self, member: Member) -> list[str]:
         controls = str(member.controls.directory)
         routes = json.dumps(member.routes)
         argv = [sys.executable, '-m', 'scripts.chaos_runs.member', controls, routes]
@@ -111,8 +115,14 @@ class Cluster:
         argv += ['--peers', ','.join(f'{m.id}={_text(m.address)}' for m in self.members), *self._flags]
         if member.id != member.place:
             argv.append('--join')
+        return argv
+
+    async def start(self, member: Member) -> None:
+        """Start a member, unless it is running."""
+        if member.process is not None:
+            return
         with member.log.open('ab') as out:
-            member.process = await self.env.processes.spawn(argv, stdout=out, stderr=out, new_session=True)
+            member.process = await self.env.processes.spawn(self.argv(member), stdout=out, stderr=out, new_session=True)
         end = tasks.start_detached('end of a member', self._notice_end(member, member.process))
         self._ends.add(end)
         end.add_done_callback(self._ends.discard)
@@ -123,6 +133,12 @@ class Cluster:
             member.process = None
             if not member.damaged:
                 self.deaths.append(f'member {member.id} ended by itself with {code}: {member.last_words}')
+
+    def client(self, deadline_s: float) -> StoreClient:
+        return StoreClient(self.endpoints, self.env, deadline_s=deadline_s)
+
+    def writer(self, number: int, deadline_s: float) -> StoreClient:
+        return self.client(deadline_s)
 
     def client_of(self, member: Member, deadline_s: float) -> StoreClient:
         """A client that talks only to this member."""
@@ -137,9 +153,12 @@ class Cluster:
                         await client.revision()
                     return True
                 await asyncio.sleep(POLL_S)
+        self.raise_deaths()
+        return False
+
+    def raise_deaths(self) -> None:
         if self.deaths:
             raise Died('\n'.join(self.deaths))
-        return False
 
     async def recover(self) -> int:
         """Start all members, and return the revision of a last write. Raises StoreError.
@@ -148,7 +167,7 @@ class Cluster:
         """
         for member in self.members:
             await self.start(member)
-        async with StoreClient(self.endpoints, self.env, deadline_s=HEAL_S) as client:
+        async with self.client(HEAL_S) as client:
             for _ in range(int(HEAL_S / POLL_S)):
                 with contextlib.suppress(NoSpace):
                     return (await client.put(END, b'')).revision
@@ -171,7 +190,7 @@ class Cluster:
 
     async def _confirm(self, change: Callable[[StoreClient], Awaitable[None]], done_before: str) -> None:
         """Repeat a change of the membership. done_before: the refusal which means that an earlier try arrived."""
-        async with asyncio.timeout(HEAL_S), StoreClient(self.endpoints, self.env, deadline_s=5.0) as client:
+        async with asyncio.timeout(HEAL_S), self.client(5.0) as client:
             while True:
                 try:
                     return await change(client)

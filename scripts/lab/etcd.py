@@ -23,7 +23,9 @@ class EtcdMembers:
         self.ports = free_ports(count)
         """The port at which each member serves its clients."""
         self.urls = [f'{scheme}://127.0.0.1:{port}' for port in self.ports]
-        self._peers = [f'http://127.0.0.1:{port}' for port in free_ports(count)]
+        self.peer_ports = free_ports(count)
+        self.advertised_ports = self.peer_ports
+        """The port at which the others reach each member. A caller may put those of its proxies here."""
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         """The members that were started and not killed."""
 
@@ -39,15 +41,16 @@ class EtcdMembers:
 
     def argv(self, n: int) -> list[str]:
         """The command line of a member, also for a caller that keeps its processes itself."""
-        cluster = ','.join(f'etcd-{i}={peer}' for i, peer in enumerate(self._peers))
+        peers = [f'http://127.0.0.1:{port}' for port in self.advertised_ports]
+        cluster = ','.join(f'etcd-{i}={peer}' for i, peer in enumerate(peers))
         return [
             *self._command,
             f'--name=etcd-{n}',
             f'--data-dir={self.folder}/etcd-{n}',
             f'--listen-client-urls={self.urls[n]}',
             f'--advertise-client-urls={self.urls[n]}',
-            f'--listen-peer-urls={self._peers[n]}',
-            f'--initial-advertise-peer-urls={self._peers[n]}',
+            f'--listen-peer-urls=http://127.0.0.1:{self.peer_ports[n]}',
+            f'--initial-advertise-peer-urls={peers[n]}',
             f'--initial-cluster={cluster}',
         ]
 

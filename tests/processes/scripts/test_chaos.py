@@ -12,6 +12,7 @@ import pytest
 
 from kcore.env import Env
 from kstore.errors import NoSpace
+from scripts.chaos_runs.peer import EtcdCluster
 from scripts.chaos_runs.store import HEAL_S, Cluster
 from scripts.lab.localcluster import ROOT
 from tests.support.commands import started
@@ -29,6 +30,40 @@ def chaos(*flags: str) -> str:
 
 def test_a_store_under_faults_loses_no_acknowledged_write():
     chaos('--seconds', '5')
+
+
+@pytest.mark.needs('etcd')
+def test_etcd_gets_the_same_faults_and_both_runs_are_drawn(tmp_path):
+    flags = ['--seed', '3', '--seconds', '6', '--only', 'cut', '--vs', 'etcd', '--plot', tmp_path / 'run.svg']
+    out = subprocess.check_output([sys.executable, '-m', 'scripts.chaos_runs', *flags], cwd=ROOT, text=True)
+    for row in (r'lost +0 +0', r'watch missed +0 +0', r'cut( one way)?, leader +[1-9]'):
+        assert re.search(f'^{row}', out, re.MULTILINE), out
+    texts = re.findall(r'>([^<]+)</text>', (tmp_path / 'run.svg').read_text())
+    assert texts.count('member 3') == 2
+    assert sum(text.startswith('cut') for text in texts) >= 2
+
+
+@pytest.mark.needs('etcd')
+async def test_a_leader_of_etcd_that_is_cut_off_is_replaced(tmp_path):
+    cluster = EtcdCluster(Env.real(), tmp_path, 3, 'etcd')
+
+    async def leaders():
+        found = set()
+        for member in cluster.members:
+            async with cluster.client_of(member, HEAL_S) as client:
+                status = await client.status()
+            if status['leader'] == status['member']:
+                found.add(member.place)
+        return found
+
+    try:
+        await cluster.prepare()
+        await cluster.recover()
+        [first] = await until(leaders, lambda found: len(found) == 1)
+        cluster.links.cut(first, both=False)
+        assert await until(leaders, lambda found: found and first not in found)
+    finally:
+        await cluster.close()
 
 
 @pytest.mark.parametrize('fault', ['power cut of all', 'flipped bit'])

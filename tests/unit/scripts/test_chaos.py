@@ -9,7 +9,9 @@ import pytest
 
 from scripts.chaos_runs import bits, kubernetes
 from scripts.chaos_runs.churn import Change, Watch
+from scripts.chaos_runs.comparison import common_pauses
 from scripts.chaos_runs.member import Controls
+from scripts.chaos_runs.timeline import Strike, Timeline, Write
 
 CREATED, UPDATED, DELETED = TRUTH = [Change(2, 'a'), Change(3, 'b'), Change(4, 'a', deleted=True)]
 
@@ -61,3 +63,19 @@ def test_chaos_flips_exactly_one_bit_of_the_chosen_value(tmp_path):
     file.write_bytes(sound)
     assert bits.flip(file, random.Random(1), b'value') in range(5000, 5005)
     assert (int.from_bytes(file.read_bytes()) ^ int.from_bytes(sound)).bit_count() == 1
+
+
+def timeline(strikes, acknowledged, unanswered=()):
+    writes = [Write(end - 1, end, end in acknowledged) for end in sorted([*acknowledged, *unanswered])]
+    return Timeline(writes, [Strike(kind, 1, True, began, began + 1) for kind, began in strikes])
+
+
+def test_a_pause_belongs_to_the_fault_during_which_it_ends_and_only_an_acknowledgement_ends_it():
+    course = timeline([('cut', 10), ('SIGSTOP', 20)], acknowledged=[0, 9, 16, 19, 21, 22], unanswered=[12])
+    assert course.pauses() == [7, 2]
+
+
+def test_only_the_faults_that_both_stores_have_suffered_are_compared():
+    ours = timeline([('cut', 10), ('cut', 12)], acknowledged=[9, 11, 19])
+    peer = timeline([('cut', 10)], acknowledged=[9, 14])
+    assert common_pauses([ours, peer]) == {'cut, leader': [(2, 5)]}

@@ -1,0 +1,107 @@
+"""The picture of `scripts/chaos --plot`: the latency of each write, the faults as bands, and each member's role."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from itertools import pairwise
+from pathlib import Path
+
+import matplotlib as mpl
+from matplotlib.axes import Axes
+from matplotlib.collections import LineCollection
+from matplotlib.figure import Figure
+from matplotlib.lines import Line2D
+from matplotlib.patches import Patch
+
+from scripts.chaos_runs.timeline import Role, Timeline, Write
+
+ROW_S = 70.0
+"""The most seconds in one row. A longer run is wrapped, so that an election stays wide enough to see."""
+ROWS_MAX = 12
+NAMES_MAX = 60
+"""The most faults in one row whose names fit."""
+SLOW_S = 0.1
+"""A write that takes longer is drawn as a line from its start to its end."""
+ROLES = {Role.LEADER: '#1b7f3b', Role.FOLLOWER: '#cfe8d5', Role.LEADERLESS: '#f5a300', Role.SILENT: '#55595e'}
+OUTCOMES = {True: ('acknowledged write', '#1f6fb2'), False: ('write without an answer', '#c62828')}
+BAND = '#c62828'
+
+
+def draw(timelines: Mapping[str, Timeline], path: Path, title: str) -> None:
+    """Draw the runs of the named stores below each other, on the same scales. The path's suffix gives the format."""
+    seconds = max(timeline.ended - timeline.began for timeline in timelines.values())
+    latencies = [_latency_ms(write) for timeline in timelines.values() for write in timeline.writes]
+    limits = (min(latencies) / 1.5, max(latencies) * 2)
+    rows = min(math.ceil(seconds / ROW_S), ROWS_MAX)
+    panels = rows * len(timelines)
+    picture = Figure(figsize=(12, 1.2 + 3.2 * panels), layout='constrained')
+    axes = iter(picture.subplots(2 * panels, height_ratios=[3, 1] * panels))
+    for name, timeline in timelines.items():
+        for row in range(rows):
+            above = next(axes)
+            below = next(axes)
+            below.sharex(above)
+            above.set(xlim=(seconds * row / rows, seconds * (row + 1) / rows), yscale='log', ylim=limits)
+            above.set_ylabel(f'{name}\nlatency, ms')
+            _writes(above, timeline)
+            _roles(below, timeline)
+            _faults(above, below, timeline)
+    picture.axes[-1].set_xlabel('seconds')
+    dots = [Line2D([], [], marker='.', linestyle='', color=color, label=label) for label, color in OUTCOMES.values()]
+    lanes = [Patch(color=color, label=role) for role, color in ROLES.items()]
+    victim = Patch(fill=False, edgecolor=BAND, label='has the fault')
+    handles = [*dots, *lanes, victim]
+    picture.legend(handles=handles, loc='outside lower center', ncols=len(handles), frameon=False, fontsize='small')
+    picture.suptitle(title, fontweight='bold')
+    with mpl.rc_context({'svg.fonttype': 'none'}):
+        picture.savefig(path, dpi=120)
+
+
+def _latency_ms(write: Write) -> float:
+    return 1000 * (write.ended - write.began)
+
+
+def _writes(axes: Axes, timeline: Timeline) -> None:
+    zero = timeline.began
+    left, right = axes.get_xlim()
+    visible = [write for write in timeline.writes if write.ended - zero >= left and write.began - zero <= right]
+    for is_acknowledged, (_, color) in OUTCOMES.items():
+        writes = [write for write in visible if write.is_acknowledged == is_acknowledged]
+        starts = [write.began - zero for write in writes]
+        # As vectors, the dots of ten minutes would take 50 MB.
+        axes.plot(starts, list(map(_latency_ms, writes)), '.', color=color, markersize=1.5, rasterized=True)
+        slow = [write for write in writes if write.ended - write.began > SLOW_S]
+        waits = [[(write.began - zero, _latency_ms(write)), (write.ended - zero, _latency_ms(write))] for write in slow]
+        axes.add_collection(LineCollection(waits, color=color, alpha=0.3, linewidth=1, rasterized=True))
+    axes.yaxis.set_major_formatter('{x:,.10g}')
+    axes.tick_params(labelbottom=False)
+    axes.grid(axis='y', alpha=0.3)
+
+
+def _roles(axes: Axes, timeline: Timeline) -> None:
+    zero = timeline.began
+    end = timeline.ended
+    for place, changes in timeline.roles.items():
+        shown = [(moment, role) for moment, role in changes if moment < end]
+        moments = [moment for moment, _ in shown]
+        spans = [(began - zero, ended - began) for began, ended in pairwise([*moments, end])]
+        axes.broken_barh(spans, (place - 0.3, 0.6), facecolors=[ROLES[role] for _, role in shown])
+    axes.set_yticks(list(timeline.roles), [f'member {place}' for place in timeline.roles], fontsize='small')
+    axes.set_ylim(len(timeline.roles) + 0.6, 0.4)
+
+
+def _faults(above: Axes, below: Axes, timeline: Timeline) -> None:
+    zero = timeline.began
+    left, right = above.get_xlim()
+    visible = [strike for strike in timeline.strikes if strike.ended - zero >= left and strike.began - zero <= right]
+    for strike in visible:
+        began = max(strike.began - zero, left)
+        ended = strike.ended - zero
+        above.axvspan(began, ended, color=BAND, alpha=0.14 if strike.hit_leader else 0.05, linewidth=0)
+        above.axvline(began, color=BAND, linewidth=0.5)
+        for place in [strike.place] if strike.place else timeline.roles:
+            below.broken_barh([(began, ended - began)], (place - 0.45, 0.9), facecolors='none', edgecolors=BAND)
+        if len(visible) <= NAMES_MAX:
+            on_top = above.get_xaxis_transform()
+            above.text(began, 1.02, strike.kind, transform=on_top, rotation=30, rotation_mode='anchor', size='small')
