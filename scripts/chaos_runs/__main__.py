@@ -36,6 +36,7 @@ from kclient.blocking.errors import Refused, Unreachable
 from kcore import log, tasks
 from kcore.env import Env
 from kstore.errors import StoreError
+from kubeling.cluster.upstream.programs import version_of
 from scripts.chaos_runs import cluster as chaos_cluster
 from scripts.chaos_runs import comparison, kubernetes, machines, trial
 from scripts.chaos_runs.deck import NoSuchFault
@@ -46,7 +47,7 @@ from scripts.comparison.sides import add_api_processes
 from scripts.lab import guard, progress
 from scripts.lab.machines import LabError
 from scripts.lab.systems import require_linux
-from scripts.lab.upstream import SetupError, version_of
+from scripts.lab.upstream import SetupError
 
 STORES_MAX = 25
 WRITERS_MAX = 1000
@@ -104,7 +105,7 @@ def draw(reports: Mapping[str, Report], path: Path, seed: int) -> None:
         for name, report in reports.items()
     )
     plot.draw({name: report.timeline for name, report in reports.items()}, path, f'{"; ".join(results)} (seed {seed})')
-    print(f'chaos: wrote {path}', file=sys.stderr)
+    print(f'chaos: wrote {path.absolute()}', file=sys.stderr)
 
 
 def parse() -> argparse.Namespace:
@@ -174,7 +175,7 @@ def _mistake_of_plot(args: argparse.Namespace) -> str:
     if args.plot.is_dir() or not os.access(args.plot.parent, os.W_OK):
         return f'--plot: cannot write {args.plot}'
     if importlib.util.find_spec('matplotlib') is None:
-        return '--plot needs matplotlib, which ./scripts/test installs into .venv'
+        return '--plot needs matplotlib, which `./scripts/chaos --plot` installs'
     return ''
 
 
