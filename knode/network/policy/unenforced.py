@@ -15,7 +15,7 @@ from kcore.contracts.peers import NOT_ENFORCED, OWN_NETWORK, selector_of
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, get_condition, labels_of, name_of, namespace_of, status_of
 from knode.network.policy.enforcer import NAMESPACE_INDEX
-from knode.network.policy.pods import LocalPods
+from knode.network.policy.pods import LocalPod, LocalPods
 from knode.node.gaps import GapRecorder
 
 PAUSE_S = 0.1
@@ -52,15 +52,16 @@ class Unenforced:
     async def run(self) -> NoReturn:
         while True:
             self._wake.clear()
-            for state in [
-                s for s in self._states() if s.shares_network or (self._traced and s.predates_traced_policies)
-            ]:
+            for state in self._unrestricted():
                 pod = None if state.removed else self._pods.get(state.key)
                 if pod is not None:
                     with contextlib.suppress(Conflict, NotFound):  # that change causes another round
                         await self._report(pod, SHARED if state.shares_network else OLD_TRACER)
             await asyncio.sleep(PAUSE_S)
             await self._wake.wait()
+
+    def _unrestricted(self) -> list[LocalPod]:
+        return [s for s in self._states() if s.shares_network or (self._traced and s.predates_traced_policies)]
 
     async def _report(self, pod: Obj, why: str) -> None:
         policies = self._policies.by_index(NAMESPACE_INDEX, namespace_of(pod))

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import sys
+from functools import lru_cache
 
 from kcore.ip import IPV4, IPV6, Family, family_of
 from knode.node.linux.loopback import Endpoint
 
 BYTES_MAX = 28
+_CACHED = 32
+"""How many conversions are remembered. A busy client dials the same few servers."""
 _MAPPED = bytes(10) + b'\xff\xff'
 _AS_IPV4 = {'::1': '127.0.0.1', '::': '0.0.0.0'}  # noqa: S104
 _FAMILIES = {family.domain.to_bytes(2, sys.byteorder): family for family in (IPV4, IPV6)}
@@ -33,10 +36,12 @@ def packed_for(family: Family, host: str) -> bytes:
     return IPV6.pack(host) if family_of(host) is IPV6 else _MAPPED + IPV4.pack(host)
 
 
+@lru_cache(_CACHED)
 def decode(family: Family, data: bytes) -> Endpoint:
     return unpacked_for(family, data[4:8] if family is IPV4 else data[8:24]), int.from_bytes(data[2:4])
 
 
+@lru_cache(_CACHED)
 def encode(family: Family, endpoint: Endpoint) -> bytes:
     """The socket address for a socket of this family."""
     host, port = endpoint

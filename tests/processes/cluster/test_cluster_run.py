@@ -113,7 +113,8 @@ kubectl apply -n shop -f - <<END
 ---
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}}}
 END
-kubectl run -n shop web --image=nginx --override-type=strategic --overrides='{"spec": {"containers": [
+kubectl run -n shop web --image=registry.k8s.io/pause --annotations=kubeling.dev/network=host \
+  --override-type=strategic --overrides='{"spec": {"containers": [
   {"name": "web", "securityContext": {"appArmorProfile": {"type": "RuntimeDefault"}}}]}}'
 kubectl wait -n shop --for=condition=Ready pod/web --timeout=90s
 kubectl wait -n shop --for=jsonpath='{.metadata.annotations.kubeling\\.dev/not-enforced}' netpol/closed --timeout=90s

@@ -23,7 +23,6 @@ from knode.runtime.tracer.sockets.known import (
     Recent,
     Socket,
     WhileOpen,
-    call_with,
     identify,
     option,
     read_address,
@@ -69,7 +68,9 @@ def _rewrite(thread: PodThread, pointer: int, size: int, shown: Callable[[Endpoi
     found = read_address(thread, pointer, size)
     if found is not None:
         family, real = found
-        thread.write(pointer, sockaddr.encode(family, shown(real))[:size])
+        endpoint = shown(real)
+        if endpoint != real:
+            thread.write(pointer, sockaddr.encode(family, endpoint)[:size])
 
 
 def _as_peer(dialled: Endpoint) -> Endpoint:
@@ -166,7 +167,8 @@ class Connections:
                 return -errno.EADDRINUSE
         if only_ipv6:  # every real address is an IPv4 address
             yield set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        result = yield call_with(thread, 'bind', sock.family, real)
+        address = sockaddr.encode(sock.family, real)
+        result = yield Injected('bind', thread.integer(0), thread.put(address), len(address))
         if result == 0:
             if not real[1]:
                 real = (yield from real_name(thread, 'getsockname')) or real
@@ -225,16 +227,20 @@ class Connections:
 
         They first give it the pod's address, because the kernel would choose 127.0.0.1. A bound socket refuses that.
         """
-        thread.change(1, thread.put(real))
+        source = sockaddr.encode(sock.family, (self.view.source_for(host), 0))
+        true_at = thread.put(INT.pack(1) + source + real)  # in one write, because each is slow
+        source_at = true_at + INT.size
+        thread.change(1, source_at + len(source))
         thread.change(2, len(real))
         if not sock.has_ports:
             return Preceded()
+        fd = thread.arguments[0]
         options = []
         if family_of(host) is IPV6:
             options.append(set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0))
         if sock.kind == socket.SOCK_STREAM:  # or each closed connection would hold its port for a minute
-            options.append(set_option(thread, socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1))
-        return Preceded(*options, call_with(thread, 'bind', sock.family, (self.view.source_for(host), 0)))
+            options.append(Injected('setsockopt', fd, socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, true_at, INT.size))
+        return Preceded(*options, Injected('bind', fd, source_at, len(source)))
 
     def accept(self, thread: PodThread) -> Calls[int]:
         _, name, size_pointer, *_ = thread.arguments

@@ -37,12 +37,33 @@ RTM_NEWADDR = 20
 RTM_NEWROUTE = 24
 RTM_GETROUTE = 26
 NLM_F_MULTI = 2
+IFLA_ADDRESS = 1
+IFLA_IFNAME = 3
+IFLA_MTU = 4
+IFLA_TXQLEN = 13
+IFLA_OPERSTATE = 16
+IF_OPER_UP = 6
+IFA_ADDRESS = 1
+IFA_LOCAL = 2
+IFA_LABEL = 3
+IFA_F_PERMANENT = 0x80
+RTA_DST = 1
+RTA_OIF = 4
+RTA_GATEWAY = 5
+RTA_PREFSRC = 7
+RT_TABLE_MAIN = 254
+RTPROT_BOOT = 3
+RTN_UNICAST = 1
 _HEADER = struct.Struct('=IHH8s')
 """struct nlmsghdr: length, type, flags, and the sequence number with the port."""
 _INT = struct.Struct('=i')
 _REQUEST = _INT.size + _HEADER.size
 """Where a struct nlmsgerr repeats the body of its request."""
-_RTA_DST = struct.pack('=HH', 8, 1)
+_INDEX = slice(4, 8)
+"""The number of the interface in a struct ifinfomsg or ifaddrmsg."""
+_ERROR = struct.Struct('=i4xH')
+"""The start of a struct nlmsgerr: the negated errno, and the type of the request."""
+_DESTINATION = struct.pack('=HH', 8, RTA_DST)
 """The length and type with which the attribute for an IPv4 destination begins."""
 _UP = 0x10041
 """IFF_UP, IFF_RUNNING and IFF_LOWER_UP."""
@@ -64,15 +85,21 @@ class Interface(NamedTuple):
     mtu: int
 
     def link_message(self) -> bytes:
-        """struct ifinfomsg with IFLA_IFNAME, IFLA_ADDRESS, IFLA_MTU, IFLA_TXQLEN and IFLA_OPERSTATE."""
-        values = {3: self.name + b'\0', 1: self.mac, 4: _INT.pack(self.mtu), 13: _INT.pack(0), 16: b'\6'}
+        """struct ifinfomsg with its attributes."""
+        values = {
+            IFLA_IFNAME: self.name + b'\0',
+            IFLA_ADDRESS: self.mac,
+            IFLA_MTU: _INT.pack(self.mtu),
+            IFLA_TXQLEN: _INT.pack(0),
+            IFLA_OPERSTATE: bytes([IF_OPER_UP]),
+        }
         return struct.pack('=xxHiI4x', self.hardware_type, self.number, self.flags) + _attributes(values)
 
     def address_message(self) -> bytes:
-        """struct ifaddrmsg of a permanent address, with IFA_ADDRESS, IFA_LOCAL and IFA_LABEL."""
+        """struct ifaddrmsg with its attributes."""
         packed = IPV4.pack(self.address)
-        head = struct.pack('=BBBBi', IPV4.domain, self.prefix, 0x80, self.scope, self.number)
-        return head + _attributes({1: packed, 2: packed, 3: self.name + b'\0'})
+        head = struct.pack('=BBBBi', IPV4.domain, self.prefix, IFA_F_PERMANENT, self.scope, self.number)
+        return head + _attributes({IFA_ADDRESS: packed, IFA_LOCAL: packed, IFA_LABEL: self.name + b'\0'})
 
     def ifreq(self, request: int) -> bytes:
         """The struct ifreq that answers an ioctl about this interface."""
@@ -147,20 +174,20 @@ class Interfaces:
 
     def _entries(self, kind: int, body: bytes) -> list[bytes]:
         """The pod's entries of a listing. They replace the one about localhost, because every machine has that."""
-        is_lo = body[4:8] == _INT.pack(self._lo.number)
-        has_localhost = _attributes({1: IPV4.pack(LOCALHOST)}) in body  # IFA_ADDRESS or RTA_DST
+        is_lo = body[_INDEX] == _INT.pack(self._lo.number)
+        localhost = IPV4.pack(LOCALHOST)
         if kind == RTM_NEWLINK and is_lo:
             return [one.link_message() for one in self.both]
-        if kind == RTM_NEWADDR and is_lo and has_localhost:
+        if kind == RTM_NEWADDR and is_lo and _attributes({IFA_ADDRESS: localhost}) in body:
             return [one.address_message() for one in self.both]
-        if kind == RTM_NEWROUTE and has_localhost:
+        if kind == RTM_NEWROUTE and _attributes({RTA_DST: localhost}) in body:
             return [self._route(b''), body]
         return []
 
     def _link_like(self, body: bytes) -> tuple[int, bytes]:
         """The answer about one link. The machine's answer has the number or the name that the pod has asked for."""
         for one in self.both:
-            if body[4:8] == _INT.pack(one.number) or _attributes({3: one.name + b'\0'}) in body:
+            if body[_INDEX] == _INT.pack(one.number) or _attributes({IFLA_IFNAME: one.name + b'\0'}) in body:
                 return RTM_NEWLINK, one.link_message()
         return _error(errno.ENODEV)
 
@@ -168,7 +195,7 @@ class Interfaces:
         """The answer about the route to one address. body: the pod's request, or the machine's answer."""
         if body[:1] != bytes([IPV4.domain]):
             return _error(errno.ENETUNREACH)
-        destination = body.partition(_RTA_DST)[2][: IPV4.size]
+        destination = body.partition(_DESTINATION)[2][: IPV4.size]
         if destination and localhost_for(IPV4.unpack(destination)):
             return RTM_NEWROUTE, body
         return RTM_NEWROUTE, self._route(destination)
@@ -177,21 +204,23 @@ class Interfaces:
         """Whether an error message, which repeats its request, says that the machine has no link like `eth0`."""
         if not _has_failed(body, RTM_GETLINK, errno.ENODEV):
             return False
-        return body[24:28] == _INT.pack(self.eth0.number) or b'eth0\0' in body
+        return body[_REQUEST:][_INDEX] == _INT.pack(self.eth0.number) or b'eth0\0' in body
 
     def _route(self, destination: bytes) -> bytes:
-        """struct rtmsg of a unicast route in the main table, with RTA_DST, RTA_GATEWAY, RTA_OIF and RTA_PREFSRC.
-
-        Without a destination it is the default route.
-        """
-        values = {1: destination} if destination else {}
-        values |= {5: IPV4.pack(self.gateway), 4: _INT.pack(self.eth0.number), 7: IPV4.pack(self.eth0.address)}
-        return struct.pack('=BBxxBBxB4x', IPV4.domain, 8 * len(destination), 254, 3, 1) + _attributes(values)
+        """struct rtmsg with its attributes. Without a destination it is the default route."""
+        values = {RTA_DST: destination} if destination else {}
+        values |= {
+            RTA_GATEWAY: IPV4.pack(self.gateway),
+            RTA_OIF: _INT.pack(self.eth0.number),
+            RTA_PREFSRC: IPV4.pack(self.eth0.address),
+        }
+        head = struct.pack('=BBxxBBxB4x', IPV4.domain, 8 * len(destination), RT_TABLE_MAIN, RTPROT_BOOT, RTN_UNICAST)
+        return head + _attributes(values)
 
 
 def _has_failed(body: bytes, request: int, error: int) -> bool:
     """Whether a struct nlmsgerr reports this error for this kind of request."""
-    return body[:4] == _INT.pack(-error) and body[8:10] == struct.pack('=H', request)
+    return _ERROR.unpack_from(body) == (-error, request)
 
 
 def _error(error: int) -> tuple[int, bytes]:

@@ -175,12 +175,6 @@ def set_option(thread: PodThread, level: int, name: int, value: int) -> Injected
     return Injected('setsockopt', thread.integer(0), level, name, thread.put(INT.pack(value)), INT.size)
 
 
-def call_with(thread: PodThread, call: str, family: Family, real: Endpoint) -> Injected:
-    """The call that binds or connects the stopped call's socket."""
-    data = sockaddr.encode(family, real)
-    return Injected(call, thread.integer(0), thread.put(data), len(data))
-
-
 def real_name(thread: PodThread, call: str, fd: int | None = None) -> Calls[Endpoint | None]:
     """What getsockname or getpeername says about a socket, by default the stopped call's; None if it fails."""
     size = thread.put(INT.pack(sockaddr.BYTES_MAX) + bytes(sockaddr.BYTES_MAX))

@@ -9,7 +9,7 @@ import os
 import socket
 
 from kcore.ip import IPV6, family_of, join_address, split_address
-from knode.node.linux.loopback import UNKNOWN_CLIENT, Endpoint
+from knode.node.linux.loopback import PODS, UNKNOWN_CLIENT, Endpoint, owner_of
 from knode.node.linux.policies import PROTOCOL_NAMES, UNLISTED, TracedPolicies, relayed_link
 from knode.runtime.tracer.sockets.addresses import PodView, localhost_for
 
@@ -27,7 +27,8 @@ class Router:
         """The endpoint that the pod dials, or a random backend of it; None if a NetworkPolicy drops the packets."""
         if localhost_for(dialled[0]) or family_of(dialled[0]) is IPV6:
             return dialled
-        direct = self._backends(join_address(*dialled)) if kind == socket.SOCK_STREAM else []
+        may_be_direct = kind == socket.SOCK_STREAM and not self._is_pod(dialled[0])
+        direct = self._backends(join_address(*dialled)) if may_be_direct else []
         server = split_address(direct[int.from_bytes(os.urandom(4)) % len(direct)]) if direct else dialled
         if not self._policies.are_in_use():
             return server
@@ -37,6 +38,10 @@ class Router:
             return server
         candidates = map(split_address, relayed) if relayed else [server]
         return server if any(self._allows(protocol, candidate) for candidate in candidates) else None
+
+    def _is_pod(self, host: str) -> bool:
+        """Whether an address is a pod's, and so no frontend's. The first address of a podCIDR is the node's."""
+        return owner_of(self._view.map.real(host)) == PODS and not host.endswith('.1')
 
     def _backends(self, link: str) -> list[str]:
         try:
