@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import socket
 
 import pytest
 
+from kcore.env import Env
 from kcore.env.disk import RealDisk
 from kcore.ip import IPV4
+from kingress.dial import Dialer
 from knode.network.policy.saved import PolicyFiles
+from knode.node.linux.loopback import Marks
 from knode.node.linux.permits import EGRESS, Permit
 from knode.node.linux.policies import file_name
 from tests.support.knode.network.traced_hosts import POD, SERVER, Hosts
@@ -106,3 +111,21 @@ async def test_damaged_rules_permit_nothing_and_only_their_own_node_removes_them
     assert pod.stdout.readline() == SILENCE
     await files_of(hosts, '10.244.0.0/24').update({}, {})
     assert pod.communicate('\n')[0].splitlines() == [POD, POD]
+
+
+async def test_the_ingress_gets_no_answer_from_a_pod_until_that_admits_it(tmp_path):
+    pod = '127.95.253.7'
+    files = PolicyFiles(RealDisk(), tmp_path, IPV4.range('127.95.253.0/24'))
+    await files.update({pod: NOTHING}, {})
+    marks = Marks()
+    marks.add(pod)
+    with contextlib.ExitStack() as stack:
+        stack.callback(marks.clear)
+        server = stack.enter_context(socket.create_server((pod, 0))).getsockname()
+        dialer = stack.enter_context(contextlib.closing(Dialer(Env.real(), ['https://127.0.0.1'], policies=tmp_path)))
+        dialling = asyncio.create_task(dialer.dial(*server))
+        await asyncio.wait([dialling], timeout=0.2)
+        assert not dialling.done()
+        await files.update({}, {})
+        with await dialling as sock:
+            assert sock.getpeername() == server
