@@ -16,7 +16,7 @@ from knode.runtime.tracer.files import attributes, listing, naming, opening, sta
 from knode.runtime.tracer.processes import ids, machine, pids, programs, signals
 from knode.runtime.tracer.processes.ipc import Ipc
 from knode.runtime.tracer.rows import Row, if_among, if_flags, if_given, with_error
-from knode.runtime.tracer.sockets import inet, unix
+from knode.runtime.tracer.sockets import inet, ipv6_headers, unix
 from knode.runtime.tracer.sockets.inet import Connections, Messages
 from knode.runtime.tracer.sockets.interfaces import IOCTLS
 from knode.runtime.tracer.sockets.known import RECENT_MAX
@@ -43,6 +43,7 @@ _IF_ABOUT_INTERFACES = if_among(
     {1: [inet.SOL_NETLINK], 2: [inet.NETLINK_GET_STRICT_CHK, inet.NETLINK_ADD_MEMBERSHIP]},
     otherwise=if_among({1: [socket.SOL_SOCKET], 2: [inet.SO_BINDTODEVICE]}),
 )
+_IF_SERVED_OPTION = if_among({1: [socket.IPPROTO_IPV6], 2: list(ipv6_headers.OPTIONS)}, otherwise=_IF_ABOUT_INTERFACES)
 
 _REFUSED = 'It is refused.'
 _MISSING = 'It is missing.'
@@ -271,7 +272,7 @@ SOCKETS = (
     Row('recvmsg', 47, 212, Messages.recvmsg, _SENDER, of=Messages),
     Row('recvmmsg', 299, 243, Messages.recvmmsg, _SENDER, of=Messages),
     Row('getsockopt', 55, 209, unix.getsockopt, _PEER, stops=if_among({1: [socket.SOL_SOCKET], 2: [SO_PEERCRED]})),
-    Row('setsockopt', 54, 208, Messages.setsockopt, _STRICT, of=Messages, stops=_IF_ABOUT_INTERFACES),
+    Row('setsockopt', 54, 208, Messages.setsockopt, _STRICT, of=Messages, stops=_IF_SERVED_OPTION),
     Row('ioctl', 16, 29, pids.Ioctls.ioctl, _CHATTR, of=pids.Ioctls, stops=_IF_INTERFACE_OR_PID, fails=_IF_CHATTR),
 )
 """`Unix` looks at an address first, and passes those of other families on to `Connections` and `Messages`."""

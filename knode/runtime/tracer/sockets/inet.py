@@ -14,6 +14,7 @@ from kcore.tracing.answers import AGAIN, PROCEED, Answer, Injected, Preceded
 from kcore.tracing.system import failure
 from knode.node.linux import sockaddr
 from knode.node.linux.loopback import Endpoint
+from knode.runtime.tracer.sockets import control, ipv6_headers
 from knode.runtime.tracer.sockets.addresses import ANY, WILDCARDS, PodView, localhost_for
 from knode.runtime.tracer.sockets.interfaces import IFREQ, SIOCGIFCONF, Interfaces
 from knode.runtime.tracer.sockets.known import (
@@ -297,6 +298,7 @@ class Messages:
         self._connections = connections
         self._view = connections.view
         self.interfaces = Interfaces(self._view.address, self._view.gateway)
+        self._wanted_headers = WhileOpen[bytes, ipv6_headers.Wanted]()
         self._localhosts = Recent[Endpoint, str]()
         """The address of localhost that each of the pod's UDP sockets has last sent to; empty after another host."""
 
@@ -346,7 +348,10 @@ class Messages:
     def _send_message(self, thread: PodThread, flags: int) -> Calls[int]:
         pointer, size, *rest = _MSGHDR.unpack(thread.read(thread.arguments[1], _MSGHDR.size))
         name = yield from self._receiver(thread, pointer, size, flags)
-        return (yield Injected('sendmsg', thread.integer(0), thread.put(_MSGHDR.pack(*name, *rest)), flags))
+        header = _MSGHDR.pack(*name, *rest)
+        if ipv6_headers.is_ipv6(thread, pointer, size):
+            header = control.translated(thread, header, ipv6_headers.as_ipv4)
+        return (yield Injected('sendmsg', thread.integer(0), thread.put(header), flags))
 
     def sendmmsg(self, thread: PodThread) -> Answer:
         return self._send_first(thread) if thread.integer(2) and _has_name(thread) else PROCEED
@@ -375,7 +380,11 @@ class Messages:
         if sock.kind == ROUTING and buffers:
             buffer, capacity = _IOVEC.unpack(thread.read(buffers, _IOVEC.size))
             return (yield from self._receive_routing(thread, buffer, capacity, thread.integer(2)))
-        return (yield from self._receive(thread, sock, name, size, thread.integer(2)))
+        receiving = self._receive(thread, sock, name, size, thread.integer(2))
+        known = self._wanted_headers.values
+        if known and sock.kind == socket.SOCK_DGRAM and (wanted := known.get(thread.descriptor(thread.integer(0)))):
+            receiving = wanted.receive(thread, name, size, receiving)
+        return (yield from receiving)
 
     def _receive(self, thread: PodThread, sock: Socket, name: int, size: int, flags: int) -> Calls[int]:
         result = yield PROCEED
@@ -432,6 +441,11 @@ class Messages:
         return PROCEED
 
     def setsockopt(self, thread: PodThread) -> Answer:
+        if thread.integer(1) == socket.IPPROTO_IPV6:
+            label = thread.descriptor(thread.integer(0))
+            wanted = self._wanted_headers.values.get(label) or ipv6_headers.Wanted()
+            self._wanted_headers.store(thread, label, label, wanted)
+            return wanted.set_option(thread)
         if thread.integer(1) != SOL_NETLINK:
             return self._bind_to_device(thread)
         if thread.integer(2) == NETLINK_GET_STRICT_CHK:  # it would filter listings by the machine's interfaces

@@ -20,7 +20,8 @@ from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.lending import Held
 from knode.runtime.tracer.processes import machine
-from knode.runtime.tracer.sockets.credentials import UCRED, with_real_credentials
+from knode.runtime.tracer.sockets import control
+from knode.runtime.tracer.sockets.credentials import UCRED, as_real
 from knode.runtime.tracer.sockets.known import WhileOpen
 from knode.runtime.tracer.threads import Handler, PodThread
 
@@ -116,7 +117,7 @@ class Unix:
     def sendmsg(self, t: PodThread) -> Answer:
         address, size, rest = _MESSAGE.unpack(t.read(t.arguments[1], _MESSAGE.size))
         name = _read_name(t, address, size)
-        tail = with_real_credentials(t, rest)
+        tail = control.translated(t, rest, lambda message: as_real(t, message))
         if not address and tail != rest:
             t.change(1, t.put(_MESSAGE.pack(0, 0, tail)))
             return PROCEED

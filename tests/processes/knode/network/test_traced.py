@@ -138,3 +138,18 @@ for microseconds in range(1, 600):
 print(*seen)
 """
     assert hosts.output(code) == [str((POD, True, (POD, 80)))]
+
+
+def test_a_datagram_for_ipv6_localhost_has_its_hop_limit_and_traffic_class_as_without_a_tracer(hosts):
+    code = """from socket import *
+s = socket(AF_INET6, SOCK_DGRAM)
+s.bind(('::', 8080))
+for name in IPV6_RECVHOPLIMIT, IPV6_RECVTCLASS:
+    s.setsockopt(IPPROTO_IPV6, name, 1)
+fields = [(IPPROTO_IPV6, IPV6_HOPLIMIT, bytes([7, 0, 0, 0])), (IPPROTO_IPV6, IPV6_TCLASS, bytes([32, 0, 0, 0]))]
+for host, room in ('::1', 99), ('::1', 42), ('::1', 0), ('::ffff:127.0.0.1', 99):
+    socket(AF_INET6, SOCK_DGRAM).sendmsg([b'.'], fields, 0, (host, 8080))
+    print(s.recvmsg(1, room)[1:3])"""
+    expected = hosts.python(hosts.machine, '-c', code).communicate()[0].splitlines()
+    assert r'\x07' in expected[0]
+    assert hosts.output(code) == expected
