@@ -187,6 +187,7 @@ def test_in_a_shared_namespace_process_1_is_pause_and_takes_the_orphans(inside):
         assert sorted(listed()) == sorted([1, os.getpid(), left])
         assert (os.getppid(), stat_of(left)[2]) == (0, '1')
         assert Path('/proc/1/cmdline').read_text() == '/pause\0'
+        assert outcome(os.readlink, '/proc/1/cwd') == 'EACCES'
         os.kill(1, signal.SIGKILL)
         os.kill(os.getpid(), signal.SIGTERM)
 

@@ -88,6 +88,8 @@ class Proc(Tree):
         owner, name = _owner(t, node)
         if not name:
             return node.link or os.readlink(node.host)
+        if _is_of_pause(t, node):
+            raise failure(errno.EACCES)  # its links lead to the files of the shim
         if owner:
             _check_inspection(t, owner)
         if owner and name == b'root':
@@ -119,7 +121,7 @@ class Proc(Tree):
         reader = t.container if t.container.pids.has_init and not self._whole else None
         if name in _CORRECTED and (reader or (owner and name == b'status')):
             return _CORRECTED[name](host.read_file(os.fsdecode(node.host)), reader, owner)
-        if reader and name in _OF_PAUSE and reader.is_pause(int(node.host.split(b'/')[2])):
+        if reader and name in _OF_PAUSE and _is_of_pause(t, node):
             return _OF_PAUSE[name]
         path = b'/proc/' + name if owner and name.startswith(b'net/') else node.host  # /proc/net is a link to there
         generate = t.container.pod.generated.get(path)
@@ -130,6 +132,11 @@ def _owner(t: PodThread, node: Node) -> tuple[PodThread | None, bytes]:
     """The traced thread that a file describes, and the file's path in the directory of that thread."""
     found = _OF_PROCESS.match(node.host)
     return (t.container.pod.threads.get(int(found[1])), found[2]) if found else (None, b'')
+
+
+def _is_of_pause(t: PodThread, node: Node) -> bool:
+    """Whether a file of a process describes the pause container, whose part the shim takes."""
+    return t.container.is_pause(int(node.host.split(b'/')[2]))
 
 
 def _check_inspection(t: PodThread, owner: PodThread) -> None:
