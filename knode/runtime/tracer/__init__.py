@@ -7,6 +7,7 @@ Each line imports only later ones. All stand on `kcore.tracing`.
 - `calls` is the table. It has a row for each system call that does not simply go to the kernel.
 - `processes`, `sockets` and `files` have the handlers.
 - `threads` is what a handler sees: a thread with its process, container and pod.
+- `pid_namespace` says which process is a container's process 1.
 - `loader` puts a program into a process, and `filesystem` is the model of a container's files.
 
 ARCHITECTURE.md follows an `open` through these parts, and CONTRIBUTING.md shows how to serve one more call.

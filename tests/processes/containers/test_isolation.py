@@ -20,7 +20,8 @@ from tests.support.waiting import until
 
 async def test_exec_finds_the_files_name_user_and_processes_of_the_container(pods):
     await pods.idle('web')
-    assert pods.sh('web', 'exec cat /proc/[0-9]*/comm').split() == ['sh', 'sleep', 'cat']
+    init, *others = pods.sh('web', 'exec cat /proc/[0-9]*/comm').split()
+    assert (init, sorted(others)) == ('sh', ['cat', 'sleep'])  # a traced pod's other ids can wrap around
     found = pods.sh(
         'web', 'uname -n; cat /etc/hostname; id -un; echo $HOME; head -1 /etc/os-release; head -1 /proc/mounts'
     )
@@ -166,9 +167,7 @@ async def test_containers_of_a_pod_share_memory_and_processes_only_on_request(po
     found = pods.sh(
         'p', 'cat /dev/shm/x; cat /proc/[0-9]*/comm | grep -cx sleep; cat /proc/1/root/etc/os-release; true', '-c', 'b'
     )
-    first_root = (
-        [] if shared and not pods.is_traced else ['ID=kubeling-test']
-    )  # a shared namespace begins with the shim
+    first_root = [] if shared else ['ID=kubeling-test']  # a shared namespace begins with the shim
     assert found.split()[:3] == ['hello', '2' if shared else '1', *first_root]
 
 

@@ -2,6 +2,7 @@
 
 - `unix` handles the addresses of Unix sockets.
 - `inet` handles the system calls that carry an IP address. Calls that carry only data do not stop.
+- `control` reads and writes control messages. `credentials` and `ipv6_headers` translate two kinds of them.
 - `known` finds out what a descriptor is, and keeps what the pod has done with it.
 - `addresses` translates between the pod's addresses and the real ones.
 - `router` picks the backends of Services, and applies NetworkPolicies.
