@@ -15,6 +15,11 @@ from kcore.tracing.thread import Errand
 _STOPPED = 0x7F
 _AT_FILTER = tracee.PTRACE_EVENT_SECCOMP << 16 | signal.SIGTRAP << 8 | _STOPPED
 """The whole status of the most frequent stop, so that one comparison finds it."""
+_STOPS_PER_ROUND = 32
+"""After this many stops, or one for each thread if those are more, each thread is asked by its id.
+
+waitpid(-1) always prefers the youngest thread. One that stops again and again would starve the older ones.
+"""
 
 
 class Engine(Generic[T]):
@@ -61,13 +66,18 @@ class Engine(Generic[T]):
         options = tracee.WALL if wait else tracee.WALL | os.WNOHANG
         threads = self.threads
         at_filter = self.stops.at_filter
-        tid = 0
+        tid = count = 0
+        in_turn: list[int] = []
         while not self.is_done:
             if self.unannounced and wait:
                 self._end_orphans(tid)
+            count += 1
+            if count >= _STOPS_PER_ROUND and count >= len(threads):
+                count = 0
+                in_turn = in_turn or list(threads)
             self.is_waiting = True
             try:
-                tid, status = os.waitpid(-1, options)
+                tid, status = (in_turn and _next_stopped(in_turn)) or os.waitpid(-1, options)
             except ChildProcessError:
                 self.is_waiting = False
                 if threads:  # a signal handler has added one just now
@@ -178,6 +188,18 @@ class Engine(Generic[T]):
                     self.threads[tid].interrupt()
             if not self._possible_parents[child]:
                 kill(child)
+
+
+def _next_stopped(tids: list[int]) -> tuple[int, int] | None:
+    """Take threads from a list until one has a status, and return its id and that status."""
+    while tids:
+        try:
+            tid, status = os.waitpid(tids.pop(), tracee.WALL | os.WNOHANG)
+        except ChildProcessError:  # it has called exec, and so taken the id of its process
+            continue
+        if tid:
+            return tid, status
+    return None
 
 
 def kill(tid: int) -> None:

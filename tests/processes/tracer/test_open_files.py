@@ -70,9 +70,10 @@ def test_threads_that_are_reading_get_each_byte_once(tmp_path):
 
     def read(fd, written):
         data = bytearray()
-        while not written.is_set():
+        while len(data) < 300 and not written.is_set():
             data += os.read(fd, 1)
             os.fstat(fd)
+        written.wait()
         got[fd] = data + os.read(fd, 2 * len(content))
 
     def run():

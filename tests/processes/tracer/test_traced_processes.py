@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
+import mmap
 import os
 import re
 import select
@@ -20,6 +21,7 @@ import pytest
 
 from kcore import linux
 from kcore.tracing import system
+from kcore.tracing.stops import Stops
 from kcore.tracing.syscalls import NUMBERS
 from knode.node.linux import host
 from knode.runtime.tracer.handle import Tracer
@@ -153,6 +155,38 @@ def test_a_child_whose_parent_is_killed_in_the_fork_does_not_stay_stopped(inside
         return bool(select.select([reading], [], [], 20)[0])  # the pipe ends with the last of the two
 
     monkeypatch.setattr(PodThread, 'other_thread', killed_before_its_report)
+    assert inside(run)
+
+
+def test_processes_that_stop_all_the_time_do_not_starve_an_older_one(inside, monkeypatch):
+    rounds = 100_000
+    at_filter = Stops.at_filter
+
+    def slower_than_its_threads(stops, t):
+        at_filter(stops, t)
+        if t.call == 'getegid':
+            os.waitid(os.P_PID, t.tid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
+
+    def run():
+        served = mmap.mmap(-1, 1)
+        started, tell = os.pipe()
+
+        def keep_stopping():
+            os.write(tell, b'.')
+            for _ in range(rounds):
+                os.getegid()
+                if served[0]:
+                    return True
+            return False
+
+        younger = Fork(keep_stopping)
+        os.read(started, 1)
+        for _ in range(5):
+            os.getuid()
+        served[0] = 1
+        return younger.result()
+
+    monkeypatch.setattr(Stops, 'at_filter', slower_than_its_threads)
     assert inside(run)
 
 
