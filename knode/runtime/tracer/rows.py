@@ -43,9 +43,7 @@ class Row(NamedTuple):
     """One system call."""
 
     name: str
-    x86_64: int
-    aarch64: int | None
-    """None if that architecture has no such call."""
+    """Its key in `kcore.tracing.syscalls.TABLE`, which has its numbers."""
     handler: Callable[..., Answer] | None
     """A function of the stopped thread. Without one, the call fails with ENOSYS, as on an older kernel."""
     lacks: str = ''
