@@ -30,9 +30,9 @@ class Reconcile:
     def path(self, plural: str) -> str:
         return f'/{GROUPS[plural]}/v1/namespaces/{self.meta["namespace"]}/{plural}/{self.meta["name"]}'
 
-    async def create(self, plural: str, content: Obj, suffix: str = '') -> None:
+    async def create(self, plural: str, content: Obj) -> None:
         owner = {'apiVersion': 'example.com/v1', 'kind': 'Database', 'name': self.meta['name'], 'uid': self.meta['uid']}
-        metadata = {'name': self.meta['name'] + suffix, 'ownerReferences': [owner | {'blockOwnerDeletion': True}]}
+        metadata = {'name': self.meta['name'], 'ownerReferences': [owner | {'blockOwnerDeletion': True}]}
         await self.api.create(self.path(plural).rpartition('/')[0], content | {'metadata': metadata})
 
     async def report(self, **status: object) -> None:
@@ -47,21 +47,16 @@ class Reconcile:
             await self.report(message='the name is too long')
             return
         await self.api.patch(self.path('databases'), {'metadata': {'finalizers': ['example.com/farewell']}})
-        is_current = await self.configure()
-        if is_current and 'returns-early' in BUGS and self.meta['generation'] > 1:
-            return
+        await self.configure()
         is_ready = await self.deploy()
         if self.conditions.get('Ready') == 'True' and not is_ready:
             self.conditions['Degraded'] = 'True'
         elif is_ready and 'stays-degraded' not in BUGS:
             self.conditions.pop('Degraded', None)
-        if 'error-stays' not in BUGS or 'ReconcileError' not in self.conditions:
-            self.conditions['ReconcileError'] = 'False'
         self.conditions['Ready'] = str(is_ready)
         await self.report(observedGeneration=1 if 'behind' in BUGS else self.meta['generation'])
 
-    async def configure(self) -> bool:
-        """Write the ConfigMap. Returns whether it was current."""
+    async def configure(self) -> None:
         spec = self.database['spec']
         data = dict(spec.get('settings', {}))
         if spec.get('mode') == 'safe':
@@ -69,10 +64,9 @@ class Reconcile:
         present = await self.api.get(self.path('configmaps'))
         if not present:
             await self.create('configmaps', {'data': data})
-            return False
+            return
         removed = {} if 'keeps-keys' in BUGS else dict.fromkeys(present.get('data', ()))
         await self.api.patch(self.path('configmaps'), {'data': removed | data})
-        return present.get('data', {}) == data
 
     async def deploy(self) -> bool:
         """Create the StatefulSet. Returns whether its pod is ready."""
@@ -90,8 +84,6 @@ class Reconcile:
             await asyncio.sleep(1)  # its clean-up takes a while
             if not await self.api.get(self.path('configmaps')):
                 return
-        if 'needs-namespace' in BUGS:
-            await self.create('configmaps', {}, '-farewell')
         others = [name for name in self.meta['finalizers'] if name != 'example.com/farewell']
         metadata = {'finalizers': others, 'resourceVersion': self.meta['resourceVersion']}
         await self.api.patch(self.path('databases'), {'metadata': metadata})
@@ -107,16 +99,10 @@ def main() -> None:
         database = await api.get(Reconcile(api, cached).path('databases'))
         if not database:
             return
-        one = Reconcile(api, database)
         try:
-            await one.run()
+            await Reconcile(api, database).run()
         except KeyError:
             traceback.print_exc()  # as a framework would
-        except kube.ApiError:
-            if not BUGS & {'long-name', 'refused'}:
-                one.conditions |= {'Degraded': 'True', 'ReconcileError': 'True'}
-                await one.report()
-            raise
 
     asyncio.run(kube.run(reconcile))
 

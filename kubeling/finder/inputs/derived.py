@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from kcore.meta.objects import Obj, name_of, namespace_of
@@ -17,15 +17,29 @@ _TELLING = re.compile(
 _FieldPath = tuple[str | int, ...]
 
 
-def creation(sample: Obj, *, again: bool = False) -> Step:
+def creation(sample: Obj) -> Step:
     target = target_of(sample)
-    title = f'create {short(target)} again' if again else f'create {short(target)}'
-    return Step(title, (Action('apply', target, namespace_of(sample), sample),))
+    return Step(f'create {short(target)}', (Action('apply', target, namespace_of(sample), sample),))
 
 
-def deletion(sample: Obj) -> Step:
-    target = target_of(sample)
-    return Step(f'delete {short(target)}', (Action('delete', target, namespace_of(sample)),))
+def deletion(sample: Obj, samples: Sequence[Obj]) -> Step:
+    """Delete a sample after those that name it, because a finalizer may rightly protect it while it is in use."""
+    users = users_of(sample, samples)
+    actions = tuple(Action('delete', target_of(obj), namespace_of(obj)) for obj in (*users, sample))
+    others = ' and the samples that name it' if users else ''
+    return Step(f'delete {short(target_of(sample))}{others}', actions)
+
+
+def recreation(sample: Obj, samples: Sequence[Obj]) -> Step:
+    """Create again what `deletion` has deleted."""
+    actions = tuple(creation(obj).actions[0] for obj in (sample, *users_of(sample, samples)))
+    return Step(f'create {short(target_of(sample))} again', actions)
+
+
+def users_of(sample: Obj, samples: Sequence[Obj]) -> list[Obj]:
+    """The samples of other kinds that have this one's name in their spec."""
+    others = (other for other in samples if other['kind'] != sample['kind'] and name_of(other))
+    return [other for other in others if any(value == name_of(sample) for _, value in _leaves((), other.get('spec')))]
 
 
 def child_deletion(sample: Obj, resource: str, namespace: str) -> Step:

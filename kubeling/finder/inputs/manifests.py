@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,6 +23,8 @@ SAMPLE_FOLDERS = ('samples', 'examples')
 WORKLOADS = ('Deployment', 'StatefulSet')
 ADD_ONS = ('cert-manager.io', 'monitoring.coreos.com')
 """The groups of other projects that installations commonly use."""
+_PLACEHOLDER = re.compile(r'://|[$<{ ]|^[A-Z_]*(:|$)')
+"""Matches an image that a release script fills in, such as `ko://example.com/cmd`, `${IMG}` or `REPLACE_IMAGE`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +51,9 @@ def read_project(options: Options) -> Project:
     namespace = options.namespace or _sample_namespace(objects, workload, home)
     for manifest in filter(_lies_with_samples, others):
         manifest.obj['metadata'].setdefault('namespace', namespace)
+    for container in containers_of(workload):
+        if _PLACEHOLDER.search(container.get('image') or ''):
+            container['image'] = 'operator'  # the command takes its place, but its pod needs a valid name
     if workload is None:
         remarks.append("The manifests have no Deployment, so the operator ran with an administrator's rights.")
     else:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import orjson
@@ -112,10 +113,12 @@ def _of_life(sample: Obj, samples: Sequence[Obj]) -> Iterator[Variation]:
     position = samples.index(sample)
     title = f'create {short(target)} with the longest name that is accepted'
     step = Step(title, (Action('create-longest', target, namespace_of(sample), sample),))
-    others = tuple(map(derived.creation, samples[position + 1 :]))
+    users = derived.users_of(sample, samples)  # they would not find it under its new name
+    others = tuple(derived.creation(other) for other in samples[position + 1 :] if other not in users)
     yield Variation('name', title, Course(position, (step,), others))
     title = f'delete {short(target)} in the foreground'
-    step = Step(title, (Action('delete-foreground', target, namespace_of(sample)),))
+    *of_users, own = derived.deletion(sample, samples).actions
+    step = Step(title, (*of_users, replace(own, verb='delete-foreground')))
     yield Variation('deletion', title, Course(len(samples), (step,)))
 
 

@@ -37,14 +37,15 @@ class Children:
         theirs = [self._of(control) for control in controls]
         found: list[Effect | Mask] = []
         for key in self._keys:
+            name = key.beside(self._names.samples)
             items = ours.get(key, [])
             expected = [control.get(key, []) for control in theirs]
             if _OF_THE_PAST.search(key.resource):  # Mask.HISTORY
                 continue
             if len(items) < min(map(len, expected)):
-                found.append(Effect(Severity.WRONG_STATE, 'stale', f'{key} is missing', key))
+                found.append(Effect(Severity.WRONG_STATE, 'stale', f'{name} is missing', key))
             elif len(items) > max(map(len, expected)):
-                found.append(_surplus(key, theirs[0]))
+                found.append(_surplus(key, name, theirs[0]))
             elif items and all(expected):
                 found += self._content(key, items, expected)
         return found
@@ -66,7 +67,7 @@ class Children:
                 continue
             if not (found and wanted) and (found | wanted <= ZERO or shape(path) in random_keys):  # also Mask.ZERO
                 continue
-            text = f'{path} of {key} is {shown(found)} instead of {shown(wanted)}'
+            text = f'{path} of {key.beside(self._names.samples)} is {shown(found)} instead of {shown(wanted)}'
             if key.resource in DATA - {'namespaces'} or 'volumeClaimTemplates' in path:
                 yield Mask.RETAINED
             elif path.startswith('metadata.annotations') and MARKER not in path:
@@ -76,14 +77,14 @@ class Children:
                 yield Effect(Severity.WRONG_STATE, 'stale', text, key)
 
 
-def _surplus(key: Key, expected: dict[Key, list[Item]]) -> Effect | Mask:
+def _surplus(key: Key, name: str, expected: dict[Key, list[Item]]) -> Effect | Mask:
     if key.resource in DATA or key.resource == 'secrets':
         return Mask.RETAINED
     # Earlier revisions of a workload still name the ConfigMaps that have a hash of their content in their names.
     stems = {without_hashes(other.name) for other in expected if other.resource == key.resource and other != key}
     if key.resource == 'configmaps' and without_hashes(key.name) in stems:
         return Mask.HISTORY
-    return Effect(Severity.LEAK, 'remains', f'{key} is left behind', key)
+    return Effect(Severity.LEAK, 'remains', f'{name} is left behind', key)
 
 
 def _paths(items: Sequence[Item]) -> set[str]:

@@ -137,6 +137,7 @@ def _faultless_causes(events: Sequence[Event], place: int | None) -> list[int]:
     """The positions of the steps, of one write, and of the last write that failed."""
     steps = [index for index, event in enumerate(events) if event.actor == 'scenario'][:CAUSES_MAX]
     failed = [index for index, event in enumerate(events) if event.actor == 'operator' and not event.change]
+    failed = [index for index in failed if not events[index].text.endswith(' 409')]  # conflicts are everyday events
     return sorted([*steps, *failed[-1:], *([] if place is None else [place])])
 
 

@@ -30,6 +30,11 @@ class Key(NamedTuple):
     def __str__(self) -> str:
         return f'{short(self.resource)}/{self.name}'.rstrip('/')
 
+    def beside(self, samples: Sequence[Key]) -> str:
+        """Its text, with its namespace if no sample is there. A copy often has the name of its original."""
+        is_elsewhere = self.namespace and all(sample.namespace != self.namespace for sample in samples)
+        return f'{self} in the namespace {self.namespace}' if is_elsewhere else str(self)
+
 
 NO_KEY = Key()
 

@@ -48,4 +48,5 @@ def _survivors(earlier: Sequence[Record], record: Record) -> Iterator[Effect]:
         for event in created:
             child = record.after.get(event.uid)
             if child and child.creator == 'operator' and not child.owners:
-                yield Effect(Severity.NOTE, 'outlives', f'{child.key} outlives {samples[0].key}', child.key)
+                text = f'{child.key.beside([samples[0].key])} outlives {samples[0].key}'
+                yield Effect(Severity.NOTE, 'outlives', text, child.key)

@@ -19,6 +19,8 @@ from kubeling.finder.judging.records import UNDONE, Effect, Key, Record, State, 
 from kubeling.finder.model import Variation, without_padding
 from kubeling.finder.results import Severity, TrialOutcome
 
+_ABOUT_A_NAME = re.compile(r'name(?!space)|long|length|characters|invalid', re.IGNORECASE)
+"""A complaint declines a name only with one of these words. "Deployment not found" merely shows the bug."""
 _ONLY_AT_CREATION = re.compile(r'bootstrap|initial(?!Delay)|restoreFrom', re.IGNORECASE)
 
 
@@ -112,8 +114,8 @@ class _Judge:
         return Judgement('alarm', worst.text, (replace(worst, text=f'{cause}, {worst.text}'), *others), run)
 
     def _of_name(self, record: Record) -> Judgement:
-        usual = {path for _, path, _ in health.complaints(self._reference.after) | health.complaints(record.before)}
-        if any(path not in usual for _, path, _ in health.complaints(record.after)):
+        new = health.complaints(record.after) - health.complaints(record.before)
+        if any(_ABOUT_A_NAME.search(value) for _, _, value in new):
             return _excused(Mask.DECLINED)
         effects = self._problems(record)
         if not effects:
@@ -181,7 +183,9 @@ class _Judge:
         reference = self._reference
         if self._problems(created) or _complains(reference.after, created.after):
             return True
-        if set(created.forbidden) - set(reference.forbidden) or (created.keeps_failing and not reference.keeps_failing):
+        if set(created.forbidden).difference(*(run.forbidden for run in self._references)):
+            return True
+        if created.keeps_failing and not any(run.keeps_failing for run in self._references):
             return True
         # A flag may switch a child off. A guessed value with that effect rather names something that does not exist.
         count = self._children.count(created.after)
@@ -211,7 +215,7 @@ class _Judge:
 
 
 def _excused(mask: Mask) -> Judgement:
-    return Judgement('declined' if mask is Mask.DECLINED else 'not compared', str(mask))
+    return Judgement('declined', mask.value) if mask is Mask.DECLINED else Judgement('not compared', str(mask))
 
 
 def _complains(before: State, after: State) -> bool:

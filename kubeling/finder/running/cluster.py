@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from kapi.faults.rule import Request
 from kclient.errors import ApiError
 from kcore.meta.objects import Obj, namespace_of
+from knode.runtime.driver import DEFAULT as DEFAULT_HANDLER
 from kubeling.finder.inputs.manifests import containers_of
 from kubeling.finder.model import Setup, group_of, short, target_of
 from kubeling.testing import Call, Cluster, UsageError, Write
@@ -85,8 +86,10 @@ class FinderCluster(Cluster):
             if obj['kind'] not in FIRST and not await self.serves(obj):
                 remarks.append(f'Left out {name}, because the cluster does not serve {obj["apiVersion"]}.')
                 continue
+            # Simulated pods run no program, so the nodes' one runtime can stand in for any other.
+            runtime = {'handler': DEFAULT_HANDLER} if obj['kind'] == 'RuntimeClass' else {}
             try:
-                await self.apply(obj, namespace=namespace)
+                await self.apply(obj | runtime, namespace=namespace)
             except (ApiError, UsageError, AssertionError) as e:
                 raise UsageError(f'{name} cannot be installed: {e}') from None
         return remarks

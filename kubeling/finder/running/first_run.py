@@ -127,8 +127,8 @@ class _StepChooser:
             await self._change(sample, int)
             await self._change(sample, bool)
         for sample in reversed(chosen.values()):
-            await self._add(derived.deletion(sample), first.remarks)
-            await self._add(derived.creation(sample, again=True), first.remarks)
+            await self._add(derived.deletion(sample, first.samples), first.remarks)
+            await self._add(derived.recreation(sample, first.samples), first.remarks)
         for sample in chosen.values():
             record = await self._add(derived.pod_deletion(sample), [])
             if record and record.loses_pods and not record.problems:

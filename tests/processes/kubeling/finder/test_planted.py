@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import sys
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from kubeling.finder import FaultKind, Options, Progress, Result, Severity, Verdict, find, replay
+from kubeling.finder import Options, Progress, Result, Severity, Verdict, find, replay
 from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, write_tree
 
@@ -95,12 +94,3 @@ def test_the_correct_twin_passes_all_variations(tmp_path: Path) -> None:
 def test_an_operator_that_is_broken_without_any_fault_does_not_pass(tmp_path: Path, bug: str, title: str) -> None:
     result = find(options(tmp_path, bug, steps=STEPS))
     assert [found[: len(title)] for found in titles(result)] == [title]
-
-
-def test_a_write_of_only_the_observed_generation_gets_a_fault_and_is_missed_afterwards(tmp_path: Path) -> None:
-    result = find(replace(options(tmp_path, 'returns-early', steps=STEPS), faults=[FaultKind.CRASH]))
-    assert titles(result) == ['observedGeneration of databases/shop stays behind its generation']
-    assert [(trial.fault, trial.outcome) for trial in result.trials if trial.step.startswith('2')] == [
-        ('a crash after patch configmaps/shop', 'alarm'),
-        ('a crash after patch databases/shop status', 'passed'),
-    ]

@@ -116,7 +116,7 @@ def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp
     started: set[psutil.Process] = set()
 
     def terminate(progress: Progress) -> None:
-        if progress.phase == 'faults' and progress.done:
+        if progress.phase == 'variations' and progress.done:
             started.update(set(psutil.Process().children(recursive=True)) - before)
             signal.raise_signal(signal.SIGTERM)
 
@@ -124,10 +124,10 @@ def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp
     owner = {'apiVersion': 'example.com/v1', 'kind': 'Database', 'name': 'shop', 'uid': database['metadata']['uid']}
     await api.create('configmaps', {'metadata': {'name': 'unwatched', 'ownerReferences': [owner]}})
     """
-    result = find(replace(options(tmp_path, body, faults=tuple(FaultKind)), changes=0), terminate)
+    result = find(options(tmp_path, body, faults=tuple(FaultKind)), terminate)
     assert result.steps == ('create database/shop', 'delete database/shop', 'create database/shop again')
     assert (result.verdict, result.interrupted) == (Verdict.INCOMPLETE, True)
-    assert {trial.outcome for trial in result.trials} == {'passed', 'not tried'}
+    assert sorted(trial.outcome for trial in result.variations[:2]) == ['not tried', 'passed']
     assert 'restores nothing after "delete one of the configmaps' in ' '.join(result.remarks)
     assert started
     assert survivors(started, 0) == []

@@ -80,6 +80,19 @@ def test_a_certificate_that_an_installer_would_provide_is_issued_and_trusted(tmp
     assert trusting['metadata']['annotations'] == {'cert-manager.io/inject-ca-from': 'default/webhook-server-cert'}
 
 
+@pytest.mark.parametrize(('image', 'used'), [('ko://a.example/cmd', 'operator'), ('a.example/b:V1', 'a.example/b:V1')])
+def test_a_placeholder_for_the_operators_image_is_replaced(tmp_path: Path, image: str, used: str) -> None:
+    found = project(tmp_path, {'a.yaml': deployment(image) | {'metadata': {'name': 'manager'}}})
+    assert found.installation.objects[0]['spec']['template']['spec']['containers'][0]['image'] == used
+
+
+def test_a_sample_that_is_in_use_is_deleted_after_its_user_and_created_before_it() -> None:
+    route = SITE | {'kind': 'Route', 'metadata': {'name': 'shop'}, 'spec': {'to': [{'site': 'web'}]}}
+    steps = derived.deletion(SITE, [SITE, route]), derived.recreation(SITE, [SITE, route])
+    user = 'route.v1.example.com/shop'
+    assert [action.target for step in steps for action in step.actions] == [user, TARGET, TARGET, user]
+
+
 def test_a_size_that_is_in_use_is_the_first_number_to_change() -> None:
     sample = SITE | {'spec': {'port': 80, 'proxy': {'enabled': False, 'size': 2}, 'sets': [{'size': 3}]}}
     change, back = derived.changes(sample, int)[0]

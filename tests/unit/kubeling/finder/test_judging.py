@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
 
+import orjson
 import pytest
 
 from kcore.meta.objects import Obj
 from kubeling.finder import FaultKind, Severity, Trial, Verdict
+from kubeling.finder.cases import load
 from kubeling.finder.judging.baseline import Baseline
 from kubeling.finder.judging.comparison import compare
 from kubeling.finder.judging.findings import Alarm, finding_of, grouped
@@ -19,8 +23,10 @@ from kubeling.finder.judging.records import Event, Key, Record
 from kubeling.finder.judging.undisturbed import effects_of
 from kubeling.finder.judging.verdicts import OUT_OF_TIME, obstacle_of, verdict_of
 from kubeling.finder.model import RunPlan, Step
+from kubeling.finder.running.objects import Tracker
 from kubeling.finder.running.trials import Outcome
 from kubeling.finder.tally import Tally
+from kubeling.testing import Write
 from tests.support.finder_records import EMPTY, effects, run, secret, site
 
 STEP = Step('create', ())
@@ -233,3 +239,37 @@ def test_warnings_and_children_that_outlive_their_sample_are_notes() -> None:
 def test_a_panic_is_told_from_an_error(output: str, text: str | None) -> None:
     panic = panic_in(output.splitlines())
     assert (panic and panic.text.removeprefix('the operator panics ')) == text
+
+
+@pytest.mark.parametrize(
+    ('written', 'is_routine', 'observed'),
+    [({'observedGeneration': 2}, False, 'current'), ({'seen': '2026-01-02T00:00:00Z'}, True, 'behind')],
+)
+def test_a_write_of_masked_fields_gets_faults_unless_it_is_a_heartbeat(
+    written: Obj, is_routine: bool, observed: str
+) -> None:
+    status = {'observedGeneration': 1, 'seen': '2026-01-01T00:00:00Z'}
+    metadata = {'uid': 'a', 'generation': 2}
+    write = Write(datetime(2026, 1, 2, tzinfo=UTC), 'update', 'sites', 'default', 'web', 1)
+    write._before = orjson.dumps({'metadata': metadata, 'status': status})
+    write._after = orjson.dumps({'metadata': metadata, 'status': status | written})
+    tracker = Tracker({})
+    event = tracker.follow(write, 'operator')
+    assert (event and event.is_routine, tracker.state['a'].observed) == (is_routine, observed)
+
+
+def test_a_finding_of_the_first_format_is_read(tmp_path: Path) -> None:
+    item = {'key': ['services', 'default', 'a'], 'creator': 'operator', 'fields': {}, 'owners': [], 'held_by': []}
+    event = {'time_s': 0, 'actor': 'operator', 'text': '', 'key': item['key'], 'change': 'create', 'uid': 'a'}
+    installation = {'objects': [], 'namespace': 'default', 'workload': None}
+    stored = {
+        'version': 1,
+        'id': 'a',
+        'setup': {'command': ['true'], 'installation': installation, 'namespace': 'default', 'pods': {}},
+        'steps': [],
+        'names': {'patterns': [], 'stable': []},
+        'plan': {'start': 0, 'steps': [0]},
+        'controls': [{'before': {}, 'after': {'a': item}, 'events': [event]}],
+    }
+    (tmp_path / 'a.json').write_bytes(orjson.dumps(stored))
+    assert effects(EMPTY, *load(tmp_path, 'a').controls) == ['stuck: services/a is missing']

@@ -8,9 +8,10 @@ import pytest
 
 from kcore.meta.objects import Obj
 from kubeling.finder.judging.masks import Mask
-from kubeling.finder.judging.records import Key, Record
+from kubeling.finder.judging.records import Effect, Event, Key, Record
 from kubeling.finder.judging.variations import Played, judge
 from kubeling.finder.model import Course, Variation
+from kubeling.finder.results import Severity
 from scripts.lab.localcluster import ROOT
 from tests.support.finder_records import EMPTY, effects, run, secret, site
 
@@ -156,6 +157,15 @@ OF_CHANGES = [
 def test_after_a_change(mask: Mask, harmless, buggy) -> None:
     assert harmless() == ('passed' if mask is Mask.HISTORY else mask.label)
     assert buggy() == 'alarm'
+
+
+@pytest.mark.parametrize(('message', 'expected'), [('name too long', 'declined'), ('Deployment not found', 'alarm')])
+def test_a_long_name_is_declined_only_by_a_complaint_about_it(message: str, expected: str) -> None:
+    created = Event(0, 'scenario', '', key=WEB, change='create')
+    record = replace(
+        run(site(message=message)), events=(created,), flaws=(Effect(Severity.WRONG_STATE, 'refused', ''),)
+    )
+    assert judge(Variation('name', '', Course(0, ())), [A, A], [], Played((record,))).outcome == expected
 
 
 def test_every_rule_is_tested_and_is_in_the_manual() -> None:
