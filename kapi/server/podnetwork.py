@@ -26,7 +26,7 @@ from kapi.storage.cache import Cache
 from kcore.contracts.private import MACHINE_ANNOTATION, PrivateRanges
 from kcore.env.connector import address_of, new_protocol
 from kcore.env.net import Network, ProtocolFactory, RealNetwork
-from kcore.ip import IPAddress, ip_address, ip_range
+from kcore.ip import IPAddress, ip_address, ip_range, parse_ip
 from kcore.meta.addresses import pod_cidrs, pod_ips
 from kcore.meta.objects import Obj, annotations_of, condition_is, spec_of
 from kcore.network import upgrade
@@ -54,6 +54,13 @@ def agent_of(node: Obj, kubelets: Kubelets) -> upgrade.Address:
     except ApiError as e:
         raise OSError(str(e)) from e
     return upgrade.Address(url.host or '', url.port or 0, kubelets.tls)
+
+
+def is_dialable(address: str) -> bool:
+    """Whether a pod's address may be dialled directly. As upstream, it must be a global unicast address."""
+    ip = parse_ip(address)
+    ip = getattr(ip, 'ipv4_mapped', None) or ip
+    return ip is not None and not (ip.is_loopback or ip.is_link_local or ip.is_multicast or ip.is_unspecified)
 
 
 class PodNetwork(RealNetwork):
@@ -108,8 +115,8 @@ class DirectNetwork(RealNetwork):
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
         """Connect a protocol to a port of the pod; `host` is ignored. Raises OSError."""
-        if not self._address:
-            raise OSError('the pod has no address')
+        if not is_dialable(self._address):
+            raise OSError(f'address not allowed: "{self._address}"')
         return await self._net.connect(factory, self._address, port, tls=tls)
 
     async def dial(self, port: int) -> upgrade.Duplex:

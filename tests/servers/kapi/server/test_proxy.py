@@ -78,7 +78,7 @@ async def test_the_proxy_of_a_node_reaches_the_port_that_the_name_gives(api: Any
 
 
 async def test_a_tenants_pod_on_upstreams_kubelet_is_dialled_at_the_address_that_its_node_reports(
-    api: Any, prefix: str
+    api: Any, prefix: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     port = int(prefix.removesuffix('/proxy').rpartition(':')[2])
     default = '/api/v1/namespaces/default'
@@ -89,4 +89,6 @@ async def test_a_tenants_pod_on_upstreams_kubelet_is_dialled_at_the_address_that
     forged = {'ip': '127.64.0.9', 'targetRef': {'kind': 'Pod', 'name': 'proxy-public'}}
     await api.post(f'{default}/endpoints', named | {'subsets': [{'addresses': [forged], 'ports': [{'port': port}]}]})
     await api.patch(default, {'metadata': {'labels': {'pod-security.kubernetes.io/enforce': 'baseline'}}})
+    assert 'address not allowed' in (await api.get(f'{default}/services/web/proxy/x')).text
+    monkeypatch.setattr('kapi.server.podnetwork.is_dialable', bool)  # a test has only loopback addresses
     assert '"target": "/x"' in (await api.get(f'{default}/services/web/proxy/x')).text
