@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import socket
 import ssl
 import urllib.error
 import urllib.request
@@ -158,6 +159,24 @@ def test_top_shows_figures_only_to_those_who_may_read_them(upstream):
     until_printed(upstream, 'Mi', 'top', 'pod', 'web')
     assert 'node-2' not in until_printed(upstream, 'node-1', 'get', 'nodemetrics', '-lkubernetes.io/hostname=node-1')
     assert 'Forbidden' in upstream.kubectl('top', 'pods', '--as=stranger', check=False).stderr
+
+
+def test_the_metrics_socket_answers_only_the_front_proxy(upstream, monkeypatch):
+    def answer(user):
+        tls = ssl.create_default_context(cafile=upstream.data / 'pki' / 'ca.crt')
+        if user:
+            tls.load_cert_chain(upstream.data / 'pki' / f'{user}.crt', upstream.data / 'pki' / f'{user}.key')
+        with tls.wrap_socket(socket.socket(socket.AF_UNIX), server_hostname='localhost') as connection:
+            try:
+                connection.connect('metrics.sock')
+                connection.sendall(b'GET /apis/metrics.k8s.io/v1beta1 HTTP/1.0\r\n\r\n')
+                return connection.recv(100)
+            except (ssl.SSLError, ConnectionError):
+                return b''
+
+    monkeypatch.chdir(upstream.data / 'run' / 'bridge')
+    assert b'200 OK' in answer('front-proxy-client')
+    assert answer('') == answer('admin') == b''
 
 
 @pytest.mark.parametrize('command', ['history pod/web', 'caught-up', 'dashboard --no-browser', 'logs --search x'])
