@@ -173,7 +173,8 @@ async def _prepare_for_pods(layout: Layout, plan: Plan, env: Env, progress: Prog
         watcher = Watcher(client, progress)
         if layout.settings.is_kind:
             await system.install(watcher, layout, plan.absent_workloads)
-        await watcher.until('the default ServiceAccount', SERVICEACCOUNTS, bool, namespace='default')
+        if not layout.settings.is_upstream:  # the start of that control plane has waited for it
+            await watcher.until('the default ServiceAccount', SERVICEACCOUNTS, bool, namespace='default')
 
 
 async def _mark(client: Client, node: NodePlan) -> bool:
