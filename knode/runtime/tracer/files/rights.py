@@ -26,7 +26,7 @@ SETS_GROUP = stat.S_ISGID | stat.S_IXGRP
 _after_exec = functools.lru_cache(16)(User.after_exec)
 
 
-def _keeper(t: PodThread, node: Node) -> Tree:
+def keeper(t: PodThread, node: Node) -> Tree:
     """The mount that has a file's note. An open file without a name stays with the mount that it was in."""
     return t.view.tree_at(node.name) if isinstance(node.tree, Nameless) else node.tree
 
@@ -34,13 +34,13 @@ def _keeper(t: PodThread, node: Node) -> Tree:
 def note_of(t: PodThread, node: Node) -> Note:
     """The owner and mode of an existing file. Its ids can be `ANYONE`."""
     if isinstance(node.tree, Nameless):
-        return _keeper(t, node).note(node.host, node.status())
+        return keeper(t, node).note(node.host, node.status())
     return node.note or node.read_note()
 
 
 def set_note(t: PodThread, node: Node, note: Note) -> None:
     """Change the owner and mode of a file, after `Tree.own`."""
-    _keeper(t, node).set_note(node.host, node.status(), note)
+    keeper(t, node).set_note(node.host, node.status(), note)
     node.note = None
     node.searchable = False
 

@@ -18,7 +18,7 @@ from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, K
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.filesystem import overlay
 from knode.runtime.tracer.filesystem.layers import ANYONE, Note
-from knode.runtime.tracer.filesystem.nodes import Nameless, Node, Tree
+from knode.runtime.tracer.filesystem.nodes import Node, Tree
 from knode.runtime.tracer.filesystem.notes import Key, NotedTree
 from knode.runtime.tracer.threads import PodThread
 
@@ -126,7 +126,7 @@ def _of_node(t: PodThread, result: _Stat, node: Node, address: int) -> int:
     if node.layers or node.children:
         result.words[result.links] = 1  # tells find that the number of subdirectories is unknown
     is_merged = node.kind == S_IFDIR and isinstance(node.tree, overlay.Overlay)
-    tree = t.view.tree_at(node.name) if isinstance(node.tree, Nameless) else node.tree
+    tree = rights.keeper(t, node)
     _deliver(t, result, key, _note(t, result, key, tree, node.host), address, device=overlay.DEVICE if is_merged else 0)
     if node.shared:
         node.answer = (result, t.user, bytes(result.data))
