@@ -18,8 +18,10 @@ from pathlib import Path
 import pytest
 
 from kcore import linux
+from kcore.tracing import system
 from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.settings import Settings
+from knode.runtime.tracer.user import CAP_KILL, CAPABILITIES_V3
 from tests.support.tracer.running import Fork, in_namespaces, outcome, shell, start
 
 pytestmark = pytest.mark.needs('busybox')
@@ -120,6 +122,14 @@ def credentials_in_a_message():
         return send(1, 70, 0), send(1, 0, 0), send(2, 70, 0)
 
 
+def capabilities_set_by_pid():
+    def capset(pid, inheritable):
+        header = struct.pack('Ii', CAPABILITIES_V3, pid)
+        return outcome(system.call, 'capset', header, struct.pack('6I', 0, 0, inheritable, 0, 0, 0))
+
+    return capset(1, 0), capset(2, 0), capset(0, CAP_KILL)
+
+
 def orphan():
     pid = int(shell('sleep 1000 >&- 2>&- & echo $!'))
     os.kill(pid, signal.SIGKILL)
@@ -156,6 +166,7 @@ SCENARIOS = (
     signals_between_users,
     look_into_another_user,
     credentials_in_a_message,
+    capabilities_set_by_pid,
     orphan,
     terminal,
     owner_and_peer_of_a_socket,

@@ -89,13 +89,16 @@ def capget(t: PodThread) -> Answer:
 
 
 def capset(t: PodThread) -> Answer:
-    [version] = struct.unpack('I', t.read(t.arguments[0], 4))
+    version, pid = struct.unpack('Ii', t.read(t.arguments[0], 8))
     if version not in _CAPABILITY_BYTES:
         return PROCEED
+    if t.container.pids.real(pid) not in {0, t.tid}:
+        return -errno.EPERM
     halves = struct.unpack('6I', t.read(t.arguments[1], _CAPABILITY_BYTES[version]).ljust(24, b'\0'))
     effective, permitted, inheritable = ((halves[at] | halves[at + 3] << 32) & ALL for at in range(3))
     old = t.user
-    if permitted & ~old.permitted or effective & ~permitted or inheritable & ~(old.inheritable | old.bounding):
+    addable = old.bounding if old.effective & CAP_SETPCAP else old.bounding & old.permitted
+    if permitted & ~old.permitted or effective & ~permitted or inheritable & ~(old.inheritable | addable):
         return -errno.EPERM
     ambient = old.ambient & permitted & inheritable
     return _become(t, old._replace(effective=effective, permitted=permitted, inheritable=inheritable, ambient=ambient))
