@@ -1,6 +1,6 @@
 """Measures the tables of docs/evidence/benchmarks.md, and writes them into it. The text around them stays.
 
-The summary of docs/performance.md and the targets of bench/README.md are written from the same measurements.
+The summary of docs/reference/performance.md and the targets of bench/README.md are written from the same measurements.
 
 A table stands between `<!-- bench NAME -->` and `<!-- end -->`. `bench/contents.py` defines it, and
 `bench/results/NAME.jsonl` has its last measurement: a line about the run, then a line for each figure.
@@ -34,7 +34,7 @@ from bench.tables import Record
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / 'docs' / 'evidence' / 'benchmarks.md'
-PAGES = (PAGE, ROOT / 'docs' / 'performance.md', ROOT / 'bench' / 'README.md')
+PAGES = (PAGE, ROOT / 'docs/reference/performance.md', ROOT / 'bench' / 'README.md')
 RESULTS = ROOT / 'bench' / 'results'
 PICTURES = {'control-plane': 'kubernetes.svg', 'watch': 'watch.svg'}
 BLOCK = re.compile(r'(<!-- bench (?P<name>[\w-]+) -->\n).*?(<!-- end -->)', re.DOTALL)

@@ -1,6 +1,6 @@
 """The API server.
 
-These deliberate differences from Kubernetes are too small for docs/divergences.md:
+These deliberate differences from Kubernetes are too small for docs/reference/divergences.md:
 
 - An amount that is rewritten in another notation (`1Gi` as `1073741824`) raises `metadata.generation`; upstream
   compares the amounts. Reason: the generation follows the stored JSON.

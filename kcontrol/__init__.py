@@ -1,6 +1,6 @@
 """Controller manager and scheduler.
 
-These deliberate differences from Kubernetes are too small for docs/divergences.md:
+These deliberate differences from Kubernetes are too small for docs/reference/divergences.md:
 
 - Reflectors list the latest state, never `resourceVersion=0`. Expectations compare revisions instead of counting
   events. Retry back-off ends at 60 s (upstream: 1,000 s). A deposed leader competes again instead of exiting. Reason:

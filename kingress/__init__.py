@@ -1,4 +1,4 @@
-"""The built-in controller and HTTP proxy for Ingress and Gateway API. See docs/ingress.md.
+"""The built-in controller and HTTP proxy for Ingress and Gateway API. See docs/run/ingress.md.
 
 The processes of one machine share the listening ports, and each listens only once it has all rules. One process holds a
 Lease and writes the statuses. `kcontrol.ingress` starts them, and restarts one that dies or hangs.

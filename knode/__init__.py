@@ -11,7 +11,7 @@ Each folder imports only folders on later lines.
 - `network` connects pods with each other, with Services and with other machines.
 - `node` has the settings, the errors, the machine and the Node object. `standins` replace well-known images.
 
-These deliberate differences from the kubelet are too small for docs/divergences.md:
+These deliberate differences from the kubelet are too small for docs/reference/divergences.md:
 
 - Containers of other users cannot read a `venv:` environment. Reason: it is in the agent's data directory.
 - A missing `workingDir` of a program of the machine is a StartError, although containerd creates it. Reason: the

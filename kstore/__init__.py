@@ -1,6 +1,6 @@
 """The replicated key-value store: Raft, write-ahead log, MVCC, leases, watch.
 
-These deliberate differences from etcd are too small for docs/kstore.md:
+These deliberate differences from etcd are too small for docs/operate/kstore.md:
 
 - A member that is added as a voter votes only once it has started and caught up; the list shows it as a voter before.
   Member ids have 31 bits, and cluster ids 32. A member is dialled at its first peer URL. Reason: a mistyped URL

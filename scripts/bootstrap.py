@@ -128,7 +128,7 @@ def install(lock, stamp):
     other = unsupported()
     if other:
         sys.stderr.write('! Kubeling supports %s, and this is %s.\n' % (SUPPORTED, other))
-        sys.stderr.write('! pip may need compilers for C++ and Rust; see docs/install.md.\n')
+        sys.stderr.write('! pip may need compilers for C++ and Rust; see docs/start/install.md.\n')
     sys.stderr.write('· installing what %s lists into %s (first time only, up to a minute) … ' % (name, folder))
     sys.stderr.flush()
     began = time.time()

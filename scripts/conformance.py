@@ -162,7 +162,7 @@ def _routing() -> list[str]:
         '',
         'The features of kubernetes-sigs/ingress-controller-conformance, and the Gateway and route tests',
         'of kubernetes-sigs/gateway-api (commit 4564255). As above, *pass* means that a test of ours re-expresses it;',
-        "[suites.md](suites.md) has upstream's own suites. [ingress.md](../ingress.md) describes the features.",
+        "[suites.md](suites.md) has upstream's own suites. [ingress.md](../run/ingress.md) describes the features.",
     ]
     for suite in dict.fromkeys(row[0] for row in known):
         rows = {name: ''.join(why) for of, name, *why in known if of == suite}

@@ -1,1 +1,1 @@
-"""Kubeling's own tests. See docs/testing.md."""
+"""Kubeling's own tests. See docs/develop/testing.md."""

@@ -1,4 +1,4 @@
-# The settings of the node agents' name servers: docs/dns.md.
+# The settings of the node agents' name servers: docs/run/dns.md.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: coredns, namespace: kube-system}

@@ -1,4 +1,4 @@
-# Injected API faults: docs/fault-rules.md. No role grants this resource, so only cluster administrators can use it.
+# Injected API faults: docs/test/fault-rules.md. No role grants this resource, so only cluster administrators can use it.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

@@ -1,4 +1,4 @@
-# The snapshot API, with the field names of snapshot.storage.k8s.io/v1: docs/storage.md.
+# The snapshot API, with the field names of snapshot.storage.k8s.io/v1: docs/run/storage.md.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

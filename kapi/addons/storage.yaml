@@ -1,4 +1,4 @@
-# The built-in provisioner of directories: docs/storage.md.
+# The built-in provisioner of directories: docs/run/storage.md.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

@@ -1,4 +1,4 @@
-"""The history of all objects: every version with its time, author and cause. See docs/why.md.
+"""The history of all objects: every version with its time, author and cause. See docs/run/why.md.
 
 Each API server records all changes of the cluster, from its own first start on. Times come from the server that handled
 the write, so the servers' clocks should agree.

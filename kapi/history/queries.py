@@ -1,4 +1,4 @@
-"""The answers of the routes `history`, `diff` and `timeline`. docs/why.md describes their JSON."""
+"""The answers of the routes `history`, `diff` and `timeline`. docs/run/why.md describes their JSON."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ store otherwise. The cache is itself a `Storage`, so the conformance suite runs 
 
 Losing the watch with its place (`Compacted`) is the one case that cannot be bridged: the cache reads everything
 again and cuts all watchers, who then find their revision too old and list. Differs from upstream: one cache, not one
-per resource with its own progress; see docs/divergences.md.
+per resource with its own progress; see docs/reference/divergences.md.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ In scripts/ui, `npm run format` formats and lints them, and `npm run vendor` fol
 `api/live.js` keeps lists current, and `lib/health.js` gives an object one colour for all views. A token is kept in the
 tab's session storage. A new tab gets it from an open one, and signing out applies to all of them.
 
-The views have limits beyond those in docs/dashboard.md. A graph keeps 720 samples, and a page of Helm has 100 releases
-or revisions. An unpacked release may have 16 MiB, and 500 of its objects are shown. A log line is cut at 16,384
-characters.
+The views have limits beyond those in docs/run/dashboard.md. A graph keeps 720 samples, and a page of Helm has 100
+releases or revisions. An unpacked release may have 16 MiB, and 500 of its objects are shown. A log line is cut at
+16,384 characters.
 """

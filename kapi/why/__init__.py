@@ -1,4 +1,4 @@
-"""Explains the state of an object: findings with advice, and the changes that led to it. See docs/why.md.
+"""Explains the state of an object: findings with advice, and the changes that led to it. See docs/run/why.md.
 
 `explain` is the entry point. A controller's cause comes from `kcontrol.triggers`, and `chains` follows it.
 

@@ -1,4 +1,4 @@
-"""The kinds and marks of a federation. See docs/federation.md."""
+"""The kinds and marks of a federation. See docs/operate/federation.md."""
 
 from __future__ import annotations
 

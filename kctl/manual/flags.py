@@ -60,7 +60,8 @@ def section(title: str, entry: Entry) -> Iterator[str]:
 
 def etcd_section() -> Iterator[str]:
     yield "## Store with etcd's flags\n"
-    yield 'Command: [`kstore`](kstore.md). Variables: `ETCD_*`. Any flag may have the prefix `experimental-`.\n'
+    yield 'Command: [`kstore`](../operate/kstore.md). Variables: `ETCD_*`.'
+    yield 'Any flag may have the prefix `experimental-`.\n'
     yield '| flag | default | meaning |\n|---|---|---|'
     for name, field in sources.SUPPORTED.items():
         yield f'| `--{name}` | {default(field)} | {meaning(field)} |'

@@ -14,6 +14,8 @@ from kclient.blocking.errors import CommandError
 
 INDEX = 'manual'
 """The topic of the page that lists all others."""
+GROUPS = ('start', 'test', 'run', 'operate', 'reference', 'develop')
+"""The folders of the index's groups. They are no part of a topic, so a page can change its group and keep its name."""
 RENAMED = {'docs/README.md': INDEX, 'CHANGELOG.md': 'changelog'}
 GENERATED = re.compile(r'<!-- generated (\w+) -->\n.*?<!-- end -->', re.DOTALL)
 """Matches the placeholder of a generated reference. In the repository it says where to read that reference."""
@@ -32,7 +34,9 @@ def _markdown_files(folder: Traversable, prefix: str = '') -> Iterator[str]:
 
 def _topic(path: str) -> str:
     """The topic of a page. The README of a folder has the folder's name."""
-    return RENAMED.get(path) or path.removeprefix('docs/').removesuffix('.md').removesuffix('/README')
+    name = path.removeprefix('docs/').removesuffix('.md').removesuffix('/README')
+    folder, _, rest = name.partition('/')
+    return RENAMED.get(path) or (rest if folder in GROUPS else name)
 
 
 @cache

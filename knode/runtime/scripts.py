@@ -1,7 +1,7 @@
 """What a simulated container does: its script, and optionally a Python function as its program.
 
 A script comes from the pod's annotations `simulated.kubeling.dev/KEY`, or `KEY.CONTAINER` for one container.
-docs/testing-your-operator.md lists the keys.
+docs/test/testing-your-operator.md lists the keys.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from scripts.lab.rawclient import Request
 @dataclass(frozen=True, slots=True)
 class Known:
     row: str
-    """The first words of a row in docs/divergences.md."""
+    """The first words of a row in docs/reference/divergences.md."""
     there: str = ''
     here: str = ''
     sent: str = ''
@@ -43,6 +43,6 @@ KNOWN = (
 
 
 def row_of(difference: Difference, request: Request) -> str:
-    """The row of docs/divergences.md that explains a difference; empty if the difference is not deliberate."""
+    """The row of docs/reference/divergences.md that explains a difference; empty if that is not deliberate."""
     texts = difference.there, difference.here, request.path + (request.data or b'').decode(errors='replace')
     return next((k.row for k in KNOWN if all(map(re.search, (k.there, k.here, k.sent), texts))), '')

@@ -80,7 +80,7 @@ class Report:
             if agreed < threshold * counted:
                 yield f'{column}: less than {100 * threshold:.1f} % agree'
         if self.one_sided(LENIENT, deliberate=False):
-            yield f'{LENIENT}: not all are listed in docs/divergences.md'
+            yield f'{LENIENT}: not all are listed in docs/reference/divergences.md'
         if not self._counted:
             yield 'no request was compared'
         yield from self.broken

@@ -18,7 +18,7 @@ from tests.support.manual.pages import blocks
 PYTHONS = tuple(f'3.{minor}' for minor in range(bootstrap.OLDEST[1], bootstrap.NEWEST[1] + 1))
 MANYLINUX = 'manylinux_{}_{}'.format(*bootstrap.OLDEST_GLIBC)
 PLATFORMS = (f'x86_64-{MANYLINUX}', f'aarch64-{MANYLINUX}', 'x86_64-apple-darwin', 'aarch64-apple-darwin')
-"""The platforms for which docs/install.md promises wheels, as uv names them."""
+"""The platforms for which docs/start/install.md promises wheels, as uv names them."""
 OLDEST_MACOS = '13.0'
 LOCKS = ('requirements.lock', 'requirements-dev.lock')
 """The locks that the README's commands install."""

@@ -55,6 +55,6 @@ def test_no_rule_is_settable_or_always_open() -> None:
 
 
 def test_the_gates_in_the_examples_of_the_page_can_be_set_in_their_release() -> None:
-    examples = re.findall(r'(1\.\d\d)\b.*feature.gates\W+(\w+=\w+)', (ROOT / 'docs/releases.md').read_text())
+    examples = re.findall(r'(1\.\d\d)\b.*feature.gates\W+(\w+=\w+)', (ROOT / 'docs/start/releases.md').read_text())
     assert len(examples) == 2
     assert all(gates_of(release, [setting]).changed for release, setting in examples)

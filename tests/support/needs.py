@@ -100,7 +100,7 @@ def _history() -> bool:
 NEEDS: dict[str, Need] = {
     'linux': Need(lambda: sys.platform == 'linux', 'run the tests on Linux, or in a container'),
     'root': Need(lambda: os.geteuid() == 0, 'sudo ./scripts/test --full'),
-    'userns': Need(_user_namespaces, 'allow user namespaces: see docs/containers.md'),
+    'userns': Need(_user_namespaces, 'allow user namespaces: see docs/run/containers.md'),
     'linux-6.12': Need(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
     'autogroups': Need(Path('/proc/self/autogroup').exists, 'boot a kernel with CONFIG_SCHED_AUTOGROUP'),
     'boot-id': Need(Path('/proc/sys/kernel/random/boot_id').exists, 'run the tests on Linux, outside gVisor'),

@@ -2,7 +2,7 @@
 
 The token is a projected volume at the place where in-cluster clients look, unless the pod (first) or the account says
 no. Differs from upstream: a missing `default` account is no reason to refuse, because it is made a moment after its
-namespace; see docs/divergences.md. Source: plugin/pkg/admission/serviceaccount/admission.go.
+namespace; see docs/reference/divergences.md. Source: plugin/pkg/admission/serviceaccount/admission.go.
 """
 
 from __future__ import annotations

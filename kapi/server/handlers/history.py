@@ -1,4 +1,4 @@
-"""The routes `/kubeling/{why,history,diff,timeline}`, and `asOf` on a get or list. docs/why.md describes them."""
+"""The routes `/kubeling/{why,history,diff,timeline}`, and `asOf` on a get or list. docs/run/why.md describes them."""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""Loki's query API over the log stores of all nodes (docs/logs.md). Source: Loki's documentation, "Loki HTTP API"."""
+"""Loki's query API over the log stores of all nodes (docs/run/logs.md).
+
+Source: Loki's documentation, "Loki HTTP API".
+"""

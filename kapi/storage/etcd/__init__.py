@@ -1,1 +1,1 @@
-"""An existing etcd as the store. See docs/etcd.md."""
+"""An existing etcd as the store. See docs/operate/etcd.md."""

@@ -1,4 +1,4 @@
-"""The log store of a node. It keeps the output of containers after their pods are gone (docs/logs.md).
+"""The log store of a node. It keeps the output of containers after their pods are gone (docs/run/logs.md).
 
 Lines and the position in the container's log file are written in one transaction, so a killed agent loses and repeats
 none. The store takes about 8 MiB beyond its size, for its journal and a reserve.

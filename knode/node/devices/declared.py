@@ -54,7 +54,7 @@ class Version(BaseModel):
 
 
 class Group(BaseModel):
-    """A group of identical devices in the node's settings. docs/devices.md describes the fields."""
+    """A group of identical devices in the node's settings. docs/run/devices.md describes the fields."""
 
     model_config = ConfigDict(extra='forbid', frozen=True, coerce_numbers_to_str=True)
 

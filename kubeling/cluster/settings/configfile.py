@@ -1,7 +1,7 @@
 """The configuration file of a data directory: options of the command that starts it, and settings of components.
 
     node-taint: [dedicated=db:NoSchedule]     an option, named as on the command line
-    node: {pods: 250}                         settings of a component, named as in docs/flags.md
+    node: {pods: 250}                         settings of a component, named as in docs/reference/flags.md
 
 The command line and the environment take precedence. Settings reach the components as their environment variables.
 The user's own file, in ~/.config/kubeling, has the defaults of a few options for new clusters.

@@ -1,5 +1,5 @@
 # The known differences. They lower the figures like any other, but do not fail a run.
-# `row` has words of the row of docs/divergences.md that admits a difference, and `open` describes a bug.
+# `row` has words of the row of docs/reference/divergences.md that admits a difference, and `open` describes a bug.
 # `pods`, `scenario`, `key`, `there` and `here` are regular expressions, which must all match. The first such entry counts.
 
 # Traced pods

@@ -26,7 +26,7 @@ class Known:
     """An entry of known.yaml. All but `row` and `open` are regular expressions that a difference must match."""
 
     row: str = ''
-    """Words of the row of docs/divergences.md that admits the difference."""
+    """Words of the row of docs/reference/divergences.md that admits the difference."""
     open: str = ''
     """What is wrong, if the difference is a bug."""
     pods: str = ''

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from kctl.main import VERBS
-from kctl.manual.pages import headings, slug, topics
+from kctl.manual.pages import GROUPS, headings, slug, topics
 from tests.support.manual.pages import DOCS, PACKAGES, PAGES, name, prose, sources, spans, text_of
 from tests.support.paths import ROOT
 
@@ -22,6 +22,7 @@ MADE_BY_THE_READER = {
 }
 GENERATED = re.compile(r'<!-- bench .*?<!-- end -->', re.DOTALL)
 """The tables of benchmarks, whose cases have names such as `kstore/get/1`."""
+IN_GROUP = f'(?:(?:{"|".join(GROUPS)})/)'
 NUMBER = re.compile(r'\d+(?:[.,]\d+)*')
 
 
@@ -54,9 +55,13 @@ def test_a_missing_page_and_a_missing_heading_are_found(tmp_path: Path) -> None:
     assert list(broken_links(page)) == ['b.md', '#comment']
 
 
-def test_the_index_lists_every_page_once() -> None:
-    listed = [link for link in links((DOCS / 'README.md').read_text()) if re.fullmatch(r'[\w-]+\.md', link)]
-    assert sorted([*listed, 'README.md']) == sorted(page.name for page in DOCS.glob('*.md'))
+def test_the_index_lists_every_page_once_in_the_group_of_its_folder() -> None:
+    _, *sections = (DOCS / 'README.md').read_text().split('\n## ')
+    for group, section in zip(GROUPS, sections, strict=True):
+        listed = [DOCS / link for link in links(section) if re.fullmatch(rf'{IN_GROUP}[\w-]+\.md', link)]
+        assert sorted(listed) == sorted((DOCS / group).glob('*.md'))
+    # Released versions name docs/python-api.md as the definition of the stable API, so it keeps that path.
+    assert sorted(page.name for page in DOCS.glob('*.md')) == ['README.md', 'python-api.md']
 
 
 def test_every_path_that_a_page_names_exists() -> None:
@@ -72,7 +77,9 @@ def test_every_page_and_section_that_the_code_names_exists() -> None:
     missing = []
     for file, text in [*sources(), *((file, file.read_text()) for file in others)]:
         for section, page in (
-            re.findall(r'(?:"([\w ]+)" in )?\bdocs/((?:evidence/)?[a-z-]+\.md)', text) if 'docs/' in text else ()
+            re.findall(rf'(?:"([\w ]+)" in )?\bdocs/((?:evidence/|{IN_GROUP})?[a-z-]+\.md)', text)
+            if 'docs/' in text
+            else ()
         ):
             if not (DOCS / page).exists() or (section and f'# {section}\n' not in (DOCS / page).read_text()):
                 missing.append((name(file), page, section))
@@ -95,18 +102,20 @@ def pages_in_messages(source: str) -> list[str]:
     nodes = list(ast.walk(ast.parse(source)))
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     strings = [node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
-    return re.findall(r'\bdocs/[a-z-]+\.md', ' '.join(map(str, strings)))
+    return re.findall(rf'\bdocs/{IN_GROUP}?[a-z-]+\.md', ' '.join(map(str, strings)))
 
 
 def test_no_message_names_a_file_of_the_manual() -> None:
     """An installed Kubeling has no `docs` folder, so a message says `kctl help TOPIC`."""
-    assert pages_in_messages('"""See docs/a.md."""\nprint(f"{x}: see docs/b.md")') == ['docs/b.md']
+    assert pages_in_messages('"""See docs/a.md."""\nprint(f"{x}: see docs/run/b.md")') == ['docs/run/b.md']
     mentions = [file for file, text in sources() if 'docs/' in text]
     assert [(name(file), page) for file in mentions for page in pages_in_messages(file.read_text())] == []
 
 
 def test_the_product_has_every_message_that_troubleshooting_quotes() -> None:
-    tables = re.findall(r'^\| message.*\n.*\n((?:\|.*\n)+)', (DOCS / 'troubleshooting.md').read_text(), re.MULTILINE)
+    tables = re.findall(
+        r'^\| message.*\n.*\n((?:\|.*\n)+)', (DOCS / 'operate/troubleshooting.md').read_text(), re.MULTILINE
+    )
     quoted = [message for row in ''.join(tables).splitlines() for message in spans(row.split('|')[1])]
     code = ''.join(text for _, text in sources())
     code += ''.join((ROOT / 'scripts' / name).read_text() for name in ('_python.sh', 'bootstrap.py'))
@@ -116,14 +125,16 @@ def test_the_product_has_every_message_that_troubleshooting_quotes() -> None:
 
 def test_the_product_has_every_constant_that_the_limits_name() -> None:
     code = ''.join(text for _, text in sources())
-    named = re.findall(r'\b[A-Z]+_[A-Z_]+\b', ' '.join(spans((DOCS / 'limits.md').read_text())))
+    named = re.findall(r'\b[A-Z]+_[A-Z_]+\b', ' '.join(spans((DOCS / 'reference/limits.md').read_text())))
     assert set(named) - set(re.findall(r'\b[A-Z]+_[A-Z_]+\b', code)) == set()
 
 
 def test_every_variable_of_a_component_that_a_page_names_is_a_flag() -> None:
     flags = {
         f'{prefix}_{flag.upper().replace("-", "_")}'
-        for prefix, table in re.findall(r'(?s)Variables: `(\w+)_\*`(.*?)(?=\n## |\Z)', text_of(DOCS / 'flags.md'))
+        for prefix, table in re.findall(
+            r'(?s)Variables: `(\w+)_\*`(.*?)(?=\n## |\Z)', text_of(DOCS / 'reference/flags.md')
+        )
         for flag in re.findall(r'\n\| `--(?:\[no-\])?([\w-]+)', table)
     }
     variable = re.compile(r'\bK(?:API|CONTROL|NODE|SIMULATOR|STORE)_\w+')

@@ -1,4 +1,4 @@
-"""Scheduled backups of real clusters, and their restore on a fresh machine (docs/backup.md)."""
+"""Scheduled backups of real clusters, and their restore on a fresh machine (docs/operate/backup.md)."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ def family(process):
 
 
 def test_the_documented_fault_rule_works_and_the_exit_code_is_passed_on(start, tmp_path):
-    script = re.search(r'```sh\n(.*?)```', (ROOT / 'docs/fault-rules.md').read_text(), re.DOTALL)[1]
+    script = re.search(r'```sh\n(.*?)```', (ROOT / 'docs/test/fault-rules.md').read_text(), re.DOTALL)[1]
     report = 'echo "[$USE_EXISTING_CLUSTER,$KUBERNETES_SERVICE_HOST]"'
     process = start('--nodes=1', f'--logs={tmp_path}/logs', 'sh', '-ec', f'{ORPHAN}; read n; {script}{report}; exit $n')
     processes = family(process)
@@ -100,7 +100,7 @@ def test_a_usage_error_is_printed_as_one_line(start, args, code, message):
     assert process.returncode == code
 
 
-@pytest.mark.parametrize('name', ['examples/ci/github.yaml', 'examples/ci/gitlab.yaml', 'docs/cluster-run.md'])
+@pytest.mark.parametrize('name', ['examples/ci/github.yaml', 'examples/ci/gitlab.yaml', 'docs/test/cluster-run.md'])
 def test_the_published_command_lines_parse(name):
     lines = re.findall(r'kctl cluster run (.*-- .*)', (ROOT / name).read_text())
     programs = {cluster_run.run.make_context('run', shlex.split(line)).params['command'][0] for line in lines}

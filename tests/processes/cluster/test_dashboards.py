@@ -1,4 +1,4 @@
-"""Every metric that kubernetes-mixin queries of a component is exported, or declared in docs/divergences.md.
+"""Every metric that kubernetes-mixin queries of a component is exported, or declared in docs/reference/divergences.md.
 
 The names are those in the mixin's `alerts/`, `rules/` and `dashboards/` at commit aa38e2b, without Windows.
 """
@@ -43,7 +43,7 @@ CADVISOR = """container_cpu_cfs_periods_total container_cpu_cfs_throttled_period
 
 
 def undeclared(queried: str, exposition: str) -> set[str]:
-    declared = re.findall(r'`([a-z]+_[a-z_]*\*?)`', (ROOT / 'docs/divergences.md').read_text())
+    declared = re.findall(r'`([a-z]+_[a-z_]*\*?)`', (ROOT / 'docs/reference/divergences.md').read_text())
     missing = set(queried.split()) - set(re.findall(r'^# TYPE (\S+)', exposition, re.MULTILINE))
     return {name for name in missing if not any(fnmatch(name, pattern) for pattern in declared)}
 

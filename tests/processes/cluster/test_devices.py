@@ -1,4 +1,4 @@
-"""The commands of docs/devices.md, typed in turn."""
+"""The commands of docs/run/devices.md, typed in turn."""
 
 from __future__ import annotations
 
@@ -15,4 +15,4 @@ def test_the_page_on_devices_prints_what_it_shows(new_cluster) -> None:
         f'{{port-base: {cluster.port_base}, stores: 1, image-sources: catalogue}}'
     )
     (cluster.data.parent / 'examples').symlink_to(ROOT / 'examples')
-    replay((ROOT / 'docs' / 'devices.md').read_text(), lambda command: typed(cluster, command))
+    replay((ROOT / 'docs/run/devices.md').read_text(), lambda command: typed(cluster, command))

@@ -1,4 +1,4 @@
-"""The steps of controller-runtime's envtest, on the programs that the commands of docs/from-envtest.md give.
+"""The steps of controller-runtime's envtest, on the programs that the commands of docs/test/from-envtest.md give.
 
 Source: controller-runtime, pkg/internal/testing/{controlplane,process}.
 """
@@ -29,7 +29,7 @@ from tests.support.ports import free_ports
 from tests.support.releases import check_out
 from tests.support.waiting import until_sync
 
-PLAIN, WITH_GC, IN_DIRECTORY = blocks((DOCS / 'from-envtest.md').read_text(), 'sh')
+PLAIN, WITH_GC, IN_DIRECTORY = blocks((DOCS / 'test/from-envtest.md').read_text(), 'sh')
 NAMESPACE = '/api/v1/namespaces/suite'
 DEPLOYMENTS = '/apis/apps/v1/namespaces/suite/deployments'
 TEMPLATE = {'metadata': {'labels': {'a': 'b'}}, 'spec': {'containers': [{'name': 'c', 'image': 'app:1'}]}}

@@ -1,4 +1,4 @@
-"""The commands of docs/from-kind.md, typed as the page shows them."""
+"""The commands of docs/test/from-kind.md, typed as the page shows them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ENGINES = {'docker': 'exit 1', 'podman': 'case "$*" in "save -o"*) cp own.tar "$
 
 def test_the_page_prints_what_it_shows(new_cluster, tmp_path):
     shell = new_cluster()
-    page = (DOCS / 'from-kind.md').read_text().replace('8080', str(free_port()))
+    page = (DOCS / 'test/from-kind.md').read_text().replace('8080', str(free_port()))
     shell.settings['KUBECONFIG'] = ''
     [config] = blocks(page, 'yaml')
     (tmp_path / 'kind.yaml').write_text(f'{config}networking: {{apiServerPort: {shell.port_base + 3}}}')

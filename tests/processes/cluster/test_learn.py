@@ -1,4 +1,4 @@
-"""The experiments of docs/learn.md, typed as the page shows them, on one cluster."""
+"""The experiments of docs/develop/learn.md, typed as the page shows them, on one cluster."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support.manual.session import typed
 from tests.support.manual.shell import replay
 from tests.support.paths import ROOT
 
-EXPERIMENTS = (ROOT / 'docs' / 'learn.md').read_text().split('\n## ')[1:]
+EXPERIMENTS = (ROOT / 'docs/develop/learn.md').read_text().split('\n## ')[1:]
 
 
 @pytest.fixture(scope='module')

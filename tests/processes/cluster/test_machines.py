@@ -1,4 +1,4 @@
-"""docs/machines.md, command by command, on five simulated machines; a released directory; failed joins."""
+"""docs/operate/machines.md, command by command, on five simulated machines; a released directory; failed joins."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def hello(host, port):
 class Session(LabCluster):
     def __init__(self, lab):
         super().__init__(lab, QUICK)
-        self.page = (ROOT / 'docs' / 'machines.md').read_text()
+        self.page = (ROOT / 'docs/operate/machines.md').read_text()
         self.lines = deque(re.findall(r'^km(\d)\$ (.*)', self.page, re.MULTILINE))
         self.km1, self.km2, self.km3, self.km4, self.km5 = self.machines = [lab.machine() for _ in range(5)]
         self.writer = Writer(self, self.km4, self.km1)

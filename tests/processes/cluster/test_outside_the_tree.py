@@ -1,4 +1,4 @@
-"""What docs/adding-a.md tells a user to type works: a controller of one file, from an empty directory."""
+"""What docs/develop/adding-a.md tells a user to type works: a controller of one file, from an empty directory."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ NAME = 'shared'
 
 def commands(cluster: LocalCluster) -> str:
     """The lines of the document, with its placeholders filled in."""
-    text = (ROOT / 'docs' / 'adding-a.md').read_text().partition('## Outside the tree')[2]
+    text = (ROOT / 'docs/develop/adding-a.md').read_text().partition('## Outside the tree')[2]
     lines = re.findall(r'```sh\n(.*?)```', text, re.DOTALL)[0]
     filled: str = lines.replace('<kubeling>/.venv/bin/python', f'exec {sys.executable}')
     return filled.replace('<kubeling>', str(ROOT)).replace('<data>', str(cluster.data))

@@ -1,4 +1,4 @@
-"""docs/own-code.md, typed as the page shows it, and the cluster's registry on real processes."""
+"""docs/run/own-code.md, typed as the page shows it, and the cluster's registry on real processes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.registry.content import tar
 from tests.support.registry.recipes import shell
 
 pytestmark = pytest.mark.needs('userns')
-PAGE = (ROOT / 'docs' / 'own-code.md').read_text()
+PAGE = (ROOT / 'docs/run/own-code.md').read_text()
 
 
 def test_the_page_works_and_a_push_reaches_the_next_pod_of_a_tenant_also_on_a_later_node(new_cluster, tmp_path):

@@ -134,7 +134,7 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     [test] = blocks((ROOT / 'README.md').read_text(), 'python')
     (work / 'test_web.py').write_text(test)
     assert ' 1 passed' in typed('python -m pytest')
-    _, start, *rest = (DOCS / 'first-cluster.md').read_text().split('\n## ')
+    _, start, *rest = (DOCS / 'start/first-cluster.md').read_text().split('\n## ')
     replay(start, typed)
     if origin == 'wheel':  # once is enough for the rest of the page
         replay(''.join(rest), typed)

@@ -1,4 +1,4 @@
-"""docs/saved-clusters.md on real processes: a user with one id saves a cluster whose pod keeps writing."""
+"""docs/test/saved-clusters.md on real processes: a user with one id saves a cluster whose pod keeps writing."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.ports import port_base
 from tests.support.waiting import until_sync
 
 pytestmark = pytest.mark.needs('userns')
-PAGE = (ROOT / 'docs' / 'saved-clusters.md').read_text()
+PAGE = (ROOT / 'docs/test/saved-clusters.md').read_text()
 WRITER = """
 test -e /a/log && echo $(wc -l < /a/log) $(wc -l < /b/log)
 test -e /a/bulk || for v in a b; do head -c 8000000 /dev/urandom > /$v/bulk; done

@@ -25,7 +25,7 @@ from tests.support.paths import ROOT
 from tests.support.testing.objects import deployment, obj, pod_spec, script
 
 pytestmark = pytest.mark.kubeling(nodes=1)
-DOCUMENTED = re.findall(r'```yaml\n(.*?)```', (ROOT / 'docs/federation.md').read_text(), re.DOTALL)
+DOCUMENTED = re.findall(r'```yaml\n(.*?)```', (ROOT / 'docs/operate/federation.md').read_text(), re.DOTALL)
 BINDING = 'resourcebinding/web-deployment'
 
 

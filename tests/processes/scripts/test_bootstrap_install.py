@@ -95,4 +95,4 @@ def test_the_script_the_classifiers_and_the_docs_name_the_same_pythons() -> None
     classifiers = project['classifiers']
     listed = [c.rpartition(' ')[2] for c in classifiers if ':: 3.' in c]
     assert listed == [f'3.{minor}' for minor in range(OLDEST[1], NEWEST[1] + 1)]
-    assert f'CPython {listed[0]} to {listed[-1]}' in (ROOT / 'docs' / 'install.md').read_text()
+    assert f'CPython {listed[0]} to {listed[-1]}' in (ROOT / 'docs/start/install.md').read_text()

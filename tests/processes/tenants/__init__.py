@@ -1,1 +1,1 @@
-"""A tenant with `edit` tries every row of the table in docs/security.md."""
+"""A tenant with `edit` tries every row of the table in docs/operate/security.md."""

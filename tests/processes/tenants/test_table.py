@@ -1,4 +1,4 @@
-"""The table "What Kubeling adds" of docs/security.md is true."""
+"""The table "What Kubeling adds" of docs/operate/security.md is true."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LEVELS = ('privileged', 'baseline', 'restricted')
 
 def table():
     """The verdicts of each row at the levels. At `privileged` every trial must find the marker."""
-    section = (ROOT / 'docs/security.md').read_text().partition('## What Kubeling adds')[2].partition('\n#')[0]
+    section = (ROOT / 'docs/operate/security.md').read_text().partition('## What Kubeling adds')[2].partition('\n#')[0]
     rows = [[cell.strip() for cell in line.split('|')[1:3]] for line in section.splitlines() if line.startswith('| ')]
     return {name: ['allowed', verdict, verdict] for name, verdict in rows[1:]}
 

@@ -185,7 +185,7 @@ def run_pytest(tmp_path):
 
 
 def test_every_snippet_of_the_tutorial_runs_and_simulated_pods_need_no_linux(run_pytest, tmp_path):
-    write_snippets((ROOT / 'docs/testing-your-operator.md').read_text(), tmp_path)
+    write_snippets((ROOT / 'docs/test/testing-your-operator.md').read_text(), tmp_path)
     simulated = run_pytest(WITH_VOLUMES, '-p tests.support.testing.like_macos -k "not process" -rP -W error')
     assert 'kind: ClusterRole' in simulated
     assert 'ERROR    kubeling' not in simulated

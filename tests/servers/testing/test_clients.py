@@ -122,7 +122,10 @@ def library_of(name: str) -> library.Library:
 def test_the_installed_release_is_a_tested_one_and_the_manual_names_the_range(name):
     tested = library_of(name)
     assert not tested.needs_trial
-    assert f'| `{name}` | {tested.oldest} to {tested.newest} |' in (ROOT / 'docs/testing-your-operator.md').read_text()
+    assert (
+        f'| `{name}` | {tested.oldest} to {tested.newest} |'
+        in (ROOT / 'docs/test/testing-your-operator.md').read_text()
+    )
 
 
 @pytest.mark.parametrize('name', re.findall(r'`([\w.]+:[\w.]+)`', DECISION))

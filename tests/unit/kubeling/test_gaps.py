@@ -99,5 +99,5 @@ def test_a_misspelt_gap_is_refused_with_the_right_names():
 
 
 def test_every_gap_has_a_remedy_and_a_row_in_the_manual():
-    page = (ROOT / 'docs/strict.md').read_text()
+    page = (ROOT / 'docs/test/strict.md').read_text()
     assert [gap for gap in Gap if gap not in EXPLANATIONS or f'| `{gap}` |' not in page] == []

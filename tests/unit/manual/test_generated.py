@@ -22,12 +22,12 @@ def test_every_option_of_a_command_has_a_description() -> None:
 
 
 def test_the_page_of_commands_has_a_section_for_each() -> None:
-    page = text_of(DOCS / 'kctl.md')
+    page = text_of(DOCS / 'reference/kctl.md')
     every = commands.commands(click.Context(cli, info_name='kctl'))
     assert [ctx.command_path for ctx in every if f'# {ctx.command_path}\n' not in page] == []
     assert page.count('| `--as TEXT` |') == 1
 
 
 def test_the_page_of_gates_names_each() -> None:
-    page = text_of(DOCS / 'gates.md')
+    page = text_of(DOCS / 'reference/gates.md')
     assert [name for name in GATES if name not in page] == []

@@ -41,7 +41,7 @@ def test_the_index_names_the_command_for_each_page(kctl: Kctl) -> None:
 
 
 def test_a_link_becomes_a_command_or_a_place_and_code_stays() -> None:
-    text = '[a](../dns.md#b) [`c`](#d) [e](../../README.md) [f](https://f.test) ![g](g.svg)`[h](i.md)`'
+    text = '[a](../run/dns.md#b) [`c`](#d) [e](../../README.md) [f](https://f.test) ![g](g.svg)`[h](i.md)`'
     expected = 'a (`kctl help dns#b`) `c` e (`README.md` in the repository) f (https://f.test) `[h](i.md)`'
     assert terminal.without_links(text, 'evidence/twin') == expected
 

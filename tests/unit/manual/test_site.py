@@ -14,10 +14,10 @@ from tests.support.paths import ROOT
 
 def test_the_sources_have_the_reference_the_pictures_and_a_sidebar_in_the_order_of_the_index(tmp_path: Path) -> None:
     sources.write(tmp_path)
-    assert '| `--pods` |' in (tmp_path / 'docs/flags.md').read_text()
+    assert '| `--pods` |' in (tmp_path / 'docs/reference/flags.md').read_text()
     assert (tmp_path / 'docs/pictures/topology.webp').is_file()
     home = (tmp_path / 'index.md').read_text()
-    assert ':caption: Start\n\nInstallation <docs/install.md>\n' in home
+    assert ':caption: Start\n\nInstallation <docs/start/install.md>\n' in home
     assert '](docs/index.md)' in home
 
 

@@ -106,7 +106,7 @@ def test_shrinking_a_request_keeps_its_kind_and_what_the_difference_needs():
 
 @pytest.mark.parametrize('entry', known.KNOWN, ids=lambda entry: entry.row)
 def test_a_known_difference_is_a_documented_divergence(entry):
-    assert f'\n| {entry.row}' in (ROOT / 'docs' / 'divergences.md').read_text()
+    assert f'\n| {entry.row}' in (ROOT / 'docs/reference/divergences.md').read_text()
 
 
 def test_errors_of_upstreams_programs_are_grouped_by_place_and_text_and_races_by_their_reason():

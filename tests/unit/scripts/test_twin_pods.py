@@ -35,7 +35,7 @@ def test_the_answers_of_a_changed_scenario_are_not_used():
 
 
 def test_a_known_difference_is_open_or_has_its_row_in_the_manual():
-    page = (ROOT / 'docs' / 'divergences.md').read_text()
+    page = (ROOT / 'docs/reference/divergences.md').read_text()
     assert [entry for entry in known_differences() if bool(entry.row) == bool(entry.open)] == []
     assert [entry.row for entry in known_differences() if entry.row not in page] == []
 

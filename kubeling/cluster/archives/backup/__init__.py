@@ -1,1 +1,4 @@
-"""Backups of a cluster's objects, keys and volumes: by hand and on a schedule, and their restore (docs/backup.md)."""
+"""Backups of a cluster's objects, keys and volumes: by hand and on a schedule, and their restore.
+
+See docs/operate/backup.md.
+"""

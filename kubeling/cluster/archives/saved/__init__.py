@@ -1,4 +1,4 @@
-"""Saved clusters: objects, volumes and images in one file, from which new clusters start (docs/saved-clusters.md).
+"""Saved clusters: objects, volumes and images in one file, from which new clusters start (docs/test/saved-clusters.md).
 
 `save` writes the file. `start` makes a data directory of it, and `kubeling.testing.saved` a test cluster.
 

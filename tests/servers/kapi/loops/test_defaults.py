@@ -36,7 +36,7 @@ ADDED = {
     ('ClusterRoleBinding', 'system:node-bootstrapper'),
     *(('ClusterRoleBinding', f'{CSR}:{role}') for role in ('nodeclient', 'selfnodeclient', 'selfnodeserver')),
 }
-"""The default objects that upstream lacks, as docs/divergences.md declares them."""
+"""The default objects that upstream lacks, as docs/reference/divergences.md declares them."""
 
 
 @pytest.mark.parametrize('recorded', sorted(TARGET.iterdir()), ids=lambda path: path.name)

@@ -28,7 +28,7 @@ DIFFERENCES = (
     r'^discovery /api serverAddressByClientCIDRs$',
     r'^v2 schemas \S+\.(APIGroup|APIGroupList|APIVersions|GroupVersionForDiscovery|ServerAddressByClientCIDR)$',
 )
-"""The places that may differ. All but the first are in docs/divergences.md."""
+"""The places that may differ. All but the first are in docs/reference/divergences.md."""
 OF_THE_FORK = {36: (r'^v3 schemas .* (items|additionalProperties) (default|allOf|\$ref)$',)}
 """The fork's 1.36 was made with the kube-openapi of 1.37, which gives no default to the elements of lists and maps."""
 

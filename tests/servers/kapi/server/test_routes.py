@@ -1,4 +1,4 @@
-"""Subresources: the example of docs/adding-a.md, and the built-in ones that write a part of a pod."""
+"""Subresources: the example of docs/develop/adding-a.md, and the built-in ones that write a part of a pod."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from kapi.server import routes
 from tests.support.paths import ROOT
 
-PAGE = ROOT / 'docs/adding-a.md'
+PAGE = ROOT / 'docs/develop/adding-a.md'
 DEPLOYMENTS = '/apis/apps/v1/namespaces/default/deployments'
 PODS = '/api/v1/namespaces/default/pods'
 

@@ -7,7 +7,7 @@ from tests.support.paths import ROOT
 
 
 async def test_the_manuals_configuration_packs_one_deployment_and_spreads_another(tmp_path):
-    manual = (ROOT / 'docs' / 'scheduler.md').read_text()
+    manual = (ROOT / 'docs/run/scheduler.md').read_text()
     settings = {'manager': {'scheduler_config': (path := tmp_path / 'scheduler.yaml')}}
     with pytest.raises(UsageError, match=r'scheduler\.yaml: No such file'):
         await Cluster(settings=settings).__aenter__()

@@ -2,7 +2,7 @@
 
 A disk is what was written *and confirmed*; writes that are handed out but not confirmed vanish in a crash, from some
 point on. The network loses, duplicates, delays and reorders, and is partitioned in both or in one direction. The
-checkers (`RaftChecks`) look at every step; docs/testing.md lists them.
+checkers (`RaftChecks`) look at every step; docs/develop/testing.md lists them.
 """
 
 from __future__ import annotations

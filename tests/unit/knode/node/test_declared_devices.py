@@ -28,7 +28,7 @@ def slices_of(*entries, present=(), node=NODE):
 
 def test_the_file_of_the_manual_gives_valid_slices(tmp_path):
     file = tmp_path / 'devices.yaml'
-    file.write_text(blocks((DOCS / 'devices.md').read_text(), 'yaml')[0])
+    file.write_text(blocks((DOCS / 'run/devices.md').read_text(), 'yaml')[0])
     gpus, counters, nic, _ = made = slices_of(str(file))
     assert [error for part in made for error in KIND.strategy.validate(part, None)] == []
     by_name = {device['name']: device for device in gpus['spec']['devices']}

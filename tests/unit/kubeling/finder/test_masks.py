@@ -170,5 +170,5 @@ def test_a_long_name_is_declined_only_by_a_complaint_about_it(message: str, expe
 
 def test_every_rule_is_tested_and_is_in_the_manual() -> None:
     assert {case[0] for case in (*OF_FAULTS, *OF_CHANGES)} == set(Mask)
-    page = (ROOT / 'docs/finding-bugs.md').read_text()
+    page = (ROOT / 'docs/test/finding-bugs.md').read_text()
     assert [mask for mask in Mask if f'| `{mask.label}` | {mask.value} |' not in page] == []

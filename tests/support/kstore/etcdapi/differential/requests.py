@@ -1,6 +1,6 @@
 """The seeded stream of requests. Few keys and few values make compares, sorts and conflicts interesting.
 
-It leaves out what docs/kstore.md lists, and the requests that make etcd 3.4.23 or 3.5.1 panic.
+It leaves out what docs/operate/kstore.md lists, and the requests that make etcd 3.4.23 or 3.5.1 panic.
 """
 
 from __future__ import annotations

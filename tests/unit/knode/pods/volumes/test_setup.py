@@ -77,7 +77,7 @@ async def test_mode_0_of_an_item_is_not_the_default_mode(volumes, make_pod):
 
 
 async def test_the_volume_type_of_the_manual_works(volumes, make_pod, monkeypatch):
-    page = (ROOT / 'docs' / 'adding-a.md').read_text().partition('Adding a volume type')[2]
+    page = (ROOT / 'docs/develop/adding-a.md').read_text().partition('Adding a volume type')[2]
     module = (ROOT / 'examples/extending/flex.py').read_text()
     line = re.findall(r'```python\n(.*?)```', page, re.DOTALL)[0]
     monkeypatch.setattr('knode.pods.volumes.manager.TYPES', types := dict(TYPES))
