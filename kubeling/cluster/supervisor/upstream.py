@@ -10,13 +10,13 @@ import http.client
 import os
 import shutil
 import signal
-import ssl
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
 import psutil
 
+from kcore.network.trust import foreign_client
 from kubeling.cluster.directory.logs import LOG_BYTES_MAX
 from kubeling.cluster.directory.processes import die_with_parent, redirect, survivors
 from kubeling.cluster.plan import ADMIN
@@ -95,7 +95,7 @@ def _execute(component: Component, layout: Layout, kept: Iterable[int]) -> int:
 def _report_readiness(role: Role, program: psutil.Process, layout: Layout, ready: int) -> int:
     """In a forked child: probe a program until it serves or ends. If it serves, write to the descriptor `ready`."""
     detach(ready)
-    tls = ssl.create_default_context(cafile=layout.pki / 'ca.crt')
+    tls = foreign_client(cafile=str(layout.pki / 'ca.crt'))
     tls.load_cert_chain(layout.pki / f'{ADMIN.name}.crt', layout.pki / f'{ADMIN.name}.key')
     path = '/healthz' if role == CONTROLLER_MANAGER else '/readyz'  # that program has no other
     while survivors([program], PROBE_PERIOD_S):
