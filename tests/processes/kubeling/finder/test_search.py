@@ -16,7 +16,10 @@ from kcore.meta.objects import name_of
 from kubeling.cluster.directory.processes import survivors
 from kubeling.finder import FaultKind, Options, Progress, Verdict, find
 from kubeling.finder.inputs.manifests import read_project
+from kubeling.finder.model import Installation, Setup
+from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.workers import Failure, Workers
+from kubeling.testing import run
 from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, SITE, deployment, write_tree
 
@@ -131,6 +134,22 @@ def test_a_terminated_search_reports_its_trials_so_far_and_leaves_no_process(tmp
     assert 'restores nothing after "delete one of the configmaps' in ' '.join(result.remarks)
     assert started
     assert survivors(started, 0) == []
+
+
+def test_pods_start_although_no_node_has_the_handler_of_their_runtime_class() -> None:
+    wasm = {'apiVersion': 'node.k8s.io/v1', 'kind': 'RuntimeClass', 'metadata': {'name': 'wasm'}, 'handler': 'spin'}
+    setup = Setup(command=(), installation=Installation((wasm,), 'default', None), namespace='default', pods={})
+    child = deployment('web')
+    child['spec']['template']['spec']['runtimeClassName'] = 'wasm'
+
+    async def phases() -> list[str]:
+        async with FinderCluster(nodes=1) as cluster:
+            await cluster.install(setup)
+            await cluster.apply(child)
+            await cluster.clock.advance('10s')
+            return [pod['status']['phase'] for pod in cluster.stored('pods')]
+
+    assert run(phases()) == ['Running']
 
 
 def test_a_worker_that_is_killed_costs_only_its_job() -> None:
