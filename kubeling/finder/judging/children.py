@@ -45,13 +45,19 @@ class Children:
             if len(items) < min(map(len, expected)):
                 found.append(Effect(Severity.WRONG_STATE, 'stale', f'{name} is missing', key))
             elif len(items) > max(map(len, expected)):
-                found.append(_surplus(key, name, theirs[0]))
+                found.append(Mask.REPLACED if self._is_replaced(key, theirs[0]) else _surplus(key, name, theirs[0]))
             elif items and all(expected):
                 found += self._content(key, items, expected)
         return found
 
     def _of(self, state: State) -> dict[Key, list[Item]]:
         return by_name({uid: item for uid, item in state.items() if item.creator == 'operator'}, self._names)
+
+    def _is_replaced(self, key: Key, expected: dict[Key, list[Item]]) -> bool:
+        """Whether this is a headless Service of the unchanged sample, and the change brings other Services."""
+        unchanged = self._references[0]
+        is_headless = key.resource == 'services' and values_at(unchanged.get(key, ()), 'spec.clusterIP') == {'None'}
+        return is_headless and any(other.resource == 'services' and other not in unchanged for other in expected)
 
     def _content(self, key: Key, items: list[Item], expected: list[list[Item]]) -> Iterator[Effect | Mask]:
         references = [reference[key] for reference in self._references if key in reference]

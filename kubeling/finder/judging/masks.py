@@ -34,6 +34,7 @@ class Mask(Enum):
     UNREADY = 'The operator may be waiting for a pod that is not ready, or for its application.'
     HISTORY = 'Revisions, Jobs, hashes and most of a status depend on what came before.'
     RETAINED = 'Operators keep claims and Secrets on purpose, and most fields of a claim cannot change.'
+    REPLACED = 'A headless Service may stay when other Services replace it, so that old names of pods still resolve.'
 
     @property
     def label(self) -> str:

@@ -99,17 +99,30 @@ def size(value: int) -> tuple[str, Obj]:
 
 A = run(site(), size(1), 'services/web')
 B = run(site(), size(2), 'services/web')
+HEADLESS = run(site(), ('services/web', {'spec': {'clusterIP': 'None'}}))
 
 
-def outcome(*writes: Write, back: tuple[Write, ...] = (), fresh: Record = B, field: str = '', unready: str = '') -> str:
+def outcome(
+    *writes: Write,
+    back: tuple[Write, ...] = (),
+    start: Record = A,
+    fresh: Record = B,
+    field: str = '',
+    unready: str = '',
+) -> str:
     """The outcome of a change from A to B, at which the operator makes `writes`, and `back` when it is undone."""
-    there = run(*writes, after=A)
+    there = run(*writes, after=start)
     records = [there, run(*back, after=there)] if back else [there]
     pods = {uid: replace(item, is_unready=True) for uid, item in there.after.items() if str(item.key) == unready}
     records[0] = replace(there, after=there.after | pods)
     variation = Variation('field', 'a change', Course(0, ()), field=field, is_guess=True)
-    judgement = judge(variation, [A, A], [Played((fresh,))], Played(tuple(records)))
+    judgement = judge(variation, [start, start], [Played((fresh,))], Played(tuple(records)))
     return judgement.detail.partition(':')[0] if judgement.outcome == 'not compared' else judgement.outcome
+
+
+def replacing(start: Record, successor: str) -> str:
+    """The outcome if the operator keeps its Service, although a new sample gets only `successor`."""
+    return outcome(successor, start=start, fresh=run(site(), successor))
 
 
 OF_CHANGES = [
@@ -150,6 +163,12 @@ OF_CHANGES = [
         lambda: outcome(size(2), secret('old')),
         lambda: outcome(size(2), secret('old'), fresh=run(site(), size(2), 'services/web', secret('new'))),
     ),
+    (
+        Mask.REPLACED,
+        lambda: replacing(HEADLESS, 'services/web-0'),
+        lambda: replacing(run(site(), 'services/web'), 'services/web-0'),
+    ),
+    (Mask.REPLACED, lambda: replacing(HEADLESS, 'services/web-0'), lambda: replacing(HEADLESS, 'configmaps/web')),
 ]
 
 
