@@ -18,6 +18,8 @@ SECONDS_MAX = 3600
 BESIDE_MAX = 256
 OBJECTS = range(50, 100_001)
 """The values of --objects. With fewer, the 50 clients would change the same objects at once."""
+COMPARING = ('images', 'control-plane', 'instructions')
+"""The benchmarks that take --against."""
 DESCRIPTION = f"""\
 Measure Kubeling. Each benchmark starts its own servers, and removes them.
 A terminal gets a table. A pipe or a file gets one JSON object for each figure.
@@ -123,8 +125,8 @@ def _mistake(args: argparse.Namespace) -> str:
         return f'--seconds takes a positive number, at most {SECONDS_MAX}'
     if not 0 <= args.beside <= BESIDE_MAX:
         return f'--beside takes 0 to {BESIDE_MAX}'
-    if args.against and (args.name not in ('images', 'control-plane') or not (args.against / 'kctl').is_dir()):
-        return '--against is an option of images and control-plane, and names a checkout of Kubeling'
+    if args.against and (args.name not in COMPARING or not (args.against / 'kctl').is_dir()):
+        return f'--against is an option of {", ".join(COMPARING)}, and names a checkout of Kubeling'
     if args.vs and ((args.vs == 'kubernetes') != (args.name == 'control-plane') or args.against):
         return 'the peer of control-plane is kubernetes or a checkout; that of the others is etcd'
     if args.protocol == 'etcd' and args.name not in (*store.PARTS, 'store'):

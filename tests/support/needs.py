@@ -153,6 +153,7 @@ NEEDS: dict[str, Need] = {
     'systemd': debian('systemd', 'systemd-analyze'),
     'uml': debian('user-mode-linux xfsprogs e2fsprogs', 'linux.uml', 'mkfs.xfs', 'mkfs.ext4'),
     'util-linux': debian('util-linux', 'setpriv', 'su', 'nsenter', 'chroot'),
+    'valgrind': debian('valgrind', 'valgrind'),
     'wordpress': debian('wordpress', '/usr/share/wordpress'),
     'wrk': debian('wrk', 'wrk'),
     **{f'python{version}': python(version) for version in SUPPORTED_PYTHONS},
