@@ -13,14 +13,21 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+import tomllib
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from bench import instructions
+from bench.common import CannotRun
 from kcore import __version__
 from scripts.imports import ROOT
 from scripts.lab.localcluster import OFFLINE
+from tests.support import releases
 
 BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.argv[1])(sys.argv[2])'
+REASONS = 'bench/regressions.toml'
+GROWTH_MAX = 1.03
+"""The factor by which a count of instructions may exceed the last release's without a recorded reason."""
 
 
 class StepFailed(Exception):
@@ -48,6 +55,32 @@ def obstacles(checkout: Path, version: str) -> Iterator[str]:
     tags_here = run('git', 'tag', '--points-at', 'HEAD', cwd=checkout).split()
     if run('git', 'tag', '--list', f'v{version}', cwd=checkout) and f'v{version}' not in tags_here:
         yield f'another commit has the tag v{version}'
+
+
+def regressions(checkout: Path, counts: Mapping[str, int], released: Mapping[str, int]) -> Iterator[str]:
+    """The rows that cost too much more than in the last release, and for which the checkout records no reason."""
+    reasons = tomllib.loads((checkout / REASONS).read_text()).get(releases.LAST, {})
+    for row, count in counts.items():
+        if count > GROWTH_MAX * released[row] and not reasons.get(row):
+            yield (
+                f'{row} takes {count:,} instructions, and took {released[row]:,} in {releases.LAST}: '
+                f'lower the count, or record the reason in {REASONS}'
+            )
+
+
+def check_instructions() -> None:
+    """Count this commit and the last release, since counts differ between interpreters. Raises StepFailed."""
+    rows = list(instructions.rows())
+    with tempfile.TemporaryDirectory(prefix='kubeling-release-') as last:
+        try:
+            releases.check_out(releases.LAST, Path(last))
+            released = instructions.count(Path(last), rows)
+            counts = instructions.count(ROOT, rows)
+        except (CannotRun, subprocess.CalledProcessError) as error:
+            raise StepFailed(str(error)) from error
+    found = list(regressions(ROOT, counts, released))
+    if found:
+        raise StepFailed('\n✗ '.join(found))
 
 
 def build(scratch: Path, into: Path) -> Path:
@@ -79,6 +112,8 @@ def write_checksums(folder: Path) -> None:
 
 def release(into: Path, *, with_tests: bool) -> None:
     """Run all steps. The folder `into` gets its files only if every step has passed. Raises StepFailed."""
+    print(f'· counting instructions beside {releases.LAST}', flush=True)
+    check_instructions()
     print('· resolving the dependencies to wheels for each platform', flush=True)
     run('scripts/dependencies', 'wheels')
     # These run also for a commit that has passed CI, because other projects may have made releases since then.

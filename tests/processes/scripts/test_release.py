@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from scripts.suite.release import obstacles, run
+from scripts.suite.release import REASONS, obstacles, regressions, run
+from tests.support.releases import LAST
 
 pytestmark = pytest.mark.needs('git')
 
@@ -47,3 +48,11 @@ def test_every_obstacle_is_named_at_once(checkout: Path) -> None:
 def test_a_development_version_needs_no_record_of_its_names(checkout: Path) -> None:
     commit(checkout, {'CHANGELOG.md': '# Changes\n\n## 1.1.0.dev0\n\nNotes.\n'})
     assert list(obstacles(checkout, '1.1.0.dev0')) == []
+
+
+def test_three_percent_more_instructions_need_a_reason_that_names_the_last_release(checkout: Path) -> None:
+    commit(checkout, {REASONS: f'["0.1.0"]\nlapsed = "Why."\n["{LAST}"]\nexplained = "Why."\nblank = ""\n'})
+    counts = {'lower': 500, 'near': 1029, 'higher': 1031, 'explained': 2000, 'lapsed': 2000, 'blank': 2000}
+    found = list(regressions(checkout, counts, dict.fromkeys(counts, 1000)))
+    assert [line.split()[0] for line in found] == ['higher', 'lapsed', 'blank']
+    assert f'takes 1,031 instructions, and took 1,000 in {LAST}' in found[0]
