@@ -12,7 +12,7 @@ from kubeling.testing import Cluster, run
 __all__ = ['apply', 'create', 'deploy', 'further_test', 'get', 'patch', 'run']
 
 NAMESPACE = 'default'
-EVENTS_S = 0.5
+EVENTS_S = 2
 """The pause in which the controllers and the scheduler send their Events."""
 
 
