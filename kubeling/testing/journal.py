@@ -120,6 +120,7 @@ class Journal(Observer):
                     self.note_object(entry.key, entry.value)
 
     def clear(self) -> None:
+        self.seen.read_all()  # or it would keep the content of these writes
         self.writes.clear()
         self.calls.clear()
 
@@ -146,7 +147,7 @@ class Journal(Observer):
         return self._origins.pop(revision, None) or self._origins.setdefault(revision, _Origin())
 
     def note_object(self, key: str, value: bytes) -> None:
-        self.seen.note(*parse_key(key), orjson.loads(value))
+        self.seen.note(*parse_key(key), value)
 
     def _note_event(self, event: Event) -> None:
         if event.deleted:
@@ -160,7 +161,7 @@ class Journal(Observer):
         write._before = event.value if event.deleted else event.prev
         write._after = None if event.deleted else event.value
         self.writes.append(write)
-        self.note_object(event.key, event.value)
+        self.seen.note(write.resource, write.namespace, write.name, event.value)
         if write.resource not in CHATTER:
             self._clock.note_change()
         for call in reversed(self.calls[-RECENT_CALLS:]) if verb == 'create' else ():

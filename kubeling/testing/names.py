@@ -50,7 +50,7 @@ class Names:
     def absence(self, resource: Resource, name: str, namespace: str | None, selector: str) -> str:
         """Say that no such object has ever existed, or return an empty text."""
         selects = parse_label_selector(selector).matches
-        of_kind = self._seen.objects[resource.qualified]
+        of_kind = self._seen.of(resource.qualified).objects
         here = [seen for seen in of_kind if namespace in {None, seen.namespace}]
         if any(name in {'', seen.name} and selects(dict(seen.labels)) for seen in here):
             return ''
@@ -71,7 +71,7 @@ class Names:
             self._pattern('namespace', pattern, lambda: self._named('namespaces'))
 
     def _named(self, resource: str) -> set[str]:
-        return {seen.name for seen in self._seen.objects[resource]}
+        return {seen.name for seen in self._seen.of(resource).objects}
 
     # --- conditions
 
@@ -104,8 +104,8 @@ class Names:
             conditions, phases = (table.get(key, '').split() for table in (vocabulary.CONDITIONS, vocabulary.PHASES))
 
         def problem() -> str:
-            types = {*conditions, *seen.conditions[key]} if condition else set()
-            states = {*phases, *seen.phases[key]} if phase else set()
+            types = {*conditions, *seen.of(key).conditions} if condition else set()
+            states = {*phases, *seen.of(key).phases} if phase else set()
             if word in states or word.lower() in map(str.lower, types):
                 return ''
             what = ' or '.join(word for word, applies in (('condition', condition), ('phase', phase)) if applies)
@@ -115,9 +115,9 @@ class Names:
 
     def _field(self, resource: Resource, path: str, steps: Steps) -> None:
         schema = self._schema(resource)
-        seen = self._seen.fields[resource.qualified]
 
         def problem() -> str:
+            seen = self._seen.of(resource.qualified).fields
             if schema.find(steps) is not None or steps in seen:
                 return ''
             parent = steps[:-1]
@@ -139,8 +139,8 @@ class Names:
         seen = self._seen
 
         def problem() -> str:
-            known = {*schema.all_fields(), *(step for steps in seen.fields[resource.qualified] for step in steps)}
-            known |= {label for sighting in seen.objects[resource.qualified] for label, _ in sighting.labels}
+            known = {*schema.all_fields(), *(step for steps in seen.of(resource.qualified).fields for step in steps)}
+            known |= {label for sighting in seen.of(resource.qualified).objects for label, _ in sighting.labels}
             return '' if key in known else f'the condition raised KeyError({key!r}) every time{_hint(key, known)}'
 
         self._of_kind(resource, key, problem)
@@ -173,7 +173,7 @@ class Names:
         for pattern in match.resources:
             check('resource', pattern, lambda: {*self._resources(), *(call.resource for call in calls)})
         check('namespace', match.namespace, lambda: self._named('namespaces'))
-        check('name', match.name, lambda: {call.name for call in calls}.union(*map(self._named, seen.objects)))
+        check('name', match.name, lambda: {call.name for call in calls}.union(*map(self._named, seen.read_all())))
         check('user', match.user, self._users)
         check('user_agent', match.user_agent, lambda: {agent for _, agent in seen.callers})
 
@@ -185,7 +185,7 @@ class Names:
                 yield from (kind.resource.plural + below, kind.resource.qualified + below)
 
     def _users(self) -> set[str]:
-        accounts = (f'system:serviceaccount:{a.namespace}:{a.name}' for a in self._seen.objects['serviceaccounts'])
+        accounts = (f'system:serviceaccount:{a.namespace}:{a.name}' for a in self._seen.of('serviceaccounts').objects)
         return {ADMIN, *accounts, *(user for user, _ in self._seen.callers)}
 
     def _pattern(self, argument: str, pattern: str, known: Callable[[], set[str]], *, only_slips: bool = False) -> None:
@@ -209,7 +209,7 @@ class Names:
 
         def problem() -> str:
             unused = program_of({}, name)
-            images = sorted(self._seen.images)
+            images = sorted(self._seen.of('pods').images)
             if any(program_of({name: Program()}, image) is not unused for image in images):
                 return ''
             similar = (image for image in images if program_of(programs, image) is unused and _alike(name, image))

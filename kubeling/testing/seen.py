@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterator
 from typing import Any, NamedTuple
+
+import orjson
 
 from kcore.meta.gvk import CRDS
 from kcore.meta.objects import Obj
@@ -21,46 +23,69 @@ class Sighting(NamedTuple):
     labels: frozenset[tuple[str, str]]
 
 
-class Seen:
-    """The names that have occurred. Each table is keyed by a qualified resource, such as `deployments.apps`."""
+class Traits:
+    """The names that have occurred in the objects of one resource."""
 
     def __init__(self) -> None:
-        self.objects: defaultdict[str, set[Sighting]] = defaultdict(set)
-        self.conditions: defaultdict[str, set[str]] = defaultdict(set)
-        self.phases: defaultdict[str, set[str]] = defaultdict(set)
-        self.fields: defaultdict[str, set[Steps]] = defaultdict(set)
-        """The fields that custom resources have had, because their schemas may leave fields out."""
+        self.objects: set[Sighting] = set()
+        self.conditions: set[str] = set()
+        self.phases: set[str] = set()
+        self.images: set[str] = set()
+        self.fields: set[Steps] = set()
+        """The fields that a custom resource has had, because its schema may leave fields out."""
+
+
+class Seen:
+    """The names that have occurred. A resource has its qualified name here, such as `deployments.apps`."""
+
+    def __init__(self) -> None:
         self.custom: set[str] = set()
         """The resources that a CRD has defined."""
-        self.images: set[str] = set()
         self.callers: set[tuple[str, str]] = set()
         """The user and the user agent of each request."""
+        self._traits: defaultdict[str, Traits] = defaultdict(Traits)
+        self._unread: defaultdict[str, deque[tuple[str, str, bytes]]] = defaultdict(deque)
+        """The namespace, name and JSON of the versions that are not decoded yet. A test asks about few resources."""
 
-    def note(self, resource: str, namespace: str, name: str, obj: Obj) -> None:
+    def note(self, resource: str, namespace: str, name: str, value: bytes) -> None:
+        self._unread[resource].append((namespace, name, value))
+        if resource == CRDS.qualified:
+            self.custom.add(name)
+
+    def of(self, resource: str) -> Traits:
+        """The traits of a resource so far. Ask again to see later writes."""
+        unread = self._unread.get(resource)
+        while unread:
+            self._read(resource, *unread.popleft())
+        return self._traits[resource]
+
+    def read_all(self) -> dict[str, Traits]:
+        """The traits of each resource so far. No stored version is referred to afterwards."""
+        return {resource: self.of(resource) for resource in [*self._traits, *self._unread]}
+
+    def _read(self, resource: str, namespace: str, name: str, value: bytes) -> None:
+        obj = orjson.loads(value)
+        traits = self._traits[resource]
         labels = _mapping(_mapping(obj.get('metadata')).get('labels'))
-        self.objects[resource].add(Sighting(namespace, name, frozenset(labels.items())))
+        traits.objects.add(Sighting(namespace, name, frozenset(labels.items())))
         status = _mapping(obj.get('status'))
         spec = _mapping(obj.get('spec'))
-        self.conditions[resource].update(_texts(status.get('conditions'), 'type'))
-        self.phases[resource].update(_texts([status], 'phase'))
+        traits.conditions.update(_texts(status.get('conditions'), 'type'))
+        traits.phases.update(_texts([status], 'phase'))
         if resource == 'pods':
-            self.conditions[resource].update(_texts(spec.get('readinessGates'), 'conditionType'))
+            traits.conditions.update(_texts(spec.get('readinessGates'), 'conditionType'))
             for kind in ('containers', 'initContainers', 'ephemeralContainers'):
-                self.images.update(_texts(spec.get(kind), 'image'))
-        elif resource == CRDS.qualified:
-            self.custom.add(name)
+                traits.images.update(_texts(spec.get(kind), 'image'))
         elif resource in self.custom:
-            self.fields[resource].update(fields_of({key: value for key, value in obj.items() if key != 'metadata'}))
+            traits.fields.update(fields_of({key: part for key, part in obj.items() if key != 'metadata'}))
 
     def update(self, other: Seen) -> Seen:
         """Add all that the other has seen, and return self."""
-        for name, theirs in vars(other).items():
-            own = vars(self)[name]
-            if isinstance(own, set):
-                own.update(theirs)
-            else:
-                for resource, values in theirs.items():
-                    own[resource].update(values)
+        self.custom |= other.custom
+        self.callers |= other.callers
+        for resource, traits in other.read_all().items():
+            for name, values in vars(traits).items():
+                vars(self._traits[resource])[name].update(values)
         return self
 
 
