@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import io
 from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Self
 from urllib.parse import quote
@@ -460,7 +461,8 @@ async def _frames(response: aiohttp.ClientResponse) -> AsyncGenerator[bytes, Non
             raise Unavailable(failure(503, 'ServiceUnavailable', f'{response.url.path}: watch broke: {e!r}')) from e
         if not chunk:
             return
-        *lines, unfinished = chunk.split(b'\n')
+        lines = io.BytesIO(chunk).readlines()  # several times as fast as `split`, which compares byte by byte
+        unfinished = b'' if chunk.endswith(b'\n') else lines.pop()
         if lines and rest:
             lines[0] = bytes(rest) + lines[0]
             rest.clear()
@@ -469,5 +471,5 @@ async def _frames(response: aiohttp.ClientResponse) -> AsyncGenerator[bytes, Non
             text = f'{response.url.path}: watch frame is too long: the limit is {FRAME_BYTES_MAX} bytes'
             raise Unavailable(failure(503, 'ServiceUnavailable', text))
         for line in lines:
-            if line.strip():
+            if not line.isspace():
                 yield line
