@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import structlog
 
-from kclient.api import Client
+from kclient.api import Client, share_events
 from kclient.discovery import discover
 from kclient.election import LeaderElector
 from kclient.errors import ClientError
@@ -30,6 +30,7 @@ from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.backoff import Backoff
 from kcore.contracts import catchup
 from kcore.env import Env
+from kcore.meta.gvk import PODS
 from kcore.process import Ready
 from kcore.tasks import start_essential
 
@@ -61,6 +62,7 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
         Client(scheduler_config, env, user_agent=agent.format('scheduler'), observe=seen) as scheduler_client,
         asyncio.TaskGroup() as group,
     ):
+        share_events(PODS, client, scheduler_client)
         manager.metrics.release = client.release
         if config.http is not None:
             await serve_health(group, config.http, env, manager)

@@ -16,7 +16,7 @@ def share(new: Any, model: Any) -> Any:
     Changes `new`. Equal means the same JSON: 1, 1.0 and true differ. Both are what a JSON decoder makes.
     """
     kind = type(new)
-    if kind is not type(model):
+    if new is model or kind is not type(model):
         return new
     if kind is str:
         return model if new == model else new
@@ -25,10 +25,12 @@ def share(new: Any, model: Any) -> Any:
             return model
         for key, value in new.items():
             theirs = model.get(key)
+            if theirs is value or theirs is None:
+                continue
             if type(value) is str:  # most values are, and a call costs more than the comparison
                 if value == theirs:
                     new[key] = theirs
-            elif theirs is not None and theirs is not value:
+            else:
                 new[key] = share(value, theirs)
     elif kind is list:
         if new == model and _same_json(new, model):

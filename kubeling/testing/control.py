@@ -14,6 +14,7 @@ from kapi.server.connection import Answer
 from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
 from kapi.storage.cache import Cache
+from kclient.api import share_events
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.manager import choose, scheduler_policy
 from kcontrol.runner import Runner
@@ -23,6 +24,7 @@ from kcore.contracts import catchup
 from kcore.env.net import BACKLOG
 from kcore.env.openfiles import raise_open_files
 from kcore.env.simulated.net import NEVER_S
+from kcore.meta.gvk import PODS
 from kubeling.testing.errors import as_usage
 from kubeling.testing.machine import Machine, cancel
 from kubeling.testing.site import API, MANAGER, SCHEDULER
@@ -136,6 +138,7 @@ class Manager(Machine):
             world.client(env, world.site.token(SCHEDULER), 'kubeling-scheduler') as scheduler,
             asyncio.TaskGroup() as group,
         ):
+            share_events(PODS, client, scheduler)
             chosen = [one for one in self._chosen if all(r.optional or r in world.built_in for r in one.resources)]
             runner = Runner(client.of_component(catchup.CONTROLLERS), env, self.config, chosen)
             tasks.start(group, 'controllers', runner.run())
