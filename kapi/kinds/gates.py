@@ -281,7 +281,9 @@ def _tree(kind: str, gates: Gates) -> Tree:
 def _touches(value: Any, tree: Tree, old: Obj) -> bool:
     """Whether the value has any of the tree's gated paths. A part that `old` has too is skipped."""
     for holder in value if isinstance(value, list) else (value,):
-        for key in holder.keys() & tree.keys():
+        for key in tree:
+            if key not in holder:
+                continue
             part = holder[key]
             below = tree[key]
             before = old.get(key)
