@@ -29,13 +29,13 @@ from bench.figures import Figures, emit
 from kapi import requestinfo
 from kapi.admission.chain import Attributes, Chain
 from kapi.config import ApiConfig
-from kapi.flow.deadlines import Deadline
 from kapi.server.context import Context, Reply
 from kapi.server.pipeline import PIPELINE, time_limit
 from kapi.server.respond import finish
 from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
 from kcore import tasks
+from kcore.deadlines import Deadline
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf

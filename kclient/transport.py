@@ -9,6 +9,7 @@ says that it did nothing.
 from __future__ import annotations
 
 import asyncio
+import math
 import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -22,6 +23,7 @@ from kclient.errors import ConfigError, Timeout, Unavailable, failure
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore.contracts.causes import HEADER as CAUSE
+from kcore.deadlines import Deadline, Deadlines
 from kcore.env import Env
 from kcore.network import http
 from kcore.network.route import Route, open_route
@@ -49,7 +51,7 @@ FAILED = '<error>'
 """The status code label of an unanswered request, as in client-go."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Call:
     """One HTTP request, without its server."""
 
@@ -64,7 +66,7 @@ class Call:
     """The name of the connection pool to use."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Answer:
     """The outcome of one attempt to send a Call."""
 
@@ -104,6 +106,7 @@ class HttpTransport:
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._routes: dict[tuple[str, str], Route] = {}
         """The prepared route for requests, by connection pool and server."""
+        self._deadlines = Deadlines()
         self._current = 0
         self._closed = False
 
@@ -164,6 +167,8 @@ class HttpTransport:
 
     async def close(self) -> None:
         self._closed = True
+        if not self._deadlines.due:  # a request that is still under way keeps its deadline
+            self._deadlines.close()
         sessions = self._sessions
         self._sessions = {}
         await asyncio.gather(*(session.close() for session in sessions.values()))
@@ -175,7 +180,7 @@ class HttpTransport:
         """
         first = self._current
         try:
-            async with asyncio.timeout(call.deadline_s):
+            with Deadline(self._deadlines, math.inf if call.deadline_s is None else call.deadline_s):
                 return await self._attempts(call)
         except TimeoutError:
             text = f'{call.method} {call.path}: no answer from {self.server} within {call.deadline_s:g} s'

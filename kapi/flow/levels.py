@@ -16,10 +16,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from kapi.errors import TooManyRequests
-from kapi.flow.deadlines import Deadline
 from kapi.flow.demand import Demand
 from kapi.flow.turns import LoopBudget, Round
 from kcore.caches import sized_cache
+from kcore.deadlines import Deadline
 
 QUEUE_WAIT_S_MAX = 15.0
 """A request that found no seat by then gets 429 (a quarter of the request deadline, as upstream)."""

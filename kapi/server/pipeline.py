@@ -20,7 +20,6 @@ from kapi.authz import impersonation
 from kapi.authz.union import AccessRequest, Decision, forbidden
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, known
 from kapi.flow import inflight, work
-from kapi.flow.deadlines import Deadline
 from kapi.flow.levels import Refused
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
@@ -31,6 +30,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.http2 import UNKNOWN, connection_of
 from kapi.server.respond import choose_form, error_reply, finish, not_found_text
+from kcore.deadlines import Deadline
 from kcore.meta.selectors import parse_field_selector
 from kcore.meta.times import parse_duration
 

@@ -30,7 +30,6 @@ from kapi.crd.registrar import Registrar
 from kapi.errors import BadRequest
 from kapi.faults.engine import Faults
 from kapi.flow import inflight
-from kapi.flow.deadlines import Deadlines
 from kapi.flow.fairness import Fairness
 from kapi.flow.stats import FlowCollector
 from kapi.history.service import History
@@ -67,6 +66,7 @@ from kapi.ui import files as ui
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
 from kcore.contracts.private import PrivateRanges
+from kcore.deadlines import Deadlines
 from kcore.env import Env
 from kcore.features.choice import Choice
 

@@ -19,7 +19,6 @@ from kapi.config import ApiConfig
 from kapi.crd.registrar import Registrar
 from kapi.faults.engine import Faults
 from kapi.faults.rule import Request
-from kapi.flow.deadlines import Deadlines
 from kapi.flow.fairness import Fairness
 from kapi.flow.inflight import InFlight
 from kapi.history.service import History
@@ -37,6 +36,7 @@ from kapi.storage.base import Storage
 from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
+from kcore.deadlines import Deadlines
 from kcore.env import Env
 from kcore.features.choice import Choice
 from kcore.features.gates import Gates

@@ -10,10 +10,10 @@ from collections.abc import Awaitable
 
 import structlog
 
-from kapi.flow.deadlines import Deadline
 from kapi.flow.inflight import EXEMPT_PATHS
 from kapi.server.context import Context
 from kapi.storage.base import StorageUnavailable
+from kcore.deadlines import Deadline
 
 log = structlog.get_logger('kapi.request')
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from contextvars import Context
 from functools import cached_property
 
 
@@ -49,7 +50,8 @@ class Deadlines:
 
     def arm(self, when: float) -> None:
         self.close()
-        self._timer = self.loop.call_at(when, self._strike)
+        # The timer serves all tasks, so it must not pause with the simulated host of the one that arms it.
+        self._timer = self.loop.call_at(when, self._strike, context=Context())
         self.timer_at = when
 
     def _strike(self) -> None:
