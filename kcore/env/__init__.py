@@ -57,6 +57,7 @@ __all__ = [
     'RealServer',
     'Server',
     'is_full',
+    'uid_from',
 ]
 
 
@@ -97,8 +98,12 @@ class Env:
 
 
 def _uuid4() -> str:
-    # Half the time of `str(uuid.uuid4())`: every request has one.
-    text = os.urandom(16).hex()
+    return uid_from(os.urandom(16))
+
+
+def uid_from(random_bytes: bytes) -> str:
+    """The UUID of version 4 for 16 bytes. Every request has one, and `uuid.UUID` takes twice as long."""
+    text = random_bytes.hex()
     variant = '89ab'[int(text[16], 16) & 3]
     return f'{text[:8]}-{text[8:12]}-4{text[13:16]}-{variant}{text[17:20]}-{text[20:]}'
 

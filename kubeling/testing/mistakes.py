@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import functools
 import inspect
-import traceback
 from collections.abc import Callable, Coroutine, Hashable, Iterable
 from types import MethodType, TracebackType
 from typing import Any, NamedTuple, NoReturn, TypeVar, cast
@@ -128,8 +127,10 @@ class Ledger:
 
 def _call_site() -> TracebackType | None:
     """A traceback that ends at the caller's own line."""
-    frames = (frame for frame, _ in traceback.walk_stack(inspect.currentframe()) if not is_plumbing(frame))
-    return next((TracebackType(None, frame, frame.f_lasti, frame.f_lineno) for frame in frames), None)
+    frame = inspect.currentframe()
+    while frame and is_plumbing(frame):
+        frame = frame.f_back
+    return TracebackType(None, frame, frame.f_lasti, frame.f_lineno) if frame else None
 
 
 def _place(error: Exception) -> str:

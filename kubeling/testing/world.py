@@ -6,7 +6,6 @@ import asyncio
 import errno
 import random
 import ssl
-import uuid
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,7 +16,7 @@ from aiohttp.client_proto import ResponseHandler
 
 from kclient.api import Client, WatchEvent
 from kclient.kubeconfig import ClientConfig
-from kcore.env import Env, RealDisk, RealProcesses
+from kcore.env import Env, RealDisk, RealProcesses, uid_from
 from kcore.env.connector import new_protocol
 from kcore.env.net import ProtocolFactory, RealNetwork
 from kcore.env.simulated.net import SimNetwork, Switch, pool_options
@@ -63,7 +62,7 @@ class World:
             InlineDisk(),
             Network(self, address),
             RealProcesses(),
-            lambda: str(uuid.UUID(int=rng.getrandbits(128), version=4)),
+            lambda: uid_from(rng.getrandbits(128).to_bytes(16)),
         )
 
     def client(self, env: Env, token: str, user_agent: str, ledger: Ledger | None = None) -> Client:
@@ -78,6 +77,8 @@ class World:
         return client
 
     def is_simulated(self, host: str) -> bool:
+        if host == API[0]:  # nearly every connection goes there, and parsing an address is slow
+            return True
         try:
             address = ip_address(host)
         except ValueError:
