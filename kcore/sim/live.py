@@ -15,11 +15,12 @@ import math
 import random
 import selectors
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextvars import Context
 from heapq import heapify, heappop, heappush
 from typing import Any, Literal
+from weakref import WeakSet
 
 from kcore.env.simulated.loop import HOST, Deadlock, SimClock, SimLoop, host_of, is_step
 from kcore.sim.outside import ANSWER_S, REACTION_S, CountedSocket, Outside
@@ -57,6 +58,8 @@ class LiveLoop(SimLoop):
         self.interrupts: list[BaseException] = []
         """Errors to raise out of the loop before its next turn."""
         self.modes: Counter[Mode] = Counter()
+        self._tasks: defaultdict[str, WeakSet[asyncio.Task[Any]]] = defaultdict(WeakSet)
+        """The tasks of each host. `asyncio.all_tasks` would also visit those of all clusters that await collection."""
         self._timers: list[tuple[float, int, asyncio.TimerHandle]] = []
         self._numbers = itertools.count()
         self._purge_at = 1_000
@@ -109,7 +112,10 @@ class LiveLoop(SimLoop):
 
     def tasks_of(self, host: str) -> list[asyncio.Task[Any]]:
         """Unfinished tasks that were started with this `HOST`, oldest first."""
-        return sorted((task for task in asyncio.all_tasks(self) if getattr(task, 'host', '') == host), key=hash)
+        left = sorted((task for task in self._tasks[host] if not task.done()), key=hash)
+        if not left:
+            del self._tasks[host]
+        return left
 
     # --- one turn
 
@@ -134,15 +140,19 @@ class LiveLoop(SimLoop):
         Everything else keeps asyncio's order for libraries.
         """
         order: list[asyncio.Handle] = []
-        for movable, group in itertools.groupby(ready, self._is_movable):
-            handles = list(group)
-            if movable:
-                self._rng.shuffle(handles)
-            order += handles
-        return order
-
-    def _is_movable(self, handle: asyncio.Handle) -> bool:
-        return is_step(handle) and host_of(handle) in self.shuffled
+        steps: list[asyncio.Handle] = []
+        for handle in ready:
+            if is_step(handle) and host_of(handle) in self.shuffled:
+                steps.append(handle)
+                continue
+            if len(steps) > 1:
+                self._rng.shuffle(steps)
+            order += steps
+            order.append(handle)
+            steps.clear()
+        if len(steps) > 1:
+            self._rng.shuffle(steps)
+        return order + steps
 
     def _take_due(self) -> float:
         """Make the due timers ready. Returns the time until the next one."""
@@ -238,7 +248,7 @@ class LiveLoop(SimLoop):
 
     def _make_task(self, _: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> Any:
         task: Any = super()._make_task(self, coro, **options)
-        task.host = HOST.get()
+        self._tasks[HOST.get()].add(task)
         return task
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
