@@ -352,7 +352,8 @@ class EventRecorder:
                     await asyncio.sleep(SETTLE_S)
                 await self._send_waiting()
         finally:
-            await self._flush()
+            if self._queue or self._objects or self._interrupted:
+                await self._flush()
 
     async def _flush(self) -> None:
         try:

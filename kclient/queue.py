@@ -214,14 +214,17 @@ class WorkQueue(Generic[K]):
 
     async def get(self) -> K:
         """The next key; waits for one."""
-        while True:
-            key = self._sets.take()
-            if key is not None:
-                now = self._env.clock.monotonic()
-                self._taken_at[key] = now
-                self._postponed.discard(key)
-                self.on_take(now - self._queued_at.pop(key, now))
-                return key
+        while (key := self._sets.take()) is None:
+            await self.filled()
+        now = self._env.clock.monotonic()
+        self._taken_at[key] = now
+        self._postponed.discard(key)
+        self.on_take(now - self._queued_at.pop(key, now))
+        return key
+
+    async def filled(self) -> None:
+        """Wait until a key can be taken. A key wakes only one task, so the caller must see to it that it is taken."""
+        while not len(self._sets):
             waiter = asyncio.get_running_loop().create_future()
             self._waiters.append(waiter)
             try:

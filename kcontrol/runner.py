@@ -32,7 +32,7 @@ from kcore.contracts.causes import Cause, reference
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, Resource
 from kcore.meta.objects import Obj, key_of
-from kcore.tasks import start_essential, start_restarting
+from kcore.tasks import start, start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol')
 
@@ -143,11 +143,18 @@ class Runner:
             return
         triggers = Triggers()
         _feed(ctx, declared, triggers)
+        start(group, f'{declared.name} workers', self._start_workers(group, declared, ctx, triggers))
+
+    async def _start_workers(
+        self, group: asyncio.TaskGroup, declared: Controller, ctx: Ctx, triggers: Triggers
+    ) -> None:
+        """Start a controller's workers at its first key. In a test's cluster, most controllers never get one."""
+        await _optional_synced(declared, ctx)
+        await ctx.queue.filled()
         for number in range(declared.workers):
             start_essential(group, f'{declared.name} worker {number}', self._work(declared, ctx, triggers))
 
     async def _work(self, declared: Controller, ctx: Ctx, triggers: Triggers) -> NoReturn:
-        await _optional_synced(declared, ctx)
         while True:
             key = await ctx.queue.get()
             began = self._env.clock.monotonic()

@@ -164,10 +164,8 @@ class Scheduler:
                 needed = asyncio.Event()
                 self.core.cache.devices.load = needed.set
                 start(group, 'scheduler devices', self._follow_devices(group, needed))
-            for i in range(WRITERS):
-                start_essential(group, f'scheduler writer {i}', self._write_all(group))
             log.info('scheduler started', nodes=len(self.core.cache.nodes), waiting=len(self.core.queue))
-            await self._decide_all()
+            await self._decide_all(group)
         raise AssertionError('a task group with an endless body ended')
 
     async def _follow(self, group: asyncio.TaskGroup, informers: Sequence[Informer]) -> None:
@@ -239,9 +237,10 @@ class Scheduler:
             else:
                 return True
 
-    async def _decide_all(self) -> NoReturn:
+    async def _decide_all(self, group: asyncio.TaskGroup) -> NoReturn:
         now = self._env.clock.monotonic
         turn_ends = 0.0
+        writers = 0
         while True:
             if now() >= turn_ends:
                 await asyncio.sleep(0)
@@ -254,6 +253,9 @@ class Scheduler:
             else:
                 self._count(decision, now() - began)
                 self._unwritten += 1
+                if writers < min(self._unwritten, WRITERS):  # a small cluster never needs them all
+                    writers += 1
+                    start_essential(group, f'scheduler writer {writers}', self._write_all(group))
                 await self._writes.put(decision)
 
     def _count(self, decision: Decision, seconds: float) -> None:

@@ -61,6 +61,7 @@ class Collector:
             await self.sync()
             await self._listed()
             start_restarting(group, 'gc discovery', self._keep_in_sync, self._c.env)
+            await self.queue.filled()  # many test clusters never need the workers
             for number in range(WORKERS):
                 start_essential(group, f'gc worker {number}', self._work())
         raise AssertionError('unreachable: the workers never end')
