@@ -45,12 +45,17 @@ async def _supervised(name: str, coro: Coroutine[Any, Any, object]) -> None:
     would then run for ever.
     """
     task = start_detached(name, coro)
+    wake = asyncio.Event()  # half the cost of `asyncio.wait`, and a test cluster supervises hundreds of tasks
+    task.add_done_callback(lambda _: wake.set())
     try:
-        await asyncio.wait({task})
+        await wake.wait()
     except asyncio.CancelledError:
         while task.cancel():
+            wake.clear()
+            again = task.get_loop().call_later(CANCEL_AGAIN_S, wake.set)
             with contextlib.suppress(asyncio.CancelledError):  # a further request is passed on at once
-                await asyncio.wait({task}, timeout=CANCEL_AGAIN_S)
+                await wake.wait()
+            again.cancel()
         task.result()
         raise
     task.result()
