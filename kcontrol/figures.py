@@ -5,7 +5,6 @@ Each figure is declared once, here; a controller says `c.figures.count(JOBS_FINI
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 from prometheus_client import Counter, Gauge, Histogram
@@ -144,9 +143,10 @@ class Figures:
     """Holds all metrics that this module declares, in one registry."""
 
     def __init__(self, registry: CollectorRegistry | None = None) -> None:
-        self._made: Mapping[Figure, Counter | Gauge | Histogram] = {
-            figure: _make(figure, registry if registry is not None else CollectorRegistry()) for figure in FIGURES
-        }
+        """Register the metrics. Without a registry nobody can read them, so nothing is counted."""
+        self._made = {} if registry is None else {figure.name: _make(figure, registry) for figure in FIGURES}
+        self._series: dict[tuple[str, tuple[str, ...]], Counter | Gauge | Histogram] = {}
+        """The series by name and labels, which the library is slow to look up."""
 
     def count(self, figure: Figure, *labels: str, by: float = 1) -> None:
         found = self._of(figure, labels)
@@ -161,9 +161,15 @@ class Figures:
         elif isinstance(found, Gauge):
             found.set(value)
 
-    def _of(self, figure: Figure, labels: tuple[str, ...]) -> Counter | Gauge | Histogram:
-        made = self._made[figure]
-        return made.labels(*labels) if figure.labels else made
+    def _of(self, figure: Figure, labels: tuple[str, ...]) -> Counter | Gauge | Histogram | None:
+        assert len(labels) == len(figure.labels), f'{figure.name} has the labels {figure.labels}'
+        made = self._made.get(figure.name)
+        if made is None or not labels:
+            return made
+        key = figure.name, labels
+        if key not in self._series:
+            self._series[key] = made.labels(*labels)
+        return self._series[key]
 
 
 def _make(figure: Figure, registry: CollectorRegistry) -> Counter | Gauge | Histogram:

@@ -119,7 +119,9 @@ def _kind_of(claim: Obj) -> str:
 class Metrics:
     """The metrics of one manager process, in a registry of their own."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, served: bool = True) -> None:
+        """Without `served`, as in a test cluster, nobody reads the metrics. Those with many series are then skipped."""
+        self._served = served
         self.registry = CollectorRegistry()
         self._queues = _Queues()
         self._pending = _Pending()
@@ -128,7 +130,7 @@ class Metrics:
             self.registry.register(collector)
         self.release = Release()
         describe_process(self.registry, lambda: self.release.gates)
-        self.figures = Figures(self.registry)
+        self.figures = Figures(self.registry if served else None)
         """The metrics that individual controllers and the scheduler update."""
         self._reconciles = Counter(
             'controller_runtime_reconcile', 'Reconciles by outcome.', ['controller', 'result'], registry=self.registry
@@ -160,6 +162,8 @@ class Metrics:
 
     def watch_queues(self, queues: Mapping[str, WorkQueue[str]]) -> None:
         """Report these queues, by controller, from now on (a new term has new ones)."""
+        if not self._served:
+            return
         self._queues.queues = {QUEUES.get(name, name): queue for name, queue in queues.items()}
         for name, queue in self._queues.queues.items():
             queue.on_take = self._waited.labels(name).observe
@@ -173,6 +177,8 @@ class Metrics:
         self._volumes.held = held
 
     def reconciled(self, controller: str, outcome: str, seconds: float) -> None:
+        if not self._served:
+            return
         self._reconciles.labels(controller, outcome).inc()
         self._seconds.labels(controller).observe(seconds)
         self._worked.labels(QUEUES.get(controller, controller)).observe(seconds)

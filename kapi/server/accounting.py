@@ -6,6 +6,8 @@ Source: apiserver pkg/endpoints/metrics/metrics.go, compared with the output of 
 
 from __future__ import annotations
 
+from functools import partial
+
 import structlog
 
 from kapi.server.context import Context
@@ -33,9 +35,9 @@ _VERBS = {
 def count_long_running(ctx: Context) -> None:
     """A stage of the pipeline: count a watch or stream while it is open."""
     if ctx.info.long_running:
-        gauge = ctx.server.metrics.longrunning.labels(*_labels(ctx))
-        gauge.inc()
-        ctx.on_exit.append(gauge.dec)
+        add = partial(ctx.server.metrics.add_longrunning, _labels(ctx))
+        add(1)
+        ctx.on_exit.append(partial(add, -1))
 
 
 def account(ctx: Context, code: int, seconds: float, *, terminated: bool) -> None:

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from prometheus_client import Counter, Gauge
+from prometheus_client import Counter
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
@@ -58,9 +58,8 @@ class Metrics(Collector):
             (*LABELS, 'code'),
             registry=registry,
         )
-        self.longrunning = Gauge(
-            'apiserver_longrunning_requests', 'Open watches and streams.', LABELS, registry=registry
-        )
+        self.longrunning: dict[Labels, int] = defaultdict(int)
+        """The number of open watches and streams."""
         self.watch_events: dict[Labels, int] = defaultdict(int)
         """The number of watch events sent, by group, version and kind."""
         self.certificate_expiry = Buckets(EXPIRY_BUCKETS_S)
@@ -68,6 +67,9 @@ class Metrics(Collector):
         self._durations: dict[Labels, Buckets] = defaultdict(lambda: Buckets(DURATION_BUCKETS_S))
         self._slis: dict[Labels, Buckets] = defaultdict(lambda: Buckets(SLI_BUCKETS_S))
         registry.register(self)
+
+    def add_longrunning(self, labels: Labels, change: int) -> None:
+        self.longrunning[labels] += change
 
     def observe(self, labels: Labels, code: int, *, dry_run: str, seconds: float, queued_s: float) -> None:
         series = self._series.get((labels, dry_run, code))
@@ -78,6 +80,10 @@ class Metrics(Collector):
         series.sli.add(seconds - queued_s)
 
     def collect(self) -> Iterator[Metric]:
+        running = GaugeMetricFamily('apiserver_longrunning_requests', 'Open watches and streams.', labels=LABELS)
+        for labels, count in self.longrunning.items():
+            running.add_metric(labels, count)
+        yield running
         counts = {(*labels, dry_run, str(code)): s.count for (labels, dry_run, code), s in self._series.items()}
         yield _counter('request', 'Requests by code.', (*LABELS, 'dry_run', 'code'), counts)
         yield _counter('watch_events', 'Watch events sent.', ('group', 'version', 'kind'), self.watch_events)

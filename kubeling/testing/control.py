@@ -17,6 +17,7 @@ from kapi.storage.cache import Cache
 from kclient.api import share_events
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.manager import choose, scheduler_policy
+from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
@@ -140,9 +141,10 @@ class Manager(Machine):
         ):
             share_events(PODS, client, scheduler)
             chosen = [one for one in self._chosen if all(r.optional or r in world.built_in for r in one.resources)]
-            runner = Runner(client.of_component(catchup.CONTROLLERS), env, self.config, chosen)
+            metrics = Metrics(served=False)
+            runner = Runner(client.of_component(catchup.CONTROLLERS), env, self.config, chosen, metrics=metrics)
             tasks.start(group, 'controllers', runner.run())
             if self.config.scheduler:
-                scheduling = run_scheduler(scheduler, env, policy=self._policy, metrics=runner.metrics)
+                scheduling = run_scheduler(scheduler, env, policy=self._policy, metrics=metrics)
                 tasks.start_essential(group, 'scheduler', scheduling)
             self.ready.set()
