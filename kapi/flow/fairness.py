@@ -16,7 +16,7 @@ from kapi.flow import work
 from kapi.flow.defaults import LEVELS, MANDATORY, SCHEMAS
 from kapi.flow.demand import Claim, Demand, share_out
 from kapi.flow.levels import Level, Refused
-from kapi.flow.matching import flow_of, matches
+from kapi.flow.matching import flow_of, matches, names_user
 from kapi.flow.stats import Stats
 from kapi.flow.turns import LoopBudget
 from kapi.memo import Memo
@@ -97,6 +97,7 @@ class Fairness:
         self._seen: tuple[int, int] = (-1, -1)
         self._tickets: Memo[tuple[str | tuple[str, ...], ...], Ticket] = Memo()
         self._schemas: list[Obj] = []
+        self._schemas_by_user: Memo[tuple[str, tuple[str, ...]], list[Obj]] = Memo()
 
     async def enter(self, ticket: Ticket, width: int) -> Seat:
         """Wait until the request has its seats and may start in an event-loop turn. Raises Refused."""
@@ -137,11 +138,19 @@ class Fairness:
         return ticket
 
     def _classify(self, info: RequestInfo, user: User) -> Ticket:
-        for schema in self._schemas:
+        for schema in self._schemas_of(user):
             level = self.levels.get(level_of(schema))
             if level is not None and matches(schema, info, user):
                 return self._ticket(schema['metadata'], level, flow_of(schema, info, user))
         return self._ticket({'name': CATCH_ALL}, self.levels[CATCH_ALL], user.name)
+
+    def _schemas_of(self, user: User) -> list[Obj]:
+        """The FlowSchemas that can match a request of this user, in their order."""
+        key = user.name, user.groups
+        schemas = self._schemas_by_user.get(key)
+        if schemas is None:
+            schemas = self._schemas_by_user.keep(key, [s for s in self._schemas if names_user(s, user)])
+        return schemas
 
     def _ticket(self, schema: Obj, level: Level, flow: str) -> Ticket:
         name = schema['name']
@@ -159,6 +168,7 @@ class Fairness:
             return
         self._seen = seen
         self._tickets.clear()
+        self._schemas_by_user.clear()
         # The mandatory ones hold under whatever is stored, so that a server is never without a catch-all.
         schemas = {s['metadata']['name']: s for s in SCHEMAS if s['metadata']['name'] in MANDATORY}
         schemas |= {e.obj['metadata']['name']: e.obj for e in self._schema_cache.select(SCHEMA_PREFIX)}

@@ -13,6 +13,11 @@ def matches(schema: Obj, info: RequestInfo, user: User) -> bool:
     return any(_rule(r, info, user) for r in schema['spec'].get('rules') or ())
 
 
+def names_user(schema: Obj, user: User) -> bool:
+    """Whether any rule of the FlowSchema has the user among its subjects."""
+    return any(_subject(s, user) for rule in schema['spec'].get('rules') or () for s in rule.get('subjects') or ())
+
+
 def flow_of(schema: Obj, info: RequestInfo, user: User) -> str:
     """The flow distinguisher of a request under a FlowSchema: its user, its namespace, or nothing."""
     match (schema['spec'].get('distinguisherMethod') or {}).get('type'):
@@ -62,7 +67,7 @@ def _resource(rule: Obj, info: RequestInfo) -> bool:
 
 
 def _has(values: Sequence[str] | None, wanted: str) -> bool:
-    return any(v in {'*', wanted} for v in values or ())
+    return values is not None and ('*' in values or wanted in values)
 
 
 def _path(pattern: str, path: str) -> bool:
