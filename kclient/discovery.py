@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 import orjson
 
 from kclient.api import Client
 from kclient.errors import ApiError, Unavailable, failure, from_status
-from kcore.meta.discovery import AGGREGATED, Version, resources, versions
+from kcore.caches import sized_cache
+from kcore.meta.discovery import AGGREGATED, Known, Version, resources, versions
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj
+
+DOCUMENTS_MAX = 4
+"""How many parsed documents of each sort are kept. Controllers and test clusters get the same ones again and again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +49,14 @@ async def discover(client: Client) -> Discovery:
     """Discover the resources of all API groups. Raises ApiError only if the list of groups cannot be read."""
     served: dict[str, Served] = {}
     failed: dict[str, str] = {}
-    for version in (Version('', 'v1', True), *versions(await _get(client, '/apis', AGGREGATED))):
+    for version in (Version('', 'v1', True), *versions_in('/apis', await _get(client, '/apis', AGGREGATED))):
         if version.stale:
             failed[version.api_version] = f'stale GroupVersion discovery: {version.api_version}'
         else:
             try:
-                known = resources(version, await _get(client, version.path)) if version.known is None else version.known
+                known = version.known
+                if known is None:
+                    known = _resources_in(version, await _get(client, version.path))
                 for one in known:
                     served.setdefault(one.resource.qualified, Served(one.resource, frozenset(one.verbs)))
             except ApiError as e:  # an aggregated server that is down must not hide the others
@@ -58,14 +64,29 @@ async def discover(client: Client) -> Discovery:
     return Discovery(tuple(served.values()), failed)
 
 
-async def _get(client: Client, path: str, accept: str = 'application/json') -> Obj:
+@sized_cache(DOCUMENTS_MAX)
+def versions_in(path: str, raw: bytes) -> tuple[Version, ...]:
+    """The versions in the answer at `/api` or `/apis`. Raises Unavailable if that is no JSON."""
+    return tuple(versions(dict(_decoded(path, raw))))
+
+
+@sized_cache(DOCUMENTS_MAX)
+def _resources_in(version: Version, raw: bytes) -> tuple[Known, ...]:
+    return tuple(resources(version, dict(_decoded(version.path, raw))))
+
+
+async def _get(client: Client, path: str, accept: str = 'application/json') -> bytes:
     response = await client.request('GET', path, headers={'Accept': accept})
     raw = await response.read()
-    try:
-        body = orjson.loads(raw)
-    except orjson.JSONDecodeError as e:
-        raise Unavailable(failure(503, 'ServiceUnavailable', f'GET {path}: answer is not JSON: {e}')) from e
     if response.status >= 400:
+        body = _decoded(path, raw)
         is_status = isinstance(body, dict) and body.get('kind') == 'Status'
         raise from_status(body if is_status else failure(response.status, '', f'GET {path} failed'))
-    return dict(body)
+    return raw
+
+
+def _decoded(path: str, raw: bytes) -> Any:
+    try:
+        return orjson.loads(raw)
+    except orjson.JSONDecodeError as e:
+        raise Unavailable(failure(503, 'ServiceUnavailable', f'GET {path}: answer is not JSON: {e}')) from e

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Protocol
 
 import orjson
@@ -92,21 +93,26 @@ class Discovery:
         self._catalog = catalog
         self._aggregator = aggregator
         self._generation = (-1, -1)
+        self._builders: dict[str, Callable[[], Obj]] = {}
+        """What makes the list of resources at each version's path. Most clients ask for few of them."""
         self._documents: dict[str, bytes] = {}
+        self._tagged: dict[tuple[str, str], tuple[bytes, str]] = {}
+        """The aggregated documents with their ETags, by path and version."""
 
     def legacy(self, path: str) -> bytes | None:
         """The document at `/api`, `/apis`, `/api/v1`, `/apis/G` or `/apis/G/V`; None when there is none."""
         self._refresh()
+        if path in self._builders and path not in self._documents:
+            self._documents[path] = orjson.dumps(self._builders[path]())
         return self._documents.get(path)
 
     def aggregated(self, path: str, version: str) -> tuple[bytes, str]:
         """The aggregated discovery document of `/api` or `/apis`, in version v2 or v2beta1, and its ETag."""
         self._refresh()
-        key = f'{path};{version}'
-        if key not in self._documents:
-            self._documents[key] = orjson.dumps(self._aggregated(core=path == '/api', version=version))
-        body = self._documents[key]
-        return body, f'"{hashlib.sha512(body).hexdigest().upper()}"'
+        if (path, version) not in self._tagged:
+            body = orjson.dumps(self._aggregated(core=path == '/api', version=version))
+            self._tagged[path, version] = body, f'"{hashlib.sha512(body).hexdigest().upper()}"'
+        return self._tagged[path, version]
 
     def _groups(self) -> dict[str, dict[str, list[Kind]]]:
         """The API groups that this server serves itself.
@@ -128,6 +134,8 @@ class Discovery:
         if self._generation == generation:
             return
         self._generation = generation
+        self._builders.clear()
+        self._tagged.clear()
         groups = self._groups()
         own = {g: dict(versions) for g, versions in groups.items()}
         for remote in remotes:
@@ -145,7 +153,8 @@ class Discovery:
                 found[f'/apis/{group}'] = {'kind': 'APIGroup', 'apiVersion': 'v1', **_group(group, versions)}
             for version, kinds in own.get(group, {}).items():
                 path = f'/apis/{group}/{version}' if group else f'/api/{version}'
-                found[path] = _resource_list(f'{group}/{version}' if group else version, kinds, self._subresources_of)
+                api_version = f'{group}/{version}' if group else version
+                self._builders[path] = partial(_resource_list, api_version, kinds, self._subresources_of)
         self._documents = {path: orjson.dumps(body) for path, body in found.items()}
 
     def _aggregated(self, *, core: bool, version: str) -> Obj:
@@ -156,6 +165,7 @@ class Discovery:
                 for v, kinds in versions.items()
             }
             for group, versions in self._groups().items()
+            if (group == '') == core
         }
         for remote in self._aggregator.remotes():
             fresh = 'Current' if remote.available else 'Stale'

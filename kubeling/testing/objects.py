@@ -15,9 +15,10 @@ import orjson
 
 from kclient.api import Client
 from kclient.blocking import discovery, manifests
+from kclient.discovery import versions_in
 from kclient.errors import from_status
 from kclient.model import PatchKind
-from kcore.meta.discovery import AGGREGATED
+from kcore.meta.discovery import AGGREGATED, Version
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, condition_is, name_of
 from kubeling.testing.clock import Clock
@@ -206,6 +207,8 @@ class Objects:
         sources = 'apiextensions.k8s.io/customresourcedefinitions', 'apiregistration.k8s.io/apiservices'
         version = cache, *(cache.resource(f'/registry/{source}/').changes for source in sources)
         if self._known is None or self._known[0] != version:
-            bodies = [await self._read(root, headers={'Accept': AGGREGATED}) for root in ('/api', '/apis')]
-            self._known = version, discovery.Catalog(k for b in bodies for k in discovery.aggregated(orjson.loads(b)))
+            served: builtins.list[Version] = []
+            for root in ('/api', '/apis'):
+                served += versions_in(root, await self._read(root, headers={'Accept': AGGREGATED}))
+            self._known = version, discovery.Catalog(known for one in served for known in one.known or ())
         return self._known[1]
