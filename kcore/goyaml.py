@@ -281,7 +281,8 @@ def _json(text: bytes | str, decoder: json.JSONDecoder) -> list[Any] | None:
             documents.append(value)
     except (ValueError, RecursionError):
         return None
-    return None if _is_too_deep(documents) else documents
+    may_be_too_deep = text.count('{') + text.count('[') >= yamltree.DEPTH_MAX
+    return None if may_be_too_deep and _is_too_deep(documents) else documents
 
 
 def _is_too_deep(documents: list[Any]) -> bool:

@@ -73,7 +73,7 @@ def as_object(value: Any) -> Obj:
 def whole_numbers(value: Any) -> Any:
     """A copy with 1 in place of 1.0, as after a round trip through Go's untyped JSON."""
     if isinstance(value, dict):
-        return {key: whole_numbers(item) for key, item in value.items()}
+        return {key: item if type(item) is str else whole_numbers(item) for key, item in value.items()}
     if isinstance(value, list):
         return [whole_numbers(item) for item in value]
     return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < 2**63 else value

@@ -168,10 +168,10 @@ def _check_texts(meta: Obj, source: str) -> None:
 def jsonable(value: Any, source: str) -> Any:
     """Convert a Python value to JSON's types, whose keys are all strings."""
     if isinstance(value, dict):
-        return {_key(k): jsonable(v, source) for k, v in value.items()}
+        return {_key(k): v if type(v) is str else jsonable(v, source) for k, v in value.items()}
     if isinstance(value, list):
         return [jsonable(v, source) for v in value]
-    if value is None or isinstance(value, str | int | float | bool):
+    if value is None or isinstance(value, (str, int, float)):
         return value
     if isinstance(value, bytes):
         raise CommandError(f'{source}: binary values must be base64 text')

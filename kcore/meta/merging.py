@@ -34,16 +34,20 @@ def merge(live: Any, config: Any, schema: Node) -> Any:
         return merged
     if schema.list_type != 'atomic' and (isinstance(config, list) or (config is None and live)):
         return list(_merge_list(live if isinstance(live, list) else [], config or [], schema))
-    return orjson.loads(orjson.dumps(config)) if isinstance(config, dict | list) else config
+    return orjson.loads(orjson.dumps(config)) if isinstance(config, (dict, list)) else config
 
 
 def _merge_list(live: list[Any], config: list[Any], node: Node) -> Iterator[Any]:
     """Merge an applied list into the live one. Applied items keep their order, and others their place among them."""
     wanted = keyed(config, node)
-    known = keyed(live, node)
     if len(wanted) < len(config):
         repeated = next(element for element, item in wanted.items() if isinstance(item, tuple))
         raise FieldsError(f'duplicate entries for key {show((repeated,))}')
+    if not live:
+        for item in config:
+            yield merge(None, item, node.items or ANY)
+        return
+    known = keyed(live, node)
     rest = deque((element_of(item, node), item) for item in live)
     shared = deque(element for element in wanted if element in known)
     for element, item in wanted.items():

@@ -14,6 +14,7 @@ from kcore.meta.schema import ANY, Node
 
 _NUMERIC = frozenset(('int32', 'int64', 'number'))
 _TEXT = frozenset(('string', 'bytes'))
+_USUAL_TYPES = {'string': str, 'quantity': str, 'int32': int, 'int64': int, 'boolean': bool}
 _GO_TYPES = {str: 'string', bool: 'bool', int: 'int64', float: 'float64'}
 
 
@@ -43,7 +44,7 @@ def joined(errors: list[str]) -> str:
 
 def _walk(value: Any, node: Node, some_keys: bool) -> Sequence[str]:
     """Yield the errors of a value, with paths relative to it. Callers prepend theirs, so a valid object builds none."""
-    if value is None or node.type == 'any':
+    if value is None or node.type == 'any' or type(value) is _USUAL_TYPES.get(node.type):
         return ()
     match node.type:
         case 'object' | 'map' if isinstance(value, dict):
