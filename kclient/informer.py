@@ -89,6 +89,8 @@ class Informer:
         self._position = Position(r)
         self.resource_version = ''
         """Revision of the latest complete list."""
+        self.is_dropped = False
+        """Whether its `InformerSet` has stopped and forgotten it."""
         self.seen_revision = 0
         """The revision up to which the cache has every change of this resource."""
 
@@ -332,7 +334,9 @@ class InformerSet:
         Informers of an optional resource go on, and wait for it to return.
         """
         for identity in [i for i in self._informers if i[0] == r and not i[0].optional]:
-            await stop(self._tasks.pop(self._informers.pop(identity), None))
+            informer = self._informers.pop(identity)
+            informer.is_dropped = True
+            await stop(self._tasks.pop(informer, None))
 
 
 __all__ = [

@@ -163,6 +163,8 @@ class Ctx:
     """For each key in work, the monotonic second before which it is not reconciled again."""
     gates: Gates = DEFAULT
     """The cluster's gates. The controllers restart when they change."""
+    _indexed: dict[Resource, Informer] = field(default_factory=dict, init=False)
+    """The results of `informer`, which the handlers ask for at every event."""
 
     @property
     def deadlines(self) -> Deadlines:
@@ -184,7 +186,10 @@ class Ctx:
         return self.env.clock.wall()
 
     def informer(self, r: Resource) -> Informer:
-        return self.informers.get(r, indexers=_INDEXERS)
+        informer = self._indexed.get(r)
+        if informer is None or informer.is_dropped:
+            informer = self._indexed[r] = self.informers.get(r, indexers=_INDEXERS)
+        return informer
 
     def get(self, r: Resource, key: str) -> Obj | None:
         """The cached object with this key, or None. It is shared: do not change it."""
@@ -315,4 +320,6 @@ def controller_keys(kind: Resource) -> Keys:
 
 def _adopters(c: Ctx, kind: Resource, orphan: Obj) -> Iterable[str]:
     """Owners of the namespace whose selector matches an orphan."""
+    if not c.informer(kind).store:
+        return ()
     return (key_of(o) for o in c.in_namespace(kind, namespace_of(orphan)) if selects(o, orphan))
