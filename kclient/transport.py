@@ -115,9 +115,12 @@ class HttpTransport:
         """The server that the next request goes to."""
         return self.config.servers[self._current]
 
-    def _route(self, lane: str) -> Route:
+    def _check_open(self) -> None:
         if self._closed:
             raise Unavailable(failure(503, 'ServiceUnavailable', 'the client is closed'))
+
+    def _route(self, lane: str) -> Route:
+        self._check_open()
         server = self.server
         route = self._routes.get((lane, server))
         if route is None:
@@ -178,6 +181,7 @@ class HttpTransport:
 
         Raises Unavailable (no server reachable, or a write's connection broke) and Timeout (the deadline passed).
         """
+        self._check_open()  # the loop of its deadlines may have ended too
         first = self._current
         try:
             with Deadline(self._deadlines, math.inf if call.deadline_s is None else call.deadline_s):

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 
 import pytest
 
+from kclient.api import Client, share_events
 from kclient.informer import Informer, InformerSet, Store, by_namespace, strip_managed_fields
+from kclient.kubeconfig import ClientConfig
 from kclient.reflector import Begin, Commit, Put
 from kcore.meta.gvk import CONFIGMAPS, PODS
+from kcore.tasks import stop
 from tests.support.waiting import until
 
 
@@ -166,3 +170,23 @@ def test_equal_parts_of_versions_and_of_similar_objects_are_shared_in_memory(cli
     assert a['metadata'] == {'name': 'a', 'namespace': 'default', 'resourceVersion': '3', 'labels': {'app': 'x'}}
     assert [(old and old['metadata']['resourceVersion']) for old, _ in seen] == [None, None, '1']
     assert seen[2][0]['metadata']['resourceVersion'] == '1'
+
+
+async def test_informers_get_one_object_for_an_event_only_if_their_clients_share_events(api, env):
+    async with contextlib.AsyncExitStack() as stack:
+        clients = [Client(ClientConfig((api.url,)), env, user_agent=name) for name in 'abc']
+        share_events(CONFIGMAPS, *clients[:2])
+        informers = [Informer(await stack.enter_async_context(client), CONFIGMAPS) for client in clients]
+        for informer in informers:
+            stack.push_async_callback(stop, asyncio.ensure_future(informer.run()))
+            await informer.synced()
+        versions = []
+        for value in ('old', 'new'):
+            api.put('configmaps', config('a', value))
+            await until(lambda: all(informer.seen_revision == api.revision for informer in informers))
+            first, second, other = (informer.store.get('default/a') for informer in informers)
+            assert first is second
+            assert first == other
+            assert first is not other
+            versions.append(first)
+    assert [version['data']['v'] for version in versions] == ['old', 'new']
