@@ -35,8 +35,8 @@ from kapi.server.respond import finish
 from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
 from kcore import tasks
-from kcore.deadlines import Deadline
 from kcore.env import Env
+from kcore.network.deadlines import Deadline
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab import progress

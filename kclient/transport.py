@@ -23,9 +23,9 @@ from kclient.errors import ConfigError, Timeout, Unavailable, failure
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore.contracts.causes import HEADER as CAUSE
-from kcore.deadlines import Deadline, Deadlines
 from kcore.env import Env
 from kcore.network import http
+from kcore.network.deadlines import Deadline, Deadlines
 from kcore.network.route import Route, open_route
 
 log = structlog.get_logger('kclient.transport')

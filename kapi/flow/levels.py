@@ -19,7 +19,7 @@ from kapi.errors import TooManyRequests
 from kapi.flow.demand import Demand
 from kapi.flow.turns import LoopBudget, Round
 from kcore.caches import sized_cache
-from kcore.deadlines import Deadline
+from kcore.network.deadlines import Deadline
 
 QUEUE_WAIT_S_MAX = 15.0
 """A request that found no seat by then gets 429 (a quarter of the request deadline, as upstream)."""

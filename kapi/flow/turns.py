@@ -22,7 +22,7 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Generic, Protocol, TypeVar
 
-from kcore.deadlines import Deadlines
+from kcore.network.deadlines import Deadlines
 
 PLACES = 1
 """How many units of work may start in a normal turn. Each takes some tenths of a millisecond."""

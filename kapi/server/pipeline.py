@@ -30,9 +30,9 @@ from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.http2 import UNKNOWN, connection_of
 from kapi.server.respond import choose_form, error_reply, finish, not_found_text
-from kcore.deadlines import Deadline
 from kcore.meta.selectors import parse_field_selector
 from kcore.meta.times import parse_duration
+from kcore.network.deadlines import Deadline
 
 log = structlog.get_logger('kapi.request')
 

@@ -66,9 +66,9 @@ from kapi.ui import files as ui
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
 from kcore.contracts.private import PrivateRanges
-from kcore.deadlines import Deadlines
 from kcore.env import Env
 from kcore.features.choice import Choice
+from kcore.network.deadlines import Deadlines
 
 
 class ApiServer(Services):

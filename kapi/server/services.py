@@ -36,10 +36,10 @@ from kapi.storage.base import Storage
 from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
-from kcore.deadlines import Deadlines
 from kcore.env import Env
 from kcore.features.choice import Choice
 from kcore.features.gates import Gates
+from kcore.network.deadlines import Deadlines
 
 Check = Callable[[], Awaitable[str]]
 """A health check. It returns what is wrong, or an empty string."""

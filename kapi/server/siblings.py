@@ -13,7 +13,7 @@ import structlog
 from kapi.flow.inflight import EXEMPT_PATHS
 from kapi.server.context import Context
 from kapi.storage.base import StorageUnavailable
-from kcore.deadlines import Deadline
+from kcore.network.deadlines import Deadline
 
 log = structlog.get_logger('kapi.request')
 

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from kcore.deadlines import Deadline, Deadlines
+from kcore.network.deadlines import Deadline, Deadlines
 
 
 async def held(deadlines: Deadlines, limit_s: float) -> None:
