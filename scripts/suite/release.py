@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import hashlib
+import json
 import os
 import re
 import shutil
@@ -14,11 +15,9 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 
-from bench import instructions
-from bench.common import CannotRun
 from kcore import __version__
 from scripts.imports import ROOT
 from scripts.lab.localcluster import OFFLINE
@@ -57,28 +56,29 @@ def obstacles(checkout: Path, version: str) -> Iterator[str]:
         yield f'another commit has the tag v{version}'
 
 
-def regressions(checkout: Path, counts: Mapping[str, int], released: Mapping[str, int]) -> Iterator[str]:
-    """The rows that cost too much more than in the last release, and for which the checkout records no reason."""
+def regressions(checkout: Path, counted: str) -> Iterator[str]:
+    """The rows that cost too much more than in the last release, and for which the checkout records no reason.
+
+    `counted` is the output of `bench instructions --against` that release.
+    """
     reasons = tomllib.loads((checkout / REASONS).read_text()).get(releases.LAST, {})
-    for row, count in counts.items():
-        if count > GROWTH_MAX * released[row] and not reasons.get(row):
+    for row in map(json.loads, counted.splitlines()):
+        if row['value'] > GROWTH_MAX * row['peer_value'] and not reasons.get(row['case']):
             yield (
-                f'{row} takes {count:,} instructions, and took {released[row]:,} in {releases.LAST}: '
-                f'lower the count, or record the reason in {REASONS}'
+                f'{row["case"]} takes {row["value"]:,} instructions, and took {row["peer_value"]:,} in '
+                f'{releases.LAST}: lower the count, or record the reason in {REASONS}'
             )
 
 
 def check_instructions() -> None:
     """Count this commit and the last release, since counts differ between interpreters. Raises StepFailed."""
-    rows = list(instructions.rows())
     with tempfile.TemporaryDirectory(prefix='kubeling-release-') as last:
         try:
             releases.check_out(releases.LAST, Path(last))
-            released = instructions.count(Path(last), rows)
-            counts = instructions.count(ROOT, rows)
-        except (CannotRun, subprocess.CalledProcessError) as error:
-            raise StepFailed(str(error)) from error
-    found = list(regressions(ROOT, counts, released))
+        except subprocess.CalledProcessError as error:
+            raise StepFailed(f'the history lacks {releases.LAST}: git fetch --unshallow') from error
+        counted = run(sys.executable, '-m', 'bench', 'instructions', '--against', last)
+    found = list(regressions(ROOT, counted))
     if found:
         raise StepFailed('\n✗ '.join(found))
 

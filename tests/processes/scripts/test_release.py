@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
 
+from bench.figures import Figures, Result
 from scripts.suite.release import REASONS, obstacles, regressions, run
 from tests.support.releases import LAST
 
@@ -53,6 +55,9 @@ def test_a_development_version_needs_no_record_of_its_names(checkout: Path) -> N
 def test_three_percent_more_instructions_need_a_reason_that_names_the_last_release(checkout: Path) -> None:
     commit(checkout, {REASONS: f'["0.1.0"]\nlapsed = "Why."\n["{LAST}"]\nexplained = "Why."\nblank = ""\n'})
     counts = {'lower': 500, 'near': 1029, 'higher': 1031, 'explained': 2000, 'lapsed': 2000, 'blank': 2000}
-    found = list(regressions(checkout, counts, dict.fromkeys(counts, 1000)))
+    peer = (LAST, Figures({'instructions': [1000]}))
+    results = [Result('instructions', row, Figures({'instructions': [count]}), peer) for row, count in counts.items()]
+    counted = '\n'.join(json.dumps(record) for result in results for record in result.records())
+    found = list(regressions(checkout, counted))
     assert [line.split()[0] for line in found] == ['higher', 'lapsed', 'blank']
     assert f'takes 1,031 instructions, and took 1,000 in {LAST}' in found[0]
