@@ -31,6 +31,7 @@ from bench.contents import SUMMARY, TABLES
 from bench.figures import OUTPUT
 from bench.goals import Goal, goals_of
 from bench.tables import Record
+from kcore import __version__
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / 'docs' / 'evidence' / 'benchmarks.md'
@@ -47,7 +48,7 @@ Run = Callable[[Sequence[str]], list[Record]]
 @dataclass(frozen=True)
 class Measurement:
     about: dict[str, Any]
-    """The date, the processor, the rest of the machine, how busy it was, and the minutes that the run took."""
+    """Kubeling's version, the date, the machine, how busy that was, and the minutes that the run took."""
     records: list[Record]
 
     def save(self, file: Path) -> None:
@@ -84,7 +85,7 @@ def measure(name: str, runs: int = RUNS, more: Sequence[str] = (), run: Run = ru
     metrics = {metric for view in table.views for metric in view.metrics}
     records = [r for command in table.commands for r in _repeated([*shlex.split(command), *more], runs, metrics, run)]
     about = {'date': f'{datetime.datetime.now(datetime.UTC):%F}', **machine(), 'busy_percent': round(busy)}
-    return Measurement(about | {'minutes': math.ceil((now() - began) / 60)}, records)
+    return Measurement(about | {'version': __version__, 'minutes': math.ceil((now() - began) / 60)}, records)
 
 
 def _repeated(argv: Sequence[str], runs: int, metrics: set[str], run: Run) -> list[Record]:
@@ -133,7 +134,7 @@ def caption(name: str, measured: Measurement) -> str:
     about = measured.about
     shown = _shown(name, measured)
     runs = min(r['runs'] for r in shown)
-    notes = [about['date'], about['processor']]
+    notes = [f'Kubeling {about["version"]}', about['date'], about['processor']]
     if runs != RUNS and all(r['runs'] == runs for r in shown):
         notes.append(f'{runs} runs' if runs > 1 else f'{runs} run')
     if about['busy_percent'] > BUSY_PERCENT:
@@ -162,7 +163,8 @@ def _summary(results: Mapping[str, Measurement]) -> str:
                 lines.append([label, tables.number(r['value']), *peer])
     shown = [results[name] for _, name, *_ in SUMMARY if name in results]
     machines = dict.fromkeys(f'{m.about["processor"]} ({m.about["system"]})' for m in shown)
-    return f'{tables.markdown(lines)}\nMeasured on: {"; ".join(machines)}. '
+    versions = ' and '.join(sorted({m.about['version'] for m in shown}))
+    return f'{tables.markdown(lines)}\nMeasured with Kubeling {versions} on: {"; ".join(machines)}. '
 
 
 def _targets(results: Mapping[str, Measurement]) -> str:

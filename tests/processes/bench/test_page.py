@@ -43,9 +43,10 @@ def test_a_benchmark_without_a_figure_of_its_table_is_an_error():
         page.measure('ingress', run=lambda _: [record(1, 'other_ms')])
 
 
-def test_a_caption_names_few_runs_and_a_busy_machine():
-    measured = page.Measurement({'date': 'today', 'processor': 'Z80', 'busy_percent': 60}, [record(1)])
-    assert page.caption('ingress', measured) == 'today, Z80, 1 run, beside other work that took 60 % of the cores'
+def test_a_caption_names_the_version_few_runs_and_a_busy_machine():
+    about = {'version': '1.2', 'date': 'today', 'processor': 'Z80', 'busy_percent': 60}
+    caption = page.caption('ingress', page.Measurement(about, [record(1)]))
+    assert caption == 'Kubeling 1.2, today, Z80, 1 run, beside other work that took 60 % of the cores'
 
 
 def test_a_missed_target_is_marked_and_a_busy_machine_has_its_own_targets():
