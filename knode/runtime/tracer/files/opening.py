@@ -18,6 +18,7 @@ from knode.runtime.tracer.filesystem.layers import disk_mode
 from knode.runtime.tracer.filesystem.nodes import Nameless, Node
 from knode.runtime.tracer.filesystem.overlay import Overlay
 from knode.runtime.tracer.threads import PodThread
+from knode.runtime.tracer.user import CAP_SYS_CHROOT
 
 _O_PATH = 0o10000000
 _O_TMPFILE = 0o20000000
@@ -31,7 +32,6 @@ _PATH_FLAGS = _O_PATH | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC
 """The flags that count together with O_PATH."""
 _HOW = struct.Struct('3Q')
 """struct open_how: the flags, the mode, and the restrictions of the lookup."""
-_CAP_SYS_CHROOT = 1 << 18
 _IN_DONT_FOLLOW = 0x2000000
 
 
@@ -207,7 +207,7 @@ def chroot(t: PodThread) -> Answer:
     if node.kind != S_IFDIR:
         return -errno.ENOTDIR
     rights.check(t, node, os.X_OK)
-    if not t.user.effective & _CAP_SYS_CHROOT:
+    if not t.user.effective & CAP_SYS_CHROOT:
         return -errno.EPERM
     view = t.view.with_root(node)
     for other in t.container.pod.threads.values():

@@ -9,9 +9,9 @@ from kcore.tracing import system
 from kcore.tracing.answers import PROCEED, Answer
 from kcore.tracing.system import UTS_FIELD_BYTES
 from knode.runtime.tracer.threads import PodThread
+from knode.runtime.tracer.user import CAP_AUDIT_WRITE
 
 NETLINK_AUDIT = 9
-_CAP_AUDIT_WRITE = 1 << 29
 
 
 def refuse(t: PodThread) -> Answer:
@@ -25,7 +25,7 @@ def audit_socket(t: PodThread) -> Answer:
 
     The real kernel would refuse its records, and sshd then drops each login that has a terminal.
     """
-    return -errno.EPROTONOSUPPORT if t.user.effective & _CAP_AUDIT_WRITE else PROCEED
+    return -errno.EPROTONOSUPPORT if t.user.effective & CAP_AUDIT_WRITE else PROCEED
 
 
 def uname(t: PodThread) -> Answer:
