@@ -96,6 +96,9 @@ class Operations:
     def do_read(self, path, at):
         return read(path, at)
 
+    def do_open_without_atime(self, path, at):
+        os.close(os.open(path, os.O_NOATIME | self._random.choice((os.O_RDONLY, os.O_RDWR)), dir_fd=at))
+
     def do_openat2(self, path, at):
         pick = self._random.choice
         flags = pick((os.O_RDONLY, os.O_PATH, os.O_PATH | os.O_NOFOLLOW, os.O_WRONLY | pick(FLAGS)))
@@ -155,7 +158,7 @@ class Operations:
         os.utime(path)  # file systems differ in whether the same size changes the time
 
     def do_change_opened(self, path, at):
-        fd = os.open(path, os.O_RDONLY, dir_fd=at)
+        fd = os.open(path, self._random.choice((os.O_RDONLY, os.O_RDONLY, os.O_PATH)), dir_fd=at)
         try:
             os.fchmod(fd, self._mode & 0o777)
             os.utime(fd, (7, 7))

@@ -50,9 +50,15 @@ def _target_at(t: PodThread, flags: int) -> Node:
 
 
 def _opened(t: PodThread) -> Node:
-    if t.integer(0) < 0:
+    """The file of the descriptor in the first argument, which must not have O_PATH."""
+    fd = t.integer(0)
+    if fd < 0:
         raise failure(errno.EBADF)
-    return t.view.opened(t, t.integer(0))
+    node = t.view.opened(t, fd)
+    link = os.lstat(b'/proc/%d/fd/%d' % (t.tid, fd))
+    if not link.st_mode & stat.S_IRWXU:  # the link's mode shows whether the file is open for reading or writing
+        raise failure(errno.EBADF)
+    return node
 
 
 def _chmod(t: PodThread, node: Node, mode: int) -> int:

@@ -20,6 +20,7 @@ from knode.runtime.tracer.filesystem.overlay import Overlay
 from knode.runtime.tracer.threads import PodThread
 from knode.runtime.tracer.user import CAP_SYS_CHROOT
 
+_O_NOATIME = 0o1000000
 _O_PATH = 0o10000000
 _O_TMPFILE = 0o20000000
 _NEW = os.O_CREAT | os.O_EXCL
@@ -95,6 +96,8 @@ def _open(t: PodThread, at: int, flags: int, mode: int, resolve: int = 0) -> Ans
         t.view.remember(node)
     if not flags & _O_PATH:
         rights.check(t, node, os.R_OK)
+        if flags & _O_NOATIME and not rights.owns(t, node):
+            return -errno.EPERM
         if node.shared:
             t.view.read_in_image[node] = node.host
             t.last_opened = node
@@ -131,6 +134,9 @@ def _open_to_change(t: PodThread, at: int, node: Node, flags: int, mode: int) ->
     wanted = _RIGHTS[flags & os.O_ACCMODE] | (os.W_OK if flags & os.O_TRUNC else 0)
     if flags & os.O_TRUNC and node.kind == S_IFREG:  # only then does EROFS come before EACCES
         node.tree.check_writable(node)
+    if flags & _O_NOATIME and not rights.owns(t, node):
+        rights.check(t, node, wanted)  # its errors come first
+        return -errno.EPERM
     rights.prepare_change(t, node, wanted, content=not flags & os.O_TRUNC)
     readers.follow_copy(t, node)
     if flags & os.O_CREAT and node.tree.remembers:
