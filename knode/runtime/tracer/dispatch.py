@@ -10,7 +10,7 @@ from kcore.tracing import seccomp
 from kcore.tracing.answers import Answer
 from kcore.tracing.registers import CALL_BYTES
 from kcore.tracing.seccomp import ERRNO
-from kcore.tracing.syscalls import NUMBERS
+from kcore.tracing.syscalls import AARCH64
 from knode.runtime.tracer import calls
 from knode.runtime.tracer.ipc_objects import IpcObjects
 from knode.runtime.tracer.loader import launcher
@@ -39,7 +39,7 @@ class _Plan:
         """The number, name and handler of each call that a part of the pod serves, and the class of that part."""
         rules = []
         for row in _IN_FILTER_ORDER:
-            number = NUMBERS.get(row.name)
+            number = row.aarch64 if AARCH64 else row.x86_64
             if number is None:
                 continue
             if row.fails:

@@ -43,7 +43,9 @@ class Row(NamedTuple):
     """One system call."""
 
     name: str
-    """Its key in `kcore.tracing.syscalls.TABLE`, which has its numbers."""
+    x86_64: int
+    aarch64: int | None
+    """None if that architecture has no such call."""
     handler: Callable[..., Answer] | None
     """A function of the stopped thread. Without one, the call fails with ENOSYS, as on an older kernel."""
     lacks: str = ''

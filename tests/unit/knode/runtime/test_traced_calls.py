@@ -14,6 +14,7 @@ from knode.runtime.tracer.calls import ROWS
 from tests.support.paths import ROOT
 
 HEADERS = ('/usr/include/x86_64-linux-gnu/asm/unistd_64.h', '/usr/include/asm-generic/unistd.h')
+OF_ROWS = {row.name: (row.x86_64, row.aarch64) for row in ROWS}
 
 
 def numbers_in(header):
@@ -24,25 +25,22 @@ def numbers_in(header):
     return {name: int(number) for name, number in known.items()}
 
 
+@pytest.mark.parametrize('table', [TABLE, OF_ROWS], ids=['named calls', 'served calls'])
 @pytest.mark.needs('linux-headers')
-def test_system_calls_have_the_numbers_of_the_kernels_headers():
+def test_system_calls_have_the_numbers_of_the_kernels_headers(table):
     x86_64, aarch64 = map(numbers_in, HEADERS)
-    for name, numbers in TABLE.items():
+    for name, numbers in table.items():
         if name in x86_64:
             assert numbers == (x86_64[name], aarch64.get(name)), name
         else:  # newer than these headers. Since Linux 5.1, a new call has one number on all architectures.
             assert numbers[0] == numbers[1] > max(x86_64.values()), name
 
 
-def test_each_row_has_numbers():
-    assert {row.name for row in ROWS} <= TABLE.keys()
-
-
 def test_the_manual_lists_each_call_once_with_what_it_lacks():
     listed = re.findall(r'^\| (`.*?`) \| (.*) \|$', traced_calls.reference(), re.MULTILINE)
     shown = [(name, lacks) for names, lacks in listed for name in re.findall(r'\w+', names)]
     assert sorted(shown) == sorted((row.name, row.lacks) for row in ROWS)
-    assert len(shown) == len(dict(shown))
+    assert len(shown) == len(OF_ROWS)
 
 
 def test_the_recipe_for_one_more_call_quotes_the_real_row_function_and_test():
