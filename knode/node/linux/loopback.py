@@ -13,8 +13,8 @@ The processes share facts as marks. A mark is the name of an abstract Unix socke
 from __future__ import annotations
 
 import errno
-import os
 import socket
+from _thread import get_native_id
 from collections.abc import Sequence
 
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
@@ -192,5 +192,8 @@ def bind_error(kind: int, address: str, port: int, *, shared: bool = False) -> i
 
 
 def _spare_address() -> str:
-    """An unused address, which shows whether a port is free on all addresses. Each process has its own."""
-    return _text(_LOOPBACK + (1 << 16) + os.getpid() % ((PODS - 1) << 16))
+    """An unused address, which shows whether a port is free on all addresses.
+
+    Each thread has its own, because the trials of one UDP port at one address would refuse each other.
+    """
+    return _text(_LOOPBACK + (1 << 16) + get_native_id() % ((PODS - 1) << 16))
