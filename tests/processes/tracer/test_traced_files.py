@@ -133,6 +133,7 @@ def test_a_unix_socket_keeps_its_name_and_knows_its_peers_user(inside, name):
             return client.getpeername()
 
     def serve():
+        os.umask(0)  # another user needs the right to write to the socket's file
         with socket.socket(socket.AF_UNIX) as server:
             server.bind(name)
             server.listen()
