@@ -102,7 +102,21 @@ class Admin:
         if peer is None or not feeding or status.last - peer.match > PROMOTE_LAG_MAX:
             behind = status.last - (peer.match if peer else 0)
             raise Refused(f'learner {member} is not in sync with the leader: {behind} entries behind')
-        self._change(ticket, ConfChange(((Op.ADD_VOTER, member),)), lambda: self._done(ticket))
+        self._change(ticket, ConfChange(((Op.ADD_VOTER, member),)), partial(self._answer_once_known, ticket))
+
+    def _answer_once_known(self, ticket: Ticket) -> None:
+        """Answer once a quorum knows that a change is committed. Followers store that with the next entry.
+
+        Until then they count by the old membership. If that had two voters, they could not replace a lost leader.
+        """
+
+        def done(result: Any) -> None:
+            if isinstance(result, bytes):
+                self._done(ticket)
+            else:  # a refusal would be false, because the change is made
+                self._tickets.fail(ticket, _not_confirmed(result))
+
+        self._node.propose(Command(Action.NOTHING).encode(), done)
 
     def _update(self, ticket: Ticket, member: Any, address: Any) -> None:
         if member not in self._member_ids():
@@ -163,8 +177,7 @@ class Admin:
         elif isinstance(error, ProposalDropped):
             self._tickets.fail(ticket, Refused(str(error)))
         else:
-            text = f'the change was not confirmed ({error}): see `members` for what holds'
-            self._tickets.fail(ticket, Timeout(text))
+            self._tickets.fail(ticket, _not_confirmed(error))
 
     def _done(self, ticket: Ticket) -> None:
         conf = self._node.status().conf
@@ -178,3 +191,7 @@ class Admin:
             raise Refused(f'{target} leads already')
         self._node.transfer_leader(operations.check_int(target, 'member'))
         self._done(ticket)
+
+
+def _not_confirmed(error: Exception) -> Timeout:
+    return Timeout(f'the change was not confirmed ({error}): see `members` for what holds')
