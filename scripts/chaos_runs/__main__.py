@@ -181,6 +181,8 @@ def _mistake_of_plot(args: argparse.Namespace) -> str:
 
 def main() -> int:
     args = parse()
+    if args.vs and os.nice(0) == 0:
+        os.nice(1)  # under root our members would raise their priority from 0, and etcd's would not
     guard.begin('chaos')
     log.setup('chaos', level='error')
     failed = f'FAILED; again with --seed {args.seed}'
