@@ -91,7 +91,7 @@ class EtcdClient:
 
     async def status(self) -> dict[str, Any]:
         reply = await self._call('Maintenance/Status')
-        return {'member': reply.header.member_id, 'leader': reply.leader}
+        return {'member': reply.header.member_id, 'leader': reply.leader, 'term': reply.raftTerm}
 
     async def revision(self) -> int:
         return (await self.get(b'/')).revision

@@ -1,4 +1,4 @@
-"""The picture of `scripts/chaos --plot`: the latency of each write, the faults as bands, and each member's role."""
+"""The picture of `scripts/chaos --plot`: the latency of each write, the faults, the roles and the elections."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import math
 from collections.abc import Mapping
 from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 import matplotlib as mpl
 from matplotlib.axes import Axes
@@ -14,7 +15,7 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.patches import Patch
 
-from scripts.chaos_runs.timeline import Role, Timeline, Write
+from scripts.chaos_runs.timeline import Election, Role, Timeline, Write
 
 ROW_S = 70.0
 """The most seconds in one row. A longer run is wrapped, so that an election stays wide enough to see."""
@@ -23,9 +24,18 @@ NAMES_MAX = 60
 """The most faults in one row whose names fit."""
 SLOW_S = 0.1
 """A write that takes longer is drawn as a line from its start to its end."""
+TERM_SHARE = 0.06
+"""The share of a row's width that the name of a term needs."""
 ROLES = {Role.LEADER: '#1b7f3b', Role.FOLLOWER: '#cfe8d5', Role.LEADERLESS: '#f5a300', Role.SILENT: '#55595e'}
 OUTCOMES = {True: ('acknowledged write', '#1f6fb2'), False: ('write without an answer', '#c62828')}
 BAND = '#c62828'
+STAR: dict[str, Any] = {
+    'marker': '*',
+    'markersize': 14,
+    'color': '#ffd600',
+    'markeredgecolor': 'black',
+    'linestyle': '',
+}
 
 
 def draw(timelines: Mapping[str, Timeline], path: Path, title: str) -> None:
@@ -35,8 +45,8 @@ def draw(timelines: Mapping[str, Timeline], path: Path, title: str) -> None:
     limits = (min(latencies) / 1.5, max(latencies) * 2)
     rows = min(math.ceil(seconds / ROW_S), ROWS_MAX)
     panels = rows * len(timelines)
-    picture = Figure(figsize=(12, 1.2 + 3.2 * panels), layout='constrained')
-    axes = iter(picture.subplots(2 * panels, height_ratios=[3, 1] * panels))
+    picture = Figure(figsize=(12, 1.2 + 3.4 * panels), layout='constrained')
+    axes = iter(picture.subplots(2 * panels, height_ratios=[3, 2] * panels))
     for name, timeline in timelines.items():
         for row in range(rows):
             above = next(axes)
@@ -46,12 +56,13 @@ def draw(timelines: Mapping[str, Timeline], path: Path, title: str) -> None:
             above.set_ylabel(f'{name}\nlatency, ms')
             _writes(above, timeline)
             _roles(below, timeline)
+            _elections(above, below, timeline)
             _faults(above, below, timeline)
     picture.axes[-1].set_xlabel('seconds')
     dots = [Line2D([], [], marker='.', linestyle='', color=color, label=label) for label, color in OUTCOMES.values()]
     lanes = [Patch(color=color, label=role) for role, color in ROLES.items()]
     victim = Patch(fill=False, edgecolor=BAND, label='has the fault')
-    handles = [*dots, *lanes, victim]
+    handles = [*dots, *lanes, victim, Line2D([], [], label='wins an election', **STAR)]
     picture.legend(handles=handles, loc='outside lower center', ncols=len(handles), frameon=False, fontsize='small')
     picture.suptitle(title, fontweight='bold')
     with mpl.rc_context({'svg.fonttype': 'none'}):
@@ -89,6 +100,30 @@ def _roles(axes: Axes, timeline: Timeline) -> None:
         axes.broken_barh(spans, (place - 0.3, 0.6), facecolors=[ROLES[role] for _, role in shown])
     axes.set_yticks(list(timeline.roles), [f'member {place}' for place in timeline.roles], fontsize='small')
     axes.set_ylim(len(timeline.roles) + 0.6, 0.4)
+
+
+def _elections(above: Axes, below: Axes, timeline: Timeline) -> None:
+    """Mark each winner with a star and its term, and draw an arrow to it from the lane of the leader before."""
+    left, right = below.get_xlim()
+    for (_, before), (term, winner) in pairwise(sorted(timeline.elections.items())):
+        moment = winner.moment - timeline.began
+        if not left <= moment <= right:
+            continue
+        star = (moment, winner.place)
+        above.axvline(moment, color=ROLES[Role.LEADER], linestyle='--', linewidth=1)
+        below.plot(*star, **STAR)
+        if before.place != winner.place:
+            below.annotate(
+                '', star, (moment, before.place), arrowprops={'arrowstyle': '-|>', 'color': 'black', 'shrinkB': 6}
+            )
+        if _end_of_lead(timeline, winner) - winner.moment > TERM_SHARE * (right - left):
+            below.annotate(
+                f'term {term}', star, (8, 0), textcoords='offset points', va='center', color='white', size='small'
+            )
+
+
+def _end_of_lead(timeline: Timeline, winner: Election) -> float:
+    return next((moment for moment, _ in timeline.roles[winner.place] if moment > winner.moment), timeline.ended)
 
 
 def _faults(above: Axes, below: Axes, timeline: Timeline) -> None:

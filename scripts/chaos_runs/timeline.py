@@ -32,6 +32,13 @@ class Write(NamedTuple):
     is_acknowledged: bool
 
 
+class Election(NamedTuple):
+    """The moment at which a member was first seen to lead in a term."""
+
+    moment: float
+    place: int
+
+
 @dataclass
 class Strike:
     """One fault, from its start until it is repaired."""
@@ -57,6 +64,8 @@ class Timeline:
     strikes: list[Strike] = field(default_factory=list)
     roles: dict[int, list[tuple[float, Role]]] = field(default_factory=dict)
     """For the place of each member, the changes of its role."""
+    elections: dict[int, Election] = field(default_factory=dict)
+    """The winner of each term."""
 
     @property
     def began(self) -> float:
@@ -84,6 +93,8 @@ class Timeline:
                         status = await client.status()
                         by_leader = {status['member']: Role.LEADER, 0: Role.LEADERLESS}
                         note(loop.time(), by_leader.get(status['leader'] or 0, Role.FOLLOWER))
+                        if self.role_of(member) is Role.LEADER:
+                            self.elections.setdefault(status['term'], Election(loop.time(), member.place))
                         await asyncio.sleep(POLL_S)
                         asked = loop.time()
             except StoreError:
