@@ -9,7 +9,7 @@ Everything here depends only on the sequence of applied entries, so it is equal 
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from dataclasses import dataclass, field
 
 from kstore.command import Command
@@ -31,7 +31,9 @@ class SessionRecord:
     last_index: int = 0
     """The log index of the client's newest request, which orders the eviction of sessions."""
     size: int = 0
-    results: OrderedDict[int, bytes] = field(default_factory=OrderedDict)
+    results: dict[int, bytes] = field(default_factory=dict)
+    order: deque[int] = field(default_factory=deque)
+    """The sequence numbers of the results, oldest first. A dict is slow to find its first key after deletions."""
 
 
 class Sessions:
@@ -45,8 +47,9 @@ class Sessions:
     def load(self) -> None:
         found = []
         for raw, packed in self._engine.scan(Table.SESSIONS):
-            acked, last_index, results = unpack(packed)
-            session = SessionRecord(acked, last_index, sum(len(r) for _, r in results), OrderedDict(results))
+            acked, last_index, pairs = unpack(packed)
+            results = dict(pairs)
+            session = SessionRecord(acked, last_index, sum(map(len, results.values())), results, deque(results))
             found.append((int.from_bytes(raw, 'big'), session))
         found.sort(key=lambda item: item[1].last_index)
         self._sessions = OrderedDict(found)
@@ -90,9 +93,8 @@ class Sessions:
         self._dirty.add(client)
         if acked > session.acked:
             self._drop(session, acked)
-        known = session.results.get(sequence)
-        if known is not None:
-            return known
+        if sequence in session.results:
+            return session.results[sequence]
         if sequence < session.acked:
             raise SessionExpired('the client has already acknowledged this request')
         if len(session.results) >= SESSION_RESULTS_MAX:
@@ -108,6 +110,7 @@ class Sessions:
         session = self._sessions[client]
         self._dirty.add(client)  # a long write's session may have been saved since `begin`
         session.results[sequence] = result
+        session.order.append(sequence)
         session.size += len(result)
         self.size += len(result)
         while len(self._sessions) > SESSIONS_MAX or (self.size > SESSIONS_BYTES_MAX and len(self._sessions) > 1):
@@ -117,13 +120,9 @@ class Sessions:
 
     def _drop(self, session: SessionRecord, acked: int) -> None:
         # Oldest first and stop at the first that is still wanted: a straggler behind it only goes a little later.
-        results = session.results
-        while results:
-            sequence, result = results.popitem(last=False)
-            if sequence >= acked:
-                results[sequence] = result
-                results.move_to_end(sequence, last=False)
-                break
-            session.size -= len(result)
-            self.size -= len(result)
+        order = session.order
+        while order and order[0] < acked:
+            size = len(session.results.pop(order.popleft()))
+            session.size -= size
+            self.size -= size
         session.acked = acked
