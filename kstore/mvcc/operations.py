@@ -101,7 +101,7 @@ def check_lease(value: object, *, level: int = LEVEL) -> int:
     return value
 
 
-def parse_put(key: object, value: object = b'', lease: object = 0, flags: object = 0, *, level: int = LEVEL) -> Put:
+def check_put_arguments(key: object, value: object, lease: object, flags: object, level: int) -> None:
     """Validate the arguments of a put. Raises BadRequest, TooLarge, Outdated."""
     if type(value) is not bytes:
         raise BadRequest('value must be bytes')
@@ -110,16 +110,20 @@ def parse_put(key: object, value: object = b'', lease: object = 0, flags: object
     if type(key) is not bytes or not 0 < len(key) <= SHORT_KEY_BYTES_MAX:
         if type(key) is bytes and len(key) > KEY_BYTES_MAX:
             raise TooLarge(f'key of {len(key)} bytes is over the limit of {KEY_BYTES_MAX}')
-        key = check_key(key, level)
+        check_key(key, level)
     if type(lease) is not int or lease:
-        lease = check_lease(lease, level=level)
-    put = Put(key, value, lease, 0 if type(flags) is int and not flags else check_int(flags, 'flags'))
-    if put.flags:
-        if put.flags & IGNORE_VALUE and value:
+        check_lease(lease, level=level)
+    if type(flags) is not int or flags:
+        bits = check_int(flags, 'flags')
+        if bits & IGNORE_VALUE and value:
             raise BadRequest('value is provided')
-        if put.flags & IGNORE_LEASE and lease:
+        if bits & IGNORE_LEASE and lease:
             raise BadRequest('lease is provided')
-    return put
+
+
+def parse_put(key: Any, value: Any = b'', lease: Any = 0, flags: Any = 0, *, level: int = LEVEL) -> Put:
+    check_put_arguments(key, value, lease, flags, level)
+    return Put(key, value, lease, flags)
 
 
 def parse_delete(key: object, end: object = None, flags: object = 0, *, level: int = LEVEL) -> Delete:

@@ -18,7 +18,17 @@ from kstore.errors import KeyNotFound, LeaseNotFound
 from kstore.model import Do, RangeQuery, Relation, Target
 from kstore.mvcc import select
 from kstore.mvcc.changes import Changes
-from kstore.mvcc.operations import IGNORE_LEASE, IGNORE_VALUE, PREV_KV, Compare, Delete, Put, Txn, check_key, parse_put
+from kstore.mvcc.operations import (
+    IGNORE_LEASE,
+    IGNORE_VALUE,
+    PREV_KV,
+    Compare,
+    Delete,
+    Put,
+    Txn,
+    check_key,
+    check_put_arguments,
+)
 from kstore.mvcc.records import Place, array_head, pack_array
 from kstore.mvcc.steps import Steps, at_once
 from kstore.mvcc.store import Change, Store
@@ -258,7 +268,7 @@ def swap(store: Store, compares: Any, success: Any, failure: Any, level: int = L
         case [[key, None, target, relation, mod]], [[then, put_key, value, lease]], [[otherwise, read_key]] if (
             (target, relation, then, otherwise) == _SWAP and key == put_key == read_key and type(mod) is int
         ):
-            parse_put(check_key(key, level), value, lease, level=level)
+            check_put_arguments(check_key(key, level), value, lease, 0, level)
             if not lease or lease in store.leases:
                 return store.swap(key, mod, value, lease)
     return None

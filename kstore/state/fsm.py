@@ -190,10 +190,16 @@ class StoreFsm:
     # -- commands ------------------------------------------------------------------------------------------------
 
     def _put(self, key: Any, value: Any, lease: Any = 0, flags: Any = 0) -> bytes:
-        operation = operations.parse_put(key, value, lease, flags, level=self.level)
+        operations.check_put_arguments(key, value, lease, flags, self.level)
+        store = self.store
         if lease or flags:
-            txn.check_put(self.store, operation)
-        return txn.put(self.store, operation, self.writes.changes)
+            operation = operations.Put(key, value, lease, flags)
+            txn.check_put(store, operation)
+            return txn.put(store, operation, self.writes.changes)
+        revision = store.revision + 1
+        self.writes.changes.append(store.put(key, value, 0, revision, 0))
+        store.revision = revision
+        return pack((revision, None))
 
     def _delete(self, key: Any, end: Any = None, flags: Any = 0) -> bytes | Steps[bytes]:
         operation = operations.parse_delete(key, end, flags, level=self.level)
