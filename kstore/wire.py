@@ -143,10 +143,11 @@ def frame(payload: bytes) -> bytes:
 
 def unpack(payload: bytes | memoryview) -> Any:
     """One msgpack value with nothing after it. Raises ProtocolError."""
-    size = len(payload)  # msgpack allocates what an array claims to hold, so the claim must be bounded
-    most = size if size < ITEMS_MAX else ITEMS_MAX  # noqa: FURB136 — `min` is slower
     try:
-        return msgpack.unpackb(payload, strict_map_key=False, max_array_len=most, max_map_len=most)
+        # msgpack allocates what an array claims to hold. By default it bounds that claim by the payload's size.
+        if len(payload) <= ITEMS_MAX:
+            return msgpack.unpackb(payload, strict_map_key=False)
+        return msgpack.unpackb(payload, strict_map_key=False, max_array_len=ITEMS_MAX, max_map_len=ITEMS_MAX)
     except Exception as e:  # msgpack raises ValueError, its own tree, RecursionError-like StackError
         raise ProtocolError(f'malformed msgpack: {type(e).__name__}') from e
 

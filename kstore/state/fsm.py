@@ -115,9 +115,9 @@ class StoreFsm:
         """
         results: list[bytes | None] = []
         if self._paused is None:
-            for entry in entries:
-                result = None if entry.kind or not entry.data else self._command(entry.data, entry.index)
-                if self.is_paused:
+            for _, index, kind, data in entries:
+                result = None if kind or not data else self._command(data, index)
+                if result is None and self.is_paused:
                     break
                 results.append(result)
         elif self._paused.advance(self.turn_rows):
@@ -160,13 +160,13 @@ class StoreFsm:
         except Corrupt:
             raise  # of this member alone, so it is no result
         except StoreError as e:
-            return self._record(command, wire.failure(e))
+            return self.sessions.record(command, wire.failure(e))
         except TypeError as e:  # the wrong number of arguments, which python finds before the handler starts
             if len(self.writes.changes) != before:
                 raise
-            return self._record(command, wire.failure(BadRequest(f'malformed command: {e}')))
+            return self.sessions.record(command, wire.failure(BadRequest(f'malformed command: {e}')))
         if isinstance(body, bytes):
-            return self._record(command, b'\x00' + body)
+            return self.sessions.record(command, b'\x00' + body)
         job = Job(self._long_command(command, body))
         if job.advance(self.turn_rows):
             return job.result
@@ -180,12 +180,7 @@ class StoreFsm:
             raise
         except StoreError as e:
             result = wire.failure(e)
-        return self._record(command, result)
-
-    def _record(self, command: Command, result: bytes) -> bytes:
-        if command.client:
-            self.sessions.record(command.client, command.sequence, result)
-        return result
+        return self.sessions.record(command, result)
 
     # -- commands ------------------------------------------------------------------------------------------------
 

@@ -106,17 +106,22 @@ class Sessions:
         session = self._sessions.get(client)
         return None if session is None else session.results.get(sequence)
 
-    def record(self, client: int, sequence: int, result: bytes) -> None:
+    def record(self, command: Command, result: bytes) -> bytes:
+        """Keep the result of a command that has a session, and return the result."""
+        client = command.client
+        if not client:
+            return result
         session = self._sessions[client]
         self._dirty.add(client)  # a long write's session may have been saved since `begin`
-        session.results[sequence] = result
-        session.order.append(sequence)
+        session.results[command.sequence] = result
+        session.order.append(command.sequence)
         session.size += len(result)
         self.size += len(result)
         while len(self._sessions) > SESSIONS_MAX or (self.size > SESSIONS_BYTES_MAX and len(self._sessions) > 1):
             forgotten, old = self._sessions.popitem(last=False)
             self.size -= old.size
             self._dirty.add(forgotten)
+        return result
 
     def _drop(self, session: SessionRecord, acked: int) -> None:
         # Oldest first and stop at the first that is still wanted: a straggler behind it only goes a little later.

@@ -240,7 +240,7 @@ async def test_writes_wait_while_the_results_of_others_are_large(store, monkeypa
     sizes = []
     await etcd.call('KV/Put', key=b'big', value=bytes(10_000))
     record = sessions.record
-    sessions.record = lambda *result: (record(*result), sizes.append(sessions.size))
+    sessions.record = lambda *result: (record(*result), sizes.append(sessions.size))[0]
     await asyncio.gather(*(etcd.call('KV/Txn', success=[op, PUT]) for _ in range(12)))
     assert store.member.store.revision == 14
     assert max(sizes) < 35_000
