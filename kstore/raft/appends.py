@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kstore.raft.messages import NOTICE, Message, MessageType
+from kstore.raft.messages import NOTICE, Message, MessageType, data_bytes
 from kstore.raft.progress import Progress, State
 
 if TYPE_CHECKING:
@@ -49,5 +49,5 @@ def _append(
     core.post(Message(MessageType.APPEND, follower, core.id, core.term, *position, hint=hint, entries=entries))
     last = previous + len(entries)
     pr.sent_commit = min(commit, last)
-    pr.sent(last, sum([len(e.data) for e in entries]))
+    pr.sent(last, data_bytes(entries))
     return True

@@ -363,7 +363,7 @@ class RaftCore:
                 self.leading.stored()
 
     def _applied(self, committed: Sequence[Entry]) -> None:
-        for e in committed:
+        for e in filter(_KIND, committed):
             if e.kind == EntryKind.CONF_CHANGE:
                 self._confs.append((e.index, confchange.apply(self.conf, ConfChange.decode(e.data))))
                 if self.leading is not None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Sequence
+from itertools import dropwhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.raft import confchange, quorum
@@ -19,7 +20,7 @@ from kstore.raft.appends import feed
 from kstore.raft.confchange import ConfChange
 from kstore.raft.errors import ConfChangeRefused, ProposalDropped
 from kstore.raft.heartbeats import Heartbeats
-from kstore.raft.messages import NO_ONE, PATIENT, RESTING, Entry, EntryKind, Message, MessageType
+from kstore.raft.messages import NO_ONE, PATIENT, RESTING, Entry, EntryKind, Message, MessageType, data_bytes
 from kstore.raft.progress import Inflights, Progress, State
 from kstore.raft.standby import choose_standbys
 
@@ -156,7 +157,8 @@ class Leading:
     def applied(self, entries: Sequence[Entry]) -> None:
         """Account for entries that were handed to the state machine, and leave a joint membership when that is due."""
         core = self._core
-        self._uncommitted = max(0, self._uncommitted - sum(len(e.data) for e in entries if e.term == self.term))
+        own = dropwhile(lambda e: e.term != self.term, entries)
+        self._uncommitted = max(0, self._uncommitted - data_bytes(own))
         if core.conf.auto_leave and core.log.applied >= self._conf_index and core.leading is self:
             self._conf_index, _ = self.put(EntryKind.CONF_CHANGE, ConfChange().encode())
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kstore.raft.errors import Compacted, LogCorrupt
-from kstore.raft.messages import Entry, SnapshotMeta
+from kstore.raft.messages import Entry, SnapshotMeta, data_bytes
 
 
 class RaftLog:
@@ -50,7 +50,7 @@ class RaftLog:
         self.stable = self.handed = self.last
         self.committed = self.applied = offset
         self.epoch = 0
-        self.bytes = _size(self._entries)
+        self.bytes = data_bytes(self._entries)
         """The size of the entries' data in memory."""
 
     @property
@@ -81,6 +81,8 @@ class RaftLog:
         if lo <= self.offset:
             raise Compacted(f'entry {lo} is compacted; the log starts at {self.first}')
         chosen = self._entries[lo - self.first : hi - self.offset]
+        if data_bytes(chosen) <= bytes_max:
+            return chosen
         room = bytes_max
         for n, entry in enumerate(chosen):
             room -= len(entry.data)
@@ -92,7 +94,7 @@ class RaftLog:
         """Add entries that directly follow `last`."""
         self._entries.extend(entries)
         self.last += len(entries)
-        self.bytes += _size(entries)
+        self.bytes += data_bytes(entries)
 
     def merge(self, entries: Sequence[Entry]) -> None:
         """Merge a leader's entries: keep what agrees, and replace the rest.
@@ -114,7 +116,7 @@ class RaftLog:
         """Drop entries from `index` on."""
         if index <= self.committed:
             raise LogCorrupt(f'entry {index} conflicts with a committed one (committed to {self.committed})')
-        self.bytes -= _size(self._entries[index - self.first :])
+        self.bytes -= data_bytes(self._entries[index - self.first :])
         del self._entries[index - self.first :]
         self.last = index - 1
         if index <= self.handed:
@@ -178,7 +180,7 @@ class RaftLog:
             raise ValueError(f"can't compact to {index}: only {self.applied} is applied")
         if index > self.offset:
             term = self.term(index)
-            self.bytes -= _size(self._entries[: index - self.offset])
+            self.bytes -= data_bytes(self._entries[: index - self.offset])
             del self._entries[: index - self.offset]
             self.offset = index
             self.offset_term = term
@@ -191,7 +193,3 @@ class RaftLog:
         self.offset_term = meta.term
         self.committed = self.applied = self.stable = self.handed = self.last = meta.index
         self.epoch += 1
-
-
-def _size(entries: Sequence[Entry]) -> int:
-    return sum([len(e.data) for e in entries])

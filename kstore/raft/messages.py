@@ -7,8 +7,10 @@ unpacking cost what a tuple costs. An entry or a message on the wire is therefor
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
+from itertools import repeat
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 NO_ONE = 0
@@ -37,6 +39,14 @@ class Entry(NamedTuple):
     index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
     kind: int
     data: bytes
+
+
+_DATA = itemgetter(Entry._fields.index('data'))
+
+
+def data_bytes(entries: Iterable[Entry]) -> int:
+    """The size of the entries' data."""
+    return sum(map(len, map(_DATA, entries)))
 
 
 class HardState(NamedTuple):
@@ -156,13 +166,12 @@ class Message(NamedTuple):
 def entries_from_wire(raw: Sequence[Sequence[Any]]) -> tuple[Entry, ...]:
     """Parse a list of entries. Raises ValueError for anything else."""
     try:
-        entries = tuple(map(Entry._make, raw))
-        for term, index, kind, data in entries:
+        for term, index, kind, data in raw:
             if not (type(term) is type(index) is int and isinstance(kind, int) and type(data) is bytes):
                 raise ValueError('bad entries: a field has the wrong type')
     except TypeError as e:
         raise ValueError(f'bad entries: {e}') from None
-    return entries
+    return tuple(map(tuple.__new__, repeat(Entry), raw))  # half the work of `Entry._make`
 
 
 _INT = {int}

@@ -45,7 +45,7 @@ import structlog
 
 from kcore.env import AppendFile, Disk, is_full
 from kstore.raft.errors import LogCorrupt
-from kstore.raft.messages import NO_ONE, ConfState, Entry, HardState, SnapshotMeta, entries_from_wire
+from kstore.raft.messages import NO_ONE, ConfState, Entry, HardState, SnapshotMeta, data_bytes, entries_from_wire
 from kstore.wire import pack
 
 log = structlog.get_logger('kstore.wal')
@@ -404,6 +404,9 @@ def _fold(records: Sequence[_Record], fresh: SnapshotMeta) -> tuple[HardState, S
 
 
 def _split(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
+    if data_bytes(entries) <= BATCH_BYTES:
+        yield entries
+        return
     start = size = 0
     for at, e in enumerate(entries):
         if size and size + len(e.data) > BATCH_BYTES:
