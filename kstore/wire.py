@@ -79,6 +79,10 @@ class Op(IntEnum):
     ALARMS = 16  # only between members
 
 
+WRITE = int(Op.WRITE)
+"""For the path of every write: a look-up in an enum takes 0.1 µs."""
+
+
 class Stream(IntEnum):
     """The kinds of messages that a server sends without a request."""
 

@@ -16,7 +16,7 @@ from kstore.errors import OK, NoLeader, Outdated, Overloaded, ResultTooLarge, Se
 from kstore.member.member import Member
 from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, Respond
 from kstore.state.session import SESSION_RESULTS_MAX
-from kstore.wire import Op, failure
+from kstore.wire import WRITE, failure
 
 WINDOW = SESSION_RESULTS_MAX // 2 - 1
 """How far a session's numbers may run ahead of its oldest unanswered write. Further writes get a new session."""
@@ -104,7 +104,7 @@ class Proposer:
 
     def _submit(self, command: bytes, respond: Respond, guard: bytes | None = None) -> None:
         try:
-            self._member.router.submit(Op.WRITE, command, respond, guard)
+            self._member.router.submit(WRITE, command, respond, guard)
         except Overloaded as e:
             respond(failure(e))
 

@@ -17,7 +17,7 @@ from kstore.raft.errors import LeadershipLost, LogFull
 from kstore.replication.node import Node
 from kstore.state.auth import USER_EMPTY
 from kstore.state.fsm import StoreFsm
-from kstore.wire import Op
+from kstore.wire import WRITE
 
 _OUTDATED = Outdated.code
 
@@ -48,7 +48,7 @@ class Leader:
         self._space = space
         self._tickets = tickets
         self._contention = Contention(fsm, tickets, barrier, self._propose)
-        self._services = {Op.WRITE: self.write, **services}
+        self._services = {WRITE: self.write, **services}
         space.on_disk_full = self._hand_over
 
     def _hand_over(self) -> None:
@@ -81,12 +81,12 @@ class Leader:
 
     def _admit(self, ticket: Ticket) -> None:
         """Refuse a write that a manually raised alarm forbids, or that only the leader itself may propose."""
-        if self._fsm.auth.enabled and not ticket.body.startswith(STAMPED):
+        if self._fsm.auth.accounts.enabled and not ticket.body.startswith(STAMPED):
             command = ticket.command
             if command is not None and not command.client:
                 raise Denied(USER_EMPTY)
-        kinds = {kind for _, kind in self._fsm.alarms}
-        if kinds:
+        if self._fsm.alarms:
+            kinds = {kind for _, kind in self._fsm.alarms}
             command = ticket.command
             if 'CORRUPT' in kinds and command is not None and not command.retry and command.action <= Action.REVOKE:
                 raise Corrupt('the alarm CORRUPT was raised by hand: no writes until it is disarmed')

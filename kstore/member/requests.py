@@ -23,7 +23,7 @@ from kstore.mvcc import operations
 from kstore.mvcc.encoding import Scope
 from kstore.mvcc.store import Store
 from kstore.mvcc.watch import Hub
-from kstore.wire import Op, failure, pack, success
+from kstore.wire import WRITE, Op, failure, pack, success
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,9 +70,7 @@ class Requests:
             raise BadRequest('a command and its guard must be bytes')
         if len(command) > COMMAND_BYTES_MAX:
             raise too_large(command)
-        self.router.submit(
-            Op.WRITE, self.access.stamped(connection, command), partial(connection.answer, number), guard
-        )
+        self.router.submit(WRITE, self.access.stamped(connection, command), partial(connection.answer, number), guard)
 
     def _range(self, connection: Connection, number: int, *raw: Any) -> None:
         query = operations.parse_range(raw)

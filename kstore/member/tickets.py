@@ -16,7 +16,7 @@ import msgpack
 from kcore.env import Clock
 from kstore.command import Command
 from kstore.errors import Overloaded, StoreError, from_wire
-from kstore.wire import Op, failure, split_result
+from kstore.wire import WRITE, failure, split_result
 
 INFLIGHT_MAX = 20_000
 """Requests in flight at one member; one more is refused as Overloaded."""
@@ -87,7 +87,7 @@ class Tickets:
 
     def open(self, op: int, body: Any, respond: Respond, guard: bytes | None = None) -> Ticket:
         """Admit a request. Raises Overloaded."""
-        most, size = (ORDINARY_INFLIGHT_MAX, len(body)) if op == Op.WRITE else (INFLIGHT_MAX, 0)
+        most, size = (ORDINARY_INFLIGHT_MAX, len(body)) if op == WRITE else (INFLIGHT_MAX, 0)
         if self.inflight >= most:
             raise Overloaded(f'more than {most} requests under way')
         if self._bytes + size > INFLIGHT_BYTES_MAX:
@@ -106,7 +106,7 @@ class Tickets:
 
     def retry(self, ticket: Ticket, *, uncertain: bool) -> None:
         """Queue the ticket for the router's next sweep. uncertain: the last attempt may have been applied."""
-        if uncertain and ticket.op == Op.WRITE and not ticket.uncertain:
+        if uncertain and ticket.op == WRITE and not ticket.uncertain:
             ticket.uncertain = True
             command = ticket.command
             if command is not None:

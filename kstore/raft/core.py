@@ -27,6 +27,7 @@ from kstore.raft.messages import NO_ONE, ConfState, Entry, EntryKind, HardState,
 from kstore.raft.roles import Role
 
 _KIND = attrgetter('kind')
+_NORMAL = int(EntryKind.NORMAL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,7 +234,7 @@ class RaftCore:
 
         Raises NotLeader, or ProposalDropped (leadership is being handed over, too much is uncommitted).
         """
-        return self._lead().propose(EntryKind.NORMAL, data)
+        return self._lead().propose(_NORMAL, data)
 
     def propose_conf_change(self, change: ConfChange) -> tuple[int, int]:
         """Append a membership change; it takes effect when applied. Raises as `propose`, and ConfChangeRefused."""

@@ -108,7 +108,7 @@ class Leading:
 
     # --- proposals --------------------------------------------------------------------------------------------------
 
-    def propose(self, kind: EntryKind, data: bytes) -> tuple[int, int]:
+    def propose(self, kind: int, data: bytes) -> tuple[int, int]:
         core = self._core
         if self.transferee != NO_ONE:
             raise ProposalDropped(f'leadership is being handed to member {self.transferee}')
@@ -116,14 +116,11 @@ class Leading:
             raise ProposalDropped('too much data waits for a majority')
         return self.put(kind, data)
 
-    def put(self, kind: EntryKind, data: bytes) -> tuple[int, int]:
+    def put(self, kind: int, data: bytes) -> tuple[int, int]:
         """Append an entry without checks: the leader's own entries, and those that `propose` has accepted."""
-        core = self._core
         self._uncommitted += len(data)
         self.heartbeats.wrote()
-        index = core.log.last + 1
-        core.log.append((Entry(core.term, index, int(kind), data),))
-        return index, core.term
+        return self._core.log.add(self.term, kind, data), self.term
 
     def propose_conf_change(self, change: ConfChange) -> tuple[int, int]:
         log = self._core.log

@@ -90,6 +90,13 @@ class RaftLog:
                 return chosen[:n]
         return chosen
 
+    def add(self, term: int, kind: int, data: bytes) -> int:
+        """Add a leader's new entry, and return its index."""
+        self.last += 1
+        self._entries.append(Entry(term, self.last, kind, data))
+        self.bytes += len(data)
+        return self.last
+
     def append(self, entries: Sequence[Entry]) -> None:
         """Add entries that directly follow `last`."""
         self._entries.extend(entries)
