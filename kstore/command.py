@@ -88,6 +88,11 @@ class Command:
         return Command(action, arguments, client, sequence, acked, retry, caller)
 
 
+def encode_request(client: int, sequence: int, acked: int, retry: bool, request: tuple[Any, ...]) -> bytes:
+    """Encode a command without a caller. `request` is the action, followed by its arguments."""
+    return pack((client, sequence, acked, retry, *request))
+
+
 def stamp(caller: Caller, command: bytes) -> bytes:
     """Add the caller to an encoded command."""
     return STAMPED + pack(caller) + command

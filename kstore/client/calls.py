@@ -10,7 +10,7 @@ import asyncio
 import math
 from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Any, Self, cast
 
 import structlog
 
@@ -20,7 +20,7 @@ from kcore.tasks import start_detached, stop
 from kstore.client.connector import SILENCE_S, Connector, Hooks
 from kstore.client.link import ClientLink
 from kstore.client.watchstream import WatchStream, WatchTable
-from kstore.command import COMMAND_BYTES_MAX, Action, Command, too_large
+from kstore.command import COMMAND_BYTES_MAX, Action, Command, encode_request, too_large
 from kstore.errors import (
     Corrupt,
     NoLeader,
@@ -31,13 +31,15 @@ from kstore.errors import (
     Timeout,
     from_wire,
 )
-from kstore.wire import Op, frame, pack
+from kstore.wire import WRITE, Op, frame, pack
 
 log = structlog.get_logger('kstore.client')
 
 INFLIGHT_MAX = 2_048
 """Unanswered requests of one client; further callers wait for one of them."""
 _NO_WATCH = 0
+_TXN = int(Action.TXN)
+_STATUS = int(Op.STATUS)
 RETRY_S = 0.02
 """Pause before a request that a member could not serve is sent again."""
 
@@ -55,8 +57,6 @@ class _Call:
     sequence: int = 0
     """A write's sequence number; 0 for a read; minus the session's number for the write that opens it."""
     session: int = 0
-    guarded: bool = False
-    """Whether the call is a compare-and-swap of one key, which may wait for its turn at the leader."""
     tries: int = 0
     error: StoreError | None = None
     """Why the last try failed."""
@@ -206,7 +206,7 @@ class Calls:
                 await self._open_session()
             sequence = self._sequence = self._sequence + 1
             self._unacked[sequence] = None
-            return await self._run(Op.WRITE, command, sequence)
+            return await self._run(WRITE, command, sequence)
         except Outdated:
             pass  # not applied, and the store's level has been raised for it
         except (Timeout, SessionExpired):
@@ -223,7 +223,7 @@ class Calls:
             self._opening = asyncio.get_running_loop().create_future()
             session = self._env.rng.getrandbits(63) + 1
             try:
-                await self._run(Op.WRITE, (Action.NOTHING,), -session)
+                await self._run(WRITE, (Action.NOTHING,), -session)
                 self._session = session
             finally:
                 opening = self._opening
@@ -234,7 +234,7 @@ class Calls:
             if self._session == 0:
                 await self._open_session()
 
-    async def _run(self, op: Op, arguments: tuple[Any, ...], sequence: int) -> Any:
+    async def _run(self, op: int, arguments: tuple[Any, ...], sequence: int) -> Any:
         if self._closed:
             raise Stopped('the client was closed')
         loop = asyncio.get_running_loop()
@@ -250,16 +250,13 @@ class Calls:
     def _begin(
         self,
         future: asyncio.Future[Any],
-        op: Op,
+        op: int,
         arguments: tuple[Any, ...],
         sequence: int = 0,
         deadline: float = math.inf,
     ) -> _Call:
         self._number += 1
-        guarded = op == Op.WRITE and _is_swap(arguments)
-        call = self._calls[self._number] = _Call(
-            self._number, int(op), arguments, future, deadline, sequence, self._session, guarded
-        )
+        call = self._calls[self._number] = _Call(self._number, op, arguments, future, deadline, sequence, self._session)
         return call
 
     def _send(self, call: _Call) -> None:
@@ -269,18 +266,16 @@ class Calls:
         if self._connector.resting:
             self._connector.wake()
         call.tries += 1
-        if call.op == Op.WRITE:
-            action = call.arguments[0]
-            arguments = call.arguments[1:]
+        if call.op == WRITE:
             if call.sequence < 0:  # opens a session: harmless to repeat, so never a retry
-                command = Command(action, client=-call.sequence).encode()
+                command = Command(Action.NOTHING, client=-call.sequence).encode()
             else:
                 acked = next(iter(self._unacked), call.sequence)
-                command = Command(action, arguments, call.session, call.sequence, acked, call.tries > 1).encode()
+                command = encode_request(call.session, call.sequence, acked, call.tries > 1, call.arguments)
             if len(command) > COMMAND_BYTES_MAX:
                 self._fail(call, too_large(command))
                 return
-            guard = call.arguments[1][0][0] if call.guarded and call.tries == 1 else None
+            guard = _swapped_key(call.arguments) if call.tries == 1 else None
             data = frame(pack((call.number, call.op, command, guard)))
         else:
             data = frame(pack((call.number, call.op, *call.arguments)))
@@ -312,14 +307,14 @@ class Calls:
             return
         code = message[1]
         if code == 0:
-            if call.op != Op.STATUS:
+            if call.op != _STATUS:
                 self._connector.silence_s = SILENCE_S
             del self._calls[number]
             call.future.set_result(message[2])
             return
         error = from_wire(code, message[2])
         elsewhere = isinstance(error, Corrupt) and len(self._connector.endpoints) > 1
-        if elsewhere or error.retriable or (isinstance(error, Timeout) and call.op == Op.WRITE):
+        if elsewhere or error.retriable or (isinstance(error, Timeout) and call.op == WRITE):
             call.error = error
             asyncio.get_running_loop().call_later(RETRY_S, self._again, call)
             if isinstance(error, NoLeader | Stopped | Corrupt):
@@ -362,6 +357,10 @@ class Calls:
             link.send(frame(pack((self._number, int(op), watch_id))))
 
 
-def _is_swap(command: tuple[Any, ...]) -> bool:
-    """Whether a command is a transaction with one compare, of one key."""
-    return command[0] == Action.TXN and len(command[1]) == 1 and command[1][0][1] is None
+def _swapped_key(command: tuple[Any, ...]) -> bytes | None:
+    """The key of a transaction with one compare, of one key. Such a swap may wait for its turn at the leader."""
+    if command[0] == _TXN:
+        match command[1]:
+            case [[key, None, *_]]:
+                return cast(bytes, key)
+    return None
