@@ -49,6 +49,9 @@ class EtcdApi:
         """Counts the watchers that read history, for the metrics."""
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._closers: list[Callable[[], object]] = []
+        self._header_only = pb.PutResponse(header={'cluster_id': self.cluster_id, 'member_id': self.member_id})
+        """A response that `header_field` fills again and again, which is cheaper than making one."""
+        self._header = self._header_only.header
         self._last_header = (0, 0), b''
         uses.wake()  # the last run may have left a record
 
@@ -64,8 +67,8 @@ class EtcdApi:
         """The encoded first field of any response. The encoding of its other fields can be appended."""
         state = revision or self.member.store.revision, self.member.node.term
         if state != self._last_header[0]:
-            header = self.header(revision).SerializeToString()  # always shorter than 128 bytes
-            self._last_header = state, b'\x0a%c%b' % (len(header), header)
+            self._header.revision, self._header.raft_term = state
+            self._last_header = state, self._header_only.SerializeToString()
         return self._last_header[1]
 
     def start(self, name: str, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:

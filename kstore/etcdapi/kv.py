@@ -127,6 +127,9 @@ class KeyValues:
         """Replicate a command once there is room for its result, unless the call has closed by then."""
         proposer = self._api.proposer
         caller = self._api.caller(call)
+        if not size:
+            proposer.propose(action, arguments, respond, caller, guard)
+            return
 
         def answered(packed: bytes) -> None:
             respond(packed)
@@ -138,10 +141,7 @@ class KeyValues:
             else:
                 proposer.propose(action, arguments, answered, caller, guard)
 
-        if size:
-            self._results.take(size, lambda: len(pack(arguments)), start)
-        else:
-            proposer.propose(action, arguments, respond, caller, guard)
+        self._results.take(size, lambda: len(pack(arguments)), start)
 
 
 def _put_response(result: Sequence[Any]) -> bytes:

@@ -20,7 +20,6 @@ import msgpack
 
 from kcore.etcd import messages as pb
 from kstore.errors import Compacted, Corrupt
-from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi
 from kstore.model import WatchFlag
 from kstore.mvcc.encoding import FRAGMENT_BYTES, Encoding, Fragments, Scope
@@ -93,6 +92,11 @@ def _bundles(groups: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
     yield bundle
 
 
+def _fill(kv: pb.KeyValue, packed: bytes) -> None:
+    """Set the fields of a key-value in place. A message that is passed to another is encoded and parsed again."""
+    kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease = msgpack.unpackb(packed)
+
+
 class _Protobuf(Encoding):
     """Encodes watch events for etcd's clients, each as an `events` field of a WatchResponse."""
 
@@ -101,13 +105,14 @@ class _Protobuf(Encoding):
 
     def event(self, store: Store, change: Change, flags: int) -> bytes:
         response = pb.WatchResponse()
-        event = response.events.add(kv=translation.key_value(msgpack.unpackb(change.key_value)))
+        event = response.events.add()
+        _fill(event.kv, change.key_value)
         if not change.is_put:
             event.type = pb.Event.DELETE
         if flags & _PREV_KV:
             previous = store.previous(change)
             if previous:
-                event.prev_kv.CopyFrom(translation.key_value(msgpack.unpackb(previous)))
+                _fill(event.prev_kv, previous)
         return bytes(response.SerializeToString())
 
     def past_event(self, store: Store, change: Change, flags: int) -> bytes:

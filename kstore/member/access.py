@@ -35,11 +35,14 @@ log = structlog.get_logger('kstore.access')
 
 REFUSAL_S = 1.0
 """How long a refused peer is kept waiting, so that it does not dial again at once."""
+_NOBODY = Caller('')
 
 
 def certified(config: StoreConfig, certificate: Mapping[str, Any] | None) -> Caller:
     """The user that a verified certificate names. The name is empty if it names none."""
-    names = [value for part in (certificate or {}).get('subject', ()) for kind, value in part if kind == 'commonName']
+    if not certificate:
+        return _NOBODY
+    names = [value for part in certificate.get('subject', ()) for kind, value in part if kind == 'commonName']
     name = names[-1] if names else ''
     if name and name in config.root_common_names:
         return Caller(ROOT)
