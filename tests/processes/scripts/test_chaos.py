@@ -14,6 +14,7 @@ from kcore.env import Env
 from kstore.errors import NoSpace
 from scripts.chaos_runs.peer import EtcdCluster
 from scripts.chaos_runs.store import HEAL_S, Cluster
+from scripts.chaos_runs.timeline import Election, Role, Timeline, Write
 from scripts.lab.localcluster import ROOT
 from tests.support.commands import started
 from tests.support.waiting import until
@@ -41,6 +42,18 @@ def test_etcd_gets_the_same_faults_and_both_runs_are_drawn(tmp_path):
     texts = re.findall(r'>([^<]+)</text>', (tmp_path / 'run.svg').read_text())
     assert texts.count('member 3') == 2
     assert sum(text.startswith('cut') for text in texts) >= 2
+
+
+def test_the_picture_names_each_term_that_was_won_during_the_run(tmp_path):
+    from scripts.chaos_runs import plot  # matplotlib would slow the collection of all tests
+
+    course = Timeline(
+        writes=[Write(0, 1, True), Write(9, 10, True)],
+        roles={1: [(-1, Role.LEADER), (4, Role.SILENT)], 2: [(-1, Role.FOLLOWER), (5, Role.LEADER)]},
+        elections={1: Election(-1, 1), 3: Election(5, 2)},
+    )
+    plot.draw({'store': course}, tmp_path / 'run.svg', '')
+    assert re.findall(r'>(term \d+)</text>', (tmp_path / 'run.svg').read_text()) == ['term 3']
 
 
 @pytest.mark.needs('etcd')
