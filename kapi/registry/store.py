@@ -29,7 +29,7 @@ from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
 from kapi.registry.wording import worded
 from kapi.registry.write import Write
-from kapi.storage.base import KeyExists, KeyMissing, RevisionConflict, Versioned
+from kapi.storage.base import KeyExists, KeyMissing, RevisionConflict, StorageUnavailable, Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone, copies, decode, encode
 from kapi.storage.entries import Entry
@@ -309,7 +309,7 @@ class Registry:
     ) -> tuple[Entry, bool]:
         """Remove an object, or mark it for deletion.
 
-        Returns the object and whether it is gone. Raises NotFound, Conflict.
+        Returns the object and whether it is gone. Raises NotFound, Conflict, StorageUnavailable.
         """
         key = self.key(kind, namespace, name)
         kind = kind.under(self.gates)
@@ -325,6 +325,8 @@ class Registry:
                 current = None
             except KeyMissing as e:
                 raise NotFound.of(kind.resource, name) from e
+            except StorageUnavailable:
+                raise  # the deletion may have been applied, so another attempt could find nothing, or a successor
             except Exception:
                 if fresh:
                     raise
