@@ -15,6 +15,8 @@ from knode.runtime.driver import NS, Record, Stats
 from knode.runtime.shim.contract import MARK
 
 _TICK_NS = NS // os.sysconf('SC_CLK_TCK')
+_LEAST_CPU_NS = _TICK_NS // 2
+"""The estimate for a CPU time that /proc rounds down to 0. metrics-server drops a pod if a container reports 0."""
 _PAGE_BYTES = os.sysconf('SC_PAGE_SIZE')
 
 
@@ -67,7 +69,7 @@ def _sum(roots: list[int]) -> Stats:
                 cpu = cpu + found.cpu_ns
                 memory = memory + found.rss_bytes
                 count = count + 1
-    return Stats(cpu, memory, count)
+    return Stats(max(cpu, _LEAST_CPU_NS), memory, count)
 
 
 def _family(pid: int) -> Iterator[int]:
