@@ -105,8 +105,11 @@ def play_round(shell: Shell, number: int) -> None:
         shell.run(f'kubectl rollout status deployment/{web}')
         shell.run(f'kubectl wait --for=condition=Complete job/{job} --timeout=-1s')
         expect(shell.run(f'kubectl logs --tail=1 job/{job}') == '2000', 'the last line of the log')
+        volume = shell.run(f'kubectl get pvc/{job} --output=jsonpath={{.spec.volumeName}}')
     finally:
         shell.run(f'kubectl delete namespace {shell.namespace}')
+    # The volume outlasts its namespace. A sample would count the process that removes its files.
+    shell.run(f'kubectl wait --for=delete pv/{volume} --timeout=-1s')
 
 
 def _fetch_through_port_forward(shell: Shell, service: str) -> None:
