@@ -1,7 +1,7 @@
 """Starts the real control plane of Kubernetes on loopback, for the twin, the chaos script and the benchmarks.
 
-The programs have the flags of `--control-plane upstream`, but not its supervisor: a script must notice a program that
-ends, combines them with parts of ours, and compares a server without add-ons.
+The launcher and the flags are those of `--control-plane upstream`. There is no supervisor, because a script must fail
+when a program ends, and no bridge, because its add-ons would change the server that is compared.
 
 side = Side('real', folder, stack)
 start_api_server(side, start_etcd(side))
@@ -16,19 +16,22 @@ import functools
 import http.client
 import os
 import shutil
-import subprocess
 import sys
 from pathlib import Path
+
+import psutil
 
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.features.gates import DEFAULT
+from kubeling.cluster.directory.processes import survivors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf, kubeconfig
 from kubeling.cluster.plan import TOKEN_KEY
 from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, LOCALHOST, SCHEDULER
-from kubeling.cluster.upstream.commands import ControlPlaneFlags, arguments, environment
+from kubeling.cluster.supervisor.launcher import launch
+from kubeling.cluster.upstream.commands import ControlPlaneFlags, arguments
 from scripts.lab.etcd import EtcdMembers
 from scripts.lab.localcluster import ROOT
 from scripts.lab.rawclient import Client, Request
@@ -59,7 +62,7 @@ class Side:
         """If several API processes share the kubeconfig's port: a further address of each, which it has alone."""
         self._stack = stack
         self._programs = programs
-        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self._processes: dict[str, psutil.Process] = {}
 
     @property
     def flags(self) -> ControlPlaneFlags:
@@ -73,20 +76,16 @@ class Side:
 
     def start(self, name: str, *command: str | Path) -> None:
         """Run a process until the side's stack closes. It logs to `<folder>/<name>.log`."""
-        with (self.folder / f'{name}.log').open('wb') as log:
-            process = subprocess.Popen(
-                command, cwd=ROOT, env=environment(), stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        process = psutil.Process(launch(command, self.folder / f'{name}.log', ROOT))
         self._processes[name] = process
-        self._stack.callback(process.wait)
-        self._stack.callback(process.kill)
+        self._stack.callback(_end, process)
 
     def check(self) -> None:
         """Raises SetupError if a process has ended."""
         for name, process in self._processes.items():
-            if process.poll() is not None:
+            if not survivors([process], 0):
                 log = (self.folder / f'{name}.log').read_text(errors='replace')[-2000:]
-                raise SetupError(f'{name} of the side "{self.name}" ended with {process.returncode}:\n{log}')
+                raise SetupError(f'{name} of the side "{self.name}" ended with {process.wait():d}:\n{log}')
 
     def client(self) -> Client:
         """A new client, which is closed with the side's stack. Each request goes to the next API process."""
@@ -114,6 +113,12 @@ class Side:
 
         what = f'the API server of the side "{self.name}"'
         until_sync(is_ready, within_s=START_S, every_s=0.2, what=what, failure=SetupError)
+
+
+def _end(process: psutil.Process) -> None:
+    with contextlib.suppress(psutil.NoSuchProcess):  # `check` has reaped it
+        process.kill()
+    process.wait()
 
 
 @functools.cache  # so that its note is printed once

@@ -9,8 +9,6 @@ import contextlib
 import http.client
 import os
 import shutil
-import signal
-from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
@@ -18,14 +16,14 @@ import psutil
 
 from kcore.network.trust import foreign_client
 from kubeling.cluster.directory.logs import LOG_BYTES_MAX
-from kubeling.cluster.directory.processes import die_with_parent, redirect, survivors
+from kubeling.cluster.directory.processes import survivors
 from kubeling.cluster.plan import ADMIN
 from kubeling.cluster.reports.waiting import UPSTREAM_START_S
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, PROGRAMS, SCHEDULER, Layout, Role
 from kubeling.cluster.supervisor.child import detach, fork
 from kubeling.cluster.supervisor.core import Supervisor
-from kubeling.cluster.upstream.commands import environment
+from kubeling.cluster.supervisor.launcher import launch
 
 STAGES: tuple[tuple[Role, ...], ...] = (
     ('store',),
@@ -59,9 +57,10 @@ class UpstreamSupervisor(Supervisor):
     def _launch(self, component: Component, ready: int) -> int:
         if component.role not in PROGRAMS:
             return super()._launch(component, ready)
-        data = self.layout.data
-        pid = fork(component.name, data, partial(_execute, component, self.layout, self.kept))
-        fork('readiness', data, partial(_report_readiness, component.role, psutil.Process(pid), self.layout, ready))
+        layout = self.layout
+        program = Path(layout.settings.control_plane_dir, component.role)
+        pid = launch((program, *component.flags), layout.log(component.name), layout.bridge_sockets)
+        fork('readiness', layout.data, partial(_report_readiness, component.role, psutil.Process(pid), layout, ready))
         return pid
 
     def _wait(self, timeout: float | None) -> None:
@@ -78,18 +77,6 @@ def rotate_in_place(log: Path) -> None:
             shutil.copy(log, log.with_suffix('.log.1'))
         finally:
             os.truncate(log, 0)
-
-
-def _execute(component: Component, layout: Layout, kept: Iterable[int]) -> int:
-    """In the forked child: become one of upstream's programs."""
-    # They have nothing to save, and an API server whose store has gone takes long to obey SIGTERM.
-    die_with_parent(os.getppid(), signal.SIGKILL)
-    detach(*kept)
-    redirect(layout.log(component.name))
-    layout.bridge_sockets.mkdir(mode=0o700, exist_ok=True)
-    os.chdir(layout.bridge_sockets)
-    program = Path(layout.settings.control_plane_dir, component.role)
-    os.execve(program, (program, *component.flags), environment())  # noqa: S606 — the user has chosen the program
 
 
 def _report_readiness(role: Role, program: psutil.Process, layout: Layout, ready: int) -> int:

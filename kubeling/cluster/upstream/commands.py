@@ -5,7 +5,6 @@ The flags are kubeadm's, except that the programs listen only on localhost.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -63,8 +62,3 @@ def listening(port: int, serving: tuple[Path, Path]) -> Flags:
 def arguments(flags: Mapping[str, object]) -> tuple[str, ...]:
     """Flags as the words of a command line. Go takes the value of a switch only in this form."""
     return tuple(f'--{name}={value}' for name, value in flags.items())
-
-
-def environment() -> dict[str, str]:
-    """The programs' environment. An HTTP proxy of the user's would get the API server's calls to nodes and webhooks."""
-    return {name: value for name, value in os.environ.items() if not name.lower().endswith('_proxy')}

@@ -1,9 +1,12 @@
-"""Which etcd the benchmarks and the twin take, if the machine has several."""
+"""Which programs the benchmarks and the twin take, and what they say if one ends."""
+
+import contextlib
 
 import pytest
 
 from bench.common import CannotRun, etcds
-from scripts.lab.upstream import program
+from scripts.lab.upstream import SetupError, Side, program
+from tests.support.waiting import until_sync
 
 
 @pytest.fixture
@@ -40,3 +43,19 @@ def test_kubernetes_takes_the_named_etcd_and_says_when_it_passes_over_that_of_th
     assert capsys.readouterr().err == ''
     assert program('etcd', None) == str(bundled)
     assert f'and not {on_path}' in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ('command', 'text'),
+    [
+        (['/bin/sh', '-c', 'echo "[$HTTPS_PROXY]" >&2; exit 3'], r'ended with 3:\n\[\]'),
+        (['/no/such/program'], r'ended with 126:\ncannot run /no/such/program: No such file'),
+    ],
+)
+def test_a_program_that_ends_is_reported_with_its_log(tmp_path, monkeypatch, command, text):
+    monkeypatch.setenv('HTTPS_PROXY', 'http://127.0.0.1:1')
+    with contextlib.ExitStack() as stack:
+        side = Side('real', tmp_path, stack)
+        side.start('api', *command)
+        with pytest.raises(SetupError, match=text):
+            until_sync(side.check)
