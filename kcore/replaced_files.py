@@ -30,12 +30,17 @@ _ENTRY_POINTS = (
 """The modules and functions in which a fork becomes one component, or all of them. The last two are those of 0.2.1."""
 
 
+def are_replaced() -> bool:
+    """Whether the installed release is not the one that this process has loaded."""
+    installed: str = runpy.run_path(kcore.__file__)['__version__']
+    return installed != kcore.__version__
+
+
 def restart_stale_fork() -> None:
     """Go on in a new interpreter, if this is a supervisor's fork and the installed release is not the loaded one."""
     if not any(module in sys.modules for module, _ in _ENTRY_POINTS):
         return
-    installed = runpy.run_path(kcore.__file__)['__version__']
-    if installed == kcore.__version__:
+    if not are_replaced():
         return
     for caller in inspect.stack(context=0):
         if (caller.frame.f_globals.get('__name__'), caller.function) in _ENTRY_POINTS:

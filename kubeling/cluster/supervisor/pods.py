@@ -1,6 +1,7 @@
-"""A supervisor of release 0.3.0 imports this when it stops, if it runs a single process or no nodes.
+"""Ends the pods of a supervisor that stops, also if its files were replaced by those of a later release.
 
-Its files may have been replaced by ours. It could not import `pod_ends` then, which needs our `kcore`.
+A supervisor of a single process has not imported `pod_ends` by then, and a later one would need the later `kcore`.
+Those of 0.2.1 and 0.3.0 import even this module only then, so it may import nothing that differs between the releases.
 """
 
 from __future__ import annotations
@@ -11,10 +12,16 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-import kcore.replaced_files  # noqa: F401 — the single process imports this module too, when it starts again
+from kcore.env import Env
+from kcore.replaced_files import are_replaced
 
 
-def stop_pods(data: Path, nodes: Iterable[str], env: object) -> None:
-    """End the pods of stopped nodes, in a process that has only the modules of this release."""
-    request = pickle.dumps((data, 'stop_pods', list(nodes)))
-    subprocess.run([sys.executable, '-P', '-m', 'kctl.local', '0'], input=request, check=True)
+def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> None:
+    """End the pods of stopped nodes, in a process that has the modules of only one release."""
+    if 'kubeling.cluster.supervisor.pod_ends' not in sys.modules and are_replaced():
+        request = pickle.dumps((data, 'stop_pods', list(nodes)))
+        subprocess.run([sys.executable, '-P', '-m', 'kctl.local', '0'], input=request, check=True)
+        return
+    from kubeling.cluster.supervisor import pod_ends  # noqa: PLC0415 — the store and the API server start without the agent
+
+    pod_ends.stop_pods(data, nodes, env)

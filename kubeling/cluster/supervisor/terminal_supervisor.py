@@ -24,6 +24,7 @@ from kubeling.cluster.settings.systems import IS_LINUX
 from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.child import detach, fork
 from kubeling.cluster.supervisor.core import Child, Supervisor
+from kubeling.cluster.supervisor.pods import stop_pods
 
 NARRATOR = 'narrator'
 
@@ -116,8 +117,6 @@ def _lacks_majority(layout: Layout, env: Env) -> bool:
 
 def _end_orphans(layout: Layout, components: list[Component], env: Env) -> None:
     """End the components of a killed supervisor, which have got SIGTERM at its death, and then their pods."""
-    from kubeling.cluster.supervisor.pod_ends import stop_pods  # noqa: PLC0415 — the store and the API server start without the agent
-
     found = (running(layout, component.name, env) for component in components)
     orphans = [process for process in found if process]
     for process in orphans:

@@ -18,6 +18,7 @@ from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor.backup_schedule import Scheduler
+from kubeling.cluster.supervisor.pods import stop_pods
 
 Report = Callable[[str, str, str], None]
 """Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""
@@ -54,8 +55,6 @@ class Upkeep(ABC):
 
     def stop_pods(self, nodes: list[str]) -> None:
         """End the pods that have outlived the agents of these nodes."""
-        from kubeling.cluster.supervisor.pod_ends import stop_pods  # noqa: PLC0415 — the store and the API server start without the agent
-
         stop_pods(self.place(), nodes, self._env)
 
     def place(self) -> Path:
@@ -79,6 +78,7 @@ class LocalUpkeep(Upkeep):
         """Set up the upkeep. `machine` is the number that `kctl cluster server` was given."""
         super().__init__(layout, env)
         self._machine = machine
+        self._report = report
         self._fresh: tuple[datetime, datetime] | None = None
         self._backups = Scheduler(layout, env, report)
 
@@ -88,7 +88,7 @@ class LocalUpkeep(Upkeep):
             if self._fresh is None:  # with a single child, nothing else makes this process keep `cryptography`
                 read = local_plan(self._layout, self._env).fresh
                 self._fresh = in_a_fork(read) if self._layout.settings.single_process else read()
-        except (ClusterError, FileNotFoundError, ValueError):
+        except (ClusterError, FileNotFoundError, ValueError, ImportError):  # `_renew` reports the last
             return False
         return self._fresh[0] <= self._env.clock.wall() < self._fresh[1]
 
@@ -106,7 +106,7 @@ class LocalUpkeep(Upkeep):
                 if now and component.number <= now.settings.stores
                 else component
             )
-        except (ClusterError, OSError):
+        except (ClusterError, OSError, ImportError):  # for the last, see `_renew`
             return component
 
     def look(self) -> str:
@@ -116,7 +116,13 @@ class LocalUpkeep(Upkeep):
             return loss
         if not self._is_fresh():
             with contextlib.suppress(BlockingIOError, ClusterError), exclusive(self._layout, self._env, wait=False):
-                plan = self._plan()
-                plan.prepare()
-                self._fresh = plan.fresh()
+                self._renew()
         return self._backups.tick() if self._machine in (None, 1) else ''
+
+    def _renew(self) -> None:
+        plan = self._plan()
+        try:
+            plan.prepare()
+            self._fresh = plan.fresh()
+        except ImportError as e:  # a single process's supervisor loads this code late, maybe from a later release
+            self._report('failed', 'renewal', f'{e}; run `kctl cluster restart`')

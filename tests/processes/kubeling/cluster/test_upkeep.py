@@ -1,14 +1,60 @@
-"""The fork in which the supervisor does its periodic work."""
+"""The supervisor's periodic work, and the fork in which it is done."""
 
 from __future__ import annotations
 
+import json
 import os
 import signal
+import subprocess
+import sys
 
 import pytest
 
+from kcore.env import Env
+from kcore.statefile import seal
+from knode.node.linux.host import start_ticks
 from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.plan import Plan
+from kubeling.cluster.settings.layout import Layout
+
+UPGRADED = """
+import sys
+from pathlib import Path
+import kcore
+from kcore.env import Env
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.supervisor.upkeep import LocalUpkeep
+
+class LaterRelease:
+    def find_spec(self, name, *_):
+        if name.startswith(('kcore', 'knode', 'kubeling')):
+            raise ImportError(f'{name} needs a later kcore')
+
+layout = Layout.load(Path(sys.argv[1]), Env.real())
+upkeep = LocalUpkeep(layout, Env.real(), print)
+kcore.__version__ = '0.0.0'
+sys.meta_path.insert(0, LaterRelease())
+assert upkeep.look() == ''
+for component in everyone(layout):
+    assert upkeep.replan(component) == component
+upkeep.stop_pods(['node-1'])
+"""
+"""Does what a supervisor does after its files were replaced by a release of which it can import nothing."""
+
+
+def test_a_supervisor_goes_on_and_ends_its_pods_after_its_files_were_replaced(tmp_path):
+    Plan(Layout(tmp_path), Env.real()).prepare()
+    Layout(tmp_path).save(Env.real())
+    pod = tmp_path / 'node-1' / 'pods' / 'uid'
+    pod.mkdir(parents=True)
+    with subprocess.Popen(['cat'], stdin=subprocess.PIPE) as shim:
+        state = {'pid': shim.pid, 'start_ticks': start_ticks(shim.pid), 'containers': []}
+        (pod / 'shim.json').write_bytes(seal(json.dumps(state).encode()))
+        reported = subprocess.check_output([sys.executable, '-c', UPGRADED, tmp_path], text=True)
+        assert shim.poll() == -signal.SIGTERM
+    assert 'kctl cluster restart' in reported
 
 
 def test_work_in_a_fork_returns_its_result_or_its_error_and_leaves_nothing_behind():
