@@ -34,6 +34,7 @@ from knode.images.door.directories import remove_tree, temporary_directory
 from knode.node.errors import os_text
 from kubeling.cluster import release
 from kubeling.cluster.access import environment
+from kubeling.cluster.access.foreground import FORWARDED
 from kubeling.cluster.directory import lock, supervisors
 from kubeling.cluster.directory.processes import survivors
 from kubeling.cluster.errors import ClusterError
@@ -85,7 +86,10 @@ class Throwaway:
         os.waitpid(self._keeper, 0)
         if self._folder.exists():
             self._end_command()
-            self._remove()
+            try:
+                self._remove()
+            except OSError as e:  # the command's exit code matters more
+                print(f'kubeling: {e}', file=sys.stderr)
 
     def wait_until_ready(self) -> dict[str, str]:
         """Wait for the cluster, and return the command's environment. Raises ClusterError."""
@@ -122,12 +126,14 @@ class Throwaway:
     def _keep(self, peer: socket.socket) -> NoReturn:
         try:
             os.setsid()
-            signal.signal(signal.SIGTERM, lambda *_: None)  # a CI runner signals all processes; the command ends first
+            for number in FORWARDED:  # a CI runner signals all processes; the command ends first
+                signal.signal(number, lambda *_: None)
             try:
                 with suppress(ConnectionError):
                     self._serve(peer)
             finally:
-                self._remove()
+                with suppress(OSError):  # the user's process tries again, and reports a failure
+                    self._remove()
         except BaseException:
             traceback.print_exc()
         finally:

@@ -90,6 +90,31 @@ def test_the_command_can_use_the_cluster_after_a_signal(start):
     assert survivors(processes, 0) == []
 
 
+def test_signals_to_the_keeper_do_not_disturb_the_cleanup(start):
+    process = start('--nodes=0', 'sh', '-c', f'{ORPHAN}; read n; exit $n')
+    processes = family(process)
+    [keeper] = [child for child in psutil.Process(process.pid).children() if os.getsid(child.pid) == child.pid]
+    for number in (signal.SIGINT, signal.SIGHUP, signal.SIGTERM):
+        keeper.send_signal(number)
+    assert process.communicate('7\n') == ('', '')
+    assert process.returncode == 7
+    assert survivors(processes, 0) == []
+
+
+def test_a_directory_that_cannot_be_removed_is_reported_in_one_line(tmp_path):
+    script = """
+import runpy
+from kubeling import throwaway
+def refuse(path):
+    raise OSError('it cannot be removed')
+throwaway.remove_tree = refuse
+runpy.run_module('kctl', run_name='__main__')
+"""
+    argv = [sys.executable, '-c', script, 'cluster', 'run', OFFLINE, '--nodes=0', 'false']
+    done = subprocess.run(argv, env=os.environ | {'TMPDIR': str(tmp_path)}, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (1, 'kubeling: it cannot be removed\n')
+
+
 @pytest.mark.parametrize(
     ('args', 'code', 'message'),
     [(['no-such-program'], 127, 'command not found'), (['--nodes=-1', 'true'], 125, '--nodes')],
