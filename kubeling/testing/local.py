@@ -25,6 +25,8 @@ from kubeling.testing.errors import CommandFailed
 
 COMMAND_TIMEOUT_S = 120.0
 """The time limit of one `kctl` command."""
+_UPSTREAM_UP_TIMEOUT_S = 900.0
+"""The limit for a start with upstream's control plane, which may have to pull its programs first."""
 _USUAL: Mapping[str, object] = {
     'nodes': 1,
     'pod-network': LOOPBACK,
@@ -129,8 +131,9 @@ def local_cluster(
         shape += _for_file_permissions(ip_family)
     if trust:
         shape.append('--trust')
+    limit_s = _UPSTREAM_UP_TIMEOUT_S if control_plane == UPSTREAM else COMMAND_TIMEOUT_S
     try:
-        made.kctl('cluster', 'up', *where, *shape, *flags)
+        made._run(('cluster', 'up', *where, *shape, *flags), None, limit_s)
         try:
             yield made
         finally:

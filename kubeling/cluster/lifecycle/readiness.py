@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+from collections import Counter
 
 from kclient.api import Client
 from kclient.errors import ClientError
@@ -26,11 +27,13 @@ from kubeling.cluster.reports.crashes import Crashes
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, STORE_START_S, UPSTREAM_START_S, Watcher, holds
 from kubeling.cluster.settings.components import everyone, name_of
-from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, SCHEDULER, Layout, Role
+from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, PROGRAMS, SCHEDULER, Layout, Role
 from kubeling.text.counts import counted
 
 LOOK_S = 0.25
 """The time between two looks at the logs."""
+PROGRAM_DEATHS_MAX = 4
+"""How often one of upstream's programs may end before the start is given up. Their last lines have no fixed form."""
 _REFUSED_FLAG = re.compile(r'--|Error: |E\d{4} .*"command failed"')
 """How the last line of a component begins if it has refused its flags: of one of ours, or of upstream's."""
 
@@ -41,6 +44,7 @@ class Reports:
     def __init__(self, fd: int) -> None:
         self._ready: set[str] = set()
         self._trouble: dict[str, str] = {}
+        self._deaths = Counter[str]()
         self._refusal = ''
         self._ended = False
         self._changed = asyncio.Condition()
@@ -59,6 +63,7 @@ class Reports:
                     self._ready.add(name)
                     self._trouble.pop(name, None)
                 elif what == 'died':
+                    self._deaths[name] += 1
                     self._trouble[name] = ''.join(detail).removeprefix(f'{name}: ')  # as `Config.load` prints it
                 elif what in ('refused', 'ends'):
                     self._refusal = ''.join(detail)
@@ -70,10 +75,14 @@ class Reports:
     async def until_ready(self, names: set[str], need: int) -> None:
         """Wait until `need` of `names` are ready.
 
-        Raises ClusterError when the supervisor ended, all refuse a flag, or too many have damaged data.
+        Raises ClusterError when the supervisor ended, all refuse a flag, too many have damaged data, or one of
+        upstream's programs keeps ending.
         """
 
         def hopeless() -> bool:
+            programs = [name for name in names - self._ready if name.startswith(PROGRAMS)]
+            if any(self._deaths[name] >= PROGRAM_DEATHS_MAX for name in programs):
+                return True
             troubles = [self._trouble.get(name, '') for name in names]
             damaged = sum(RESTORE in text for text in troubles)
             return self._ended or damaged > len(names) - need or all(map(_REFUSED_FLAG.match, troubles))

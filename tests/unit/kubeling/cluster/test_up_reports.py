@@ -24,6 +24,19 @@ async def test_a_refused_flag_ends_the_wait_while_the_supervisor_runs(program):
     assert reports.trouble({'manager-1'}) == 'manager-1: --scheduler-config x: No such file'
 
 
+async def test_an_upstream_program_that_keeps_ending_ends_the_wait():
+    ours, theirs = os.pipe()
+    reports = Reports(ours)
+    async with asyncio.TaskGroup() as group, asyncio.timeout(20):
+        group.create_task(reports.read())
+        os.write(theirs, b'died kube-apiserver-1 signal 11\ndied kube-scheduler-1 signal 9\n' * 4)
+        os.write(theirs, b'ready kube-scheduler-1\n')
+        await reports.until_ready({'kube-scheduler-1'}, 1)
+        with pytest.raises(ClusterError):
+            await reports.until_ready({'kube-apiserver-1'}, 1)
+        os.close(theirs)
+
+
 @pytest.mark.parametrize('logged', [str, lambda text: json.dumps({'exception': text}) + '\n'], ids=['plain', 'json'])
 def test_an_exception_is_reported_once_when_this_start_has_logged_it_twice(tmp_path, logged):
     with pytest.raises(KeyError) as raised:
