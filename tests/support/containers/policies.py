@@ -18,6 +18,8 @@ from tests.support.containers.fixtures import Pods
 NAMES = [space + pod for space in 'xyz' for pod in 'abc']
 PORTS = [(port, protocol) for port in (80, 81) for protocol in ('TCP', 'UDP')]
 DENY_ALL = {'policyTypes': ['Ingress', 'Egress']}
+TABLE_PATIENCE = 5
+"""A table waits this many times as long as a single probe, because a pod does not answer while it dials its own row."""
 
 
 def peer(space=None, pod=None):
@@ -208,7 +210,7 @@ class Model:
                 if s != d or ways is None
                 for target, port in [*self.ways[d].items()][:ways]
             ]
-            answers = await self.ask(s, [cell[1:] for cell in cells], attempt)
+            answers = await self.ask(s, [cell[1:] for cell in cells], attempt * TABLE_PATIENCE)
             return [
                 f'{title}: {s} to {d} at {target}: {seen or "no answer"}'
                 for (d, target, allowed), seen in zip(cells, answers, strict=True)

@@ -9,7 +9,7 @@ import socket
 import sys
 
 PATIENCE_S, GRACE_S = 0.4, 0.05
-"""How long to wait for the expected answers, and then for unexpected ones."""
+"""How long to wait for another of the expected answers, and then for unexpected ones."""
 
 
 class Stream(asyncio.Protocol):
@@ -44,9 +44,12 @@ async def probe(address, port, protocol='TCP', source='', request=''):
 async def probe_all(probes, attempt):
     """Run probes concurrently. probes: the arguments of `probe`, each with whether an answer is expected."""
     tasks = [asyncio.ensure_future(probe(*target)) for target, _ in probes]
-    expected = [task for task, (_, wanted) in zip(tasks, probes, strict=True) if wanted]
-    if expected:
-        await asyncio.wait(expected, timeout=PATIENCE_S * attempt)
+    expected = {task for task, (_, wanted) in zip(tasks, probes, strict=True) if wanted}
+    await asyncio.sleep(0)  # the probes dial first, which takes long in a traced pod on a busy machine
+    while expected:
+        answered, expected = await asyncio.wait(expected, timeout=PATIENCE_S * attempt)
+        if not answered:
+            break
     await asyncio.wait(tasks, timeout=GRACE_S)
     return ['' if task.cancel() else task.result() for task in tasks]
 

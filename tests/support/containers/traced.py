@@ -20,7 +20,6 @@ EXCEPTIONS = {
     ),
     'a traced node runs no pod at the level `restricted`': ('test_confined.py',),
     'too slow to run a third time': (
-        'test_network_policies_allow_exactly_what_their_truth_tables_say',  # test_private.py has three of its tables
         'test_a_build_that_is_killed_at_any_step_leaves_the_pod_of_the_earlier_image_running',
     ),
 }
