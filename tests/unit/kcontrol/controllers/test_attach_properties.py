@@ -134,7 +134,7 @@ async def test_a_single_node_volume_waits_for_the_cache_before_another_node_gets
         async def create(self, _resource, obj: dict) -> dict:
             return {**obj, 'metadata': {**obj['metadata'], 'uid': name_of(obj), 'resourceVersion': '7'}}
 
-    cache = SimpleNamespace(store={}, seen_revision=6)
+    cache = SimpleNamespace(store={}, seen_revision=6, is_dropped=False)
     c = Ctx(Server(), env, SimpleNamespace(get=lambda *_, **__: cache), None, None, None)
     first, second, shared = (
         attaching.wanted([pod(node, {name}, False)], CLAIMS.get, VOLUMES.get, {}).popitem()[1]

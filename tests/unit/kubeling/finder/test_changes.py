@@ -13,6 +13,7 @@ from kubeling.finder.inputs.values import others
 from kubeling.finder.inputs.variations import plan_variations
 from kubeling.finder.model import Installation, Setup
 from tests.support.finder import SITE
+from tests.support.hush import MARK, hushed
 
 SETUP = Setup(command=(), installation=Installation((), 'default', None), namespace='default', pods={})
 
@@ -50,9 +51,10 @@ def test_a_changed_text_keeps_its_form(name: str, value: str, other: str) -> Non
 
 
 def test_the_changes_of_a_secret_do_not_show_its_values() -> None:
-    secret = as_stored({'kind': 'Secret', 'metadata': {}, 'stringData': {'password': 'sesame'}})
+    secret = as_stored({'kind': 'Secret', 'metadata': {}, 'stringData': {'password': hushed('sesame')}})
     words = ', '.join(change.words for change in changes_of(secret, {}))
     assert 'remove data.password' in words
+    assert MARK not in words
     assert 'sesam' not in words
     assert secret['data']['password'][:3] not in words
 
