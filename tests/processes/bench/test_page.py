@@ -9,6 +9,7 @@ from bench.common import CannotRun
 from bench.contents import SUMMARY, TABLES
 from bench.figures import Figures, Result
 from bench.tables import targets
+from kcore import __version__
 
 TEXT = 'before\n<!-- bench ingress -->\nold\n<!-- end -->\nafter\n'
 
@@ -32,7 +33,8 @@ def test_a_table_shows_the_median_and_spread_of_three_runs_and_the_rest_of_the_p
     measured = page.measure('ingress', run=lambda _: [next(outputs), record(77777, 'unlisted_ms')])
     text = page.written(TEXT, {'ingress': measured})
     assert '| 1 connection | 1,230 (1,000, ×1.2) | 24 (0) |' in text
-    assert f'In brackets: nginx. `python -m bench page --case ingress` (1 min): {measured.about["date"]}, ' in text
+    caption = f'Kubeling {__version__}, {measured.about["date"]}, '
+    assert f'In brackets: nginx. `python -m bench page --case ingress` (1 min): {caption}' in text
     before, after = TEXT.split('old\n')
     assert text.startswith(before)
     assert text.endswith(after)
