@@ -140,6 +140,7 @@ class Writer:
         before = self.puts
 
         async def one() -> None:
+            await self._put(now())  # on a busy machine, a short round may be over before its first put
             while (spent := now() - began) < seconds / 5 or spent < seconds * self._share_delivered(before):
                 await self._put(now())
 
