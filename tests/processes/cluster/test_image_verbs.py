@@ -40,7 +40,8 @@ def test_images_are_loaded_run_listed_pulled_and_removed(new_cluster, tmp_path, 
     with RegistryServer() as mirror:
         mirror.content.image('tool', '1', [[Entry('a')]])
         cluster.up('--stores=1', '--image-sources=registry', f'--registry-mirror={MIRRORED}=http://{mirror.address}')
-        assert kctl('image', 'pull', f'{MIRRORED}/tool:1', '--node=node-2').endswith(f'pulled {MIRRORED}/tool:1\n')
+        assert main(['image', 'pull', f'{MIRRORED}/tool:1', '--node=node-2']) == 0
+        assert capsys.readouterr().out == f'node-2: pulled {MIRRORED}/tool:1\n'  # a slow pull has progress on stderr
         assert 'not found' in kctl('image', 'pull', f'{MIRRORED}/tool:2', code=1)
 
     app = f'{MIRRORED}/app:1'
