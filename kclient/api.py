@@ -22,7 +22,6 @@ from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
 from kclient.progress import Progress
 from kclient.release import Release
 from kclient.transport import READS, WATCHES, Call, HttpTransport, Observer
-from kcore.caches import sized_cache
 from kcore.contracts import catchup
 from kcore.env import Env
 from kcore.features.gates import HEADER as RELEASE_HEADER
@@ -44,8 +43,6 @@ PATIENCE_S = 1.0
 """After this long a slow request releases its slot, so that a hung request delays no others."""
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 """Longest watch frame; a longer one ends the watch with Unavailable."""
-SHARED_EVENTS_MAX = 256
-"""How many events a watch may lag behind another, and still get the objects that were decoded for that one."""
 
 _PARTIAL = 'application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1'
 _PARTIAL_LIST = 'application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1'
@@ -72,7 +69,8 @@ class Client:
         self._turns = Turns(REQUESTS_AT_ONCE, PATIENCE_S)
         self._check: Callable[[], float] | None = None
         self._deadline_s = REQUEST_DEADLINE_S
-        self._decoders: dict[Resource, Callable[[bytes], WatchEvent]] = {}
+        self.decoders: dict[Resource, Callable[[bytes], WatchEvent]] = {}
+        """What takes the place of `decode_event` for a resource. See `kclient.shared_events`."""
 
     @property
     def config(self) -> ClientConfig:
@@ -296,7 +294,7 @@ class Client:
                 self.progress.aggregated.discard(r)
             else:
                 self.progress.aggregated.add(r)
-            decode = self._decoders.get(r, _event)
+            decode = self.decoders.get(r, decode_event)
             async for line in _frames(response):
                 yield decode(line)
         finally:
@@ -370,17 +368,7 @@ class Client:
         return decoded if isinstance(decoded, dict) else {'items': decoded}
 
 
-def share_events(r: Resource, *clients: Client) -> None:
-    """Let the watches of these clients and their views get one decoded object for the same recent event of a resource.
-
-    Each watch still has its own connection and pace. All their informers of the resource must have the same transform.
-    """
-    decode = sized_cache(SHARED_EVENTS_MAX)(_event)
-    for client in clients:
-        client._decoders[r] = decode
-
-
-def _event(line: bytes) -> WatchEvent:
+def decode_event(line: bytes) -> WatchEvent:
     frame = orjson.loads(line)
     return WatchEvent(frame['type'], frame['object'])
 

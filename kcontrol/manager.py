@@ -11,12 +11,13 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import structlog
 
-from kclient.api import Client, share_events
+from kclient.api import Client
 from kclient.discovery import discover
 from kclient.election import LeaderElector
 from kclient.errors import ClientError
 from kclient.following import following
 from kclient.kubeconfig import load
+from kclient.shared_events import share_events
 from kcontrol.config import ControlConfig
 from kcontrol.controller import Controller, Loop
 from kcontrol.controllers import CONTROLLERS

@@ -14,7 +14,7 @@ from kapi.server.connection import Answer
 from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
 from kapi.storage.cache import Cache
-from kclient.api import share_events
+from kclient.shared_events import share_events
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.manager import choose, scheduler_policy
 from kcontrol.metrics import Metrics

@@ -32,9 +32,7 @@ from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides
-from kubeling.cluster.supervisor import terminal_supervisor
 from kubeling.cluster.supervisor.core import Supervisor
-from kubeling.cluster.supervisor.single_supervisor import SingleSupervisor
 from kubeling.cluster.supervisor.upkeep import LocalUpkeep, Report
 
 KEPT = b'.'
@@ -43,6 +41,8 @@ KEPT = b'.'
 
 def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
     """Supervise one machine of three in this terminal until a stop signal arrives. Raises ClusterError."""
+    from kubeling.cluster.supervisor import terminal_supervisor  # noqa: PLC0415 — see `_kind_of_supervisor`
+
     requested = given.release
     say = partial(terminal_supervisor.say, env)
     layout = layout_for(data, given, env, in_terminals=True)
@@ -81,13 +81,20 @@ def _supervise(
 
 
 def _kind_of_supervisor(layout: Layout) -> type[Supervisor]:
+    """The class of a cluster's supervisor. No other is imported, because each fork would inherit its modules."""
     if layout.settings.is_upstream:
-        from kubeling.cluster.supervisor.upstream import UpstreamSupervisor  # noqa: PLC0415 — other clusters' forks would inherit it
+        from kubeling.cluster.supervisor.upstream import UpstreamSupervisor  # noqa: PLC0415 — see above
 
         return UpstreamSupervisor
     if layout.in_terminals:
-        return terminal_supervisor.TerminalSupervisor
-    return SingleSupervisor if layout.settings.single_process else Supervisor
+        from kubeling.cluster.supervisor.terminal_supervisor import TerminalSupervisor  # noqa: PLC0415 — see above
+
+        return TerminalSupervisor
+    if layout.settings.single_process:
+        from kubeling.cluster.supervisor.single_supervisor import SingleSupervisor  # noqa: PLC0415 — see above
+
+        return SingleSupervisor
+    return Supervisor
 
 
 @dataclass(frozen=True, slots=True)

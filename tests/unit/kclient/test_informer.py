@@ -7,10 +7,11 @@ import contextlib
 
 import pytest
 
-from kclient.api import Client, share_events
+from kclient.api import Client
 from kclient.informer import Informer, InformerSet, Store, by_namespace, strip_managed_fields
 from kclient.kubeconfig import ClientConfig
 from kclient.reflector import Begin, Commit, Put
+from kclient.shared_events import share_events
 from kcore.meta.gvk import CONFIGMAPS, PODS
 from kcore.tasks import stop
 from tests.support.waiting import until
