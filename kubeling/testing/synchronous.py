@@ -73,6 +73,7 @@ class SyncClient:
     delete = _blocking(Client.delete)
     delete_collection = _blocking(Client.delete_collection)
     request = _blocking(Client.request)
+    ask_release = _blocking(Client.ask_release)
     close = _blocking(Client.close)
 
 
