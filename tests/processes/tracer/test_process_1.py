@@ -65,8 +65,8 @@ def signals_without_a_handler():
         os.kill(1, number)
         os.kill(0, number)
         signal.raise_signal(number)
-        signal.pidfd_send_signal(linux.open_process(1), number)
-        signal.pidfd_send_signal(os.open('/proc/1', os.O_RDONLY), number)
+        linux.signal_process(linux.open_process(1), number)
+        linux.signal_process(os.open('/proc/1', os.O_RDONLY), number)
     return shell('kill -KILL 1; echo $?; kill -KILL 0; echo not reached'), outcome(os.kill, -1, 0)
 
 

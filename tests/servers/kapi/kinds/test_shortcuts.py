@@ -74,6 +74,6 @@ async def test_replicas_get_the_answers_of_pods_that_are_not_remembered(api, wor
         return re.sub(r'"(uid|time|creationTimestamp)":"[^"]+"', '', reply.text), reply.headers.getall('Warning', ())
 
     remembered = [[await answer(pod, manager) for manager in 'ab'] for pod in pods]
-    monkeypatch.setattr(replicas, '_digest', lambda _, new=count(): next(new))  # noqa: B008
+    monkeypatch.setattr(replicas, '_text', lambda _, new=count(): str(next(new)))  # noqa: B008
     monkeypatch.setattr(world.server.registry.ownership._replicas, 'get', lambda _: None)
     assert remembered == [[await answer(pod, manager) for manager in 'ab'] for pod in pods]
