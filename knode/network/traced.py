@@ -21,7 +21,8 @@ from knode.network.netns.router import GATEWAY
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.linux import loopback
-from knode.node.linux.loopback import API_CLIENT, AddressMap, Endpoint, Marks
+from knode.node.linux.loopback import AddressMap, Endpoint, Marks
+from knode.node.linux.permits import API_CLIENT
 from knode.node.linux.policies import UNLISTED, TracedPolicies, relayed_link
 
 log = structlog.get_logger('knode.network')

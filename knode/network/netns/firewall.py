@@ -20,8 +20,7 @@ from knode.network.netns import aliases, nft
 from knode.network.netns.features import Features
 from knode.network.netns.links import LOOPBACK
 from knode.network.netns.netlink import Message, Netlink
-from knode.node.linux.loopback import API_CLIENT
-from knode.node.linux.permits import EGRESS, INGRESS, NUMBERS, PROTOCOLS, Isolated, Permits, Ranges, clipped
+from knode.node.linux.permits import API_CLIENT, EGRESS, INGRESS, NUMBERS, PROTOCOLS, Isolated, Permits, Ranges, clipped
 
 EGRESS_PRIORITY = -95
 """The netfilter priority of egress rules, which run between those of `dnat` and `outlet`."""

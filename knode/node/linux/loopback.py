@@ -28,9 +28,6 @@ BALANCERS = 192
 """The second octets of the first blocks; see `kubeling.cluster.settings.layout`."""
 UNKNOWN_CLIENT = '127.255.255.2'
 """Stands for a client whose own address a server cannot be shown. The kernel would show 127.0.0.1."""
-API_CLIENT = '127.255.255.3'
-"""The client of the connections that an agent makes for the API server, and of its own to traced pods.
-NetworkPolicies admit it as the node."""
 
 PRIVILEGED_PORTS = 1024
 LOW_SUBSTITUTES = 63_000

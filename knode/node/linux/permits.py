@@ -16,6 +16,9 @@ NUMBERS = {IPV4: (0, 2**32 - 1), IPV6: (2**32, 2**128 - 1)}
 INGRESS = 'ingress'
 EGRESS = 'egress'
 PROTOCOLS = {'TCP': 6, 'UDP': 17, 'SCTP': 132}
+API_CLIENT = '127.255.255.3'
+"""The client of the connections that an agent makes for the API server, and of its own to traced pods.
+NetworkPolicies admit it as the node."""
 
 
 class Permit(NamedTuple):

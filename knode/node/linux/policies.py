@@ -13,8 +13,8 @@ import socket
 from kcore.ip import IPV4
 from kcore.statefile import Damaged, unseal
 from knode.node.linux import host, loopback
-from knode.node.linux.loopback import API_CLIENT, AddressMap, Endpoint
-from knode.node.linux.permits import EGRESS, INGRESS, Permits, is_permitted, node_of, permits_from_json
+from knode.node.linux.loopback import AddressMap, Endpoint
+from knode.node.linux.permits import API_CLIENT, EGRESS, INGRESS, Permits, is_permitted, node_of, permits_from_json
 
 PROTOCOL_NAMES: dict[int, str] = {socket.SOCK_STREAM: 'TCP', socket.SOCK_DGRAM: 'UDP'}
 UNLISTED = '*'

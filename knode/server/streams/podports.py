@@ -18,7 +18,7 @@ from kcore.ip import join_address
 from kcore.network import upgrade
 from kcore.network.trust import foreign_client
 from knode.node.errors import os_text
-from knode.node.linux.loopback import API_CLIENT
+from knode.node.linux.permits import API_CLIENT
 from knode.pods.state import PodState
 from knode.runtime.driver import LOCALHOST
 

@@ -22,8 +22,7 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
-from knode.node.linux.loopback import API_CLIENT
-from knode.node.linux.permits import Permit, merged
+from knode.node.linux.permits import API_CLIENT, Permit, merged
 from tests.support.knode.network.netns.fixtures import IDS
 from tests.support.waiting import until
 

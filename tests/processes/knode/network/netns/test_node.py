@@ -25,7 +25,7 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
-from knode.node.linux.loopback import API_CLIENT
+from knode.node.linux.permits import API_CLIENT
 from tests.support.knode.network.netns.echo import HOST, Echo
 from tests.support.knode.network.netns.fixtures import IDS, holders
 from tests.support.waiting import until
