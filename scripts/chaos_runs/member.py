@@ -21,10 +21,8 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from kcore import process
+from kcore import imports
 from kcore.env import Env, ProtocolFactory, RealAppendFile, RealClock, RealDisk, RealNetwork
-from kstore.config import StoreConfig
-from kstore.server import run
 
 SECTOR = 512
 POWER_FAILS = signal.SIGUSR1
@@ -153,6 +151,12 @@ class _Network(RealNetwork):
 
 
 def main(directory: str, routes: str, *flags: str) -> int:
+    # The member's start is part of each measured pause, so it imports its modules as `python -m kstore` does.
+    with imports.quickly():
+        from kcore import process  # noqa: PLC0415
+        from kstore.config import StoreConfig  # noqa: PLC0415
+        from kstore.server import run  # noqa: PLC0415
+
     controls = Controls(Path(directory))
     disk = _Disk(controls)
     signal.signal(FILE_LIMIT_CHANGED, lambda *_: controls.obey_file_limit())
