@@ -20,7 +20,7 @@ from scripts.chaos_runs.timeline import Election, Role, Timeline, Write
 ROW_S = 70.0
 """The most seconds in one row. A longer run is wrapped, so that an election stays wide enough to see."""
 ROWS_MAX = 12
-NAMES_MAX = 60
+NAMES_MAX = 45
 """The most faults in one row whose names fit."""
 SLOW_S = 0.1
 """A write that takes longer is drawn as a line from its start to its end."""
@@ -130,6 +130,8 @@ def _faults(above: Axes, below: Axes, timeline: Timeline) -> None:
     zero = timeline.began
     left, right = above.get_xlim()
     visible = [strike for strike in timeline.strikes if strike.ended - zero >= left and strike.began - zero <= right]
+    name_width = (right - left) / NAMES_MAX
+    name_at = -math.inf
     for strike in visible:
         began = max(strike.began - zero, left)
         ended = strike.ended - zero
@@ -138,5 +140,6 @@ def _faults(above: Axes, below: Axes, timeline: Timeline) -> None:
         for place in [strike.place] if strike.place else timeline.roles:
             below.broken_barh([(began, ended - began)], (place - 0.45, 0.9), facecolors='none', edgecolors=BAND)
         if len(visible) <= NAMES_MAX:
+            name_at = max(began, name_at + name_width)  # the name of a short fault pushes the next one aside
             on_top = above.get_xaxis_transform()
-            above.text(began, 1.02, strike.kind, transform=on_top, rotation=30, rotation_mode='anchor', size='small')
+            above.text(name_at, 1.02, strike.kind, transform=on_top, rotation=30, rotation_mode='anchor', size='small')
