@@ -20,8 +20,9 @@ _COUNTER = re.compile(r'(labels|annotations|selector)[.\[].*(revision|hash|check
 class Children:
     """The comparison of states, with what the reference runs have taught about randomness."""
 
-    def __init__(self, references: Sequence[Record], runs: Sequence[Record], names: Names) -> None:
+    def __init__(self, references: Sequence[Record], runs: Sequence[Record], names: Names, field: str) -> None:
         self._names = names
+        self._field = field
         self._references = [self._of(record.after) for record in references]
         records = (*references, *runs)
         # Mask.BUILT_IN and Mask.START: only what the operator wrote during a step is compared.
@@ -59,6 +60,11 @@ class Children:
         is_headless = key.resource == 'services' and values_at(unchanged.get(key, ()), 'spec.clusterIP') == {'None'}
         return is_headless and any(other.resource == 'services' and other not in unchanged for other in expected)
 
+    def _is_varied(self, path: str) -> bool:
+        """Whether an annotation has the key that the change adds, sets or removes. Then it is no framework's record."""
+        key = path.removeprefix('metadata.annotations').strip('.[]')
+        return MARKER in key or self._field.endswith(f'.{key}')
+
     def _content(self, key: Key, items: list[Item], expected: list[list[Item]]) -> Iterator[Effect | Mask]:
         references = [reference[key] for reference in self._references if key in reference]
         random_keys = _varying_shapes(expected) | _varying_shapes(references)
@@ -76,7 +82,7 @@ class Children:
             text = f'{path} of {key.beside(self._names.samples)} is {shown(found)} instead of {shown(wanted)}'
             if key.resource in DATA - {'namespaces'} or 'volumeClaimTemplates' in path:
                 yield Mask.RETAINED
-            elif path.startswith('metadata.annotations') and MARKER not in path:
+            elif path.startswith('metadata.annotations') and not self._is_varied(path):
                 continue  # Mask.ANNOTATION
             elif not _COUNTER.search(path):  # Mask.HISTORY
                 # The id has no path, because an operator that never updates a child shows that in every field.

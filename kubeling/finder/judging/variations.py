@@ -66,7 +66,7 @@ class _Judge:
         self._fresh = [joined(run.records) for run in fresh]
         self._fresh_refusal = fresh[0].refusal if fresh else ''
         self._names = _joined_names(learn_names(references), learn_names(self._fresh))
-        self._children = Children(references, (*self._fresh, *played.records), self._names)
+        self._children = Children(references, (*self._fresh, *played.records), self._names, variation.field)
         usual = (*references, *played.prelude)
         self._usual = {self._names.family(effect) for run in usual for effect in problems_of(run, self._names)}
 

@@ -178,6 +178,14 @@ def test_after_a_change(mask: Mask, harmless, buggy) -> None:
     assert buggy() == 'alarm'
 
 
+@pytest.mark.parametrize('key', ['team', 'example.com/team'])
+def test_an_annotation_of_a_child_is_compared_if_the_change_is_about_it(key: str) -> None:
+    start, fresh = (run(site(), ('services/web', {'metadata': {'annotations': {key: team}}})) for team in 'ab')
+    assert outcome(start=start, fresh=fresh, field=f'site.metadata.annotations.{key}') == 'alarm'
+    assert outcome(start=start, fresh=fresh, field=f'site.spec.serviceAnnotations.{key}') == 'alarm'
+    assert outcome(start=start, fresh=fresh, field='site.spec.size') == 'passed'
+
+
 @pytest.mark.parametrize(('message', 'expected'), [('name too long', 'declined'), ('Deployment not found', 'alarm')])
 def test_a_long_name_is_declined_only_by_a_complaint_about_it(message: str, expected: str) -> None:
     created = Event(0, 'scenario', '', key=WEB, change='create')
