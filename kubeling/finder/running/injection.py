@@ -43,6 +43,8 @@ class Injection:
 
     def after_start(self, operator: OperatorRun) -> None:
         operator.is_disturbed = partial(self._lasts, operator)
+        if self._kind in {FaultKind.LAG, FaultKind.PAST}:
+            operator.recorder.end_stale_view = partial(self._end_early, operator)
         if self._fault and self._kind is FaultKind.REST:
             operator.recorder.note_fault(self._fault.text, *self._began)
 
@@ -82,6 +84,10 @@ class Injection:
             return add(conflict=True)
         return add(applied=fault.kind is FaultKind.LOST_ANSWER, status=fault.status)
 
+    def _end_early(self, operator: OperatorRun) -> bool:
+        self._until_s = operator.recorder.now_s
+        return self._lasts(operator)
+
     def _lasts(self, operator: OperatorRun) -> bool:
         """Note the fault when it has struck, and end it when its time is over. Returns whether that is pending."""
         rule = self._rule
@@ -92,7 +98,7 @@ class Injection:
             self._is_noted = True
             recorder.note_fault(self._fault.text, rule.time.timestamp(), rule.revision)
             recorder.note_news()
-        if self._kind is FaultKind.LAG:
+        if self._kind is FaultKind.LAG and self._until_s is None:
             self._until_s = rule.time.timestamp() + LAG_S
         elif self._kind is FaultKind.PAST and operator.is_up and self._until_s is None:
             self._until_s = recorder.now_s + PAST_S

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import Counter, deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from http import HTTPStatus
 
 from kcore.meta.objects import Obj, annotations_of, status_of
@@ -27,6 +27,8 @@ LOOP_STREAK = 35
 """So many changes of one object within the window are a hot loop, if no other object changes between them."""
 LOOP_CREATIONS = 50
 """So many objects of one name within a step are a loop at any speed."""
+LOOP_COLLECTIONS = 10
+"""If the garbage collector has deleted so many objects of one name within a step, it takes part in the loop."""
 LOOK_GAP_S = 2.0
 """Requests that are further apart belong to different reconciles."""
 AFTERMATH_S = 600.0
@@ -45,6 +47,8 @@ class Recorder:
         self._tracker = Tracker(state)
         self._before = state
         self._writes_read = len(cluster.writes)
+        self._first_counted = self._writes_read
+        """The position of the first write that counts towards a loop."""
         self._first_line = 0
         self._dials_read = 0
         self._dials: list[tuple[float, str]] = []
@@ -68,6 +72,8 @@ class Recorder:
         self.watched: set[str] = set()
         self.batch_pods: dict[tuple[str, str], Obj] = {}
         """The running pods that are meant to finish, and have no annotation that says when."""
+        self.end_stale_view: Callable[[], bool] = lambda: False
+        """Lets the operator's watches catch up. Returns whether a fault had held them."""
         cluster.follow_calls(self._note_call)
 
     @property
@@ -150,6 +156,7 @@ class Recorder:
     def begin_anew(self, process: Process) -> None:
         self.read()
         self._before = dict(self.state)
+        self._first_counted = self._writes_read
         self._first_line = process.log.added
         self._tracker.changes.clear()
         for collected in (self._events, self._calls, self.problems, self._creations, self._dials):
@@ -170,10 +177,26 @@ class Recorder:
             self._last_write_s = event.time_s
         if event.time_s < self._last_write_s + AFTERMATH_S:
             self.note_news()
-        if event.change == 'create':
+        if event.change == 'create' and self._writes_read > self._first_counted:
             self._creations[write.object] += 1
             if self._creations[write.object] >= LOOP_CREATIONS:
-                self.cut(Effect(Severity.HOT_LOOP, 'loop', f'{event.key} is created again and again', event.key))
+                self._note_loop(f'{event.key} is created again and again', event.key)
+
+    def _note_loop(self, text: str, key: Key) -> None:
+        """End the run, unless a stale view explains the loop. Then end that view, and count anew.
+
+        Mask.PASSING: an operator that still sees a deleted owner restores each child that the garbage collector takes.
+        """
+        if self.is_cut.is_set():
+            return
+        writes = self._cluster.writes_from(self._first_counted)
+        collected = Counter(w.object for w in writes if w.verb == 'delete' and w.cause.controller == 'gc')
+        if max(collected.values(), default=0) >= LOOP_COLLECTIONS and self.end_stale_view():
+            self._first_counted += len(writes)
+            self._creations.clear()
+            self._arrivals.clear()
+        else:
+            self.cut(Effect(Severity.HOT_LOOP, 'loop', text, key))
 
     def _note_pod(self, write: Write) -> None:
         self.batch_pods.pop((write.namespace, write.name), None)
@@ -202,7 +225,7 @@ class Recorder:
         arrivals.append(time_s)
         is_frequent = len(arrivals) == most and time_s - arrivals[0] < LOOP_WINDOW_S
         if is_frequent or (len(arrivals) > LOOP_STREAK and self._continues_streak(call)):
-            self.cut(Effect(Severity.HOT_LOOP, 'loop', f'the operator repeats {call.verb} {key} without a pause', key))
+            self._note_loop(f'the operator repeats {call.verb} {key} without a pause', key)
 
     def _continues_streak(self, call: Call) -> bool:
         if call.verb in _READS or call.resource in {'leases', 'events'}:

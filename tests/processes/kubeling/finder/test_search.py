@@ -18,6 +18,7 @@ from kubeling.finder import FaultKind, Options, Progress, Verdict, find
 from kubeling.finder.inputs.manifests import read_project
 from kubeling.finder.model import Installation, Setup
 from kubeling.finder.running.cluster import FinderCluster
+from kubeling.finder.running.recorder import Recorder
 from kubeling.finder.running.workers import Failure, Workers
 from kubeling.testing import run
 from scripts.lab.localcluster import ROOT
@@ -77,6 +78,30 @@ def test_a_lost_answer_a_restart_and_slow_pods_each_show_their_own_bug(tmp_path:
     }
     assert result.findings[0].log[-1] == 'it is there already'
     assert [trial.outcome for trial in result.trials if trial.kind is FaultKind.LAG] == ['passed', 'passed']
+
+
+@pytest.mark.parametrize(
+    ('is_collected', 'creations', 'is_loop'), [(True, 60, False), (True, 110, True), (False, 60, True)]
+)
+def test_a_stale_view_excuses_only_a_loop_with_the_garbage_collector_that_ends_with_it(
+    is_collected: bool, creations: int, is_loop: bool
+) -> None:
+    owner = {'apiVersion': 'v1', 'kind': 'Secret', 'name': 'deleted', 'uid': 'gone'}
+    metadata = {'name': 'child', 'ownerReferences': [owner] if is_collected else []}
+
+    async def is_cut() -> bool:
+        async with FinderCluster(nodes=1) as cluster:
+            recorder = Recorder(cluster, {})
+            recorder.end_stale_view = [False, True].pop
+            for _ in range(creations):
+                await cluster.apply({'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': metadata})
+                if not is_collected:
+                    await cluster.delete('configmap/child')
+                await cluster.clock.advance('2s')
+                recorder.read()
+            return recorder.is_cut.is_set()
+
+    assert run(is_cut()) == is_loop
 
 
 def test_a_finalizer_that_stays_and_an_unmet_assertion_need_no_fault(tmp_path: Path) -> None:
