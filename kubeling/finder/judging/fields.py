@@ -14,6 +14,7 @@ import orjson
 from kcore.caches import sized_cache
 from kcore.contracts.simulation import PREFIX as SCRIPT_PREFIX
 from kcore.meta.objects import Obj
+from kubeling.finder.model import without_padding
 
 Fields = dict[str, str]
 """The values of an object's leaves, by their paths, such as `spec.ports[web].port`."""
@@ -107,5 +108,6 @@ def _step(key: str) -> str:
 def _masked(text: str) -> str:
     text = _ACCIDENTS.sub(lambda match: f'<{match.lastgroup}>', text)
     if len(text) > VALUE_CHARS_MAX or not text.isprintable():
-        return f'{" ".join(text[:VALUE_CHARS_MAX].split())}… ({digest(text)})'
+        beginning = without_padding(text)[:VALUE_CHARS_MAX]  # a quoted name must leave room for what is said about it
+        return f'{" ".join(beginning.split())}… ({digest(text)})'
     return text

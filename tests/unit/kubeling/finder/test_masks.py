@@ -186,7 +186,16 @@ def test_an_annotation_of_a_child_is_compared_if_the_change_is_about_it(key: str
     assert outcome(start=start, fresh=fresh, field='site.spec.size') == 'passed'
 
 
-@pytest.mark.parametrize(('message', 'expected'), [('name too long', 'declined'), ('Deployment not found', 'alarm')])
+@pytest.mark.parametrize(
+    ('message', 'expected'),
+    [
+        ('name too long', 'declined'),
+        ('Deployment not found', 'alarm'),
+        (f'Error seen: Service "{"web":x<253}" is invalid', 'declined'),
+        (f'Error seen: Service "{"web":x<253}" not found', 'alarm'),
+    ],
+    ids=['too long', 'not found', 'quoted and invalid', 'quoted and not found'],
+)
 def test_a_long_name_is_declined_only_by_a_complaint_about_it(message: str, expected: str) -> None:
     created = Event(0, 'scenario', '', key=WEB, change='create')
     record = replace(
