@@ -8,7 +8,7 @@ from typing import TextIO
 
 from kcore.meta.times import human_duration
 from kubeling.finder.report.printable import printable
-from kubeling.finder.results import Progress
+from kubeling.finder.results import Progress, Severity
 from kubeling.text.counts import counted
 
 LOG_INTERVAL_S = 15.0
@@ -32,8 +32,9 @@ class Display:
             self._announced |= known_as
             if is_new:
                 self._write(printable(f'Found: [{finding.severity}] {finding.title}\n'))
+        findings = [finding for finding in progress.findings if finding.severity is not Severity.NOTE]
         line = f'{progress.phase.capitalize()}: {progress.done} of {progress.total}'
-        line += f', {counted(len(progress.findings), "finding")}, {human_duration(progress.elapsed_s)}'
+        line += f', {counted(len(findings), "finding")}, {human_duration(progress.elapsed_s)}'
         if progress.step:
             line += printable(f' ({progress.step})')
         last = self._logged

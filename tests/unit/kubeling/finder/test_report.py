@@ -109,6 +109,12 @@ def test_a_log_gets_each_finding_once_and_few_lines_of_progress():
     ]
 
 
+def test_the_progress_counts_no_note_as_a_finding():
+    log = io.StringIO()
+    Display(log)(Progress('faults', 1, 20, (replace(FINDING, severity=Severity.NOTE),), 1))
+    assert log.getvalue().splitlines()[-1] == 'Faults: 1 of 20, 0 findings, 1s'
+
+
 def test_a_terminal_gets_one_line_that_fits_and_is_erased_at_the_end(monkeypatch):
     monkeypatch.setenv('COLUMNS', '50')
     monkeypatch.setenv('TERM', 'xterm')
