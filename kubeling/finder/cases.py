@@ -63,7 +63,7 @@ def load(directory: Path, finding: str) -> Case:
     """Read a finding by its id, or by the path of its file. Raises UsageError."""
     path = Path(finding) if finding.endswith('.json') else directory / f'{finding}.json'
     try:
-        return Case.model_validate_json(Env.real().disk.read(path))
+        case = Case.model_validate_json(Env.real().disk.read(path))
     except FileNotFoundError:
         known = ', '.join(sorted(file.stem for file in directory.glob('*.json'))) or 'none'
         raise UsageError(f'there is no finding {finding!r}; {directory} has {known}') from None
@@ -71,3 +71,6 @@ def load(directory: Path, finding: str) -> Case:
         raise UsageError(f'{path}: {e.strerror}') from None
     except ValidationError:
         raise UsageError(f'{path} is damaged, or from another release; run the search again') from None
+    # Release 0.3.0 also recorded the API server's claims of addresses. They have no uid, and a replay would miss them.
+    controls = tuple(replace(c, events=tuple(e for e in c.events if e.uid or not e.change)) for c in case.controls)
+    return case.model_copy(update={'controls': controls})

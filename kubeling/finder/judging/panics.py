@@ -43,7 +43,8 @@ def panic_in(lines: Sequence[str]) -> Effect | None:
         frames = _PYTHON_FRAME.findall('\n'.join(stack))
         is_handled = any(later.startswith(('During handling', 'The above')) for later in lines[index + 1 : index + 3])
         if frames and not is_handled:
-            file, number = frames[-1]
+            own = [(file, number) for file, number in frames if '/lib/python' not in file]
+            file, number = (own or frames)[-1]
             return _effect(line, f'{PurePosixPath(file).name}:{number}', stack)
     return None
 

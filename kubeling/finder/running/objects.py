@@ -58,6 +58,8 @@ class Tracker:
         after = write.after
         obj = after or before or {}
         uid = uid_of(obj)
+        if not uid:  # a record of the API server, such as the claim of a Service's address
+            return None
         if actor == 'cluster' and uid not in self.state and write.resource not in FOLLOWED:
             return None
         item = self.state.get(uid) or Item(_key(write, obj), 'cluster' if before else actor, {})

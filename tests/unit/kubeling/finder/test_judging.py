@@ -258,9 +258,24 @@ def test_a_write_of_masked_fields_gets_faults_unless_it_is_a_heartbeat(
     assert (event and event.is_routine, tracker.state['a'].observed) == (is_routine, observed)
 
 
+def test_the_api_servers_claims_of_addresses_are_no_objects() -> None:
+    write = Write(datetime(2026, 1, 2, tzinfo=UTC), 'create', 'ranges', 'serviceips', '127.96.0.7', 1)
+    write._after = orjson.dumps({'metadata': {'name': '127.96.0.7'}})
+    tracker = Tracker({})
+    assert (tracker.follow(write, 'scenario'), tracker.state) == (None, {})
+
+
+@pytest.mark.parametrize(('folder', 'place'), [('/src', 'main.py:7'), ('/usr/lib/python3.11/own', 'dicts.py:121')])
+def test_the_place_of_a_python_panic_is_outside_the_libraries_if_possible(folder: str, place: str) -> None:
+    own = f'  File "{folder}/main.py", line 7, in create'
+    library = '  File "/usr/lib/python3.11/site-packages/kopf/dicts.py", line 121, in resolve'
+    assert f'panics at {place}:' in str(panic_in([own, library, "KeyError: 'value'"]))
+
+
 def test_a_finding_of_the_first_format_is_read(tmp_path: Path) -> None:
     item = {'key': ['services', 'default', 'a'], 'creator': 'operator', 'fields': {}, 'owners': [], 'held_by': []}
     event = {'time_s': 0, 'actor': 'operator', 'text': '', 'key': item['key'], 'change': 'create', 'uid': 'a'}
+    claim = {'key': ['ranges', 'serviceips', '127.96.0.7'], 'uid': ''}
     installation = {'objects': [], 'namespace': 'default', 'workload': None}
     stored = {
         'version': 1,
@@ -269,7 +284,7 @@ def test_a_finding_of_the_first_format_is_read(tmp_path: Path) -> None:
         'steps': [],
         'names': {'patterns': [], 'stable': []},
         'plan': {'start': 0, 'steps': [0]},
-        'controls': [{'before': {}, 'after': {'a': item}, 'events': [event]}],
+        'controls': [{'before': {}, 'after': {'a': item, '': item | claim}, 'events': [event, event | claim]}],
     }
     (tmp_path / 'a.json').write_bytes(orjson.dumps(stored))
     assert effects(EMPTY, *load(tmp_path, 'a').controls) == ['stuck: services/a is missing']
