@@ -93,9 +93,13 @@ class _Judge:
             for effect in problems_of(record, self._names)
             if effect.severity is not Severity.NOTE
         ]
-        if record.awaited:  # Mask.UNREADY
+        if record.awaited or self._is_ignored():  # Mask.UNREADY, or nobody serves the sample's own finalizers
             found = [effect for effect in found if effect.kind not in {'held', 'behind'}]
         return [effect for effect in found if self._names.family(effect) not in self._usual]
+
+    def _is_ignored(self) -> bool:
+        """Whether the samples were created in another namespace to be deleted, and the operator does not watch it."""
+        return self._variation.kind == 'deletion' and any(not earlier.writes for earlier in self._played.prelude)
 
     def _alarm(self, effects: Sequence[Effect], record: Record) -> Judgement:
         """An alarm whose headline begins with its cause."""
@@ -126,7 +130,7 @@ class _Judge:
         return self._alarm([worst, *effects[1:]], record)
 
     def _of_deletion(self, record: Record) -> Judgement:
-        if any(not earlier.writes for earlier in self._played.prelude):
+        if self._is_ignored():
             return Judgement('not tried', 'it cannot be deleted, and the operator ignores other namespaces')
         deleted = [event for event in record.events if event.actor == 'scenario' and event.change == 'delete']
         staying = [event.key for event in deleted if event.uid in record.after]

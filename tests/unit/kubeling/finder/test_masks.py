@@ -204,6 +204,13 @@ def test_a_long_name_is_declined_only_by_a_complaint_about_it(message: str, expe
     assert judge(Variation('name', '', Course(0, ())), [A, A], [], Played((record,))).outcome == expected
 
 
+@pytest.mark.parametrize(('creation', 'expected'), [(EMPTY, 'not tried'), (A, 'alarm')])
+def test_a_finalizer_may_stay_in_a_namespace_that_the_operator_ignores(creation: Record, expected: str) -> None:
+    deletion = replace(EMPTY, problems=(Effect(Severity.STUCK, 'held', '', WEB),))
+    played = Played((deletion,), prelude=(creation,))
+    assert judge(Variation('deletion', '', Course(0, ())), [A, A], [], played).outcome == expected
+
+
 def test_every_rule_is_tested_and_is_in_the_manual() -> None:
     assert {case[0] for case in (*OF_FAULTS, *OF_CHANGES)} == set(Mask)
     page = (ROOT / 'docs/test/finding-bugs.md').read_text()
