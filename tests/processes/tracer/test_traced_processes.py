@@ -23,13 +23,13 @@ from kcore import linux
 from kcore.tracing import system
 from kcore.tracing.stops import Stops
 from kcore.tracing.syscalls import NUMBERS
-from knode.node.linux import host
+from knode.node.linux import host, kernel
 from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.processes.machine import NETLINK_AUDIT
 from knode.runtime.tracer.settings import Mount, Settings
 from knode.runtime.tracer.threads import PodThread
-from tests.support.tracer.running import Fork, shell, start, traced
+from tests.support.tracer.running import Fork, in_namespaces, shell, start, traced
 
 pytestmark = pytest.mark.needs('busybox')
 
@@ -269,3 +269,15 @@ def test_a_tracer_that_has_all_capabilities_still_lends_its_files(tmp_path, laye
     with contextlib.closing(Tracer(tmp_path, guarded=guarded)) as tracer:
         out = start(tracer, 'main', Settings([layer], tmp_path / 'upper'), lambda: shell(script)).result()
     assert out == 'overlay /'
+
+
+@pytest.mark.needs('root', 'userns')
+def test_what_docker_mounts_read_only_in_proc_is_listed_once_and_as_read_only(inside):
+    def as_in_docker():
+        for path in ('/proc/fs', '/proc/sys'):
+            kernel.mount(path, path, flags=kernel.MS_BIND)
+            kernel.set_read_only(path, value=True, recursive=False)
+        return inside(lambda: shell('grep -E " /proc(/fs|/sys)? " /proc/mounts | cut -d" " -f2,4'))
+
+    listed = sorted(in_namespaces(as_in_docker).splitlines())
+    assert listed == ['/proc rw,relatime', '/proc/fs ro,relatime', '/proc/sys ro,relatime']

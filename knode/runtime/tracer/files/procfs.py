@@ -161,11 +161,12 @@ def _mount_rows(t: PodThread) -> Iterator[tuple[bytes, ...]]:
         system = (b'overlay', b'overlay', b'rw') if mount.layers else holder[-3:]
         device = b'0:%d' % os.minor(overlay.DEVICE) if mount.layers else holder[2]
         yield device, b'/', path, options, *system
+        below = [row for row in machine if mount.host == path and row[4].startswith(path.rstrip(b'/') + b'/')]
         if path == b'/proc':
             yield device, b'/sys', b'/proc/sys', b'ro,relatime', *system
-        for row in machine:
-            if mount.host == path and row[4].startswith(path.rstrip(b'/') + b'/') and row is not holder:
-                yield *row[2:5], options, *row[-3:]
+        for row in below:
+            if row is not holder and row[4] != b'/proc/sys':  # Docker mounts that too
+                yield *row[2:5], b'ro,relatime' if row[5].startswith(b'ro') else options, *row[-3:]
 
 
 def _mountinfo(t: PodThread) -> bytes:
