@@ -22,7 +22,14 @@ OF_PROGRAMS = ('inside', 'log', 'exec')
 """The kinds of observations that a simulated pod cannot have."""
 AT_THE_END = 'at the end'
 """The title of a deleted pod's last status."""
-NOTICES = ('SecurityNotEnforced', 'SingleUser', 'SysctlNotSet', 'SystemCallRefused', 'UnknownCapability')
+NOTICES = (
+    'SecurityNotEnforced',
+    'SingleUser',
+    'SysctlNotSet',
+    'SystemCallRefused',
+    'UnknownCapability',
+    'VolumeOnDisk',
+)
 """Events that only Kubeling has. They are an observation of their own, so that they hide no other difference."""
 TEXT_MAX = 600
 """The length past which a text is shortened, and gets a checksum."""
