@@ -104,6 +104,7 @@ def test_the_objects_of_the_machine_are_neither_listed_nor_reached(inside):
 def test_keys_owners_and_rights_are_those_of_a_real_namespace(inside):
     def as_user(uid, gid, function):
         def run():
+            os.setgroups([])  # after a login or sudo, root is a member of group 0
             os.setgid(gid)
             os.setuid(uid)
             return function()
