@@ -162,7 +162,7 @@ MUTANTS = (
     Mutant('a snapshot discards the events of a waiting group', 'unit tests/servers/kstore/etcdapi/test_watch.py', 0, 'kstore/etcdapi/watchers.py',
            '            watcher.group.flush()\n            watcher.fall', '            watcher.fall'),
     # --- leases ---------------------------------------------------------------------------------------------------
-    Mutant('a renewal needs no proof of leadership', 'store', 253, 'kstore/member/leasekeeper.py',
+    Mutant('a renewal needs no proof of leadership', 'store', 527, 'kstore/member/leasekeeper.py',
            '        self._barrier.read(ready)\n\n    def _surely_lives', '        ready(None)\n\n    def _surely_lives'),
     Mutant('a proof of leadership counts from its answer', 'unit tests/servers/sim/kstore/test_renewals.py', 0, 'kstore/member/leasekeeper.py',
            'self._proved_until = asked + PROOF_S', 'self._proved_until = self._clock.monotonic() + 0.001 + PROOF_S'),
