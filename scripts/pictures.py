@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import base64
 import contextlib
+import os
 import re
 import subprocess
 import sys
@@ -15,8 +16,8 @@ from typing import NamedTuple
 from playwright.sync_api import Page, expect
 
 from scripts.lab import guard, localcluster
-from scripts.lab.browser import CHROMIUM, chromium
-from scripts.lab.localcluster import KCTL, ROOT
+from scripts.lab.browser import CHROMIUM, chromium, dashboard_link
+from scripts.lab.localcluster import ROOT
 from scripts.lab.systems import require_linux
 
 PICTURES = ROOT / 'docs/pictures'
@@ -50,17 +51,11 @@ STORE = View('store', 'store', 600, r'leads term \d+\. 2 of 3 members answer')
 @contextlib.contextmanager
 def dashboard(kubeconfig: Path) -> Iterator[Page]:
     """A browser's tab in which the administrator is signed in."""
-    command = [*KCTL, 'dashboard', '--kubeconfig', str(kubeconfig), '--no-browser', '--port', '0']
-    with chromium() as browser, subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as proxy:
-        try:
-            assert proxy.stdout is not None
-            link = proxy.stdout.readline().split()[1]
-            page = browser.new_page(reduced_motion='reduce')
-            page.goto(link)
-            page.get_by_role('banner').wait_for()
-            yield page
-        finally:
-            proxy.terminate()
+    with chromium() as browser, dashboard_link(os.environ | {'KUBECONFIG': str(kubeconfig)}) as link:
+        page = browser.new_page(reduced_motion='reduce')
+        page.goto(link)
+        page.get_by_role('banner').wait_for()
+        yield page
 
 
 def visit(page: Page, view: View) -> None:

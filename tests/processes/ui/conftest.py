@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -15,9 +13,8 @@ from playwright.sync_api import Browser, Page, expect
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Env
-from scripts.lab.browser import chromium
+from scripts.lab.browser import chromium, dashboard_link
 from tests.support.clusters import LocalCluster, port_bases
-from tests.support.paths import ROOT
 
 __all__ = ['port_bases']
 
@@ -48,10 +45,8 @@ def config(shop: LocalCluster) -> ClientConfig:
 @pytest.fixture(scope='module')
 def link(shop: LocalCluster) -> Iterator[str]:
     """What `kctl dashboard` prints for the administrator."""
-    argv = [sys.executable, '-m', 'kctl', 'dashboard', '--no-browser', '--port', '0']
-    with subprocess.Popen(argv, cwd=ROOT, env=shop.environment, stdout=subprocess.PIPE, text=True) as process:
-        yield process.stdout.readline().split()[1]
-        process.terminate()
+    with dashboard_link(shop.environment) as printed:
+        yield printed
 
 
 @pytest.fixture
