@@ -129,7 +129,7 @@ def test_a_usage_error_is_printed_as_one_line(start, args, code, message):
 def test_the_published_command_lines_parse(name):
     lines = re.findall(r'kctl cluster run (.*-- .*)', (ROOT / name).read_text())
     programs = {cluster_run.run.make_context('run', shlex.split(line)).params['command'][0] for line in lines}
-    assert {'go'} <= programs <= {'go', 'mvn', 'cargo', 'kubectl'}
+    assert programs == ({'go', 'mvn', 'cargo', 'kubectl'} if name.endswith('.md') else {'go'})
 
 
 WITH_GAPS = """
