@@ -108,6 +108,7 @@ def _step(key: str) -> str:
 def _masked(text: str) -> str:
     text = _ACCIDENTS.sub(lambda match: f'<{match.lastgroup}>', text)
     if len(text) > VALUE_CHARS_MAX or not text.isprintable():
-        beginning = without_padding(text)[:VALUE_CHARS_MAX]  # a quoted name must leave room for what is said about it
+        # A status message may quote the sample's padded name, which would push the operator's complaint past the cut.
+        beginning = without_padding(text)[:VALUE_CHARS_MAX]
         return f'{" ".join(beginning.split())}… ({digest(text)})'
     return text

@@ -93,7 +93,9 @@ class _Judge:
             for effect in problems_of(record, self._names)
             if effect.severity is not Severity.NOTE
         ]
-        if record.awaited or self._is_ignored():  # Mask.UNREADY, or nobody serves the sample's own finalizers
+        # In two cases a finalizer may stay, and observedGeneration may lag. The operator may be waiting for a pod or
+        # for its application (Mask.UNREADY), or the sample lies in a namespace that the operator does not watch.
+        if record.awaited or self._is_ignored():
             found = [effect for effect in found if effect.kind not in {'held', 'behind'}]
         return [effect for effect in found if self._names.family(effect) not in self._usual]
 

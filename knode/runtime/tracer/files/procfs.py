@@ -165,7 +165,8 @@ def _mount_rows(t: PodThread) -> Iterator[tuple[bytes, ...]]:
         if path == b'/proc':
             yield device, b'/sys', b'/proc/sys', b'ro,relatime', *system
         for row in below:
-            if row is not holder and row[4] != b'/proc/sys':  # Docker mounts that too
+            # In Docker the machine has a mount at /proc/sys, which would repeat the row above.
+            if row is not holder and row[4] != b'/proc/sys':
                 yield *row[2:5], b'ro,relatime' if row[5].startswith(b'ro') else options, *row[-3:]
 
 
