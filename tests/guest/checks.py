@@ -19,6 +19,7 @@ from knode.runtime.cgroups import Cgroups
 from knode.runtime.delegation import MOUNT
 from knode.runtime.process import ProcessDriver
 from scripts.lab.localcluster import OFFLINE
+from scripts.lab.waiting import until
 from tests.support.clusters import LocalCluster, command_line
 from tests.support.conformance.pods import PATIENTLY, ended, open_world, says
 from tests.support.containers.fixtures import Pods
@@ -26,7 +27,6 @@ from tests.support.containers.limits import READ, check_limits_usage_and_resize,
 from tests.support.knode.fixtures import Rig
 from tests.support.knode.runtime.limit_files import output
 from tests.support.paths import ROOT
-from tests.support.waiting import until
 
 USER = 'tester'
 ALL = 'memory, cpu, pids: enforced by control groups'

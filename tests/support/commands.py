@@ -14,8 +14,8 @@ from typing import IO
 
 import psutil
 
+from scripts.lab.waiting import until_sync
 from tests.support.paths import ROOT
-from tests.support.waiting import until_sync
 
 WAIT_S = 110.0
 HEEDING = ('env', '--default-signal=INT,TERM,HUP,QUIT,TSTP')

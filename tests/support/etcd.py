@@ -14,7 +14,7 @@ from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from scripts.lab.etcd import EtcdMembers
-from tests.support.waiting import until_sync
+from scripts.lab.waiting import until_sync
 
 PASSWORD = 'correct horse'
 

@@ -27,7 +27,7 @@ from kcore.meta.times import format_micro, format_time
 from kcore.sim import Host, SimDisk
 from kubeling.testing import Cluster, run
 from kubeling.testing.site import ADMIN, MANAGER
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 BEAT_S = 10.0
 CHECK_S = 1.0

@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 
 import psutil
 
+from scripts.lab.waiting import until_sync
 from tests.support.commands import HEEDING
-from tests.support.waiting import until_sync
 
 
 class Window:

@@ -19,9 +19,9 @@ from bench.common import kstore
 from bench.figures import Figures, Result
 from kcore.env import Env
 from kstore.client import StoreClient
+from scripts.lab.waiting import until_sync
 from tests.support.commands import started
 from tests.support.ports import free_port
-from tests.support.waiting import until_sync
 
 
 @pytest.mark.parametrize('width', [80, 100])

@@ -17,12 +17,12 @@ from kubeling.cluster.archives.backup.file import contents
 from kubeling.cluster.archives.saved.file import SavedFile
 from scripts.lab.cluster import LabCluster
 from scripts.lab.machines import ROOT, Lab
+from scripts.lab.waiting import until_sync
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.registry.archives import docker_save
 from tests.support.registry.content import tar
 from tests.support.registry.recipes import POSTGRES, postgres, shell
 from tests.support.steps import stepping
-from tests.support.waiting import until_sync
 
 pytestmark = [pytest.mark.timeout(400), pytest.mark.needs('userns')]
 

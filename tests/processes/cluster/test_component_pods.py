@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.waiting import until_sync
+from scripts.lab.waiting import until_sync
 
 
 def test_components_are_pods_with_their_restarts_and_logs_until_the_flag_is_taken_back(new_cluster):

@@ -23,11 +23,11 @@ import pytest
 from kclient.blocking.errors import Refused
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
+from scripts.lab.waiting import until_sync
 from tests.support.certificates import Authority, pem
 from tests.support.manual.pages import DOCS, blocks
 from tests.support.ports import free_ports
 from tests.support.releases import check_out
-from tests.support.waiting import until_sync
 
 PLAIN, WITH_GC, IN_DIRECTORY = blocks((DOCS / 'test/from-envtest.md').read_text(), 'sh')
 NAMESPACE = '/api/v1/namespaces/suite'

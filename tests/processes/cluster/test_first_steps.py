@@ -11,9 +11,9 @@ from collections.abc import Callable
 import pytest
 import yaml
 
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.paths import ROOT
-from tests.support.waiting import until_sync
 
 Run = Callable[..., 'subprocess.CompletedProcess[str]']
 

@@ -12,10 +12,10 @@ import psutil
 import pytest
 
 from kcore.contracts.balancer import entries_of, served_port
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.kingress.lab import fetch
-from tests.support.waiting import until_sync
 
 pytestmark = pytest.mark.needs('userns')  # the pod listens at port 80
 until = functools.partial(until_sync, every_s=0.2)

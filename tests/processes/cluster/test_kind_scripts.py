@@ -8,11 +8,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.kubeling.kind import HEAD
 from tests.support.registry.content import Entry
 from tests.support.registry.server import RegistryServer
-from tests.support.waiting import until_sync
 
 pytestmark = pytest.mark.needs('userns')
 CONFIG = """

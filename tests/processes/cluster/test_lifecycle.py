@@ -15,9 +15,9 @@ import psutil
 import pytest
 
 from kubeling.cluster.directory.processes import survivors
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.paths import ROOT
-from tests.support.waiting import until_sync
 
 SMALL = ('--stores', '1', '--nodes', '1')
 

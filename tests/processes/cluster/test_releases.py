@@ -10,8 +10,8 @@ import pytest
 
 from kcore import __version__
 from kcore.features.gates import DEFAULT
+from scripts.lab.waiting import until_sync
 from tests.support.releases import check_out
-from tests.support.waiting import until_sync
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.needs('history')]
 

@@ -9,8 +9,8 @@ from functools import partial
 
 from kcore.env import Env
 from kubeling.cluster.settings.layout import Layout
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
-from tests.support.waiting import until_sync
 
 
 def ids(cluster: LocalCluster) -> list[int]:

@@ -12,13 +12,13 @@ import pytest
 
 from kubeling.cluster.archives.saved import file
 from kubeling.testing import Cluster, run
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.manual.pages import blocks
 from tests.support.manual.shell import replay
 from tests.support.paths import ROOT
 from tests.support.ports import port_base
-from tests.support.waiting import until_sync
 
 pytestmark = pytest.mark.needs('userns')
 PAGE = (ROOT / 'docs/test/saved-clusters.md').read_text()

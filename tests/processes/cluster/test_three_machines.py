@@ -33,11 +33,11 @@ from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import condition_is, is_pod_ready, name_of
 from kubeling.cluster.directory.processes import STOPPING, running, survivors
 from kubeling.cluster.settings.layout import Layout
+from scripts.lab.waiting import WITHIN_S, until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed, leaks
 from tests.support.paths import ROOT
 from tests.support.terminals import Window
-from tests.support.waiting import WITHIN_S, until_sync
 
 ALL = (1, 2, 3)
 REPLICAS = 6

@@ -12,10 +12,10 @@ import urllib.request
 import pytest
 
 from kubeling.cluster.settings.layout import PROGRAMS
+from scripts.lab.waiting import until_sync
 from tests.support.certificates import Authority
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed
-from tests.support.waiting import until_sync
 
 pytestmark = [pytest.mark.needs('kube-apiserver'), pytest.mark.needs('userns'), pytest.mark.timeout(300)]
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
-from tests.support.waiting import until_sync
 
 pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance

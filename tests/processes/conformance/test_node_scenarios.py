@@ -13,11 +13,11 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, PODS, SECRETS, SERVICEACCOUNTS, SERVICES
 from kcore.meta.objects import Obj
+from scripts.lab.waiting import until
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, World, condition, ended, first, says
 from tests.support.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.support.hush import hushed
-from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.needs('userns')]
 scenarios = Scenarios()

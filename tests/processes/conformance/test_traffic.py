@@ -19,7 +19,7 @@ import pytest
 from kclient.errors import ApiError
 from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, NODES, PODS, SERVICES
 from kcore.meta.objects import Obj
-from tests.support import waiting
+from scripts.lab import waiting
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, says
 from tests.support.conformance.scenarios import Ends, Scenarios

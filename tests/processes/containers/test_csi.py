@@ -18,11 +18,11 @@ from kcore.meta.gvk import (
     SECRETS,
     VOLUMEATTACHMENTS,
 )
+from scripts.lab.waiting import until
 from tests.support.containers.csi_driver import KUBELET, ZONE, Driver, as_map
 from tests.support.containers.nodes import NODE, soon
 from tests.support.containers.volumes import host_paths, mounted
 from tests.support.hush import hushed
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('mount')
 

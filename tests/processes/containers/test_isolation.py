@@ -12,10 +12,10 @@ import psutil
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import ended, first, says
 from tests.support.containers.isolation import built, secured
 from tests.support.registry.content import Entry, directory, link
-from tests.support.waiting import until
 
 
 async def test_exec_finds_the_files_name_user_and_processes_of_the_container(pods):

@@ -12,10 +12,10 @@ from kcore.env import Env
 from kcore.meta.gvk import SECRETS, SERVICES
 from kubeling.cluster.pki import certificates as pki
 from kubeling.cluster.pki import credentials
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World
 from tests.support.containers.servers import VALIDATING, WEBHOOK, probed, refusal
 from tests.support.hush import hushed
-from tests.support.waiting import until
 
 INSIDE = """
 import json, os, socket, subprocess, sys

@@ -13,10 +13,10 @@ from kcore.env import Env
 from kcore.meta.gvk import PODS, SECRETS, SERVICES
 from kubeling.cluster.pki import certificates as pki
 from kubeling.cluster.pki import credentials
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.support.containers.servers import VALIDATING, WEBHOOK, patiently, probed, refusal
 from tests.support.hush import hushed
-from tests.support.waiting import until
 
 PAGE = '<h1>Welcome to nginx!</h1>'
 

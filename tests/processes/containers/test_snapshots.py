@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 WRITER = 'trap exit TERM; cd /data; n=0; while echo >>$((n % 500)); do n=$((n + 1)); [ $n = 500 ] && echo busy; done'
 """Appends to 500 files in turn. At any moment their sizes fall, by one byte at most."""

@@ -10,11 +10,11 @@ import pytest
 from kcore.contracts.programs import ENFORCE
 from kcore.meta.gvk import EVENTS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SECRETS
 from knode.runtime.shim.state import STATE_FILE, latest
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, first
 from tests.support.containers.isolation import secured
 from tests.support.containers.volumes import host_paths, mounted
 from tests.support.hush import hushed
-from tests.support.waiting import until
 
 
 def directory_of(pods, pod):

@@ -16,6 +16,7 @@ import pytest
 
 from kcore.meta.gvk import EVENTS
 from scripts.lab.localcluster import OFFLINE
+from scripts.lab.waiting import until
 from tests.support import subordinate
 from tests.support.conformance.pods import ended, first, open_world
 from tests.support.containers import random_files
@@ -24,7 +25,6 @@ from tests.support.own_machine import own_machine
 from tests.support.paths import ROOT
 from tests.support.ports import port_base
 from tests.support.tracer.running import fingerprint
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('root', 'userns', 'util-linux', 'mount', 'busybox')
 

@@ -8,12 +8,12 @@ import re
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, ended, first, says
 from tests.support.containers.isolation import built
 from tests.support.containers.volumes import host_paths, mounted
 from tests.support.hush import hushed
 from tests.support.registry.content import link
-from tests.support.waiting import until
 
 
 @pytest.mark.parametrize('image', ['shell', 'host:/bin/sh'])

@@ -25,8 +25,8 @@ from kstore.engine.layers import Engine, Layer, Table
 from kstore.errors import Corrupt, Refused, StoreError
 from kstore.ops import backup
 from kubeling.cluster.directory.intact import has_data
+from scripts.lab.waiting import until
 from tests.support.kstore.damage import overwrite
-from tests.support.waiting import until
 
 ROWS = {b'/key/%04d' % n: b'value %d' % n * 4 for n in range(0, 400, 2)} | {b'/big': b'x' * 9_000}
 PAGE = os.sysconf('SC_PAGESIZE')

@@ -21,10 +21,10 @@ from kstore.engine.layers import Table
 from kstore.errors import Refused, StoreError
 from kstore.model import Do
 from kstore.ops import backup
+from scripts.lab.waiting import until
 from tests.support.kstore.damage import overwrite
 from tests.support.kstore.fixtures import LocalStores
 from tests.support.releases import COMMITS, check_out
-from tests.support.waiting import until
 
 
 class Mixed(LocalStores):

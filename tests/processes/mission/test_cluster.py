@@ -9,9 +9,9 @@ import aiohttp
 import pytest
 
 from kubeling.client import CONFIGMAPS, Client, Env, load_kubeconfig
+from scripts.lab.waiting import until
 from tests.support.clusters import LocalCluster
 from tests.support.ports import port_base
-from tests.support.waiting import until
 
 WRITES = 30
 """The least number of writes before the leader is killed, and after it."""

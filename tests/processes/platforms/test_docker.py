@@ -10,11 +10,11 @@ import pytest
 from kcore.env import Env
 from kubeling.cluster.container import image
 from kubeling.cluster.container.engine import Engine
+from scripts.lab.waiting import until_sync
 from tests.support.needs import which
 from tests.support.platforms import quickstart
 from tests.support.platforms.docker import BASE, engine
 from tests.support.platforms.mac import Mac
-from tests.support.waiting import until_sync
 
 pytestmark = [pytest.mark.needs('root', 'cgroups', 'docker', 'busybox', 'util-linux'), pytest.mark.timeout(600)]
 

@@ -14,12 +14,12 @@ import pytest
 
 from bench.catalogue import BENCHMARKS, NEEDS_LINUX
 from kubeling.cluster.directory.processes import survivors
+from scripts.lab.waiting import WITHIN_S, until_sync
 from tests.support.commands import started
 from tests.support.paths import ROOT
 from tests.support.platforms.mac import PYTHON_ERRORS, Mac
 from tests.support.ports import port_base
 from tests.support.terminals import Window
-from tests.support.waiting import WITHIN_S, until_sync
 
 LEAVES_A_DAEMON = """
 import signal, subprocess, sys, tempfile

@@ -16,8 +16,8 @@ from scripts.chaos_runs.peer import EtcdCluster
 from scripts.chaos_runs.store import HEAL_S, Cluster
 from scripts.chaos_runs.timeline import Election, Role, Timeline, Write
 from scripts.lab.localcluster import ROOT
+from scripts.lab.waiting import until
 from tests.support.commands import started
-from tests.support.waiting import until
 
 
 def chaos(*flags: str) -> str:

@@ -10,8 +10,8 @@ import psutil
 import pytest
 
 from knode.runtime import delegation
+from scripts.lab.waiting import until_sync
 from tests.support.commands import started
-from tests.support.waiting import until_sync
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGKILL)
 KUBERNETES = ('kube-apiserver',)

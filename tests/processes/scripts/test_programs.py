@@ -6,7 +6,7 @@ import pytest
 
 from bench.common import CannotRun, etcds
 from scripts.lab.upstream import SetupError, Side, program
-from tests.support.waiting import until_sync
+from scripts.lab.waiting import until_sync
 
 
 @pytest.fixture

@@ -15,8 +15,8 @@ from knode.localvolumes.export import Export
 from knode.localvolumes.pause import RECORD
 from knode.localvolumes.pauser import Pauser
 from knode.localvolumes.store import Store, converse
+from scripts.lab.waiting import until, until_sync
 from tests.support.pods import pod_directory
-from tests.support.waiting import until, until_sync
 
 
 class Unpacker:

@@ -16,10 +16,10 @@ from playwright.sync_api import expect
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from kcore.logql.fields import level
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed
 from tests.support.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see
-from tests.support.waiting import until_sync
 
 pytestmark = [pytest.mark.needs('chromium'), pytest.mark.timeout(300)]
 

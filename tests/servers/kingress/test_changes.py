@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from kcore.contracts.ingress import INGRESSES
+from scripts.lab.waiting import until_sync
 from tests.support.kingress.lab import Lab, ask, connect, rules
-from tests.support.waiting import until_sync
 
 
 @contextmanager

@@ -10,9 +10,9 @@ import pytest
 from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, GATEWAYS, GROUP, HTTPROUTES, REFERENCEGRANTS
 from kcore.meta.gvk import NAMESPACES, SERVICES
 from kingress.plan.routes import ignored_fields
+from scripts.lab.waiting import until_sync
 from tests.support.kingress.gateways import WEB, gateway, grant, https, listeners, problems, route, rule, verdict
 from tests.support.kingress.lab import HTTP, NET, Lab, fetch
-from tests.support.waiting import until_sync
 
 covers = pytest.mark.routing
 

@@ -14,8 +14,8 @@ import pytest
 import websocket
 
 from kcore.contracts.ingress import INGRESSES
+from scripts.lab.waiting import until_sync
 from tests.support.kingress.lab import Lab, ask, connect, fetch, reply
-from tests.support.waiting import until_sync
 
 GET = b'GET / HTTP/1.1\r\nHost: x\r\n'
 POST = b'POST / HTTP/1.1\r\nHost: x\r\n'

@@ -13,8 +13,8 @@ from kcore.contracts.balancer import INGRESS_CLIENT, entries_of
 from kcore.contracts.ingress import INGRESSCLASSES, INGRESSES
 from kcore.contracts.machines import ROLE_LABEL
 from kcore.meta.gvk import NODES, SERVICES
+from scripts.lab.waiting import until_sync
 from tests.support.kingress.lab import HTTP, HTTPS, INGRESS, PODS, Lab, fetch, rules, to
-from tests.support.waiting import until_sync
 
 feature = pytest.mark.routing
 OWN_SERVICE = 'kube-system/kubeling-ingress'

@@ -15,10 +15,10 @@ import pytest
 from kcore.contracts.ingress import INGRESSES, STREAMROUTES
 from kingress.proxy import datagrams
 from kingress.proxy.hello import HELLO_BYTES_MAX
+from scripts.lab.waiting import until_sync
 from tests.support.kingress.gateways import address_of, backends, gateway, https, listeners, route, rule
 from tests.support.kingress.lab import HTTP, HTTPS, PATIENCE_S, PODS, Lab, connect, fetch
 from tests.support.ports import free_port
-from tests.support.waiting import until_sync
 
 TCPROUTES, TLSROUTES, UDPROUTES = STREAMROUTES
 TCP = {'name': 'tcp', 'port': 80, 'protocol': 'TCP'}

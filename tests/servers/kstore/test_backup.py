@@ -12,7 +12,7 @@ import pytest
 from kcore.env import Env
 from kstore.errors import BadRequest, Compacted, Corrupt
 from kstore.ops import backup
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
 

@@ -15,8 +15,8 @@ from kstore.raft.confchange import ConfChange, parse
 from kstore.raft.errors import LeadershipLost, LogCorrupt, LogFull, NotLeader, ProposalDropped, RaftError, ReadDropped
 from kstore.raft.messages import Entry, Message, MessageType
 from kstore.replication.node import Node
+from scripts.lab.waiting import until
 from tests.support.sim.kstore.node_world import DATA, SimCluster
-from tests.support.waiting import until
 
 Body = Callable[[SimCluster], Coroutine[Any, Any, None]]
 

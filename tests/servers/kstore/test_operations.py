@@ -16,8 +16,8 @@ from kstore.client import StoreClient
 from kstore.client.link import ClientLink
 from kstore.errors import BadRequest, Compacted, Refused, Timeout
 from kstore.member.admin import Admin
+from scripts.lab.waiting import until
 from tests.support.sim.kstore.store_world import StoreWorld
-from tests.support.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
 

@@ -10,7 +10,7 @@ import pytest
 
 from kstore.model import Do
 from kstore.recipes import Barrier, Election, Lock, LockLost, Session
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
 

@@ -12,7 +12,7 @@ from kcore.env import Env
 from kstore.engine import disk
 from kstore.errors import Refused
 from kstore.ops import backup
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 
 @pytest.fixture(autouse=True)

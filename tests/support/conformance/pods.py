@@ -15,8 +15,8 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS
 from kcore.meta.objects import Obj
+from scripts.lab.waiting import until
 from tests.support.clusters import LocalCluster
-from tests.support.waiting import until
 
 WITHIN_S = 90.0
 PATIENTLY = {'within_s': WITHIN_S, 'every_s': 0.2}

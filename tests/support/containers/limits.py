@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kcore.meta.gvk import PODS
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, first, says
-from tests.support.waiting import until
 
 READ = """
 group() {

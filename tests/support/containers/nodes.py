@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 NODE = 'node-1'
 soon = partial(until, every_s=0.1)

@@ -27,8 +27,8 @@ from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from scripts.lab.waiting import WITHIN_S
 from tests.support.certificates import Authority
-from tests.support.waiting import WITHIN_S
 
 
 @pytest.fixture(scope='session')

@@ -39,8 +39,8 @@ from kcore.network.serving import serving
 from kingress.controller import Controller
 from kingress.dial import from_host
 from kingress.routing import certificates
+from scripts.lab.waiting import until_sync
 from tests.support.ports import free_port
-from tests.support.waiting import until_sync
 
 NET = f'127.{224 + os.getpid() % 16}.{os.getpid() // 16 % 256}'
 INGRESS = f'{NET}.1'

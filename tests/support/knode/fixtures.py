@@ -20,7 +20,7 @@ from knode.runtime.driver import NS, Capabilities, ContainerSpec, Handle, Record
 from knode.runtime.facts import Facts
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.contract import MARK
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 NOW = 1_800_000_000.0
 

@@ -39,10 +39,10 @@ from knode.runtime import cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.state import latest
+from scripts.lab.waiting import until
 from tests.support.knode.agent_world import World, connected, pod
 from tests.support.registry.fixture import LocalRegistry
 from tests.support.registry.recipes import PYTHON
-from tests.support.waiting import until
 
 SOURCES = ('--image-sources', 'catalogue,registry')
 PRIVATE_CIDR = '10.244.0.0/24'

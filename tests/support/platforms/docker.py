@@ -15,9 +15,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from scripts.lab.waiting import until_sync
 from tests.support.needs import which
 from tests.support.paths import ROOT
-from tests.support.waiting import until_sync
 
 BASE = 'localhost/python:test'
 DAEMON = """

@@ -15,9 +15,9 @@ from kcore.contracts.federation import EXPORTS, POLICIES
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.contracts.programs import HELLO, NETWORK
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, EVENTS, NAMESPACES, PODS, SERVICES, Resource
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World
 from tests.support.tenants.world import MARKER, ROLES, Refused, tenant
-from tests.support.waiting import until
 
 TRIALS = {}
 INGRESSES = Resource('networking.k8s.io', 'v1', 'ingresses', 'Ingress')

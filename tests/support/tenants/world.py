@@ -16,10 +16,10 @@ from kclient.kubeconfig import load
 from kcore.contracts.programs import ENFORCE, NETWORK
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS, SERVICEACCOUNTS, Resource
+from scripts.lab.waiting import until
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, World, first
 from tests.support.servers import serving
-from tests.support.waiting import until
 
 MARKER = 'found the marker'
 RBAC = 'rbac.authorization.k8s.io'

@@ -14,7 +14,7 @@ from kclient.reflector import Begin, Commit, Put
 from kclient.shared_events import share_events
 from kcore.meta.gvk import CONFIGMAPS, PODS
 from kcore.tasks import stop
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 
 def config(name: str, value: str = '') -> dict:

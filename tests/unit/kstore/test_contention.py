@@ -11,7 +11,7 @@ from kstore.errors import NoLeader, StoreError
 from kstore.member.contention import RELEASE_SHARE, Contention
 from kstore.member.tickets import Ticket
 from kstore.wire import Op
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 KEY = b'/k'
 LOST = b'lost'

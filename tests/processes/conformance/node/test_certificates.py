@@ -12,10 +12,10 @@ from kclient.errors import ApiError
 from kcore.contracts.certificates import BUNDLES
 from kcore.meta.gvk import EVENTS
 from kcore.meta.objects import Obj
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World, says
 from tests.support.conformance.scenarios import together
 from tests.support.signer import Signer, anchor, bundle, mounting, own, signing, trusted
-from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.needs('userns')]
 conformance = pytest.mark.conformance

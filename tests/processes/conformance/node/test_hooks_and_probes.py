@@ -12,9 +12,9 @@ import pytest
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.support.conformance.scenarios import together
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance

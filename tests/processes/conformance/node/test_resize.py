@@ -11,9 +11,9 @@ import pytest
 from kcore.meta import quantity
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
+from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World, condition
 from tests.support.conformance.scenarios import together
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance

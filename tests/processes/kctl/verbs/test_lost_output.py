@@ -14,10 +14,10 @@ from kctl.main import cli
 from kctl.terminal import FINISH, ONLY_PRINT
 from kubeling.cluster.directory.processes import survivors
 from scripts.lab.localcluster import OFFLINE
+from scripts.lab.waiting import WITHIN_S, until_sync
 from tests.support.commands import HEEDING
 from tests.support.servers import serving
 from tests.support.terminals import Window
-from tests.support.waiting import WITHIN_S, until_sync
 
 KCTL = ('env', *(f'{name}={value}' for name, value in OFFLINE.items()), sys.executable, '-m', 'kctl')
 

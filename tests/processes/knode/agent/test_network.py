@@ -18,9 +18,9 @@ from kclient.api import Client
 from kcore.contracts.balancer import RESERVED_ANNOTATION
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NODES, PODS, SERVICES
 from knode.node.config import NodeConfig
+from scripts.lab.waiting import until
 from tests.support.knode.agent_world import NODE, World, connected, pod
 from tests.support.knode.kills import bury
-from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 CLUSTER_DNS = '127.96.0.10'

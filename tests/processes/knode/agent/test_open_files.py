@@ -10,8 +10,8 @@ import pytest
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kubeling.cluster.supervisor.pod_ends import kill_pods
+from scripts.lab.waiting import until
 from tests.support.knode.agent_world import World, connected, pod
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(300)
 

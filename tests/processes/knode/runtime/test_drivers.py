@@ -18,7 +18,7 @@ from knode.runtime.registry import make_drivers
 from knode.runtime.scripts import PREFIX
 from knode.runtime.shim.contract import MARK
 from knode.runtime.simulated import SimulatedDriver
-from tests.support.waiting import WITHIN_S, until
+from scripts.lab.waiting import WITHIN_S, until
 
 COMMANDS = {
     'lasts': ('sleep', '1000'),

@@ -28,7 +28,7 @@ from knode.server.access import Access
 from knode.server.api import NodeServer
 from knode.server.streams import portforward, remote, spdy_remote
 from knode.server.streams.spdy import DATA, PING, RST_STREAM, SYN_REPLY, SYN_STREAM, Frame, Spdy, control, data_frame
-from tests.support.waiting import WITHIN_S
+from scripts.lab.waiting import WITHIN_S
 
 V4 = 'v4.channel.k8s.io'
 MIB = 1 << 20

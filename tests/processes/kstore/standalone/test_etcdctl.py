@@ -11,8 +11,8 @@ import shlex
 
 import pytest
 
+from scripts.lab.waiting import until
 from tests.support.kstore.standalone.members import Members, etcdctl, spawn_etcdctl
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('etcd')
 

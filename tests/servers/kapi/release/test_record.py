@@ -14,9 +14,9 @@ from kcore import tasks
 from kcore.features.choice import CHECK_PATH, PATH, Choice, load
 from kcore.features.gates import gates_of
 from kcore.meta.gvk import CONFIGMAPS
+from scripts.lab.waiting import until
 from tests.support.kapi.server.settings import settings
 from tests.support.ports import free_port
-from tests.support.waiting import until
 
 
 async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tmp_path):

@@ -20,7 +20,7 @@ from kapi.server.listener import Listener
 from kapi.server.negotiation import JSON, PROTOBUF
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.frames import Code, frame
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 pytestmark = pytest.mark.needs('tested-aiohttp')
 CM = '/api/v1/namespaces/default/configmaps'

@@ -17,7 +17,7 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.network.upgrade import Address, Upgraded, dial, take_over
-from tests.support.waiting import WITHIN_S
+from scripts.lab.waiting import WITHIN_S
 
 PODS = '/api/v1/namespaces/default/pods'
 

@@ -23,9 +23,9 @@ from kstore.errors import BadRequest, Refused
 from kstore.ops import backup
 from kstore.standalone import identity, presence
 from kstore.wire import LEVEL, Hello, Role
+from scripts.lab.waiting import until
 from tests.support.certificates import Authority
 from tests.support.kstore.standalone.members import Members
-from tests.support.waiting import until
 
 EXISTING = '--initial-cluster-state=existing'
 

@@ -12,9 +12,9 @@ from kcore.env import Env
 from kcore.network.grpc.status import GrpcError
 from kstore.etcdfile import rows
 from kstore.ops import backup
+from scripts.lab.waiting import until
 from tests.support.kstore.standalone.members import Members
 from tests.support.kstore.standalone.snapshots import ALL, everything, fill, restore
-from tests.support.waiting import until
 
 
 async def test_a_snapshot_is_of_one_moment_and_founds_a_cluster(members: Members, env: Env, tmp_path: Path):

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from kapi.storage.base import Batch, Event, Versioned
-from tests.support.waiting import WITHIN_S
+from scripts.lab.waiting import WITHIN_S
 
 PODS = '/registry/pods/'
 

@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 from knode.runtime.driver import Limits, Mount, Root
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 LIMITS = Limits(cpu_milli=1500, memory_bytes=1 << 29)
 

@@ -16,7 +16,7 @@ from kcore.env.net import RealNetwork
 from kcore.network import request_heads
 from kcore.network.request_heads import HEAD_BYTES_MAX
 from kcore.network.serving import serving
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 Client = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 POST = b'POST / HTTP/1.1\r\nHost: x\r\n'

@@ -12,7 +12,7 @@ from knode.logs.live.records import LogOptions
 from knode.runtime.disk import of_pod
 from knode.runtime.shim import logs
 from knode.runtime.shim.logs import LINE_BYTES_MAX, LineSplitter, LogFile
-from tests.support.waiting import WITHIN_S
+from scripts.lab.waiting import WITHIN_S
 
 NS = 1_700_000_000_123_456_789
 

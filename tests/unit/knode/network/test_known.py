@@ -16,7 +16,7 @@ from kcore.tasks import start_detached, stop
 from knode.network import known
 from knode.network.policy import saved
 from knode.node.linux.permits import Permit
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 
 def pod(name: str, version: int = 1, phase: str = 'Running') -> dict[str, Any]:

@@ -18,7 +18,7 @@ from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
 from knode.node.release import remember
 from knode.node.status import PRESSURES, node_status, simulated_machine, transitions
-from tests.support.waiting import WITHIN_S
+from scripts.lab.waiting import WITHIN_S
 
 CALM = {**dict.fromkeys(PRESSURES, 'False'), 'Ready': 'True'}
 

@@ -20,7 +20,7 @@ from knode.pods.static.manifest import (
     static_pod,
 )
 from knode.pods.static.source import StaticSource
-from tests.support.waiting import WITHIN_S
+from scripts.lab.waiting import WITHIN_S
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 WEB = b"""

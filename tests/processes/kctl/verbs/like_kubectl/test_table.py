@@ -14,9 +14,9 @@ import pytest
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kubeling.testing import Cluster
+from scripts.lab.waiting import until_sync
 from tests.support.kctl.verbs.like_kubectl import files, rig
 from tests.support.kctl.verbs.like_kubectl.rig import Lane, Outcome, Row
-from tests.support.waiting import until_sync
 
 ROWS = list(rig.rows())
 LANES = min(4, os.cpu_count() or 1)

@@ -21,8 +21,8 @@ from knode.network.proxy.gate import Gate, may_reach
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
+from scripts.lab.waiting import until
 from tests.support.knode.network.netns.echo import HOST, A, B, Echo
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
 SERVICE = Frontend('TCP', '127.96.0.9', 80)

@@ -23,8 +23,8 @@ from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
 from knode.node.linux.permits import API_CLIENT, Permit, merged
+from scripts.lab.waiting import until
 from tests.support.knode.network.netns.fixtures import IDS
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
 PODS = ip_range('fd11:0:0:3::/64')

@@ -20,8 +20,8 @@ from knode.network.netns.networks import PodNetworks
 from knode.network.netns.spaces import keepers, this_machine
 from knode.node.errors import NetworkError
 from knode.node.linux.userns import Ids
+from scripts.lab.waiting import until
 from tests.support.knode.network.netns.fixtures import IDS, Make, Pod, holders
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
 A = '127.64.0.2'

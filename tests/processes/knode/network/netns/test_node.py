@@ -26,9 +26,9 @@ from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
 from knode.node.linux.permits import API_CLIENT
+from scripts.lab.waiting import until
 from tests.support.knode.network.netns.echo import HOST, Echo
 from tests.support.knode.network.netns.fixtures import IDS, holders
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
 NODE = '10.0.0.1'

@@ -20,8 +20,8 @@ from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
+from scripts.lab.waiting import until
 from tests.support.knode.network.netns.fixtures import Make
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs('userns')
 CAPABILITIES_V3 = 0x20080522

@@ -17,7 +17,7 @@ from kcore.env import Env
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.spaces import keepers, this_machine
 from knode.node.linux import userns
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 IDS = userns.available()
 INMATE = Path(__file__).parent / 'inmate.py'

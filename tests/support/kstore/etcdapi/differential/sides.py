@@ -17,8 +17,8 @@ from kcore.etcd import messages as pb
 from kcore.etcd.client import Client
 from kcore.network.grpc.status import GrpcError
 from scripts.lab.etcd import EtcdMembers
+from scripts.lab.waiting import until
 from tests.support.ports import free_port
-from tests.support.waiting import until
 
 PATIENCE_S = 60.0
 _MEASURES = (None, 'version', 'create_revision', 'mod_revision', 'value')

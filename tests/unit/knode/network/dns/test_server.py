@@ -28,8 +28,8 @@ from knode.network.dns.corefile import parse
 from knode.network.dns.forward import Forwarder
 from knode.network.dns.server import DnsServer
 from knode.network.dns.zone import Answer, Record, Sources, Zone
+from scripts.lab.waiting import until
 from tests.support.cost import steps
-from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 HOST = f'{NET}.201'

@@ -31,8 +31,8 @@ from knode.network.proxy.sockets import abort
 from knode.network.proxy.work import Work
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
+from scripts.lab.waiting import until
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, NEAR, NET, POD, VIP
-from tests.support.waiting import until
 
 PORT = 14_000 + os.getpid() // 20 % 2_000
 

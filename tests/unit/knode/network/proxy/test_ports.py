@@ -19,7 +19,7 @@ from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import CHUNK_BYTES, Work
 from knode.node.linux.loopback import UNKNOWN_CLIENT
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 VIP = f'{NET}.1'

@@ -21,7 +21,7 @@ from knode.network.proxy import backlog, work
 from knode.network.proxy.plan import Facts
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.remote import Nowhere
-from tests.support.waiting import until
+from scripts.lab.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 VIP = f'{NET}.101'
