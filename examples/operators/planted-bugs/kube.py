@@ -4,9 +4,9 @@ import asyncio
 import base64
 import json
 import os
+import re
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 import yaml
 
 Obj = dict[str, Any]
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 WATCHED = ('databases', 'secrets', 'configmaps', 'persistentvolumeclaims')
 RETRY_S = 2
 
@@ -36,6 +37,7 @@ class Api:
         self._server = urlsplit(cluster['server'])
         self._tls = ssl.create_default_context(cadata=base64.b64decode(cluster['certificate-authority-data']).decode())
         self._token = config['users'][0]['user']['token']
+        self._idle: list[Connection] = []
 
     async def get(self, path: str) -> Obj:
         """Read from the server. The result is empty if there is no such object."""
@@ -72,17 +74,32 @@ class Api:
         media = 'merge-patch+json' if method == 'PATCH' else 'json'
         head = (
             f'{method} {url(path)} HTTP/1.1\r\nHost: {self._server.netloc}\r\n'
-            f'Authorization: Bearer {self._token}\r\nUser-Agent: database-operator\r\nConnection: close\r\n'
+            f'Authorization: Bearer {self._token}\r\nUser-Agent: database-operator\r\n'
             f'Content-Type: application/{media}\r\nContent-Length: {len(body)}\r\n\r\n'
         )
-        reader, writer = await asyncio.open_connection(self._server.hostname, self._server.port, ssl=self._tls)
-        with closing(writer):
+        reader, writer = await self._connection()
+        try:
             writer.write(head.encode() + body)
-            if b'chunked' not in await reader.readuntil(b'\r\n\r\n'):
-                yield await reader.read()
-                return
-            while size := int(await reader.readuntil(b'\r\n'), 16):
-                yield (await reader.readexactly(size + 2))[:size]
+            length = re.search(rb'(?im)^content-length: *(\d+)', await reader.readuntil(b'\r\n\r\n'))
+            if length:
+                yield await reader.readexactly(int(length[1]))
+            else:
+                while size := int(await reader.readuntil(b'\r\n'), 16):
+                    yield (await reader.readexactly(size + 2))[:size]
+                await reader.readuntil(b'\r\n')  # the empty line after the last chunk
+        except BaseException:
+            writer.close()  # the next request would read the rest of this response
+            raise
+        self._idle.append((reader, writer))
+
+    async def _connection(self) -> Connection:
+        """An idle connection, or else a new one. A TLS handshake costs the server more than several requests."""
+        while self._idle:
+            reader, writer = self._idle.pop()
+            if not (reader.at_eof() or writer.is_closing()):
+                return reader, writer
+            writer.close()
+        return await asyncio.open_connection(self._server.hostname, self._server.port, ssl=self._tls)
 
 
 async def follow(api: Api, plural: str, cache: dict[str, Obj], changed: asyncio.Event) -> None:
