@@ -8,7 +8,7 @@ import re
 import shutil
 import subprocess
 import tempfile
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import pytest
@@ -63,9 +63,13 @@ def values(kctl):
 def newest_backup(directory, kctl, volumes):
     """Wait until a scheduled backup holds that many volumes, and return its file."""
 
+    @cache
+    def check(file):
+        return kctl('restore', '--check', str(file))
+
     def look():
         files = sorted(directory.glob('*.backup'))
-        return (files[-1], kctl('restore', '--check', str(files[-1]))) if files else (None, '')
+        return (files[-1], check(files[-1])) if files else (None, '')
 
     return until(look, lambda found: found[1].count('It holds the volume') == volumes)[0]
 
@@ -77,11 +81,11 @@ def image(tmp_path):
     return str(file)
 
 
-@pytest.fixture
-def schedule(tmp_path):
+def schedule(tmp_path, every='20s'):
+    """The flags for scheduled backups. A backup takes seconds of CPU time, also while a test has no use for one."""
     (tmp_path / 'passphrase').write_text('secret\n')
     return (
-        '--backup-schedule=@every 5s',
+        f'--backup-schedule=@every {every}',
         f'--backup-dir={tmp_path}/backups',
         '--backup-keep=2',
         f'--backup-passphrase-file={tmp_path}/passphrase',
@@ -89,7 +93,7 @@ def schedule(tmp_path):
 
 
 def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_with_fewer_nodes(
-    new_cluster, tmp_path, image, schedule
+    new_cluster, tmp_path, image
 ):
     old, new = clusters = new_cluster(), new_cluster()
     for cluster in clusters:
@@ -100,7 +104,7 @@ def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_wi
         done = cluster.kctl(*argv, check=False, **options)
         return done.stdout + done.stderr
 
-    old.up('--stores=1', *schedule)
+    old.up('--stores=1', *schedule(tmp_path))
     old.kctl('image', 'load', image)
     old.kctl('create', '-f-', stdin=statefulset())
     written = values(partial(on, old))
@@ -138,10 +142,10 @@ def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_wi
 
 
 @pytest.mark.needs('lab')
-def test_the_volumes_of_a_server_and_an_agent_are_restored_on_a_machine_of_another_name(tmp_path, image, schedule):
+def test_the_volumes_of_a_server_and_an_agent_are_restored_on_a_machine_of_another_name(tmp_path, image):
     with Lab(tmp_path) as lab:
         cluster = LabCluster(lab, {'KUBELING_BACKUP_PASSPHRASE': 'secret'})
-        server, agent = cluster.form(1, 1, *schedule)
+        server, agent = cluster.form(1, 1, *schedule(tmp_path))
         kctl = partial(cluster.kctl, server, check=False)
         cluster.kctl(server, 'image', 'load', image)
         cluster.kctl(server, 'create', '-f-', input=statefulset())
@@ -223,11 +227,11 @@ def recovered(data):
 
 @pytest.mark.timeout(400 + 30 * RESTORES)
 @pytest.mark.needs('postgres', 'gosu', 'root')
-def test_a_postgresql_under_write_load_restores_from_each_scheduled_backup(new_cluster, tmp_path, schedule):
+def test_a_postgresql_under_write_load_restores_from_each_scheduled_backup(new_cluster, tmp_path):
     (tmp_path / 'image.tar').write_bytes(tar(docker_save([IMAGE], postgres()[0], Env=['PATH=/usr/bin:/bin'])))
     cluster = new_cluster()
     cluster.settings['KUBELING_BACKUP_PASSPHRASE'] = 'secret'
-    cluster.up('--stores=1', *schedule)
+    cluster.up('--stores=1', '--nodes=1', *schedule(tmp_path, every='8s'))
     cluster.kctl('image', 'load', str(tmp_path / 'image.tar'))
     (tmp_path / 'image.tar').unlink()  # a library has a sample key, which the search for secrets would report
     cluster.kctl('create', '-f-', stdin=pod_with_two_claims(BUSY_POSTGRES, NOBODY))

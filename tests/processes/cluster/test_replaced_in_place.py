@@ -19,9 +19,9 @@ from scripts.lab.machines import Lab
 from tests.support.platforms import quickstart
 from tests.support.releases import check_out
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.needs('history')]
+pytestmark = pytest.mark.needs('history')
 
-BACKUPS = ('--backup-schedule=@every 10s', '--backup-dir=backups', '--backup-passphrase-file=passphrase')
+BACKUPS = ('--backup-schedule=@every 20s', '--backup-dir=backups', '--backup-passphrase-file=passphrase')
 WAIT_S = 60
 POD = """
 apiVersion: v1
@@ -133,6 +133,8 @@ def outlive_an_upgrade(cluster, machine, installation, components):
     kctl('wait', '--for=condition=Ready', 'pod/p', f'--timeout={WAIT_S}s')
     assert kctl('exec', 'p', '--', 'echo', 'here') == 'here\n'
 
+    earlier = set(machine.home.glob('backups/*.backup'))
+
     @cache
     def has_the_volume(backup):
         content = kctl('restore', '--check', '--passphrase-file=passphrase', str(backup))
@@ -140,9 +142,9 @@ def outlive_an_upgrade(cluster, machine, installation, components):
         return 'It holds the volume' in content
 
     def newest():
-        return sorted(machine.home.glob('backups/*.backup'))[-1:]
+        return sorted(set(machine.home.glob('backups/*.backup')) - earlier)[-1:]
 
-    until('a scheduled backup with the new volume', lambda: any(map(has_the_volume, newest())), WAIT_S)
+    until('a scheduled backup with the new volume', lambda: any(map(has_the_volume, newest())))
     assert 'leader' in kctl('cluster', 'status')
     assert 'supervisor stopped' in kctl('cluster', 'down')
     # A backup that is loading its modules while they are replaced may fail. The next one was checked above.
