@@ -90,15 +90,19 @@ def git_url(source: Path, tmp_path: Path) -> str:
     return f'git+{(tmp_path / "git").as_uri()}'
 
 
-def install(origin: object, environment: Path) -> None:
-    """As `pip install 'kubeling[test]'` into a new environment, but without an index."""
+def install(origin: object, environment: Path, *flags: str) -> Path:
+    """As `pip install 'kubeling[test]'` into a new environment, but without an index.
+
+    Returns the environment's `site-packages`.
+    """
     venv.create(environment, with_pip=False, symlinks=True)
     site = next(environment.glob('lib/python*/site-packages'))
     provide(site, ['setuptools'])
     pip = [sys.executable, '-m', 'pip', '--python', str(environment / 'bin' / 'python'), '--disable-pip-version-check']
     offline = ['--no-index', '--no-deps', '--no-build-isolation']
-    subprocess.run([*pip, 'install', '--quiet', *offline, str(origin)], check=True)
+    subprocess.run([*pip, 'install', '--quiet', *offline, *flags, str(origin)], check=True)
     provide(site, Distribution.at(next(site.glob('kubeling-*.dist-info'))).requires or [], extra='test')
+    return site
 
 
 def test_the_package_has_the_licence_the_example_and_its_version(wheel: Path) -> None:
@@ -111,13 +115,25 @@ def test_the_package_has_the_licence_the_example_and_its_version(wheel: Path) ->
     assert not [name for name in names if name.startswith(('tests', 'scripts', 'bench'))]
 
 
-@pytest.mark.needs('curl', 'git')
+@pytest.mark.needs('git')
+def test_a_git_url_installs_the_same_files_as_the_wheel(wheel: Path, git_url: str, tmp_path: Path) -> None:
+    """So the next test holds for both."""
+    site = install(git_url, tmp_path / 'env', '--no-compile')
+    with ZipFile(wheel) as archive:
+        # pip writes the list of files anew.
+        packed = {name: archive.read(name) for name in archive.namelist() if not name.endswith('.dist-info/RECORD')}
+    installed = {file.relative_to(site).as_posix() for package in PACKAGES for file in (site / package).rglob('*')}
+    assert [name for name in sorted(installed - packed.keys()) if (site / name).is_file()] == []
+    assert [name for name, content in packed.items() if (site / name).read_bytes() != content] == []
+    assert __version__ in subprocess.check_output([tmp_path / 'env/bin/kctl', '--version'], cwd=tmp_path, text=True)
+
+
+@pytest.mark.needs('curl')
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize('origin', ['wheel', 'git_url'])
 def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster(
-    origin: str, request: pytest.FixtureRequest, new_cluster: Callable[[], LocalCluster], tmp_path: Path
+    wheel: Path, new_cluster: Callable[[], LocalCluster], tmp_path: Path
 ) -> None:
-    install(request.getfixturevalue(origin), tmp_path / 'env')
+    install(wheel, tmp_path / 'env')
     cluster = new_cluster()
     work = tmp_path / 'work'
     cluster.data = work / '.kubeling'
@@ -134,8 +150,5 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     [test] = blocks((ROOT / 'README.md').read_text(), 'python')
     (work / 'test_web.py').write_text(test)
     assert ' 1 passed' in typed('python -m pytest')
-    _, start, *rest = (DOCS / 'start/first-cluster.md').read_text().split('\n## ')
-    replay(start, typed)
-    if origin == 'wheel':  # once is enough for the rest of the page
-        replay(''.join(rest), typed)
-        assert os.listdir(cluster.data) == ['kubeling.yaml']
+    replay((DOCS / 'start/first-cluster.md').read_text().partition('\n## ')[2], typed)
+    assert os.listdir(cluster.data) == ['kubeling.yaml']
