@@ -31,7 +31,7 @@ def listening(host: str, port: int) -> bool:
         return probe.connect_ex((host, port)) == 0
 
 
-def test_up_runs_the_example_a_second_up_says_that_it_runs_and_down_leaves_nothing(
+def test_up_runs_the_example_once_down_leaves_nothing_and_the_next_up_has_its_objects(
     new_cluster: Callable[[], LocalCluster],
 ) -> None:
     cluster = new_cluster()
@@ -50,17 +50,11 @@ def test_up_runs_the_example_a_second_up_says_that_it_runs_and_down_leaves_nothi
     assert not listening('127.0.0.1', cluster.port_base + 3)
     assert 'No cluster runs' in cluster.down().stderr
 
-
-def test_a_cluster_that_was_stopped_comes_back_with_its_objects(new_cluster: Callable[[], LocalCluster]) -> None:
-    cluster = new_cluster()
     cluster.up('--example', 'hello')
-    uid = cluster.get('deployment', 'hello')['metadata']['uid']
-    cluster.down()
-    cluster.up('--example', 'hello')
-    assert cluster.get('deployment', 'hello')['metadata']['uid'] == uid
+    assert cluster.get('deployment', 'hello')['metadata']['uid'] == deployment['metadata']['uid']
 
 
-def test_a_small_cluster_of_one_store_and_one_node_comes_up(new_cluster: Callable[[], LocalCluster]) -> None:
+def test_a_small_cluster_has_a_lean_agent_grows_by_a_restart_and_is_found_by_a_copied_kubeconfig(new_cluster, tmp_path):
     cluster = new_cluster()
     cluster.up('--stores', '1', '--nodes', '1')
     assert len(cluster.get('nodes')['items']) == 1
@@ -68,10 +62,6 @@ def test_a_small_cluster_of_one_store_and_one_node_comes_up(new_cluster: Callabl
     assert agent.memory_info().rss < AGENT_RSS_BYTES_MAX
     assert agent.children() == []
 
-
-def test_restart_replaces_the_processes_and_a_copy_of_the_kubeconfig_finds_the_cluster(new_cluster, tmp_path):
-    cluster = new_cluster()
-    cluster.up('--stores', '1', '--nodes', '1')
     before = set(cluster.processes())
     cluster.kctl('cluster', 'restart', '--data-dir', str(cluster.data), '--nodes', '2')
     assert (len(cluster.get('nodes')['items']), before & set(cluster.processes())) == (2, set())
