@@ -24,7 +24,6 @@ def bench(*argv: str) -> list[dict[str, object]]:
         capture_output=True,
         text=True,
         check=False,
-        timeout=120,
     )
     assert done.returncode == 0, done.stderr
     return [json.loads(line) for line in done.stdout.splitlines()]

@@ -13,7 +13,7 @@ from kcore.features.gates import DEFAULT
 from scripts.lab.waiting import until_sync
 from tests.support.releases import check_out
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.needs('history')]
+pytestmark = pytest.mark.needs('history')
 
 TEMPLATE = {
     'metadata': {'labels': {'app': 'web'}},

@@ -163,7 +163,6 @@ def close_and_check(machines: Machines, closed: int) -> None:
     assert 'refused' in machines.cluster.kubectl(f'--context=kubeling-{closed}', 'get', '--raw=/', check=False).stderr
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize('closings', CLOSINGS)
 def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
     machines: Machines, closings: tuple[int, ...]

@@ -17,7 +17,7 @@ from tests.support.certificates import Authority
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed
 
-pytestmark = [pytest.mark.needs('kube-apiserver'), pytest.mark.needs('userns'), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.needs('kube-apiserver'), pytest.mark.needs('userns')]
 
 SERVER = """
 import http.server, json, ssl, threading

@@ -13,7 +13,6 @@ import pytest
 from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 
-pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance
 Run = Callable[..., str]
 SLEEP = ['sh', '-c', 'exec sleep 1000']

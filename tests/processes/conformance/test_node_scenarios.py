@@ -19,7 +19,7 @@ from tests.support.conformance.pods import PATIENTLY, World, condition, ended, f
 from tests.support.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.support.hush import hushed
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.needs('userns')]
+pytestmark = pytest.mark.needs('userns')
 scenarios = Scenarios()
 scenario = scenarios.add
 

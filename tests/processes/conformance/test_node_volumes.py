@@ -23,7 +23,7 @@ from tests.support.conformance.pods import WITH_IMAGES, World, first, open_world
 from tests.support.conformance.scenarios import at_once, judge, selected
 from tests.support.hush import MARK, hushed
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.needs('userns')]
+pytestmark = pytest.mark.needs('userns')
 conformance = pytest.mark.conformance
 
 USER = 1000

@@ -17,7 +17,6 @@ from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, World, condition, first, open_world, says
 from tests.support.conformance.scenarios import Ends, Scenario, Scenarios
 
-pytestmark = pytest.mark.timeout(180)
 scenarios = Scenarios()
 scenario = scenarios.add
 

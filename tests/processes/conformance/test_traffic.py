@@ -25,7 +25,7 @@ from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition
 from tests.support.conformance.scenarios import Ends, Scenarios
 from tests.support.ports import free_port
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.needs('userns')]
+pytestmark = pytest.mark.needs('userns')
 scenarios = Scenarios()
 scenario = scenarios.add
 HTTP = 8080

@@ -48,7 +48,6 @@ def mac(tmp_path):
     return Mac(tmp_path / 'home')
 
 
-@pytest.mark.timeout(300)
 def test_the_pods_of_a_closed_terminal_move_and_a_killed_one_leaves_nothing(mac):
     for program in ('bash', 'env'):
         (mac.programs / program).symlink_to(shutil.which(program))

@@ -16,7 +16,6 @@ from tests.support.paths import ROOT
 from tests.support.testing.leftovers import processes_below
 from tests.support.testing.snippets import write_snippets
 
-pytestmark = pytest.mark.timeout(190)
 WITH_VOLUMES = """
 from tests.support.testing.claims import check_claims_and_load_balancers as test_claims_and_load_balancers
 

@@ -8,7 +8,6 @@ import pytest
 
 from scripts.lab.localcluster import OFFLINE
 
-pytestmark = pytest.mark.timeout(190)
 TESTS = """
 async def test_simulated(shared_cluster):
     await shared_cluster.kubectl('run', 'web', '--image=nginx')

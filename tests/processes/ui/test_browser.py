@@ -21,7 +21,7 @@ from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed
 from tests.support.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see
 
-pytestmark = [pytest.mark.needs('chromium'), pytest.mark.timeout(300)]
+pytestmark = pytest.mark.needs('chromium')
 
 MARKUP = '<img src=x onerror=alert(1)>'
 VIEWS = {

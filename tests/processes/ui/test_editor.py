@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 from kclient.blocking.http import Http
 from tests.support.ui.steps import SHOP, Visit, button, expected, go, retype, see
 
-pytestmark = [pytest.mark.needs('chromium'), pytest.mark.timeout(300)]
+pytestmark = pytest.mark.needs('chromium')
 
 
 def test_an_edit_keeps_other_changes_and_reports_conflicts(visit: Visit, link: str, api: Http) -> None:

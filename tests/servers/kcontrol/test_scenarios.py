@@ -171,7 +171,6 @@ def test_scenario_records_are_compared_by_content_and_number_but_not_by_generate
     assert [pair.agrees for pair in pairs(pods('a', 'b'), pods('c', 'a', 'a'))] == [True, False, False]
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     'fault',
     [

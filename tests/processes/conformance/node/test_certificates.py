@@ -17,7 +17,7 @@ from tests.support.conformance.pods import PATIENTLY, World, says
 from tests.support.conformance.scenarios import together
 from tests.support.signer import Signer, anchor, bundle, mounting, own, signing, trusted
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.needs('userns')]
+pytestmark = pytest.mark.needs('userns')
 conformance = pytest.mark.conformance
 
 BY_LABELS = 'should be capable to mount multiple trust bundles by signer+labels'

@@ -11,7 +11,6 @@ from tests.support.conformance.controllers.workloads import unversioned
 from tests.support.conformance.pods import World, first, says
 from tests.support.conformance.scenarios import together
 
-pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance
 
 

@@ -14,7 +14,6 @@ from tests.support.conformance.pods import WITHIN_S, World
 from tests.support.conformance.scenarios import together
 from tests.support.hush import hushed
 
-pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance
 
 

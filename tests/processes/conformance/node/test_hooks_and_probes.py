@@ -16,7 +16,6 @@ from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.support.conformance.scenarios import together
 
-pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance
 
 

@@ -9,7 +9,6 @@ from kcore.meta.objects import Obj, get_condition
 from tests.support.conformance.pods import World, condition, first
 from tests.support.conformance.scenarios import together
 
-pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance
 
 

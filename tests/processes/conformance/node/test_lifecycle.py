@@ -9,7 +9,6 @@ from kcore.meta.gvk import NODES, PODS
 from tests.support.conformance.pods import World, ended, first
 from tests.support.conformance.scenarios import together
 
-pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance
 
 

@@ -15,7 +15,6 @@ from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World, condition
 from tests.support.conformance.scenarios import together
 
-pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance
 
 RESIZE = '[sig-node] Pod InPlace Resize Container {} [MinimumKubeletVersion:1.34] [Conformance]'

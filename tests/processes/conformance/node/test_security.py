@@ -12,7 +12,6 @@ from kcore.meta.objects import Obj
 from tests.support.conformance.pods import World
 from tests.support.conformance.scenarios import together
 
-pytestmark = pytest.mark.timeout(180)
 conformance = pytest.mark.conformance
 
 

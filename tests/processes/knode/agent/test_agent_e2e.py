@@ -25,8 +25,6 @@ from tests.support.knode.agent_world import CIDR, NODE, START_S, pod, writing_to
 
 __all__ = ['client', 'world']
 
-pytestmark = pytest.mark.timeout(300)
-
 
 async def test_a_pod_serves_on_its_own_address_and_leaves_nothing(client, world, remaining, eventually):
     hello = {

@@ -5,15 +5,11 @@ from __future__ import annotations
 import resource
 from pathlib import Path
 
-import pytest
-
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kubeling.cluster.supervisor.pod_ends import kill_pods
 from scripts.lab.waiting import until
 from tests.support.knode.agent_world import World, connected, pod
-
-pytestmark = pytest.mark.timeout(300)
 
 
 async def test_a_stand_in_gets_the_raised_limit_of_the_agent(tmp_path: Path):

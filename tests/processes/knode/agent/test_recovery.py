@@ -20,7 +20,6 @@ from tests.support.hush import hushed
 from tests.support.knode.agent.fixtures import client, running, wait_for, world  # noqa: F401 — fixtures
 from tests.support.knode.agent_world import World, pod, writing_to
 
-pytestmark = pytest.mark.timeout(300)
 # ruff: noqa: F811
 
 

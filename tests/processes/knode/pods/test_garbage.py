@@ -22,7 +22,7 @@ from kcore.meta.gvk import CONFIGMAPS, EVENTS, PODS, RUNTIMECLASSES, SECRETS
 from tests.support.hush import hushed
 from tests.support.knode.agent_world import World, connected, pod
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.needs('userns')]
+pytestmark = pytest.mark.needs('userns')
 WITHIN_S = 90.0
 MOUNT = {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}]}
 

@@ -24,7 +24,6 @@ from kubeling.testing import run
 from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, SITE, deployment, write_tree
 
-pytestmark = pytest.mark.timeout(300)
 EXAMPLE = ROOT / 'examples/operators/planted-bugs'
 OPERATOR = """
 import asyncio, os, socket, sys

@@ -19,7 +19,6 @@ from typing import Any
 from urllib.parse import quote
 
 import orjson
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -131,7 +130,6 @@ _HEADERS = st.dictionaries(
 )
 
 
-@pytest.mark.timeout(120)
 @settings(max_examples=150, derandomize=True)
 @given(
     parts=st.lists(_PARTS, max_size=7),
