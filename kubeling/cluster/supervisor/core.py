@@ -117,7 +117,7 @@ class Supervisor:
             stage = [c for c in self.components if c.role in roles]
             self._prepare(stage)
             if stage and 'manager' in roles:
-                self._await_ready('api', 'node')
+                self._await_ready('api', 'node', within_s=MANAGERS_WAIT_S)
             for component in () if self._stopping else stage:
                 self._add(component)
 
