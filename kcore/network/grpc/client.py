@@ -5,11 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import cast
 
 from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, Code, Ended, GrpcError, prefixed, status_of
 from kcore.network.http2 import fields, frames
-from kcore.network.http2.connection import Connection
+from kcore.network.http2.client import ClientConnection
 from kcore.network.http2.fields import Field, Fields
 from kcore.network.http2.streams import Limits, Stream
 
@@ -17,8 +16,6 @@ WINDOW_BYTES = 4 << 20
 """Unread bytes of one call at which the server has to pause."""
 LIMITS = Limits(streams=10_000, window=WINDOW_BYTES, credits=1_000)
 """The HTTP/2 limits of a client. The budget of frames is large, since a server may send many small messages."""
-DRAIN_S = 30.0
-"""How long calls may go on after the server's GOAWAY. A stream that lasts longer is better off at another server."""
 Metadata = Sequence[Field]
 
 
@@ -107,7 +104,7 @@ class ClientCall:
         return changed is not None
 
 
-class Channel(Connection):
+class Channel(ClientConnection):
     """The protocol of one connection to a server."""
 
     def __init__(self, authority: str, *, secure: bool) -> None:
@@ -115,47 +112,15 @@ class Channel(Connection):
         scheme = b'https' if secure else b'http'
         self._pseudo = fields.encode([(b':method', b'POST'), (b':scheme', scheme), (b':authority', authority.encode())])
         self._heads: dict[bytes, bytes] = {}
-        self._streams_max = LIMITS.streams
-        self._room = asyncio.Event()
-        """Set to wake the callers that wait for the connection to accept another call."""
-        self._highest = -1
-        self._drain: asyncio.TimerHandle | None = None
-        self.failure = ''
-        """Why no further call can begin. After a GOAWAY, those that have begun may still be answered."""
-
-    async def ready(self) -> None:
-        """Wait for the server's settings. Raises OSError."""
-        await self._room.wait()
-        self._check()
-
-    def close(self, reason: str) -> None:
-        self.failure = self.failure or reason
-        self._is_closed = True
-        if self._drain is not None:
-            self._drain.cancel()
-        self.transport.abort()
-        self._room.set()
-        self._lose_streams()
 
     def open(self, path: bytes, metadata: Metadata = ()) -> ClientCall:
         """Begin a call, even if the server has no room for it. Raises OSError."""
-        self._check()
-        if self._highest >= frames.ID_MASK:
-            raise ConnectionError('the stream ids are used up')
+        stream = self.open_stream()
         if path not in self._heads:
             rest = [(b':path', path), (b'content-type', CONTENT_TYPE), (b'te', b'trailers')]
             self._heads[path] = self._pseudo + fields.encode(rest)
-        self._highest += 2
-        stream = self.streams[self._highest] = Stream(self._output, self._highest, None, is_received=False)
         stream.begin(self._heads[path] + fields.encode(metadata) if metadata else self._heads[path])
         return ClientCall(self, stream)
-
-    async def room(self) -> None:
-        """Wait until the server has room for another call. Raises OSError."""
-        while len(self.streams) >= self._streams_max:
-            self._check()
-            self._room.clear()
-            await self.ready()
 
     @contextlib.asynccontextmanager
     async def call(self, path: bytes, request: bytes, metadata: Metadata, *, unary: bool) -> AsyncIterator[ClientCall]:
@@ -181,46 +146,8 @@ class Channel(Connection):
             raise call.end
         return reply
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._greet(cast(asyncio.Transport, transport), frames.PREFACE, {frames.ENABLE_PUSH: 0})
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self.close('the connection was closed')
-
-    def _check(self) -> None:
-        if self.failure:
-            raise ConnectionError(self.failure)
-
     def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
         stream = self._receiving(number)
         if stream and end:
             stream.receive_end(found)
             stream.reset(frames.Code.CANCEL)  # if we were still sending
-
-    def _on_settings(self, values: dict[int, int]) -> None:
-        super()._on_settings(values)
-        self._streams_max = values.get(frames.MAX_CONCURRENT_STREAMS, self._streams_max)
-        self._room.set()
-
-    def _on_violation(self, violation: frames.Violation) -> None:
-        self.close('the reply is not HTTP/2')
-
-    def _on_control(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        """At a GOAWAY, end only the calls that the server will not answer (RFC 9113, 6.8)."""
-        if kind == frames.GOAWAY:
-            self.failure = self.failure or 'the server is shutting down'
-            self._is_ending = True
-            self._room.set()
-            self._drain = self._drain or self._loop.call_later(DRAIN_S, self.close, self.failure)
-            last = int.from_bytes(payload[:4]) & frames.ID_MASK
-            for stream in [stream for stream in self.streams.values() if stream.number > last]:
-                stream.lose()
-        super()._on_control(kind, flags, number, payload)
-
-    def _on_ending(self) -> None:
-        if not self.streams and not self._is_closed:
-            self.close(self.failure)
-
-    def _forget(self, stream: Stream) -> None:
-        super()._forget(stream)
-        self._room.set()
