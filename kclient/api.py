@@ -21,7 +21,7 @@ from kclient.kubeconfig import ClientConfig
 from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
 from kclient.progress import Progress
 from kclient.release import Release
-from kclient.transport import READS, WATCHES, Call, HttpTransport, Observer
+from kclient.transport import READS, Call, HttpTransport, Observer, Response
 from kcore.contracts import catchup
 from kcore.env import Env
 from kcore.features.gates import HEADER as RELEASE_HEADER
@@ -279,10 +279,8 @@ class Client:
         headers['Accept-Encoding'] = 'identity'  # a decompressor would take memory for as long as the watch lasts
         if self.progress.component:
             headers[catchup.HEADER] = self.progress.component
-        call = Call(
-            'GET', _collection(r, namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S, lane=WATCHES
-        )
-        response = await self._transport.send(call)
+        call = Call('GET', _collection(r, namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S)
+        response = await self._transport.send_watch(call)
         silence = asyncio.get_running_loop().call_later(lasting + WATCH_SILENCE_S, _give_up, response)
         try:
             if response.status >= 400:
@@ -299,9 +297,7 @@ class Client:
                 yield decode(line)
         finally:
             silence.cancel()
-            if response.connection is not None and response.connection.transport is not None:
-                response.connection.transport.abort()  # an orderly TLS close could outlast the event loop
-            response.close()
+            _abort(response)
 
     async def ask_release(self) -> None:
         """Ask the API server for its release of Kubernetes, and update `release`. Raises ClientError."""
@@ -423,7 +419,7 @@ async def expect_success(response: aiohttp.ClientResponse) -> None:
     await _body(response)
 
 
-async def _body(response: aiohttp.ClientResponse) -> bytes:
+async def _body(response: Response) -> bytes:
     """The whole body; the deadline of a request ends with its headers, so the body gets one of its own."""
     try:
         if response.content.is_eof():  # as with most answers, it came with the headers
@@ -437,7 +433,7 @@ async def _body(response: aiohttp.ClientResponse) -> bytes:
         raise Unavailable(failure(503, 'ServiceUnavailable', f'{response.url.path}: {e}')) from e
 
 
-async def _error(response: aiohttp.ClientResponse) -> ApiError:
+async def _error(response: Response) -> ApiError:
     """The error for a failed response, from the Status in its body if there is one."""
     raw = await _body(response)
     retry_after = response.headers.get('Retry-After', '')
@@ -452,12 +448,20 @@ async def _error(response: aiohttp.ClientResponse) -> ApiError:
     return from_status(status, retry_after_s=float(retry_after) if retry_after.isdigit() else None)
 
 
-def _give_up(response: aiohttp.ClientResponse) -> None:
+def _abort(response: Response) -> None:
+    """End a watch's stream, and its connection if it has one of its own."""
+    connection = response.connection if isinstance(response, aiohttp.ClientResponse) else None
+    if connection is not None and connection.transport is not None:
+        connection.transport.abort()  # an orderly TLS close could outlast the event loop
+    response.close()
+
+
+def _give_up(response: Response) -> None:
     if not response.content.is_eof():
         response.content.set_exception(TimeoutError())
 
 
-async def _frames(response: aiohttp.ClientResponse) -> AsyncGenerator[bytes, None]:
+async def _frames(response: Response) -> AsyncGenerator[bytes, None]:
     """Lines of a watch stream. A clean end of the stream ends the iteration."""
     rest = bytearray()
     while True:

@@ -11,8 +11,9 @@ from __future__ import annotations
 import asyncio
 import math
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 import aiohttp
 import structlog
@@ -26,7 +27,8 @@ from kcore.contracts.causes import HEADER as CAUSE
 from kcore.env import Env
 from kcore.network import http
 from kcore.network.deadlines import Deadline, Deadlines
-from kcore.network.route import Route, open_route
+from kcore.network.route import QuickRoute, Route, open_route
+from kcore.network.shared_route import PROTOCOLS, SharedRoute, StreamResponse
 
 log = structlog.get_logger('kclient.transport')
 
@@ -35,7 +37,7 @@ CONNECTIONS_MAX = 100
 OPENING_MAX = 4
 """The most concurrent TLS handshakes of a pool. A server does them in order, so a burst would delay new clients."""
 WATCHES = 'watches'
-"""The name of the connection pool for watches. It has no limit, because a watch keeps its connection for minutes."""
+"""The name of the connection pool for watches. It has no limit, because watches keep a connection for minutes."""
 IDLE_S = 60.0
 """How long an idle connection is kept: a new one costs as much as several requests. API servers close after 90 s."""
 CONNECT_TIMEOUT_S = http.CONNECT_TIMEOUT_S
@@ -82,6 +84,8 @@ class Answer:
 
 
 Observer = Callable[[Answer], None]
+Response = aiohttp.ClientResponse | StreamResponse
+R = TypeVar('R', bound=Response)
 
 
 def open_connector(env: Env) -> aiohttp.BaseConnector:
@@ -106,6 +110,8 @@ class HttpTransport:
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._routes: dict[tuple[str, str], Route] = {}
         """The prepared route for requests, by connection pool and server."""
+        self._watch_routes: dict[str, SharedRoute | None] = {}
+        """By server; None where watches cannot share connections."""
         self._deadlines = Deadlines()
         self._current = 0
         self._closed = False
@@ -134,6 +140,25 @@ class HttpTransport:
                 proxy=proxy_for(server, config.proxy),
             )
         return route
+
+    def _watch_route(self) -> SharedRoute | None:
+        plain = self._route(WATCHES)
+        if self.server not in self._watch_routes:
+            self._watch_routes[self.server] = self._sharing(plain)
+        return self._watch_routes[self.server]
+
+    def _sharing(self, plain: Route) -> SharedRoute | None:
+        """A route on which watches to the current server share connections, if they can."""
+        # aiohttp would offer HTTP/2 to a proxy too, and then speak HTTP/1.1 to it.
+        is_direct = self.server.startswith('https:') and not proxy_for(self.server, self.config.proxy)
+        tls = self.config.ssl_context() if is_direct else None
+        if tls is None:
+            return None
+        tls.set_alpn_protocols(PROTOCOLS)
+        offering = open_route(
+            self._session(WATCHES), self._env.clock, self.server, tls=tls, server_name=self.config.server_name
+        )
+        return SharedRoute(offering, plain) if isinstance(offering, QuickRoute) else None
 
     def _session(self, lane: str) -> aiohttp.ClientSession:
         if not self._sessions:
@@ -165,6 +190,7 @@ class HttpTransport:
         self.config = fresh
         self._tls = tls
         self._routes = {}
+        self._watch_routes = {}
         self._current = min(self._current, len(fresh.servers) - 1)
         log.info('credentials were read anew', file=str(fresh.origin.path if fresh.origin else ''))
 
@@ -181,11 +207,18 @@ class HttpTransport:
 
         Raises Unavailable (no server reachable, or a write's connection broke) and Timeout (the deadline passed).
         """
+        return await self._send(call, self._once)
+
+    async def send_watch(self, call: Call) -> Response:
+        """Like `send`, for a GET whose answer lasts long. Such answers share HTTP/2 connections, as in client-go."""
+        return await self._send(call, self._watch_once)
+
+    async def _send(self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
         self._check_open()  # the loop of its deadlines may have ended too
         first = self._current
         try:
             with Deadline(self._deadlines, math.inf if call.deadline_s is None else call.deadline_s):
-                return await self._attempts(call)
+                return await self._attempts(call, once)
         except TimeoutError:
             text = f'{call.method} {call.path}: no answer from {self.server} within {call.deadline_s:g} s'
             self._leave(first)
@@ -196,12 +229,12 @@ class HttpTransport:
         if failed == self._current:
             self._current = (failed + 1) % len(self.config.servers)
 
-    async def _attempts(self, call: Call) -> aiohttp.ClientResponse:
+    async def _attempts(self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
         attempt = 0
         while True:
             asked = self._current
             try:
-                response = await self._observed(call, attempt)
+                response = await self._observed(call, once, attempt)
             except aiohttp.ClientError as e:
                 self._leave(asked)
                 never_sent = isinstance(e, aiohttp.ClientConnectorError)
@@ -219,13 +252,13 @@ class HttpTransport:
                 await asyncio.sleep(min(pause, RETRY_AFTER_CAP_S) * (1 + 0.1 * self._env.rng.random()))
             attempt += 1
 
-    async def _observed(self, call: Call, attempt: int) -> aiohttp.ClientResponse:
+    async def _observed(self, call: Call, once: Callable[[Call], Awaitable[R]], attempt: int) -> R:
         monotonic = self._env.clock.monotonic
         host = self.server.partition('://')[2]
         code = FAILED
         began = monotonic()
         try:
-            response = await self._once(call)
+            response = await once(call)
             code = str(response.status)
             return response
         finally:
@@ -233,6 +266,18 @@ class HttpTransport:
 
     async def _once(self, call: Call) -> aiohttp.ClientResponse:
         await self._refresh()
+        headers = self._headers_of(call)
+        return await self._route(call.lane).request(call.method, call.path, call.params, headers, call.body)
+
+    async def _watch_once(self, call: Call) -> Response:
+        await self._refresh()
+        shared = self._watch_route()
+        if shared is None:
+            return await self._route(WATCHES).request('GET', call.path, call.params, self._headers_of(call), None)
+        return await shared.get(call.path, call.params, self._headers_of(call))
+
+    def _headers_of(self, call: Call) -> CIMultiDict[str]:
+        """The headers of a request beyond those of its session."""
         headers = CIMultiDict(() if 'Impersonate-User' in call.headers else self.config.acting_as)
         if self.config.token:
             headers['Authorization'] = f'Bearer {self.config.token}'
@@ -240,10 +285,10 @@ class HttpTransport:
         if call.method not in READS and cause is not None:
             headers[CAUSE] = cause.header()
         headers.extend(call.headers)
-        return await self._route(call.lane).request(call.method, call.path, call.params, headers, call.body)
+        return headers
 
 
-def _retry_after(response: aiohttp.ClientResponse) -> float | None:
+def _retry_after(response: Response) -> float | None:
     """Seconds to wait before asking again; None when the answer is final."""
     if response.status not in (429, 503):
         return None

@@ -92,19 +92,26 @@ class QuickRoute(Route):
         self, method: str, path: str, params: Mapping[str, str], headers: Mapping[str, str], body: bytes | None
     ) -> aiohttp.ClientResponse:
         method = method.upper()
-        url = _parse(self._server + path)
-        if params:
-            url = url.extend_query(params)
+        url = self.url(path, params)
         may_repeat = method in IDEMPOTENT
         while True:
-            connection = await verified_as_go(self._clock, self._model, self._connect)
+            connection = await self.connect()
             try:
-                return await self._exchange(connection, method, url, self._headers(method, headers, body), body)
+                return await self._exchange(connection, method, url, self.headers(method, headers, body), body)
             except BaseException as e:
                 connection.close()
                 if not (may_repeat and isinstance(e, _BROKEN)):
                     raise
                 may_repeat = False
+
+    def url(self, path: str, params: Mapping[str, str]) -> URL:
+        """The URL of a request. Raises InvalidURL."""
+        url = _parse(self._server + path)
+        return url.extend_query(params) if params else url
+
+    async def connect(self) -> aiohttp.connector.Connection:
+        """An idle or a new connection, which the caller releases or closes. Raises ClientError."""
+        return await verified_as_go(self._clock, self._model, self._connect)
 
     async def _connect(self, model: aiohttp.ClientRequest) -> aiohttp.connector.Connection:
         try:
@@ -116,7 +123,8 @@ class QuickRoute(Route):
         except OSError as e:
             raise aiohttp.ClientOSError(*e.args) from e
 
-    def _headers(self, method: str, given: Mapping[str, str], body: bytes | None) -> CIMultiDict[str]:
+    def headers(self, method: str, given: Mapping[str, str], body: bytes | None) -> CIMultiDict[str]:
+        """All headers of a request."""
         headers = self._model.headers.copy()  # after connecting, which adds the proxy's credentials
         headers.update(given)
         if body is not None or method not in _WITHOUT_BODY:

@@ -17,7 +17,7 @@ from kcore.meta.objects import Obj
 from kcore.tasks import start_restarting
 
 WATCHES_MAX = 64
-"""Most watches at once; each takes a connection. Further objects are polled until a watch is free."""
+"""Most watches at once; without HTTP/2 each takes a connection. Further objects are polled until a watch is free."""
 
 Ref = tuple[Resource, str, str]
 """An object's resource, namespace and name. Without a name, it is all objects of the resource."""
