@@ -67,6 +67,8 @@ class ClientConfig:
     """Headers of the user to impersonate."""
     cluster: str = ''
     """The cluster's name in the kubeconfig."""
+    compression: bool = True
+    """Whether the server may compress large answers."""
 
     def current(self, env: Env) -> ClientConfig:
         """This configuration, or a reloaded one if its files have changed. Raises ConfigError."""

@@ -105,6 +105,8 @@ class HttpTransport:
         self._env = env
         self._observe = observe
         self._headers = {'User-Agent': user_agent, 'Accept': 'application/json'}
+        if not config.compression:
+            self._headers['Accept-Encoding'] = 'identity'
         self._tls: ssl.SSLContext | None = None
         self._looked = env.clock.monotonic()
         self._sessions: dict[str, aiohttp.ClientSession] = {}

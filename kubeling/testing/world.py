@@ -67,7 +67,9 @@ class World:
 
     def client(self, env: Env, token: str, user_agent: str, ledger: Ledger | None = None) -> Client:
         """A client of the cluster's API. `ledger` is given for the clients of the test itself."""
-        config = ClientConfig((f'http://{join_address(*API)}',), ca_data=self.site.authority, token=token)
+        server = f'http://{join_address(*API)}'
+        # Both ends are in this process, so compression would only cost time. Upstream's loopback client has none.
+        config = ClientConfig((server,), ca_data=self.site.authority, token=token, compression=False)
         if ledger is None:
             own = _Client(config, env, user_agent=user_agent)
             own.release.set(self.gates)
