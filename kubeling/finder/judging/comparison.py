@@ -43,6 +43,8 @@ class _View:
         self.created: Counter[Key] = Counter()
         self.ended: Counter[Key] = Counter()
         """The deletions of objects that existed when the run began."""
+        self.collected: Counter[Key] = Counter()
+        """The objects that were created within the run, and that the garbage collector took again."""
         for event in record.events:
             if not event.change:
                 continue
@@ -54,6 +56,8 @@ class _View:
                 self.created[key] += 1
             elif event.change == 'delete' and event.uid in record.before:
                 self.ended[key] += 1
+            elif event.change == 'delete' and event.is_collection:
+                self.collected[key] += 1
 
     def count(self, key: Key) -> int:
         return len(self.after.get(key, ()))
@@ -150,7 +154,9 @@ def _lifecycle(key: Key, run: _View, controls: Sequence[_View], kind: FaultKind 
         yield Effect(Severity.LOST_DATA if key.resource in DATA else severity, 'deleted', text, key)
     elif run.created[key] > most and run.count(key) <= max(control.count(key) for control in controls):
         # Mask.PASSING: an operator with a stale cache cannot know that a child is no longer wanted.
-        is_stale = kind in {FaultKind.PAST, FaultKind.LAG, FaultKind.MISSED_STATE} and not most
+        # Nor can it know that the owner is deleted, so it restores each child that the garbage collector takes.
+        is_unavoidable = not most or run.created[key] - run.collected[key] <= most
+        is_stale = kind in {FaultKind.PAST, FaultKind.LAG, FaultKind.MISSED_STATE} and is_unavoidable
         is_harmless = not run.count(key) and key.resource not in WORK
         text = f'{key} is created {counted(run.created[key], "time")} instead of {most}'
         yield Effect(Severity.NOTE if is_stale or is_harmless else severity, 'recreated', text, key)

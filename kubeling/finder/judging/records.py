@@ -79,6 +79,8 @@ class Event:
     revision: int = 0
     is_routine: bool = False
     """Whether the write only repeats itself, as a heartbeat does."""
+    is_collection: bool = False
+    """Whether the garbage collector made the write."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -92,6 +92,7 @@ class Tracker:
             edited,
             write.resource_version,
             is_routine=is_edit and all(self.changes[uid, path] > RESTLESS_CHANGES for path in counted),
+            is_collection=_controller(write, actor) == 'gc',
         )
 
     def _request(self, write: Write) -> tuple[str, str] | None:
@@ -102,9 +103,13 @@ class Tracker:
         return call.verb, call.resource
 
 
-def _author(write: Write, actor: Actor) -> str:
+def _controller(write: Write, actor: Actor) -> str:
     """Which built-in controller made a write, if one did."""
-    controller = write.cause.controller if actor == 'cluster' else ''
+    return write.cause.controller if actor == 'cluster' else ''
+
+
+def _author(write: Write, actor: Actor) -> str:
+    controller = _controller(write, actor)
     if controller == 'gc':
         return 'by the garbage collector'
     return f'by the {controller} controller' if controller else ''

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from kcore.meta.objects import Obj
+from kubeling.finder import FaultKind
 from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.records import Effect, Event, Key, Record
 from kubeling.finder.judging.variations import Played, judge
@@ -91,6 +92,23 @@ OF_FAULTS: list[tuple[Mask, list[Record], Record, Record]] = [
 def test_after_a_fault(mask: Mask, controls: list[Record], harmless: Record, buggy: Record) -> None:
     assert [text for text in effects(harmless, *controls) if not text.startswith('note')] == [], mask
     assert [text for text in effects(buggy, *controls) if not text.startswith('note')] != [], mask
+
+
+@pytest.mark.parametrize(
+    ('kind', 'is_collection', 'severity'),
+    [
+        (FaultKind.MISSED_STATE, True, 'note'),
+        (FaultKind.MISSED_STATE, False, 'churn'),
+        (FaultKind.CRASH, True, 'churn'),
+    ],
+)
+def test_only_a_stale_view_excuses_restoring_a_child_and_only_after_the_garbage_collector(
+    kind, is_collection, severity
+):
+    restored = run('services/a', '-services/a', 'services/a')
+    created, deleted, again = restored.events
+    faulted = replace(restored, events=(created, replace(deleted, is_collection=is_collection), again))
+    assert effects(faulted, run('services/a'), kind=kind) == [f'{severity}: services/a is created 2 times instead of 1']
 
 
 def size(value: int) -> tuple[str, Obj]:
