@@ -125,7 +125,7 @@ class Supervisor:
         if sys.platform == 'linux':  # elsewhere each component is a new interpreter
             self._warm.load(shared(stage))
 
-    def _await_ready(self, *roles: Role, within_s: float = MANAGERS_WAIT_S) -> None:
+    def _await_ready(self, *roles: Role, within_s: float) -> None:
         awaited = [c for c in self._children.values() if c.component.role in roles]
         deadline = self.env.clock.monotonic() + within_s
         while any(c.readiness >= 0 for c in awaited) and not self._stopping:

@@ -31,6 +31,8 @@ STAGES: tuple[tuple[Role, ...], ...] = (
     (CONTROLLER_MANAGER, SCHEDULER, 'node', 'manager', 'registry'),
 )
 """The roles in the order of their start. The bridge grants the agents their rights."""
+STORE_WAIT_S = 5.0
+"""The longest time for which the start of the API server waits for the store to be ready."""
 PROBE_PERIOD_S = 0.25
 PROBE_TIMEOUT_S = 5.0
 
@@ -41,7 +43,7 @@ class UpstreamSupervisor(Supervisor):
         store, servers, clients = STAGES
         self._prepare(self._of(*store))
         self._start_roles(*store)
-        self._await_ready(*store)
+        self._await_ready(*store, within_s=STORE_WAIT_S)
         self._start_roles(*servers)
         self._prepare(self._of('node', 'manager'))
         self._await_ready(*servers, within_s=UPSTREAM_START_S)
