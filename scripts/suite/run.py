@@ -23,10 +23,10 @@ PYTEST = (sys.executable, '-m', 'pytest', '-n', str(WORKERS), '--no-loadscope-re
 ENVIRONMENT = {**os.environ, 'PYTHONDONTWRITEBYTECODE': ''}
 """The workers' environment, with bytecode caching on: each collects all tests, and compiling is most of that work."""
 PYTHON_DEPENDENT = (
+    'tests/processes/released',  # it has the longest test, which would otherwise run alone at the end
     'tests/processes/mission',
     'tests/processes/kcore',
     'tests/processes/knode/runtime',
-    'tests/processes/released',
     'tests/processes/tracer',
     'tests/servers/testing',
     'tests/unit/kclient',

@@ -10,6 +10,7 @@ import base64
 import os
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import re2
@@ -53,20 +54,27 @@ def forms(mark: str) -> Iterator[bytes]:
 
 WANTED = re2.compile(b'|'.join([*map(re.escape, forms(MARK)), TOKEN, PRIVATE, STORED]))
 """A run leaves gigabytes. RE2 reads them in one pass, where `re` tries each alternative at each byte."""
+READERS = 8
+"""How many folders are searched at once. After a long run most files are no longer cached, so one would mostly wait."""
 
 
 def leaks(root: Path) -> list[str]:
     """`path: what was found` for each file below `root` that shows a secret; what is found is cut short."""
+    folders = [(Path(folder), names) for folder, _, names in os.walk(root)]
+    with ThreadPoolExecutor(READERS) as threads:
+        return [leak for found in threads.map(lambda files: _leaks_in(root, *files), folders) for leak in found]
+
+
+def _leaks_in(root: Path, folder: Path, names: list[str]) -> list[str]:
     found = []
-    for folder, _, names in os.walk(root):
-        for name in sorted(names):
-            path = Path(folder, name)
-            inner = f'/{path.relative_to(root)}'
-            if HOMES.search(inner) or path.is_symlink() or not path.is_file():
-                continue
-            if not os.access(path, os.R_OK):  # it belongs to a user of a container
-                continue
-            hit = WANTED.search(path.read_bytes())
-            if hit is not None:
-                found.append(f'{inner[1:]}: {hit[0][:24]!r}…')
+    for name in sorted(names):
+        path = folder / name
+        inner = f'/{path.relative_to(root)}'
+        if HOMES.search(inner) or path.is_symlink() or not path.is_file():
+            continue
+        if not os.access(path, os.R_OK):  # it belongs to a user of a container
+            continue
+        hit = WANTED.search(path.read_bytes())
+        if hit is not None:
+            found.append(f'{inner[1:]}: {hit[0][:24]!r}…')
     return found
