@@ -3,7 +3,7 @@
 With HTTP/1.1 each of them would keep a connection. The controller manager has about a hundred watches, and their TLS
 handshakes would be a quarter of a cluster's start.
 
-aiohttp still opens the connections, so proxies, certificates and their errors are the same as for any request. It has
+aiohttp still opens the connections, so certificates, timeouts and their errors are the same as for any request. It has
 no HTTP/2, so it passes the bytes on as it does for a WebSocket. That needs its internals.
 """
 

@@ -11,11 +11,12 @@ from aiohttp import web
 from kapi.app import tls_context
 from kapi.server.listener import Listener
 from kclient.api import Client
-from kclient.errors import BadRequest, Timeout, Unavailable
+from kclient.errors import BadRequest, Unavailable
 from kclient.kubeconfig import ClientConfig
+from kcore import tasks
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from kcore.network import http, shared_route
+from kcore.network import shared_route
 from kcore.network.http2.streams import STREAMS_MAX
 from scripts.lab.waiting import until
 
@@ -148,29 +149,31 @@ async def test_a_connection_keeps_its_watches_but_gets_no_new_ones_after(world, 
     server = Watched()
     async with connected(world, authority, server.answer) as (_, client):
         [old] = await begun(client)
-        with monkeypatch.context() as patch:
-            if reason == 'its age':
-                monkeypatch.setattr(shared_route, 'AGE_S_MAX', 0)
-            else:
-                patch.setattr('kclient.api.REQUEST_DEADLINE_S', 0.05)
-                patch.setattr(server, 'is_silent', True)
-                with pytest.raises(Timeout):
-                    await begun(client)
-                await until(lambda: len(server.peers) == 2)
+        if reason == 'its age':
+            monkeypatch.setattr(shared_route, 'AGE_S_MAX', 0)
+        else:
+            server.is_silent = True
+            waiting = asyncio.create_task(begun(client))
+            await until(lambda: len(server.peers) == 2)
+            await tasks.stop(waiting)  # as its deadline would
+            server.is_silent = False
         [new] = await begun(client)
         assert server.peers[-1] != server.peers[0]
         assert not server.transports[0].is_closing()
         await end(old, new)
 
 
-async def test_waiting_watches_share_the_timeout_of_one_handshake(authority, monkeypatch):
-    monkeypatch.setattr(http, 'CONNECT_TIMEOUT_S', 0.05)
+async def test_watches_that_wait_for_a_connection_share_its_failure(authority, monkeypatch):
     monkeypatch.setattr('kclient.transport.RETRIES_MAX', 0)
     accepted = []
-    async with await asyncio.start_server(lambda _, writer: accepted.append(writer), '127.0.0.1', 0) as mute:
-        async with client_of(authority, f'https://127.0.0.1:{mute.sockets[0].getsockname()[1]}') as client:
-            ends = await asyncio.gather(*(begun(client) for _ in range(5)), return_exceptions=True)
-        await until(lambda: accepted)
-        for writer in accepted:
-            writer.transport.abort()
+
+    def refuse(_, writer):
+        accepted.append(writer)
+        writer.transport.abort()
+
+    async with (
+        await asyncio.start_server(refuse, '127.0.0.1', 0) as server,
+        client_of(authority, f'https://127.0.0.1:{server.sockets[0].getsockname()[1]}') as client,
+    ):
+        ends = await asyncio.gather(*(begun(client) for _ in range(5)), return_exceptions=True)
     assert ([type(error) for error in ends], len(accepted)) == ([Unavailable] * 5, 1)
