@@ -112,8 +112,8 @@ class HttpTransport:
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._routes: dict[tuple[str, str], Route] = {}
         """The prepared route for requests, by connection pool and server."""
-        self._watch_routes: dict[str, SharedRoute | None] = {}
-        """By server; None where watches cannot share connections."""
+        self._watch_routes: dict[str, SharedRoute] = {}
+        """The prepared route for watches, by server."""
         self._deadlines = Deadlines()
         self._current = 0
         self._closed = False
@@ -143,14 +143,14 @@ class HttpTransport:
             )
         return route
 
-    def _watch_route(self) -> SharedRoute | None:
+    def _watch_route(self) -> SharedRoute:
         plain = self._route(WATCHES)
         if self.server not in self._watch_routes:
-            self._watch_routes[self.server] = self._sharing(plain)
+            self._watch_routes[self.server] = SharedRoute(self._http2_route(), plain)
         return self._watch_routes[self.server]
 
-    def _sharing(self, plain: Route) -> SharedRoute | None:
-        """A route on which watches to the current server share connections, if they can."""
+    def _http2_route(self) -> QuickRoute | None:
+        """A route that offers HTTP/2 to the current server, if this client can speak it there."""
         # aiohttp would offer HTTP/2 to a proxy too, and then speak HTTP/1.1 to it.
         is_direct = self.server.startswith('https:') and not proxy_for(self.server, self.config.proxy)
         tls = self.config.ssl_context() if is_direct else None
@@ -160,7 +160,7 @@ class HttpTransport:
         offering = open_route(
             self._session(WATCHES), self._env.clock, self.server, tls=tls, server_name=self.config.server_name
         )
-        return SharedRoute(offering, plain) if isinstance(offering, QuickRoute) else None
+        return offering if isinstance(offering, QuickRoute) else None
 
     def _session(self, lane: str) -> aiohttp.ClientSession:
         if not self._sessions:
@@ -273,10 +273,7 @@ class HttpTransport:
 
     async def _watch_once(self, call: Call) -> Response:
         await self._refresh()
-        shared = self._watch_route()
-        if shared is None:
-            return await self._route(WATCHES).request('GET', call.path, call.params, self._headers_of(call), None)
-        return await shared.get(call.path, call.params, self._headers_of(call))
+        return await self._watch_route().get(call.path, call.params, self._headers_of(call))
 
     def _headers_of(self, call: Call) -> CIMultiDict[str]:
         """The headers of a request beyond those of its session."""

@@ -152,10 +152,6 @@ class _SharedConnection(ClientConnection):
         super().close(reason)
         self._below.close()
 
-    def _on_ending(self) -> None:
-        if not self.streams and not self._is_closed:
-            self.close('the last stream has ended')
-
     def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
         stream = self._receiving(number)
         if stream:
@@ -176,31 +172,33 @@ class _SharedConnection(ClientConnection):
 class SharedRoute:
     """Sends GET requests on shared connections. If the server has no HTTP/2, each gets a connection of its own."""
 
-    def __init__(self, offering: QuickRoute, plain: Route) -> None:
-        """Both routes lead to the same server. The TLS context of `offering` offers PROTOCOLS."""
+    def __init__(self, offering: QuickRoute | None, plain: Route) -> None:
+        """Both routes lead to the same server."""
         self._offering = offering
+        """The route whose TLS context offers PROTOCOLS; None if HTTP/2 cannot be used with this server."""
         self._plain = plain
         self._connections: list[_SharedConnection] = []
         self._opening = asyncio.Lock()
         self._failure: aiohttp.ClientError | None = None
         """Why the last connection that failed could not be opened."""
-        self._lacks_http2 = False
 
     async def get(
         self, path: str, params: Mapping[str, str], headers: Mapping[str, str]
     ) -> aiohttp.ClientResponse | StreamResponse:
         """Send a request, and follow no redirect. The caller reads or closes the body. Raises ClientError."""
-        url = self._offering.url(path, params)
-        connection = await self._with_room()
-        if connection is None:
-            return await self._plain.request('GET', path, params, headers, None)
-        return await connection.get(url, self._offering.headers('GET', headers, None))
+        offering = self._offering
+        if offering is not None:
+            url = offering.url(path, params)
+            connection = await self._with_room()
+            if connection is not None:
+                return await connection.get(url, offering.headers('GET', headers, None))
+        return await self._plain.request('GET', path, params, headers, None)
 
     async def _with_room(self) -> _SharedConnection | None:
         """A connection that takes another stream; None if the server has no HTTP/2. Raises ClientError."""
         earlier_failure = self._failure
         async with self._opening:
-            if self._lacks_http2:
+            if self._offering is None:
                 return None
             self._connections = [connection for connection in self._connections if not connection.failure]
             for connection in self._connections:
@@ -209,19 +207,19 @@ class SharedRoute:
             if self._failure is not None and self._failure is not earlier_failure:
                 raise self._failure  # or the waiting requests would each wait for a timeout, one after another
             try:
-                return await self._open()
+                return await self._open(self._offering)
             except aiohttp.ClientError as e:
                 self._failure = e
                 raise
 
-    async def _open(self) -> _SharedConnection | None:
-        below = await self._offering.connect()
+    async def _open(self, offering: QuickRoute) -> _SharedConnection | None:
+        below = await offering.connect()
         if below.transport is None:
             below.close()
             raise aiohttp.ServerDisconnectedError
         tls = below.transport.get_extra_info('ssl_object')
         if tls is None or tls.selected_alpn_protocol() != 'h2':
-            self._lacks_http2 = True
+            self._offering = None
             below.transport.abort()  # an orderly TLS close could outlast the event loop
             below.close()
             return None

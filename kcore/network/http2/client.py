@@ -95,7 +95,7 @@ class ClientConnection(Connection):
 
     def _on_ending(self) -> None:
         if not self.streams and not self._is_closed:
-            self.close(self.failure)
+            self.close('the last stream has ended')
 
     def _forget(self, stream: Stream) -> None:
         super()._forget(stream)
