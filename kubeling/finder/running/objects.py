@@ -109,6 +109,7 @@ def _controller(write: Write, actor: Actor) -> str:
 
 
 def _author(write: Write, actor: Actor) -> str:
+    """The words that name a write's built-in controller in a report; empty if it has none."""
     controller = _controller(write, actor)
     if controller == 'gc':
         return 'by the garbage collector'
