@@ -6,6 +6,7 @@ nonce is its number, and an empty chunk ends the stream, so reordering and trunc
 
 from __future__ import annotations
 
+import functools
 import io
 import itertools
 import secrets
@@ -35,7 +36,12 @@ def new_key() -> str:
     return secrets.token_hex(16)
 
 
+@functools.lru_cache(maxsize=1)
 def _cipher(passphrase: str, salt: bytes, cost: int) -> AESGCM:
+    """The cipher of one stream.
+
+    The last one is kept, because scrypt is slow on purpose, and each backup and restore passes over its file twice.
+    """
     return AESGCM(Scrypt(salt, length=32, n=cost, r=8, p=1).derive(passphrase.encode(errors='surrogateescape')))
 
 

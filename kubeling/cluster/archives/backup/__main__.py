@@ -4,11 +4,14 @@ import signal
 import sys
 from pathlib import Path
 
-from kcore import log
-from kcore.env import Env
-from kubeling.cluster.archives.backup import rounds
-from kubeling.cluster.directory.processes import die_with_parent
-from kubeling.cluster.settings.layout import Layout
+from kcore import imports
+
+with imports.quickly():
+    from kcore import log
+    from kcore.env import Env
+    from kubeling.cluster.archives.backup import rounds
+    from kubeling.cluster.directory.processes import die_with_parent
+    from kubeling.cluster.settings.layout import Layout
 
 if __name__ == '__main__':
     data, supervisor, attempted = sys.argv[1:]

@@ -7,6 +7,7 @@ import os
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -19,6 +20,7 @@ from kubeling.cluster.archives.backup.volumes import Fleet
 from kubeling.cluster.directory import backup_journal
 from kubeling.cluster.directory.backup_journal import Journal
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.machines import sealing
 from kubeling.cluster.settings import backups as options
 from kubeling.cluster.settings.overrides import override
 from kubeling.cluster.supervisor.backup_schedule import CATCH_UP_S, RETRY_S, Scheduler
@@ -35,6 +37,15 @@ def test_the_latest_backups_stay_whatever_the_clock_said(layout, env, jump):
     made = [back_up(layout, env, after) for after in (YEAR, jump, YEAR - jump, YEAR)]
     assert listed(layout.settings.backup_dir) == set(made[-2:])
     assert file.contents(made[-1], 'secret')
+
+
+def test_a_backup_derives_its_key_once_although_it_is_read_back(layout, env, monkeypatch):
+    derivation = Mock(wraps=sealing.Scrypt)
+    monkeypatch.setattr(sealing, 'Scrypt', derivation)
+    made = back_up(layout, env)
+    assert derivation.call_count == 1
+    with pytest.raises(ClusterError, match='has another passphrase'):
+        file.contents(made, 'guess')
 
 
 def test_retention_deletes_only_what_the_schedule_made(layout, env):
