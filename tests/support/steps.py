@@ -43,6 +43,8 @@ EVENTS = frozenset(
 """The audit events that are steps, besides an `open` for writing. Python lacks `os.fsync`, so `_run` adds it."""
 REPORT_BYTES = 1 << 20
 POLL_S = 0.002
+END_POLL_S = 0.05
+"""How often the server looks whether a run has ended by itself. The report of a step wakes it at once."""
 
 
 @dataclass(frozen=True)
@@ -208,7 +210,7 @@ def _supervise(module: str, argv: Sequence[str], kill_at: int) -> Run:
             _run(module, argv, _Counter(shared, kill_at), output.fileno())
         step = ''
         while os.waitid(os.P_PID, child, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
-            if shared.reported.acquire(timeout=POLL_S):
+            if shared.reported.acquire(timeout=END_POLL_S):
                 _kill_tree(child)
                 step, modules = json.loads(shared.report.readline())
                 _preload(modules, module)
