@@ -21,7 +21,7 @@ from tests.support.registry.fixture import registry
 __all__ = ['aiohttp_way', 'registry']
 pytest_plugins = [f'tests.support.{name}' for name in ('garbage', 'isolation', 'logs', 'tiers', 'skipping')]
 
-ONE_WORKER = ('tests/processes/containers/', 'tests/processes/conformance/node/')
+ONE_WORKER = ('tests/processes/cluster/shared/', 'tests/processes/containers/', 'tests/processes/conformance/node/')
 """The tests of each of these folders share one fixture."""
 
 settings.register_profile(
