@@ -48,8 +48,28 @@ def test_body():
 
 def test_fixture(unclosed): pass
 
+def test_aged(unclosed):
+    gc.collect(1)
+
 def test_innocent():
     gc.collect()
+"""
+LEAKY_LATER = """
+kept = []
+
+def test_keeps():
+    kept.append(cycle())
+
+def test_drops_beside_many_survivors():
+    kept[0] = [[] for _ in range(30_000)]
+
+def test_keeps_again():
+    kept.append(cycle())
+
+def test_drops():
+    kept.pop()
+
+def test_last(): pass
 """
 
 
@@ -84,8 +104,16 @@ def test_an_unknown_need_is_an_error(run):
 
 def test_a_leak_fails_the_test_that_made_it_and_no_later_one(run):
     outcomes, text = run(LEAKY)
-    assert outcomes == {'body': 'ERROR', 'fixture': 'ERROR', 'innocent': 'PASSED'}
+    assert outcomes == {'body': 'ERROR', 'fixture': 'ERROR', 'aged': 'ERROR', 'innocent': 'PASSED'}
     assert 'unclosed <socket.socket' in text
+
+
+def test_a_leak_of_an_earlier_tests_object_is_found_before_it_is_frozen_or_its_file_ends(run):
+    outcomes, _ = run(LEAKY + LEAKY_LATER, '-k', 'keeps or drops or last')
+    assert [name for name, outcome in outcomes.items() if outcome != 'PASSED'] == [
+        'drops_beside_many_survivors',
+        'last',
+    ]
 
 
 def test_a_failed_test_shows_the_end_of_its_logs(run):
