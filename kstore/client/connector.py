@@ -39,6 +39,8 @@ SILENCE_MAX_S = 12.0
 """The limit up to which the tolerated silence of a connection doubles."""
 PING_S = 0.25
 DIAL_TIMEOUT_S = 0.5
+"""How long an attempt to connect may take at first. It is short, so that a frozen member is soon passed over."""
+DIAL_TIMEOUT_MAX_S = 4.0
 LEADER_CHECK_S = 3.0
 """The interval at which a client checks which member leads, to return to it. Also the longest idle pause."""
 
@@ -59,6 +61,14 @@ class Hooks:
 
 class _Foreign(ConnectionError):
     """The member belongs to another cluster."""
+
+
+def _dial_timeout_s(unconnected_s: float) -> float:
+    """The timeout of an attempt to connect, for a client that has had no connection for so long.
+
+    It grows, because on a starved machine or a long link every attempt can exceed the first timeout.
+    """
+    return min(max(DIAL_TIMEOUT_S, unconnected_s / 2), DIAL_TIMEOUT_MAX_S)
 
 
 class Connector:
@@ -115,6 +125,8 @@ class Connector:
         backoff = Backoff(0.02, 0.5, self._env.rng)
         attempt = self._env.rng.randrange(len(self.endpoints)) if self._follow else 0
         skipped = False
+        now = asyncio.get_running_loop().time
+        unconnected_since = now()
         while True:
             target = self._hint
             self._hint = None
@@ -125,9 +137,10 @@ class Connector:
                     skipped = True  # try the other endpoints first
                     continue
             link = None
+            timeout_s = _dial_timeout_s(now() - unconnected_since)
             try:
-                link = await self._dial(target)
-                self._hint = await self._leader_elsewhere(link)
+                link = await self._dial(target, timeout_s)
+                self._hint = await self._leader_elsewhere(link, timeout_s)
             except (OSError, TimeoutError, StoreError, BadCertificate) as e:
                 log.debug('endpoint unreachable', endpoint=join_address(*target), err=str(e))
                 self._problem = str(e) if isinstance(e, _Foreign) else trouble(e) or trouble(e.__cause__)
@@ -152,10 +165,11 @@ class Connector:
                 self.link = self.endpoint = None
                 link.close()
                 self._hooks.disconnected()
+            unconnected_since = now()
 
-    async def _dial(self, target: tuple[str, int]) -> ClientLink:
+    async def _dial(self, target: tuple[str, int], timeout_s: float = DIAL_TIMEOUT_S) -> ClientLink:
         """Connect to an endpoint, and return the connection once it is ready."""
-        async with asyncio.timeout(DIAL_TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             _, protocol = await self._env.net.connect(
                 lambda: ClientLink(self._hooks.message), target[0], target[1], tls=self._tls and self._tls()
             )
@@ -169,11 +183,11 @@ class Connector:
                 raise
         return link
 
-    async def _leader_elsewhere(self, link: ClientLink) -> tuple[str, int] | None:
+    async def _leader_elsewhere(self, link: ClientLink, timeout_s: float = DIAL_TIMEOUT_S) -> tuple[str, int] | None:
         """The leader's address, if that is another of our endpoints and not one that just failed us."""
         if not self._follow or (len(self.endpoints) == 1 and not self._discover):
             return None
-        status = await self._hooks.ask(link, Op.STATUS, DIAL_TIMEOUT_S)
+        status = await self._hooks.ask(link, Op.STATUS, timeout_s)
         self._leaderless = not status['leader']
         if self._discover and status['leader'] in status['members']:
             self.endpoints = [split_address(address) for address in status['members'].values()]

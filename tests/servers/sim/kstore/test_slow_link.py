@@ -1,0 +1,29 @@
+"""A client reaches a store that is slow to answer, as on a starved machine or a long link, on virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from kstore.client import StoreClient
+from kstore.client.connector import DIAL_TIMEOUT_S
+from tests.support.sim.kstore.store_world import PORT, StoreWorld
+
+
+@pytest.mark.parametrize('members', [1, 3])
+def test_a_client_connects_although_each_attempt_takes_longer_than_its_first_timeout(members):
+    world = StoreWorld(2, members=members, faults=())
+    world.world.net.lag_s['slow client'] = 1.2 * DIAL_TIMEOUT_S
+    endpoints = [(machine.host.name, PORT) for machine in world.machines]
+
+    async def main():
+        for machine in world.machines:
+            world.start(machine)
+        await asyncio.sleep(1)
+        async with StoreClient(endpoints, world.world.host('slow client').env, deadline_s=60) as client:
+            first = await client.put(b'/a', b'')
+            second = await client.put(b'/a', b'')
+        assert second.revision == first.revision + 1
+
+    world.world.run(main())
