@@ -202,10 +202,15 @@ class Connector:
         loop = asyncio.get_running_loop()
         check_at = loop.time() + LEADER_CHECK_S
         while True:
+            due = loop.time() + PING_S
             await asyncio.sleep(PING_S)
             link = self.link
             if link is None or not link.up:
                 continue
+            stalled_s = loop.time() - due
+            if stalled_s > PING_S:
+                # This process could neither ask nor listen for so long, so that time is not the member's silence.
+                link.received_at = min(link.received_at + stalled_s, loop.time())
             local = all(is_loopback(host) for host, _ in self.endpoints)
             if not (local and link.answered and not self._hooks.waiting()):
                 await self._check_silence(link, local=local)

@@ -1,4 +1,4 @@
-"""A client reaches a store that is slow to answer, as on a starved machine or a long link, on virtual time."""
+"""A client gets and keeps its connection on a starved machine or a long link, on virtual time."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from kstore.client import StoreClient
-from kstore.client.connector import DIAL_TIMEOUT_S
+from kstore.client.connector import DIAL_TIMEOUT_S, SILENCE_S
 from tests.support.sim.kstore.store_world import PORT, StoreWorld
 
 
@@ -25,5 +25,31 @@ def test_a_client_connects_although_each_attempt_takes_longer_than_its_first_tim
             first = await client.put(b'/a', b'')
             second = await client.put(b'/a', b'')
         assert second.revision == first.revision + 1
+
+    world.world.run(main())
+
+
+def test_a_client_does_not_take_its_own_stall_for_the_silence_of_its_member():
+    world = StoreWorld(2, members=1, faults=())
+    [machine] = world.machines
+    host = world.world.host('stalled client')
+
+    async def write_twice():
+        async with StoreClient([(machine.host.name, PORT)], host.env) as client:
+            await client.put(b'/a', b'')
+            link = client._connector.link
+            await asyncio.sleep(10)
+            await client.put(b'/a', b'')
+            assert client._connector.link is link
+
+    async def main():
+        world.start(machine)
+        await asyncio.sleep(1)
+        writing = host.start(write_twice())
+        await asyncio.sleep(1.1)
+        host.pause()
+        await asyncio.sleep(4 * SILENCE_S)
+        host.resume()
+        await writing
 
     world.world.run(main())
