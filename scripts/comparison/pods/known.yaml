@@ -14,6 +14,9 @@
 # All pods
 - {row: Pods get Events that a kubelet lacks, pods: tracing, scenario: what root may not do|sysctl|a low port, key: 'events: notices'}
 - {row: Pods get Events that a kubelet lacks, scenario: a capability, here: ^Warning UnknownCapability main$}
+- row: A variable may hold a Secret that is not UTF-8
+  scenario: a Secret that was not encoded
+  there: CreateContainerError|ContainerStatusUnknown|ContainersNotReady|Warning Failed main|never Ready
 - {row: A container restarts as soon as its back-off ends, scenario: the back-off grows, key: ^seconds}
 - {row: A change of a mounted ConfigMap or Secret arrives, scenario: a changed ConfigMap arrives late, key: grep red}
 - row: Containers get the variables `POD_IP` and `KUBELING_CONTAINER`
