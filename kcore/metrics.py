@@ -12,14 +12,22 @@ from prometheus_client.registry import Collector
 from kcore.features.gates import DEFAULT, Gates
 from kcore.features.table import GATES
 
-__all__ = ['CONTENT_TYPE', 'CollectorRegistry', 'describe_process', 'render']
+__all__ = ['CONTENT_TYPE', 'CollectorRegistry', 'collected', 'describe_process', 'render']
 
 CONTENT_TYPE = CONTENT_TYPE_LATEST
 
 
-def render(registry: CollectorRegistry) -> bytes:
+def render(registry: Collector) -> bytes:
     """The text that a scraper reads."""
     return generate_latest(registry)
+
+
+def collected(registry: CollectorRegistry) -> Collector:
+    """The present values of a registry, which another thread may render.
+
+    Collectors read state that only the event loop may touch. Rendering takes far longer than collecting.
+    """
+    return _Collected(list(registry.collect()))
 
 
 def describe_process(registry: CollectorRegistry, gates: Callable[[], Gates] = lambda: DEFAULT) -> None:
@@ -27,6 +35,14 @@ def describe_process(registry: CollectorRegistry, gates: Callable[[], Gates] = l
     ProcessCollector(registry=registry)
     PlatformCollector(registry=registry)
     registry.register(_Release(gates))
+
+
+class _Collected(Collector):
+    def __init__(self, families: list[Metric]) -> None:
+        self._families = families
+
+    def collect(self) -> list[Metric]:
+        return self._families
 
 
 class _Release(Collector):

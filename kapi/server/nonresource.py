@@ -21,7 +21,7 @@ from kcore.features import zpages
 from kcore.features.gates import HEADER, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
-from kcore.metrics import CONTENT_TYPE, render
+from kcore.metrics import CONTENT_TYPE, collected, render
 
 _ARCHITECTURE = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
 HEALTH = ('/healthz', '/livez', '/readyz')
@@ -46,7 +46,9 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     if path in {members.PATH, members.WATCH_PATH}:
         return await members.members(ctx)
     if path == '/metrics':
-        return Reply(render(ctx.server.metrics.registry), content_type=CONTENT_TYPE)
+        # A server with many kinds has tens of thousands of series, whose text would stall all requests for a second.
+        text = await ctx.server.env.disk.offload(render, collected(ctx.server.metrics.registry))
+        return Reply(text, content_type=CONTENT_TYPE)
     if path in openid.PATHS:
         return openid.document(path, ctx.server.tokens)
     if path == '/openapi/v3' or path.startswith('/openapi/v3/'):

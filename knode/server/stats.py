@@ -12,7 +12,7 @@ from prometheus_client.registry import Collector as Exposed
 from kcore.env import Env
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
-from kcore.metrics import CONTENT_TYPE, CollectorRegistry, describe_process, render
+from kcore.metrics import CONTENT_TYPE, CollectorRegistry, collected, describe_process, render
 from knode.node.config import NodeConfig, shutdown_phases
 from knode.pods.host import Host
 from knode.pods.state import PodState
@@ -62,7 +62,8 @@ class StatsHandlers:
         await self._collector.sampled.wait()
         if request.path in {AGENT, CADVISOR}:
             await self._disks.look()
-        return web.Response(body=render(self._registries[request.path]), headers={'Content-Type': CONTENT_TYPE})
+        text = await self._env.disk.offload(render, collected(self._registries[request.path]))
+        return web.Response(body=text, headers={'Content-Type': CONTENT_TYPE})
 
     async def _summary(self, request: web.Request) -> web.Response:
         await self._collector.sampled.wait()

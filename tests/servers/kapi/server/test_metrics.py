@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import threading
 from typing import Any
 
 from prometheus_client.parser import text_string_to_metric_families
+
+from kcore import metrics
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 
@@ -51,3 +54,22 @@ async def test_rejections_open_watches_objects_and_certificates_are_counted(worl
     assert (await series(api, 'apiserver_storage_objects', 'resource'))['namespaces',] == 4
     left = await series(api, 'apiserver_client_certificate_expiration_seconds_bucket', 'le')
     assert (left['43200.0',], left['86400.0',]) == (0, 6), 'the certificate of these six requests ends in a day'
+
+
+async def test_a_scrape_reads_the_servers_state_on_the_event_loop_and_is_formatted_off_it(world, api, monkeypatch):
+    threads = {}
+
+    def note_thread(owner, name):
+        function = getattr(owner, name)
+
+        def noted(*arguments):
+            threads[name] = threading.current_thread()
+            return function(*arguments)
+
+        monkeypatch.setattr(owner, name, noted)
+
+    note_thread(world.server.metrics, 'collect')
+    note_thread(metrics, 'generate_latest')
+    assert 'apiserver_storage_objects' in (await api.get('/metrics')).text
+    assert threads['collect'] is threading.current_thread()
+    assert threads['generate_latest'] is not threading.current_thread()
