@@ -8,7 +8,7 @@ simulator, get `kill -9` in turn. The exit code is 1 if a verdict fails.
   deleted remains.
 - acknowledged writes: Each write to a counter is conditional on the one before. A restarted API server finds the last
   ones.
-- processes: None ends unless it is killed.
+- processes: None ends unless it is killed, and no victim escapes all its kills.
 - flat memory: Over the second half, which has no kills, the trend stays within 8 MB for a simulator or a manager, and
   16 MB for the API server or a store member.
 

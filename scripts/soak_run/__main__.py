@@ -61,6 +61,9 @@ class Soak:
         self._began = self._env.clock.monotonic()
         self._victims = itertools.cycle(VICTIMS)
         self._kills = Counter[str]()
+        self._spared = set[str]()
+        """The victims at whose turn the kill failed, at least once."""
+        self._hit = set[str]()
         self._cpu_s: dict[tuple[str, int], float] = {}
         """The CPU seconds of every process that was seen, by component and pid."""
         self._memory_mb: dict[str, float] = {}
@@ -116,7 +119,9 @@ class Soak:
             outcome = await kill_component(self._layout, victim, 'KILL', self._env)
         except ClusterError as e:  # an election or a restart is under way
             outcome = f'not killed: {e}'
+            self._spared.add(victim)
         else:
+            self._hit.add(victim)
             self._kills[outcome.split()[0]] += 1
         self._say(f'{victim}: {outcome}')
 
@@ -164,6 +169,7 @@ class Soak:
         await self._sample()
         ends = Counter(name for name, pid in self._cpu_s if not psutil.pid_exists(pid)) - self._kills
         problems = [f'{name} ended by itself, {count} ×' for name, count in ends.items()]
+        problems += [f'{victim} was never killed' for victim in sorted(self._spared - self._hit)]
         return verdict(f'no process ended except by the {self._kills.total()} kills', problems)
 
     async def _judge_writes(self) -> bool:

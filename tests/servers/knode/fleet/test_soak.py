@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, PODS
+from kubeling.cluster.errors import ClusterError
+from scripts.soak_run import __main__ as soak
 from scripts.soak_run import churn as soak_churn
 from scripts.soak_run.memory import trend_mb
 from tests.support.knode.fleet.simulator import with_fleet
@@ -48,3 +52,17 @@ async def test_churn_converges_unless_a_pod_is_unready_or_left_over(fleet):
     await fleet.run('stray')
     await asyncio.sleep(1)
     assert {'daemon: numberReady is 2, not 3', 'Pod stray is left over'} < {*await churn.differences()}
+
+
+@with_fleet()
+async def test_a_soak_fails_while_a_victim_has_escaped_all_its_kills(fleet):
+    run = soak.Soak(None, fleet.api, argparse.Namespace(minutes=1, rate=1, nodes=5, seed=1))
+    outcomes = [ClusterError('no component is store-leader'), 'manager-1 got SIGKILL', 'store-1 got SIGKILL']
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(soak, 'kill_component', AsyncMock(side_effect=outcomes))
+        patch.setattr(run, '_sample', AsyncMock())
+        verdicts = []
+        for _ in outcomes:
+            await run._kill()
+            verdicts.append(await run._judge_ends())
+    assert verdicts == [False, False, True]
