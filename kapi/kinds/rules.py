@@ -59,6 +59,16 @@ def check_annotations(notes: Field) -> None:
     notes.max_bytes(names.ANNOTATIONS_MAX_BYTES)
 
 
+def check_claim_template_metadata(metadata: Field) -> None:
+    """Validate the metadata of a template for claims, which may have only labels and annotations."""
+    check_annotations(metadata['annotations'])
+    check_labels(metadata['labels'])
+    for key in metadata.value or ():
+        if key not in {'annotations', 'labels'}:
+            # Upstream names the field by lowering the first letter of its name in Go.
+            metadata[key].named('uID' if key == 'uid' else key).forbid('cannot be set')
+
+
 def check_selector(selector: Field) -> None:
     check_labels(selector['matchLabels'])
     for requirement in selector.each('matchExpressions'):

@@ -24,6 +24,7 @@ from kapi.storage.codec import encode
 from kcore.contracts.serviceranges import OWN_RANGE, networks_of, why_unusable
 from kcore.env import Env
 from kcore.ip import Family, IPRange, family_of, ip_address, ip_ranges
+from kcore.meta import names
 from kcore.meta.addresses import cluster_ips, service_families
 from kcore.meta.gvk import SERVICECIDRS, Resource
 from kcore.meta.objects import Obj, condition_is, deleting, key_of, labels_of, name_of, namespace_of, spec_of
@@ -80,6 +81,8 @@ class ServiceAddresses:
             if kind in {'NodePort', 'LoadBalancer'}:
                 await self._node_ports(new, claimed, dry_run=dry_run)
             local = kind == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
+            if local and dry_run:
+                _check_dry_health_port(new)
             if local and not spec.get('healthCheckNodePort'):
                 spec['healthCheckNodePort'] = await self._some_port(new, claimed, dry_run=dry_run)
         except BaseException:
@@ -243,6 +246,19 @@ def _is_closed(service_cidr: Obj) -> bool:
 
 def _shown_key(claim: str) -> str:
     return SHOWN_IPS + claim.removeprefix(IPS)
+
+
+def _check_dry_health_port(service: Obj) -> None:
+    """Refuse a dry run whose health check would get a number that is no port. Raises InvalidObject.
+
+    Upstream's dry run ignores the range of node ports, and makes up a missing one by counting on from the highest.
+    """
+    spec = spec_of(service)
+    highest = max([0, *(port.get('nodePort') or 0 for port in spec.get('ports') or ())])
+    number = spec.get('healthCheckNodePort') or highest + 1
+    complaints = names.port_number(number)
+    if complaints:
+        raise _refusal(service, 'spec.healthCheckNodePort', number, complaints[0])
 
 
 def _refusal(service: Obj, field: str, value: Any, why: str) -> InvalidObject:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from kapi.admission.plugins.service_account import TOKEN_PROJECTION
 from kapi.kinds import formats
-from kapi.kinds.compare import without
 from kapi.kinds.core.claim_spec import check_claim_spec
 from kapi.kinds.core.storage_sources import POD_SOURCES, check_storage_source, only_source
 from kapi.kinds.field import Field, Root
 from kapi.kinds.podspec import certificates
 from kapi.kinds.podspec.defaults import FILE_MODE
 from kapi.kinds.podspec.environment import FILE_FIELDS, check_field_ref, check_resource_ref
-from kapi.kinds.rules import check_annotations, check_labels, check_token_lifetime
+from kapi.kinds.rules import check_claim_template_metadata, check_token_lifetime
 from kcore.meta import names
 from kcore.meta.objects import Obj, name_of
 
@@ -124,11 +123,7 @@ def _claim_template(template: Field) -> None:
     if not template.given:
         template.required()
     else:
-        metadata = template['metadata']
-        check_labels(metadata['labels'])
-        check_annotations(metadata['annotations'])
-        for field in metadata.filled(*without(metadata.value, 'labels', 'annotations')):
-            field.forbidden('cannot be set')
+        check_claim_template_metadata(template['metadata'])
         check_claim_spec(template['spec'])
 
 

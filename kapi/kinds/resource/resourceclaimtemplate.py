@@ -7,7 +7,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.kinds.resource import claim_spec
 from kapi.kinds.resource.rules import has_long_selectors
-from kapi.kinds.rules import check_annotations, check_labels
+from kapi.kinds.rules import check_claim_template_metadata
 from kapi.registry.kind import Kind
 from kcore.meta.devices import RESOURCECLAIMTEMPLATES
 from kcore.meta.objects import Obj
@@ -23,12 +23,7 @@ class ResourceClaimTemplateStrategy(PlainStrategy):
         return has_long_selectors(obj)
 
     def check(self, obj: Field) -> None:
-        metadata = obj['spec']['metadata']
-        check_annotations(metadata['annotations'])
-        check_labels(metadata['labels'])
-        for key in metadata.value or ():
-            if key not in {'annotations', 'labels'}:
-                metadata[key].named('uID' if key == 'uid' else key).forbid('cannot be set')
+        check_claim_template_metadata(obj['spec']['metadata'])
         claim_spec.check_spec(obj['spec']['spec'])
 
     def check_update(self, obj: Field) -> None:

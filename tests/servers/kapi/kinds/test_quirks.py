@@ -205,3 +205,14 @@ async def test_a_review_of_a_bad_token_repeats_neither_a_verdict_nor_an_owner(ap
     answer = (await api.post('/apis/authentication.k8s.io/v1/tokenreviews', review)).json
     assert 'authenticated' not in answer['status']
     assert answer['metadata']['ownerReferences'] == [owner]
+
+
+async def test_a_dry_run_refuses_a_health_check_port_that_is_no_port(api):
+    async def status(node_port, **more):
+        ports = [{'port': 80, 'nodePort': node_port}]
+        spec = {'type': 'LoadBalancer', 'externalTrafficPolicy': 'Local', 'ports': ports, **more}
+        return (await api.post(f'{CORE}/services?dryRun=All', {'metadata': {'name': 'a'}, 'spec': spec})).status
+
+    assert await status(65534) == 201
+    assert await status(65535) == 422
+    assert await status(30000, healthCheckNodePort=65536) == 422
