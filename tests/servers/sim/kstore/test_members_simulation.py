@@ -13,6 +13,7 @@ from tests.support.sim.kstore.store_world import StoreWorld
 FOUND_BUGS = {
     56: 'a removed leader answered changes of the membership from what it knew last',
     260014: 'a member that had missed a join refused the newcomer, its only way to a majority',
+    4120767: 'the operator did not expect that an add which had timed out took effect after the removal',
     7124164: 'a new log whose head had fitted only in part counted as damaged',
 }
 

@@ -17,7 +17,7 @@ from typing import Any
 from kcore import tasks
 from kstore.client import StoreClient
 from kstore.engine.memory import Image
-from kstore.errors import Refused, StoreError
+from kstore.errors import Refused, StoreError, Timeout
 from kstore.replication import wal
 from tests.support.sim.kstore.raft_world import Violation
 from tests.support.sim.kstore.store_world import Machine, StoreWorld
@@ -40,6 +40,8 @@ class MembersWorld(StoreWorld):
         self._last_id = len(self.machines)
         self._operator: asyncio.Task[None] | None = None
         self._step = ''
+        self._timed_out = set[str]()
+        """The steps with a try whose outcome is unknown."""
         self.confirmed: list[str] = []
         """The changes of membership."""
 
@@ -87,12 +89,24 @@ class MembersWorld(StoreWorld):
 
     async def _add(self, client: StoreClient, machine: Machine) -> None:
         self._last_id = member = self._last_id + 1
-        await self._confirm(f'add {member}', lambda: client.member_add(member, machine.address), 'a member already')
+        await self._confirm(f'add {member}', lambda: self._try_add(client, member, machine), 'a member already')
         await self.kill(machine)
         machine.id, machine.image = member, Image()
         self._peers[member] = {m.id: m.address for m in self.machines if m.id in self._peers or m is machine}
         self.start(machine)
         await self._confirm(f'promote {member}', lambda: client.member_promote(member), 'is no learner')
+
+    async def _try_add(self, client: StoreClient, member: int, machine: Machine) -> None:
+        """Ask once to add a member at a machine's address.
+
+        An `add` that timed out may take effect even after its member was removed. Only such a learner is removed again.
+        """
+        try:
+            await client.member_add(member, machine.address)
+        except Refused as e:
+            if 'has the address' in str(e) and f'add {machine.id}' in self._timed_out:
+                await client.member_remove(machine.id)
+            raise
 
     async def _remove(self, client: StoreClient, machine: Machine) -> None:
         """Remove a member. Half of the removed members run on until their address is needed."""
@@ -114,6 +128,8 @@ class MembersWorld(StoreWorld):
             except StoreError as e:
                 if isinstance(e, Refused) and done_before in str(e):
                     break
+                if isinstance(e, Timeout):
+                    self._timed_out.add(step)
                 self._step = f'{step} ({e})'
             await asyncio.sleep(RETRY_S)
         self.confirmed.append(step)
