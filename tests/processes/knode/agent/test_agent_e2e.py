@@ -170,11 +170,13 @@ async def test_a_node_over_its_memory_budget_evicts_and_recovers(world, client):
         *('--stats-period-s', '0.2'),
         *('--eviction-pressure-transition-period-s', '5'),
     )
-    grow = 'x = bytearray(160 << 20); import time; time.sleep(1000)'
-    await client.create(PODS, pod('greedy', sys.executable, '-c', grow))
     small = pod('small', 'sleep', '1000')
     small['spec']['containers'][0]['resources'] = {'requests': {'memory': '10Mi'}}
     await client.create(PODS, small)
+    # A node reports a start with a delay, which an eviction can overtake.
+    await wait_for(client, 'small', running)
+    grow = 'x = bytearray(160 << 20); import time; time.sleep(1000)'
+    await client.create(PODS, pod('greedy', sys.executable, '-c', grow))
     dead = await wait_for(client, 'greedy', lambda p: p and p['status']['phase'] == 'Failed')
     assert dead['status']['reason'] == 'Evicted'
     assert dead['status']['message'].startswith('The node was low on resource: memory. Threshold quantity: 100Mi')
