@@ -13,12 +13,11 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.support import needs
+from tests.support import needs, uml
 from tests.support.paths import ROOT
 
 CHECKS = Path(__file__).with_name('checks.py')
 SESSIONS = needs.debian('libpam-systemd dbus-user-session', '/usr/lib/systemd/user/dbus.socket')
-BOOT = 'mem=2G root=/dev/root rootfstype=hostfs ro uml_dir=. ubd0=./disk con=null con0=null,fd:1 quiet'
 MASKED = (
     'systemd-tmpfiles-setup.service systemd-tmpfiles-clean.timer systemd-remount-fs.service ldconfig.service '
     'systemd-modules-load.service systemd-firstboot.service systemd-random-seed.service systemd-binfmt.service'
@@ -81,17 +80,13 @@ def main(arguments: list[str]) -> int:
         disk.touch()
         os.truncate(disk, 4 << 30)
         subprocess.run([needs.which('mkfs.ext4') or 'mkfs.ext4', '-qF', '-O^has_journal', disk], check=True)
-        init = Path(directory, 'init')
-        init.write_text(
-            INIT.format(
-                root=ROOT, folders=shlex.join(folders), masked=MASKED, command=shlex.join(command + files + arguments)
-            )
+        init = INIT.format(
+            root=ROOT, folders=shlex.join(folders), masked=MASKED, command=shlex.join(command + files + arguments)
         )
-        init.chmod(0o755)
         os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})  # its kernel and its processes only ever take turns
         status = 1
         with subprocess.Popen(
-            ['linux.uml', *BOOT.split(), f'init={init}'],
+            uml.prepare(Path(directory), init, 'mem=2G', 'ubd0=./disk'),
             cwd=directory,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

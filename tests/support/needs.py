@@ -151,7 +151,10 @@ NEEDS: dict[str, Need] = {
     'runsc': debian('runsc', 'runsc'),
     'skopeo': debian('skopeo', 'skopeo'),
     'systemd': debian('systemd', 'systemd-analyze'),
-    'uml': debian('user-mode-linux xfsprogs e2fsprogs', 'linux.uml', 'mkfs.xfs', 'mkfs.ext4'),
+    'uml': debian(
+        'user-mode-linux xfsprogs e2fsprogs gcc libc6-dev',
+        *('linux.uml', 'mkfs.xfs', 'mkfs.ext4', 'gcc', '/usr/include/elf.h'),
+    ),
     'util-linux': debian('util-linux', 'setpriv', 'su', 'nsenter', 'chroot'),
     'valgrind': debian('valgrind', 'valgrind'),
     'wordpress': debian('wordpress', '/usr/share/wordpress'),

@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from tests.support import uml
 from tests.support.paths import ROOT
 
 MKFS = (('mkfs.xfs', '-qf'), ('mkfs.ext4', '-qF', '-b4096', '-I256', '-Oquota,project'))
@@ -27,12 +28,8 @@ def test_xfs_and_ext4_enforce_the_size_of_volumes_and_clones(tmp_path):
         disk.touch()
         os.truncate(disk, 320 << 20)
         subprocess.run([*mkfs, disk], check=True)
-    init = tmp_path / 'init'
-    init.write_text(INIT)
-    init.chmod(0o755)
-    boot = 'mem=256M root=/dev/root rootfstype=hostfs ro uml_dir=. ubd0=./0 ubd1=./1 con=null con0=null,fd:1 quiet'
     printed = subprocess.run(
-        ['linux.uml', *boot.split(), f'init={init}'],
+        uml.prepare(tmp_path, INIT, 'mem=256M', 'ubd0=./0', 'ubd1=./1'),
         cwd=tmp_path,
         stdin=subprocess.DEVNULL,
         capture_output=True,
