@@ -39,8 +39,16 @@ def begin(cluster: LocalCluster, *flags: str) -> subprocess.Popen[str]:
 
 
 def gone(cluster: LocalCluster) -> bool:
-    """Waits for the end of every process of a cluster."""
-    return psutil.wait_procs(cluster.processes(), timeout=60)[1] == [] and cluster.processes() == []
+    """Waits for the end of every process of a cluster.
+
+    A cluster that is interrupted in its start can still begin processes after the first look. One is an agent's trial
+    of its sandbox, which ends by itself a moment after the agent.
+    """
+    for _ in range(2):
+        _, alive = psutil.wait_procs(cluster.processes(), timeout=60)
+        if alive:
+            return False
+    return cluster.processes() == []
 
 
 def supervisor(cluster: LocalCluster) -> psutil.Process:
