@@ -39,16 +39,8 @@ def begin(cluster: LocalCluster, *flags: str) -> subprocess.Popen[str]:
 
 
 def gone(cluster: LocalCluster) -> bool:
-    """Waits for the end of every process of a cluster.
-
-    A cluster that is interrupted in its start can still begin processes after the first look. One is an agent's trial
-    of its sandbox, which ends by itself a moment after the agent.
-    """
-    for _ in range(2):
-        _, alive = psutil.wait_procs(cluster.processes(), timeout=60)
-        if alive:
-            return False
-    return cluster.processes() == []
+    """Waits for the end of every process of a cluster."""
+    return psutil.wait_procs(cluster.processes(), timeout=60)[1] == [] and cluster.processes() == []
 
 
 def supervisor(cluster: LocalCluster) -> psutil.Process:
@@ -89,6 +81,10 @@ def test_an_interrupted_up_ends_all_that_it_has_started(
     with begin(cluster) as starting:
         starting.send_signal(number)
         assert starting.wait(60) == (130 if number == signal.SIGINT else -number)
+    if number != signal.SIGINT:
+        # A killed `up` cannot wait for its supervisor, which may still start an agent. That agent's trial of its
+        # sandbox ends a moment after the supervisor, so `gone` must not list the processes before then.
+        assert psutil.wait_procs(cluster.processes(), timeout=60)[1] == []
     assert gone(cluster)
 
 
