@@ -253,7 +253,7 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
 @SHOWN_DATA_DIR
 @one_line_errors
 def status(data_dir: Path) -> None:
-    """Show the cluster's components, leaders and addresses."""
+    """Show the cluster's components, leaders and addresses, and which parts are lost, silent, slow or cut off."""
     operations_in(data_dir).show_status()
 
 

@@ -14,14 +14,11 @@ from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import annotations_of, condition_is
 from kcore.meta.times import parse_time
 from knode.node.keeper import LEASE_NAMESPACE
-from knode.node.linux.host import close_all_but
 from kubeling.cluster.directory import hints
-from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import overview, tokens
 from kubeling.cluster.machines.plan import api_client
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
 from kubeling.cluster.settings.layout import MachineLayout, join
-from kubeling.cluster.supervisor.child import fork
 from kubeling.text.durations import seconds
 
 POLL_S = 0.25
@@ -31,22 +28,6 @@ PATIENCE_S = 20.0
 
 def say(text: str) -> None:
     print(text, flush=True)
-
-
-def start(layout: MachineLayout, env: Env) -> None:
-    """Print the start-up progress from a child process, because the supervisor has no event loop."""
-    say(f'✓ {layout.machine} at {layout.ip}; data and logs are in {layout.data}')
-    greeting = Greeting(layout, env)
-
-    def greet() -> int:
-        close_all_but()
-        try:
-            asyncio.run(greeting.run())
-        except (ClusterError, ClientError) as e:
-            say(f'! {e}')
-        return 0
-
-    fork('greeting', layout.data, greet)
 
 
 class Greeting:

@@ -18,7 +18,7 @@ from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_storage
-from kubeling.cluster.machines import founding, greeting, joining, members, programs, registry, retirement, split
+from kubeling.cluster.machines import founding, joining, members, narrator, programs, registry, retirement, split
 from kubeling.cluster.machines.coordinator import listen
 from kubeling.cluster.machines.decision import (
     Asked,
@@ -94,8 +94,6 @@ def run(start: Start, env: Env) -> None:
             listen(layout, int(inherited) if inherited else None) as listener,
         ):
             locked.close()
-            if not inherited:
-                greeting.start(layout, env)
             _supervise(
                 layout, listener.fileno(), env, named=() if start.server else start.urls, resumed=bool(inherited)
             )
@@ -240,5 +238,13 @@ async def _check_authority(layout: Layout, known: Roster, urls: tuple[str, ...],
 def _supervise(layout: MachineLayout, listener: int, env: Env, *, named: tuple[str, ...], resumed: bool) -> None:
     upkeep = MachineUpkeep(layout, env, listener=listener, named=named)
     MachineSupervisor(
-        layout, upkeep.components(), env, upkeep.report, upkeep, kept=(listener,), listener=listener, resumed=resumed
+        layout,
+        upkeep.components(),
+        env,
+        upkeep.report,
+        upkeep,
+        kept=(listener,),
+        listener=listener,
+        resumed=resumed,
+        narrator=narrator.start(layout, env, greet=not resumed),
     ).run()

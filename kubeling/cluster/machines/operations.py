@@ -11,7 +11,7 @@ from kubeling.cluster.directory import supervisors
 from kubeling.cluster.directory.lock import exclusive
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.repair import CATCH_UP_TIMEOUT_S, restart
-from kubeling.cluster.machines import members, overview, report, rotation, upgrade
+from kubeling.cluster.machines import members, narrator, overview, report, rotation, upgrade
 from kubeling.cluster.machines.plan import api_client, plan_of, require_server
 from kubeling.cluster.machines.roster import change
 from kubeling.cluster.reports import status
@@ -55,6 +55,8 @@ class MachineOperations:
 
 async def _show(layout: MachineLayout, env: Env) -> None:
     print(aligned([status.COLUMNS, *(status.row(layout, component, env) for component in everyone(layout))]))
+    if supervisors.of(layout, env):
+        await status.show_health(narrator.parts(layout, env), layout, env)
     status.show_damage(layout, env)
     status.show_release(layout, env)
     status.show_gaps(layout, env)

@@ -45,6 +45,8 @@ def progress_file(layout: Layout) -> Path:
 class MachineSupervisor(Supervisor):
     listener: int = -1
     resumed: bool = False
+    narrator: int = 0
+    """The id of the process that prints what happens in the cluster; 0 if none runs."""
     _outdated: list[Child] = field(default_factory=list)
     """Children of the previous release. The first one is being replaced."""
     _deadline: tuple[int, float] = 0, 0.0
@@ -89,11 +91,21 @@ class MachineSupervisor(Supervisor):
         else:
             super()._ended(child, code)
 
+    def _reaped(self, pid: int, code: int) -> None:
+        if pid == self.narrator:
+            self.narrator = 0
+        super()._reaped(pid, code)
+
+    def _stop_narrator(self) -> None:
+        if self.narrator:
+            os.kill(self.narrator, signal.SIGKILL)
+
     def _stop_all(self) -> None:
         """Stop all components, and kill the agents that have handed over to a successor.
 
         Those may still relay connections, and they hold the listener.
         """
+        self._stop_narrator()
         super()._stop_all()
         for process in psutil.Process().children():
             with contextlib.suppress(psutil.NoSuchProcess):
@@ -119,6 +131,7 @@ class MachineSupervisor(Supervisor):
         request = orjson.loads(self.env.disk.read(request_file(self.layout)))
         self.env.disk.remove(request_file(self.layout))
         environment = os.environ | request['environment'] | {LISTENER_VARIABLE: str(self.listener)}
+        self._stop_narrator()  # the new release starts its own
         os.set_inheritable(self.listener, True)
         signal.pthread_sigmask(signal.SIG_BLOCK, HELD_SIGNALS)
         try:

@@ -1,67 +1,74 @@
-"""Turns what is observed of a cluster in three terminals into lines for a person. Only a change gives a line."""
+"""Turns what is observed of a cluster into lines for a person. Only a change gives a line."""
 
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
 
 from kcore.meta.objects import Obj, condition_is, controller_of, is_pod_ready, name_of, namespace_of, spec_of, uid_of
+from kubeling.cluster.reports.health import Finding, Health, Part, State
 
 Say = Callable[[str], None]
 
 
-@dataclass(frozen=True, slots=True)
-class Answer:
-    """What a store member says of itself."""
+class HealthStory:
+    """Reports the parts that fail and recover, and the store's warnings, majority and leader."""
 
-    term: int
-    leads: bool
-
-
-class StoreStory:
-    """Reports the members that are lost and back, the majority, and the leader."""
-
-    def __init__(self, members: int, say: Say) -> None:
-        self._members = members
+    def __init__(self, say: Say) -> None:
         self._say = say
-        self._answers: dict[str, Answer] = {}
-        self._lost: set[str] = set()
+        self._health = Health()
+        self._told: dict[Part, State] = {}
+        """The state of each part as the reader knows it. A part that has not started yet has none."""
+        self._warned: dict[Part, list[str]] = {}
         self._majority_is_lost = False
         self._leader = ''
 
-    def answered(self, member: str, answer: Answer) -> None:
-        self._answers[member] = answer
-        if member in self._lost:
-            self._lost.remove(member)
-            self._say(f'{member} is back; {self._count()}')
-        if self._majority_is_lost and self._has_majority():
+    def expect(self, parts: Sequence[Part]) -> None:
+        """Set the parts that the cluster has. A new one counts as lost until it is checked."""
+        self._health = Health({part: self._health.findings.get(part, Finding(State.LOST)) for part in parts})
+
+    def found(self, part: Part, finding: Finding) -> None:
+        had_majority = self._health.has_majority()
+        before = self._health.findings[part]
+        self._health.findings[part] = finding
+        is_hiccup = finding.state is State.SLOW and before.state is not State.SLOW
+        self._tell_state(part, State.WELL if is_hiccup else finding.state)
+        self._tell_troubles(part, finding)
+        self._tell_majority(had_majority=had_majority)
+        leader = self._health.store_leader()
+        if leader and leader != self._leader:
+            self._say(f'{leader} leads the store')
+        self._leader = leader
+
+    def _tell_state(self, part: Part, state: State) -> None:
+        told = self._told.get(part)
+        has_not_started = told is None and state is State.LOST
+        if state is told or has_not_started or self._health.waits_for_majority(part):
+            return
+        self._told[part] = state
+        if state is not State.WELL:
+            self._say(self._health.fault(part))
+        elif told:
+            self._say(self._health.recovery(part, told))
+
+    def _tell_troubles(self, part: Part, finding: Finding) -> None:
+        if finding.member is None:
+            return
+        before = self._warned.get(part, [])
+        self._warned[part] = self._health.troubles(part)
+        for line in self._warned[part]:
+            if line not in before:
+                self._say(line)
+        if before and not finding.troubles:
+            self._say(f'{part.name} has no more warnings')
+
+    def _tell_majority(self, *, had_majority: bool) -> None:
+        if had_majority and not self._health.has_majority():
+            self._majority_is_lost = True
+            self._say(self._health.lost_majority())
+        elif self._majority_is_lost and self._health.has_majority():
             self._majority_is_lost = False
             self._say('the majority is back, and the cluster serves again')
-        is_current = answer.term == max(other.term for other in self._answers.values())
-        if answer.leads and is_current and self._has_majority() and member != self._leader:
-            self._leader = member
-            self._say(f'{member} leads the store')
-
-    def failed(self, member: str) -> None:
-        """Note that a member does not answer. One that has never answered has not been started yet."""
-        if member not in self._answers:
-            return
-        had_majority = self._has_majority()
-        del self._answers[member]
-        self._lost.add(member)
-        self._say(f'{member} is lost; {self._count()}')
-        if member == self._leader or not self._has_majority():
-            self._leader = ''
-        if had_majority and not self._has_majority():
-            self._majority_is_lost = True
-            self._say('the majority is lost: the cluster serves nothing until another member is back')
-
-    def _has_majority(self) -> bool:
-        return len(self._answers) > self._members // 2
-
-    def _count(self) -> str:
-        return f'the store has {len(self._answers)} of {self._members} members'
 
 
 class ClusterStory:

@@ -1,9 +1,10 @@
-"""The process that observes a cluster in three terminals, and prints to one of them what `narration` makes of it."""
+"""Observes a cluster, and prints to a terminal what `narration` makes of it."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NoReturn
 
@@ -13,55 +14,63 @@ from kclient.kubeconfig import load
 from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES, PODS
-from kcore.tasks import start_restarting
-from kstore.client import StoreClient
-from kstore.errors import StoreError
-from kubeling.cluster.directory.processes import running
-from kubeling.cluster.plan import Plan
-from kubeling.cluster.reports.narration import Answer, ClusterStory, Say, StoreStory
+from kcore.tasks import start_restarting, stop
+from kubeling.cluster.reports.checks import check_of
+from kubeling.cluster.reports.health import Part
+from kubeling.cluster.reports.narration import ClusterStory, HealthStory, Say
 from kubeling.cluster.reports.status import LEASE_NAMESPACE, LEASE_OF
-from kubeling.cluster.settings.components import name_of
 from kubeling.cluster.settings.layout import Layout
 
-LOOK_S = 0.5
-"""The interval at which each store member is asked, and at which the pods that have moved are reported."""
-SILENCE_S = 3.0
-"""How long a store member whose process runs may be silent before it counts as lost."""
+CHECK_S = 2.0
+"""The pause between two checks of a part. With the patience of a check, a frozen part is named within 8 s."""
+MOVES_S = 0.5
+"""The interval at which the pods that have moved are reported."""
+
+Parts = Callable[[], Sequence[Part]]
+"""Returns the parts that the cluster has now."""
 
 
-async def narrate(layout: Layout, env: Env, say: Say) -> None:
+async def narrate(layout: Layout, parts: Parts, env: Env, say: Say) -> None:
     """Report the cluster's changes until cancelled."""
-    store = StoreStory(layout.settings.stores, say)
-    cluster = ClusterStory(say)
+    async with asyncio.TaskGroup() as group:
+        start_restarting(group, 'health', partial(_follow_parts, layout, parts, HealthStory(say), env), env)
+        if layout.is_server:  # an agent may not read these objects
+            start_restarting(group, 'objects', partial(_follow_objects, layout, ClusterStory(say), env), env)
+
+
+async def _follow_objects(layout: Layout, story: ClusterStory, env: Env) -> None:
     async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client, asyncio.TaskGroup() as group:
         election = f'metadata.name={LEASE_OF["manager-leader"]}'
-        followed = (
-            (Informer(client, LEASES, namespace=LEASE_NAMESPACE, field_selector=election), cluster.lease_changed),
-            (Informer(client, NODES, label_selector=REAL_NODES), cluster.node_changed),
-            (Informer(client, PODS, transform=strip_managed_fields), cluster.pod_changed),
-        )
+        followed = [
+            (Informer(client, LEASES, namespace=LEASE_NAMESPACE, field_selector=election), story.lease_changed),
+            (Informer(client, NODES, label_selector=REAL_NODES), story.node_changed),
+        ]
+        if layout.in_terminals:  # several machines may have too many pods for one more copy of them all
+            followed.append((Informer(client, PODS, transform=strip_managed_fields), story.pod_changed))
         for informer, handler in followed:
             informer.on_change(handler)
             start_restarting(group, informer.resource.plural, informer.run, env)
-        for n in range(1, layout.settings.stores + 1):
-            start_restarting(group, name_of('store', n), partial(_follow_member, layout, n, store, env), env)
+        while layout.in_terminals:
+            await asyncio.sleep(MOVES_S)
+            story.report_moves()
+
+
+async def _follow_parts(layout: Layout, parts: Parts, story: HealthStory, env: Env) -> NoReturn:
+    """Check each part in a task of its own, so that a silent one does not delay the news about the others."""
+
+    async def follow(part: Part) -> NoReturn:
+        async with contextlib.aclosing(check_of(part, layout, env)) as check:
+            while True:
+                story.found(part, await check.run())
+                await asyncio.sleep(CHECK_S)
+
+    tasks: dict[Part, asyncio.Task[NoReturn]] = {}
+    async with asyncio.TaskGroup() as group:
         while True:
-            await asyncio.sleep(LOOK_S)
-            cluster.report_moves()
-
-
-async def _follow_member(layout: Layout, n: int, story: StoreStory, env: Env) -> NoReturn:
-    """Ask a store member for its state again and again. Its process id shows a restart between two questions."""
-    name = name_of('store', n)
-    tls = Plan(layout, env).store_identity().client
-    while True:
-        process = running(layout, name, env)
-        if process:
-            with contextlib.suppress(StoreError):  # which is reported as the loss of the member
-                async with StoreClient([layout.address('store', n)], env, tls=tls, deadline_s=SILENCE_S) as client:
-                    while process == running(layout, name, env):
-                        status = await client.status()
-                        story.answered(name, Answer(status['term'], leads=status['leader'] == status['member']))
-                        await asyncio.sleep(LOOK_S)
-        story.failed(name)
-        await asyncio.sleep(LOOK_S)
+            current = parts()
+            await stop(*(tasks.pop(part) for part in tasks.keys() - current))
+            story.expect(current)
+            for part in current:
+                if part not in tasks:
+                    tasks[part] = start_restarting(group, part.name, partial(follow, part), env)
+            await asyncio.sleep(CHECK_S)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 
 import psutil
 
@@ -29,6 +29,8 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.reports.capabilities import tables
+from kubeling.cluster.reports.checks import check_all, local_parts
+from kubeling.cluster.reports.health import Part
 from kubeling.cluster.reports.narration import holder_of
 from kubeling.cluster.settings.components import SHARED_PROCESS, Component, everyone, name_of, title_of
 from kubeling.cluster.settings.layout import Layout, join
@@ -100,6 +102,8 @@ async def show(layout: Layout, env: Env) -> None:
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
     if layout.settings.single_process:
         print('The components share one process, and RSS is that of them all.')
+    if supervisors.of(layout, env):
+        await show_health(local_parts(layout), layout, env)
     show_damage(layout, env)
     show_release(layout, env)
     await show_etcd(layout, env)
@@ -115,6 +119,12 @@ async def show(layout: Layout, env: Env) -> None:
     backups = Journal.load(layout, env).summary(env.clock.wall())
     if backups:
         print(backups)
+
+
+async def show_health(parts: Sequence[Part], layout: Layout, env: Env) -> None:
+    """Print what is wrong with the parts, and what that means."""
+    for warning in (await check_all(parts, layout, env)).warnings():
+        print(f'! {warning}')
 
 
 def show_gaps(layout: Layout, env: Env, *, since: float = 0.0) -> None:

@@ -102,11 +102,11 @@ def _narrate(layout: Layout, components: list[Component], supervisor: int) -> in
 
 async def _tell(layout: Layout, env: Env) -> None:
     with imports.quickly():
-        from kubeling.cluster.reports.narrator import narrate  # noqa: PLC0415 — the components must not inherit its imports
+        from kubeling.cluster.reports import checks, narrator  # noqa: PLC0415 — the components must not inherit these
 
     if _lacks_majority(layout, env):
         say(env, 'waiting for a second terminal')
-    await narrate(layout, env, partial(say, env))
+    await narrator.narrate(layout, partial(checks.local_parts, layout), env, partial(say, env))
 
 
 def _lacks_majority(layout: Layout, env: Env) -> bool:

@@ -163,6 +163,22 @@ def close_and_check(machines: Machines, closed: int) -> None:
     assert 'refused' in machines.cluster.kubectl(f'--context=kubeling-{closed}', 'get', '--raw=/', check=False).stderr
 
 
+def freeze_and_check(machines: Machines) -> None:
+    """Freeze the components of one terminal, and see that another terminal and the status name each."""
+    cluster = machines.cluster
+    names = ('store-3', 'api-3', 'manager-3', 'node-3')
+    processes = [running(Layout(cluster.data), name, Env.real()) for name in names]
+    shown = len(machines.windows[1].text())
+    with contextlib.ExitStack() as thaw:
+        for process in processes:
+            process.suspend()
+            thaw.callback(process.resume)
+        status = cluster.kctl('cluster', 'status', f'--data-dir={cluster.data}').stdout
+        machines.windows[1].shows(*(f'{name} does not answer' for name in names), after=shown)
+    assert re.findall(r'! (\S+) does not answer', status) == list(names)
+    machines.windows[1].shows(*(f'{name} is back' for name in names), after=shown)
+
+
 @pytest.mark.parametrize('closings', CLOSINGS)
 def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
     machines: Machines, closings: tuple[int, ...]
@@ -178,6 +194,7 @@ def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
         neighbour.shows(f'store-{closed} is back; the store has 3 of 3 members')
         cluster.kubectl(f'--context=kubeling-{closed}', 'get', 'configmap', f'without-{closed}')
 
+    freeze_and_check(machines)
     started += all_processes(cluster)
     interrupted, second, last = machines.windows.values()
     interrupted.type(CTRL_C)

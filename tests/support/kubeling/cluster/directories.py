@@ -40,7 +40,6 @@ def kctl(tmp_path, base, monkeypatch, capfd):
     monkeypatch.setattr(settings, 'check_ports', lambda *_: None)
     monkeypatch.setattr(settings, '_interfaces', lambda: {'eth0': ['127.0.0.1']})
     monkeypatch.setattr(machine_launch, '_supervise', supervise)
-    monkeypatch.setattr(machine_launch.greeting, 'start', lambda *_: None)
 
     def call(line, *more):
         words = line.split()

@@ -1,10 +1,20 @@
-"""The lines that the terminals of `kctl cluster server` print about the cluster."""
+"""The lines that the terminals print about a cluster."""
 
 import pytest
 
-from kubeling.cluster.reports.narration import Answer, ClusterStory, StoreStory
+from kubeling.cluster.reports.health import Finding, Health, Member, Part, State
+from kubeling.cluster.reports.narration import ClusterStory, HealthStory
 
-FOLLOWS = Answer(1, leads=False)
+PARTS = {
+    f'{role}-{n}': Part(f'{role}-{n}', role, component=f'{role}-{n}')
+    for role in ('store', 'api', 'node')
+    for n in (1, 2, 3)
+}
+WELL, SLOW, UNREADY, SILENT, LOST = map(Finding, State)
+
+
+def member(n, *, term=1, leads=False, state=State.WELL, voters=(1, 2, 3), troubles=()):
+    return Finding(state, member=Member(n, voters, term, leads, troubles))
 
 
 @pytest.fixture
@@ -13,15 +23,26 @@ def lines():
 
 
 @pytest.fixture
-def store(lines):
-    """A store of three members that store-1 leads."""
-    story = StoreStory(3, lines.append)
-    story.answered('store-2', FOLLOWS)
-    story.answered('store-3', FOLLOWS)
-    story.answered('store-1', Answer(1, leads=True))
+def see(lines):
+    """A function that gives findings about a part to the story of a cluster that has not started."""
+    story = HealthStory(lines.append)
+    story.expect(list(PARTS.values()))
+
+    def see(name, *findings):
+        for finding in findings:
+            story.found(PARTS[name], finding)
+
+    return see
+
+
+@pytest.fixture
+def started(see, lines):
+    for n in (1, 2, 3):
+        see(f'store-{n}', LOST, member(n, leads=n == 1))
+        see(f'api-{n}', LOST, WELL)
+        see(f'node-{n}', LOST, WELL, WELL)
     assert lines == ['store-1 leads the store']
     lines.clear()
-    return story
 
 
 def pod(uid, node, *conditions, kind='ReplicaSet', namespace='default'):
@@ -40,18 +61,10 @@ def start(story, uid, node, **more):
     story.pod_changed(pod(uid, node, **more), pod(uid, node, 'Ready', **more))
 
 
-def test_a_quiet_store_and_a_member_that_was_never_started_give_no_line(store, lines):
-    store.answered('store-1', Answer(1, leads=True))
-    store.answered('store-2', FOLLOWS)
-    StoreStory(3, lines.append).failed('store-3')
-    assert lines == []
-
-
-def test_a_lost_leader_its_successor_and_its_return_give_a_line_each(store, lines):
-    store.failed('store-1')
-    store.failed('store-1')
-    store.answered('store-2', Answer(2, leads=True))
-    store.answered('store-1', Answer(1, leads=True))  # it was frozen, and has not heard of the election yet
+def test_a_lost_leader_its_successor_and_its_return_give_a_line_each(started, see, lines):
+    see('store-1', LOST, LOST)
+    see('store-2', member(2, term=2, leads=True))
+    see('store-1', member(1, leads=True))  # it has not heard of the election yet
     assert lines == [
         'store-1 is lost; the store has 2 of 3 members',
         'store-2 leads the store',
@@ -59,12 +72,14 @@ def test_a_lost_leader_its_successor_and_its_return_give_a_line_each(store, line
     ]
 
 
-def test_the_loss_and_the_return_of_the_majority_are_reported(store, lines):
-    store.failed('store-2')
-    store.failed('store-3')
-    store.answered('store-1', Answer(1, leads=True))
-    store.answered('store-3', FOLLOWS)
-    store.answered('store-1', Answer(2, leads=True))
+def test_the_loss_of_the_majority_is_reported_in_place_of_the_parts_that_wait_for_it(started, see, lines):
+    see('store-2', LOST)
+    see('store-3', SILENT)
+    see('store-1', member(1, state=State.UNREADY))
+    see('api-1', UNREADY)
+    see('store-3', member(3))
+    see('store-1', member(1, term=2, leads=True))
+    see('api-1', WELL)
     assert lines[2:] == [
         'the majority is lost: the cluster serves nothing until another member is back',
         'store-3 is back; the store has 2 of 3 members',
@@ -73,13 +88,46 @@ def test_the_loss_and_the_return_of_the_majority_are_reported(store, lines):
     ]
 
 
-def test_a_member_that_starts_for_the_first_time_brings_the_majority_back(lines):
-    story = StoreStory(3, lines.append)
-    story.answered('store-1', FOLLOWS)
-    story.answered('store-2', FOLLOWS)
-    story.failed('store-2')
-    story.answered('store-3', FOLLOWS)
+def test_a_member_that_starts_for_the_first_time_brings_the_majority_back(see, lines):
+    see('store-1', member(1))
+    see('store-2', member(2), LOST)
+    see('store-3', member(3))
     assert lines[2:] == ['the majority is back, and the cluster serves again']
+
+
+def test_a_frozen_part_and_one_that_is_cut_off_are_told_with_their_effects_and_their_ends(started, see, lines):
+    see('api-1', SILENT, SILENT)
+    see('api-2', UNREADY, WELL)
+    see('store-3', member(3, state=State.UNREADY))
+    see('node-2', SILENT, WELL)
+    assert lines == [
+        'api-1 does not answer; clients can use 2 of 3 API servers',
+        'api-2 is cut off from the store; clients can use 1 of 3 API servers',
+        'api-2 is back; clients can use 2 of 3 API servers',
+        'store-3 reaches no leader; it serves nothing until it finds one',
+        'node-2 does not answer; no pod starts or stops on its node',
+        'node-2 is back',
+    ]
+
+
+def test_only_a_part_that_stays_slow_is_reported(started, see, lines):
+    see('api-1', SLOW, WELL, SLOW, WELL)
+    see('api-2', SLOW, SLOW, SLOW, WELL)
+    assert lines == ['api-2 answers slowly; what depends on it takes longer', 'api-2 answers quickly again']
+
+
+def test_a_warning_of_a_store_member_is_told_once(started, see, lines):
+    troubled = member(2, troubles=('its disk is slow',))
+    see('store-2', troubled, troubled, member(2), member(2))
+    assert lines == ['store-2 warns: its disk is slow', 'store-2 has no more warnings']
+
+
+def test_a_machine_speaks_only_of_what_it_reaches_and_counts_no_learner():
+    own, other = Part('km1/store-1', 'store', component='store-1'), Part('km2/store-1', 'store')
+    as_voter = Health({own: member(1, voters=(1,)), other: SILENT})
+    assert as_voter.warnings() == ['km2/store-1 does not answer; this machine reaches 1 of 1 voting members']
+    as_learner = Health({own: member(1, voters=(2,), state=State.UNREADY), other: SILENT})
+    assert as_learner.warnings()[1:] == ['the majority is lost, or this machine is cut off from it; pods keep running']
 
 
 def test_a_new_leader_of_the_controllers_is_reported_and_a_renewal_is_not(lines):
