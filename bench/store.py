@@ -1,4 +1,4 @@
-"""The store against the better of the etcds here: every figure that has a target, and whether it is met.
+"""The store against etcd: every figure that has a target, and whether it is met.
 
 `python -m bench store --vs etcd` takes about ten minutes and ends with the table of the targets. All sides
 run in turn on the same machine, so only the ratios say something about the stores; run it on a quiet machine.

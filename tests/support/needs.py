@@ -8,6 +8,7 @@ from __future__ import annotations
 import functools
 import os
 import platform
+import re
 import shutil
 import subprocess
 import sys
@@ -51,6 +52,16 @@ def python(version: str) -> Need:
 
 def _succeeds(*argv: str) -> bool:
     return bool(shutil.which(argv[0])) and subprocess.run(argv, capture_output=True, check=False).returncode == 0
+
+
+@functools.cache
+def kubectl_minor() -> int:
+    """The minor version of the kubectl on the PATH, or 0 if there is none."""
+    if not shutil.which('kubectl'):
+        return 0
+    argv = ['kubectl', f'--kubeconfig={os.devnull}', 'version', '--client']  # Google's build asks the current cluster
+    version = re.search(r'v1\.(\d+)', subprocess.run(argv, capture_output=True, text=True, check=False).stdout)
+    return int(version[1]) if version else 0
 
 
 UNSHARE = """
@@ -138,6 +149,13 @@ NEEDS: dict[str, Need] = {
         'micromamba create -p DIR -c conda-forge kubernetes-server=1.33.4 etcd, and add DIR/bin to the PATH',
         program=True,
     ),
+    'kubectl': Need(
+        lambda: kubectl_minor() >= 34,
+        'put kubectl 1.34 or later on the PATH: https://kubernetes.io/docs/tasks/tools/',
+        program=True,
+    ),
+    # CI does without it, because its kubectl is conda-forge's 1.34.
+    'kubectl-1.37': Need(lambda: kubectl_minor() >= 37, 'put kubectl 1.37 on the PATH'),
     'loop-devices': Need(lambda: os.access('/dev/loop-control', os.W_OK), 'run as root where /dev/loop-control exists'),
     'mariadb': debian('mariadb-server', 'mariadbd'),
     'nginx': debian('nginx-light', 'nginx'),

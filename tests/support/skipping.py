@@ -16,6 +16,8 @@ LINUX_FOLDERS = (
     *(f'{tier}{part}/' for tier in (UNIT, SERVERS) for part in _OF_NODES),
 )
 """The tests in these folders need Linux without a mark. Those in MISSION are the exception."""
+KUBECTL_FOLDERS = tuple(f'{PROCESSES}{part}/' for part in ('cluster', 'conformance', 'containers'))
+"""The tests in these folders need kubectl without a mark, because their shared helpers run it."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -29,6 +31,8 @@ def needs_of(item: pytest.Item) -> list[str]:
         raise pytest.UsageError(f'{item.nodeid} needs {unknown[0]!r}, which tests/support/needs.py does not list')
     if not is_met('linux') and item.nodeid.startswith(LINUX_FOLDERS) and not item.nodeid.startswith(MISSION):
         return ['linux']
+    if item.nodeid.startswith(KUBECTL_FOLDERS):
+        return sorted({*names, 'kubectl'})
     return names
 
 

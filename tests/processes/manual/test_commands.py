@@ -42,7 +42,9 @@ def advice() -> dict[str, str]:
     }
 
 
-@pytest.mark.parametrize('kubectl', [False, True], ids=['others', 'kubectl'])
+@pytest.mark.parametrize(
+    'kubectl', [False, pytest.param(True, marks=pytest.mark.needs('kubectl'))], ids=['others', 'kubectl']
+)
 def test_every_command_parses(kubectl: bool) -> None:
     found = refusals({name(page): text_of(page) for page in PAGES} | advice(), kubectl=kubectl)
     assert not found, '\n'.join(found)
@@ -65,5 +67,6 @@ def test_every_command_parses(kubectl: bool) -> None:
         '```console\nkm1$ echo a | kubectl get pods --wide\n```',
     ],
 )
+@pytest.mark.needs('kubectl')
 def test_a_wrong_command_is_found(text: str) -> None:
     assert len(refusals({'page': text}, kubectl='kubectl' in text)) == 1

@@ -30,7 +30,7 @@ def cluster(tmp_path_factory):
 
 @pytest.mark.needs('linux')
 async def test_the_processes_of_a_deployment_answer_through_a_service(cluster):
-    cluster.kubectl('expose', 'deployment', 'hello', '--name=front', '--port=8000', '--target-port=8080')
+    cluster.kctl('expose', 'deployment', 'hello', '--name=front', '--port=8000', '--target-port=8080')
     address = cluster.get('service', 'front')['spec']['clusterIP']
     pods = [pod['metadata']['name'] for pod in cluster.get('pods')['items']]
     assert len(pods) == 2
@@ -44,6 +44,11 @@ async def test_the_processes_of_a_deployment_answer_through_a_service(cluster):
 
     await until(answer, lambda text: pods[0] in text)
     await until(answer, lambda text: pods[1] in text)
+
+
+@pytest.mark.needs('kubectl')
+def test_kubectl_sees_the_rollout(cluster):
+    assert 'successfully rolled out' in cluster.kubectl('rollout', 'status', 'deployment/hello').stdout
 
 
 async def test_three_store_members_lose_their_leader_and_no_write(cluster):
@@ -70,7 +75,7 @@ async def test_three_store_members_lose_their_leader_and_no_write(cluster):
 
     cluster.kill('api-1')  # Its successor has no cache, so it answers from the store.
     await until(
-        lambda: cluster.kubectl('get', '--raw=/readyz', check=False).stdout, lambda text: text == 'ok', every_s=0.2
+        lambda: cluster.kctl('get', '--raw=/readyz', check=False).stdout, lambda text: text == 'ok', every_s=0.2
     )
     stored = {item['metadata']['name'] for item in cluster.get('configmaps')['items']}
     assert set(acknowledged) - stored == set()

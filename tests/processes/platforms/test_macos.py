@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import psutil
+import pytest
 
 from tests.support.kubectl import KUBECTL
 from tests.support.platforms.mac import Mac
@@ -38,6 +39,7 @@ def test_a_cluster_has_simulated_pods_and_says_so(tmp_path):
     assert 'is deleted' in mac.kctl('cluster delete --yes')
 
 
+@pytest.mark.needs('kubectl')
 def test_a_throwaway_cluster_serves_its_command(tmp_path):
     assert 'node-2' in Mac(tmp_path).kctl('cluster run --', KUBECTL, 'get', 'nodes')
 

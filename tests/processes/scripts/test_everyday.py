@@ -13,6 +13,8 @@ from scripts.everyday_run.shell import BrokenExpectation, Clients, Shell
 from tests.support.commands import started
 from tests.support.kubectl import KUBECTL
 
+pytestmark = pytest.mark.needs('kubectl')
+
 
 def fake_kubectl(folder: Path, script: str, timeout_s: float = 60) -> Clients:
     program = folder / 'kubectl'

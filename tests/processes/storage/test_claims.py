@@ -16,7 +16,7 @@ from scripts.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster, port_bases  # noqa: F401 — fixture
 from tests.support.containers.fixtures import ORDINARY
 
-pytestmark = pytest.mark.needs('userns', 'busybox', 'gosu', 'mariadb', 'redis', 'wordpress')
+pytestmark = pytest.mark.needs('userns', 'busybox', 'gosu', 'kubectl', 'mariadb', 'redis', 'wordpress')
 
 MANIFESTS = Path(__file__).parent / 'manifests'
 IMAGES = {'redis:7': 'redis', 'mysql:8.0': 'mysql', 'wordpress:6.2.1-apache': 'wordpress'}

@@ -37,6 +37,7 @@ async def test_the_error_of_an_operator_ends_the_wait(shared_cluster, operator, 
             await shared_cluster.eventually('cm/nothing')
 
 
+@pytest.mark.needs('kubectl')
 async def test_apply_builds_a_kustomization(shared_cluster, tmp_path, monkeypatch):
     base = tmp_path / 'base'
     base.mkdir()

@@ -7,7 +7,7 @@ import pytest
 from tests.support.kubectl import KUBECTL
 from tests.support.testing.commands import lines
 
-pytestmark = pytest.mark.needs('linux')
+pytestmark = [pytest.mark.needs('linux'), pytest.mark.needs('kubectl')]
 
 
 async def test_the_timeout_of_kubectl_ends_after_its_hour_and_not_before(cluster, tmp_path):

@@ -18,7 +18,7 @@ from scripts.lab.waiting import until_sync
 from tests.support.kctl.verbs.like_kubectl import files, rig
 from tests.support.kctl.verbs.like_kubectl.rig import Lane, Outcome, Row
 
-ROWS = list(rig.rows())
+ROWS = [pytest.param(row, id=row.line, marks=pytest.mark.needs(row.need)) for row in rig.rows()]
 LANES = min(4, os.cpu_count() or 1)
 
 
@@ -66,7 +66,7 @@ def both(request, tmp_path_factory) -> Iterator[Callable[[Row], tuple[Outcome, O
         yield run
 
 
-@pytest.mark.parametrize('row', ROWS, ids=lambda row: row.line)
+@pytest.mark.parametrize('row', ROWS)
 def test_kctl_behaves_as_kubectl_does_for_a_command_line(both, row):
     theirs, ours = map(asdict, both(row))
     assert 'KCTL_TRACEBACK' not in ''.join(ours['err'])

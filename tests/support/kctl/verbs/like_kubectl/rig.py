@@ -56,6 +56,7 @@ class Row:
     differs: frozenset[str]
     """What may differ between the two programs: fields of `Outcome`, or `refused`, or `says`."""
     reason: str = ''
+    need: str = 'kubectl'
 
     @property
     def steps(self) -> list[list[str]]:
@@ -71,7 +72,8 @@ def rows() -> Iterator[Row]:
         elif line and not line.startswith('#'):
             aspects, _, reason = mark.partition(': ')
             assert bool(aspects) == bool(reason), f'a difference needs a reason: {text}'
-            yield Row(state, line.strip(), frozenset(aspects.split()), reason)
+            need = 'kubectl-1.37' if line.startswith('1.37: ') else 'kubectl'
+            yield Row(state, line.removeprefix('1.37: ').strip(), frozenset(aspects.split()), reason, need)
 
 
 @dataclass
