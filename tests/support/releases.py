@@ -7,8 +7,14 @@ from pathlib import Path
 
 from scripts.imports import ROOT
 
-COMMITS = {'0.1.0': '7cb9d41', '0.2.0': '7e61afc', '0.2.1': '5ae80fc9', '0.3.0': 'f4368b80'}
+COMMITS = {'0.1.0': '7cb9d41', '0.2.0': '7e61afc', '0.2.1': '5ae80fc9', '0.3.0': 'f4368b80', '0.4.0': 'f6df9a57'}
 LAST = list(COMMITS)[-1]
+
+
+def since(release: str) -> list[str]:
+    """A release and all later ones."""
+    releases = list(COMMITS)
+    return releases[releases.index(release) :]
 
 
 def check_out(release: str, directory: Path, *packages: str) -> None:

@@ -21,6 +21,8 @@ def test_each_release_has_a_few_highlights_then_upgrade_steps_then_corrected_res
     _, *releases, _first = (ROOT / 'CHANGELOG.md').read_text().split('\n## ')
     for release in releases:
         version, *parts = release.split('\n### ')
+        if '.dev' in version and not parts:
+            continue  # a version that has only begun
         titles = [part.partition('\n')[0] for part in parts]
         assert titles == ['Highlights', 'Upgrade steps', 'Corrected results'], version
         assert parts[0].count('\n- ') <= HIGHLIGHTS_MAX, version

@@ -11,7 +11,7 @@ import pytest
 from kcore import __version__
 from kcore.features.gates import DEFAULT
 from scripts.lab.waiting import until_sync
-from tests.support.releases import check_out
+from tests.support.releases import check_out, since
 
 pytestmark = pytest.mark.needs('history')
 
@@ -46,7 +46,7 @@ def start_with_a_deployment(cluster, release, folder):
     cluster.kctl('rollout', 'status', 'deployment/web')
 
 
-@pytest.mark.parametrize('release', ['0.2.1', '0.3.0'])
+@pytest.mark.parametrize('release', since('0.2.1'))
 def test_a_running_cluster_is_restarted_with_this_release_and_keeps_its_objects(new_cluster, tmp_path, release):
     def node_version():
         return cluster.get('node/node-1')['status']['nodeInfo']['kubeletVersion'].partition('-kubeling.')[2]

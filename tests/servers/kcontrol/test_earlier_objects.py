@@ -17,7 +17,7 @@ from kcore.features.gates import DEFAULT
 from kcore.meta.gvk import DEPLOYMENTS
 from kubeling.testing import Cluster
 from tests.support.paths import TESTS
-from tests.support.releases import COMMITS
+from tests.support.releases import COMMITS, since
 
 FILES = TESTS / 'golden' / 'objects'
 STORED = {name: orjson.loads(gzip.decompress((FILES / f'{name}.json.gz').read_bytes())) for name in COMMITS}
@@ -60,10 +60,9 @@ async def now_running(cluster: Cluster) -> dict[str, tuple]:
         ('0.1.0', False, '1.33'),
         ('0.2.0', False, '1.37'),
         ('0.2.0', True, '1.33'),
-        ('0.2.1', False, '1.37'),
-        ('0.3.0', False, '1.37'),
+        *((release, False, '1.37') for release in since('0.2.1')),
     ],
-    ids=['0.1.0', '0.2.0 on one machine', '0.2.0 on several machines', '0.2.1', '0.3.0'],
+    ids=['0.1.0', '0.2.0 on one machine', '0.2.0 on several machines', *since('0.2.1')],
 )
 async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(release, keep, kubernetes):
     async with Cluster(nodes=1, kubernetes=kubernetes, settings={'api': {'keep_stored_templates': keep}}) as cluster:
