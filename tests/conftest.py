@@ -14,12 +14,13 @@ from xdist.scheduler import LoadScopeScheduling
 
 from tests.support.aiohttp_ways import aiohttp_way
 from tests.support.hush import leaks
-from tests.support.kubectl import KUBECTL
 from tests.support.needs import ADMINISTRATORS_PATH
 from tests.support.registry.fixture import registry
 
 __all__ = ['aiohttp_way', 'registry']
-pytest_plugins = [f'tests.support.{name}' for name in ('garbage', 'isolation', 'logs', 'tiers', 'skipping')]
+pytest_plugins = [
+    f'tests.support.{name}' for name in ('garbage', 'isolation', 'logs', 'tiers', 'repetitions', 'skipping')
+]
 
 ONE_WORKER = ('tests/processes/cluster/shared/', 'tests/processes/containers/', 'tests/processes/conformance/node/')
 """The tests of each of these folders share one fixture."""
@@ -39,7 +40,7 @@ def pytest_configure() -> None:
     if sys.platform != 'linux':
         os.environ['KUBELING_IN'] = 'here'  # or a cluster would run in the developer's engine
     os.environ['KUBECTL_KUBERC'] = 'false'  # a developer's aliases and default flags
-    os.environ['PATH'] = f'{Path(KUBECTL).parent}:{os.environ.get("PATH", os.defpath)}:{ADMINISTRATORS_PATH}'
+    os.environ['PATH'] = f'{Path(sys.executable).parent}:{os.environ.get("PATH", os.defpath)}:{ADMINISTRATORS_PATH}'
 
 
 @pytest.fixture(autouse=True)

@@ -116,7 +116,7 @@ def release(into: Path, *, with_tests: bool) -> None:
     check_instructions()
     print('· resolving the dependencies to wheels for each platform', flush=True)
     run('scripts/dependencies', 'wheels')
-    # These run also for a commit that has passed CI, because other projects may have made releases since then.
+    # These run also for a commit that has passed all tests, because other projects may have made releases since then.
     commands = [['scripts/dependencies', 'lowest'], ['scripts/dependencies', 'newest']]
     if with_tests:
         npm = ['npm', '--prefix', 'scripts/ui']
@@ -144,7 +144,11 @@ def release(into: Path, *, with_tests: bool) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog='./scripts/release', description=__doc__)
-    parser.add_argument('--without-tests', action='store_true', help='for a commit that has passed .ci/run')
+    parser.add_argument(
+        '--without-tests',
+        action='store_true',
+        help='for a commit that has passed both .ci/run and ./scripts/test --full',
+    )
     args = parser.parse_args()
     into = ROOT / 'dist' / __version__
     try:

@@ -23,7 +23,7 @@ PYTEST = (sys.executable, '-m', 'pytest', '-n', str(WORKERS), '--no-loadscope-re
 ENVIRONMENT = {**os.environ, 'PYTHONDONTWRITEBYTECODE': ''}
 """The workers' environment, with bytecode caching on: each collects all tests, and compiling is most of that work."""
 PYTHON_DEPENDENT = (
-    'tests/processes/released',  # it has the longest test, which would otherwise run alone at the end
+    'tests/processes/released',  # it has the longest tests, which would otherwise run alone at the end
     'tests/processes/mission',
     'tests/processes/kcore',
     'tests/processes/knode/runtime',
@@ -34,6 +34,8 @@ PYTHON_DEPENDENT = (
     'tests/unit/released',
 )
 """The tests of what differs between Pythons: asyncio's internals, TLS, imports, annotations, forks and `os`."""
+PYTHON_DEPENDENT_IN_CI = ('tests/processes/mission', 'tests/unit/kcore')
+"""The part of those that `--rest` repeats."""
 
 
 def guarded(name: str) -> dict[str, str]:
@@ -50,8 +52,8 @@ def run_tests(argv: list[str], environment: dict[str, str]) -> int:
         return process.wait()
 
 
-def on_other_pythons(environment: dict[str, str]) -> list[str]:
-    """Runs `PYTHON_DEPENDENT` with each supported Python but this one. Returns the Pythons that failed."""
+def on_other_pythons(folders: tuple[str, ...], environment: dict[str, str]) -> list[str]:
+    """Runs the folders with each supported Python but this one. Returns the Pythons that failed."""
     failed = []
     for version in SUPPORTED_PYTHONS:
         python = f'python{version}'
@@ -60,7 +62,7 @@ def on_other_pythons(environment: dict[str, str]) -> list[str]:
         if is_met(python):
             print(f'· what can differ on Python {version}', flush=True)
             choice = {'PYTHON': python, 'KUBELING_VENV': str(ROOT / f'.venv-{version}')}
-            argv = [str(ROOT / 'scripts' / 'test'), *PYTHON_DEPENDENT]
+            argv = [str(ROOT / 'scripts' / 'test'), *folders]
             if run_tests(argv, environment | choice) != 0:
                 failed.append(python)
         else:
@@ -79,7 +81,7 @@ def main() -> int:
     )
     scope = parser.add_mutually_exclusive_group()
     scope.add_argument('--full', action='store_true', help='add whole servers, containers and outside programs')
-    scope.add_argument('--rest', action='store_true', help='run only what --full adds')
+    scope.add_argument('--rest', action='store_true', help='run what --full adds, each test in one setup')
     args, for_pytest = parser.parse_known_args()
     if args.full or args.rest:
         require_linux('test --full', 'for real pods and containers')
@@ -88,7 +90,7 @@ def main() -> int:
     code = run_tests(argv, environment)
     if code != 0 or for_pytest or not (args.full or args.rest):
         return code
-    failed = on_other_pythons(environment)
+    failed = on_other_pythons(PYTHON_DEPENDENT if args.full else PYTHON_DEPENDENT_IN_CI, environment)
     if failed:
         print(f'✗ the tests did not pass on {" and ".join(failed)}')
         return 1

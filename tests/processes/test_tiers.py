@@ -22,6 +22,14 @@ def test_it():
         pathlib.Path(os.environ['PYTEST_XDIST_WORKER']).touch()
         until_sync(lambda: os.path.exists('gw0') and os.path.exists('gw1'))
 """
+REPEATED = """
+import pytest
+
+@pytest.mark.repetition('user')
+@pytest.mark.parametrize('user', ['ann', 'bob'])
+@pytest.mark.parametrize('case', ['a', 'b', pytest.param('c', marks=pytest.mark.repetition)])
+def test_repeated(case, user): pass
+"""
 
 
 @pytest.fixture
@@ -81,3 +89,12 @@ def test_the_summary_names_a_test_that_exceeds_its_budget(run, tmp_path):
 def test_two_workers_use_the_same_port_and_the_same_file_of_their_home(run, tmp_path):
     (tmp_path / 'tests/unit/test_it.py').write_text(SAME_PORT)
     assert ' 2 passed in' in run('-p', 'xdist', '-p', 'tests.support.isolation', '-n2', '--dist=each', 'tests/unit')
+
+
+def test_only_the_run_of_ci_leaves_out_repetitions_and_it_keeps_each_case_in_one_setup(run, tmp_path):
+    def passed(scope):
+        return re.findall(r'test_repeated\[(.*)\] PASSED', run('-p', 'tests.support.repetitions', scope))
+
+    (tmp_path / 'tests/servers/test_it.py').write_text(REPEATED)
+    assert len(passed('--full')) == len(passed('tests/servers')) == 6
+    assert sorted(passed('--rest')) in (['a-ann', 'b-bob'], ['a-bob', 'b-ann'])

@@ -29,7 +29,7 @@ _STARTED = pytest.StashKey[list[str]]()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption('--full', action='store_true', help='run all three tiers')
-    parser.addoption('--rest', action='store_true', help='run only what --full adds')
+    parser.addoption('--rest', action='store_true', help='run what --full adds, each test in one setup')
 
 
 def _folders(config: pytest.Config) -> tuple[str, ...]:

@@ -1,7 +1,8 @@
-"""Smoke tests of every benchmark, so that none rots."""
+"""Smoke tests of every benchmark, so that none rots. CI imports them all, and runs `watch`."""
 
 from __future__ import annotations
 
+import importlib
 import json
 import os
 import subprocess
@@ -11,10 +12,12 @@ from pathlib import Path
 import pytest
 
 from bench import control_plane, goals, store
+from bench.catalogue import BENCHMARKS
 from bench.common import CannotRun, Settings
 from bench.control_plane.setups import Setup
 from bench.figures import Figures, Result
 from tests.support.paths import ROOT
+from tests.support.repetitions import in_ci
 
 
 def bench(*argv: str) -> list[dict[str, object]]:
@@ -35,7 +38,12 @@ NAMES = (
 )
 
 
-@pytest.mark.parametrize('name', NAMES.split())
+def test_each_benchmark_can_be_imported():
+    for name in BENCHMARKS:
+        assert callable(importlib.import_module(f'bench.{name.replace("-", "_")}').run)
+
+
+@pytest.mark.parametrize('name', in_ci(['watch'], of=NAMES.split()))
 def test_a_benchmark_runs_and_prints_figures(name: str):
     figures = bench(name)
     assert figures
@@ -43,6 +51,7 @@ def test_a_benchmark_runs_and_prints_figures(name: str):
         assert {'bench', 'case', 'metric', 'value', 'runs'} <= figure.keys()
 
 
+@pytest.mark.repetition
 def test_the_benchmark_of_the_control_plane_counts_the_writes_of_each_operation():
     cases = ('deployments', 'get-pods/json-http1', 'list-custom/json-http2', 'watch-pods/protobuf-http2')
     figures = bench('control-plane', *(f'--case={case}' for case in cases))
@@ -66,11 +75,13 @@ def test_a_comparison_without_the_programs_of_kubernetes_says_how_to_install_the
 
 
 @pytest.mark.parametrize('case', ['objects', 'containers-of-a-pod', 'applications'])
+@pytest.mark.repetition
 def test_the_growth_benchmark_compares_two_sizes(case: str):
     assert f'{case}/growth' in {figure['case'] for figure in bench('growth', f'--case={case}')}
 
 
 @pytest.mark.needs('nginx', 'wrk', 'h2load')
+@pytest.mark.repetition
 def test_the_ingress_benchmark_compares_with_nginx():
     figures = {figure['metric']: figure for figure in bench('ingress')}
     assert figures['requests_per_s']['value'] > 0 < figures['requests_per_s']['peer_value']
@@ -78,6 +89,7 @@ def test_the_ingress_benchmark_compares_with_nginx():
 
 
 @pytest.mark.needs('busybox', 'nginx', 'wrk', 'userns')
+@pytest.mark.repetition
 def test_the_image_benchmark_pulls_builds_and_starts_a_container():
     figures = bench('images', '--case=pull', '--case=build', '--case=start')
     measured = {figure['case'] for figure in figures if figure['value']}
@@ -85,23 +97,28 @@ def test_the_image_benchmark_pulls_builds_and_starts_a_container():
 
 
 @pytest.mark.needs('busybox', 'nginx', 'proot', 'redis', 'wrk', 'userns')
+@pytest.mark.repetition
 def test_the_tracing_sandbox_is_measured_beside_both_peers():
     compared = {figure['case'] for figure in bench('images', '--case=sandboxes') if figure['ratio']}
     assert {'beside PRoot: Redis', 'beside PRoot: fork and exec', 'beside namespaces: start of a pod'} <= compared
 
 
 @pytest.mark.needs('busybox', 'gosu', 'postgres', 'userns')
+@pytest.mark.repetition
 def test_the_benchmark_of_a_saved_cluster_queries_the_database_of_a_copy():
     assert 'query_s' in {figure['metric'] for figure in bench('saved') if figure['value']}
 
 
 @pytest.mark.needs('chromium')
+@pytest.mark.repetition
 def test_the_dashboard_benchmark_opens_a_list():
     assert {'first_rows_ms', 'heap_mb'} <= {figure['metric'] for figure in bench('dashboard') if figure['value']}
 
 
 @pytest.mark.needs('etcd')
-@pytest.mark.parametrize(('name', 'protocol'), [('watch', 'etcd'), ('lease', 'native')])
+@pytest.mark.parametrize(
+    ('name', 'protocol'), [('watch', 'etcd'), pytest.param('lease', 'native', marks=pytest.mark.repetition)]
+)
 def test_a_comparison_names_peer_value_and_ratio(name: str, protocol: str):
     compared = [f for f in bench(name, '--vs', 'etcd', '--protocol', protocol) if 'peer' in f]
     assert compared
@@ -112,6 +129,7 @@ def test_a_comparison_names_peer_value_and_ratio(name: str, protocol: str):
 
 
 @pytest.mark.needs('etcd')
+@pytest.mark.repetition
 def test_the_move_benchmark_goes_both_ways():
     assert [figure['metric'] for figure in bench('move') if figure['value']] == ['to_etcd_s', 'back_s']
 

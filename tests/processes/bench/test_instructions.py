@@ -22,6 +22,7 @@ for operations, length in ((10, 5000), (20, 5000), (10, 10000)):
 """
 
 
+@pytest.mark.repetition
 def test_each_row_does_its_work_and_marks_it_once() -> None:
     rows = instructions.rows(smoke=True)
     assert len(instructions.perform(ROOT, rows)) == len(rows)

@@ -99,6 +99,7 @@ def store():
 
 @pytest.mark.parametrize('protocol', ['native', 'etcd'])
 @pytest.mark.parametrize('ending', ['by itself', 'SIGTERM'])
+@pytest.mark.repetition('protocol')
 def test_a_running_store_has_its_earlier_contents_afterwards(store, protocol, ending, tmp_path):
     before = contents(store.endpoints)
     [(host, port)] = store.endpoints

@@ -47,6 +47,7 @@ docker exec $NODE ctr -n k8s.io images ls -q > ctr.txt
 
 
 @pytest.mark.parametrize('sandbox', [pytest.param('auto', marks=pytest.mark.needs('userns')), 'tracing'])
+@pytest.mark.repetition('sandbox')
 def test_the_machine_and_a_pod_push_to_a_registry_from_which_the_node_pulls(new_cluster, tmp_path, sandbox):
     shell = new_cluster()
     shell.settings |= {'KUBECONFIG': '', 'PORT': str(free_port()), 'SANDBOX': sandbox, 'NODE': 'kind-control-plane'}

@@ -175,6 +175,7 @@ def test_switches_add_collection_and_pods_and_objects_outlive_the_server(tmp_pat
 
 
 @pytest.mark.needs('history')
+@pytest.mark.repetition
 def test_the_programs_that_release_0_2_1_has_written_run_this_release(tmp_path):
     check_out('0.2.1', tmp_path / 'released')
     suite = Suite(tmp_path)

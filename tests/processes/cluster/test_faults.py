@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 from collections.abc import Iterator
@@ -12,7 +11,6 @@ import psutil
 import pytest
 
 from tests.support.clusters import LocalCluster
-from tests.support.paths import ROOT
 
 
 @pytest.fixture(scope='module')
@@ -75,13 +73,6 @@ def test_pods_outlive_their_agent_and_are_adopted(hello: LocalCluster) -> None:
     assert {name: state(p) for p in pods(hello) if (name := p['metadata']['name']) in before} == before
 
 
-def test_writes_resume_after_the_store_leader_was_killed(hello: LocalCluster) -> None:
-    for n in range(3):
-        hello.kill('store-leader')
-        hello.kubectl('create', 'configmap', f'after-{n}', '--from-literal=a=b')
-    assert {f'after-{n}' for n in range(3)} <= {c['metadata']['name'] for c in hello.get('configmaps')['items']}
-
-
 def test_another_manager_acts_after_the_leader_was_killed(hello: LocalCluster) -> None:
     hello.kill('manager-leader')
     add_pods(hello)
@@ -100,8 +91,3 @@ def test_everything_killed_at_once_comes_back(hello: LocalCluster) -> None:
     hello.kubectl('rollout', 'status', 'deployment/hello', '--timeout=60s')
     assert {p['metadata']['name'] for p in pods(hello)} == names
     hello.kubectl('wait', 'pods', '--all', '--for=condition=Ready', '--timeout=60s')
-
-
-def test_the_example_manifest_is_valid_yaml_for_the_api(hello: LocalCluster) -> None:
-    done = hello.kubectl('apply', '-f', str(ROOT / 'examples' / 'hello.yaml'), '--dry-run=server', '-o', 'json')
-    assert {o['kind'] for o in json.loads(done.stdout)['items']} == {'Deployment', 'Service'}

@@ -74,6 +74,7 @@ def ordered_pod(notes: Path) -> str:
 
 
 @pytest.mark.parametrize('number', [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.repetition('number')
 def test_an_interrupted_up_ends_all_that_it_has_started(
     new_cluster: Callable[[], LocalCluster], number: signal.Signals
 ) -> None:

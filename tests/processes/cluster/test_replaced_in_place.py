@@ -17,7 +17,8 @@ from scripts.imports import ROOT
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab
 from tests.support.platforms import quickstart
-from tests.support.releases import check_out
+from tests.support.releases import LAST, check_out, since
+from tests.support.repetitions import in_ci
 
 pytestmark = pytest.mark.needs('history')
 
@@ -91,7 +92,7 @@ class Installation:
             (self._folder / package).symlink_to(ROOT / package)
 
 
-@pytest.fixture(scope='module', params=['0.2.1', '0.3.0'])
+@pytest.fixture(scope='module', params=in_ci([LAST], of=since('0.2.1')))
 def released(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp('released') / request.param
     check_out(request.param, folder)
@@ -155,7 +156,10 @@ def outlive_an_upgrade(cluster, machine, installation, components):
 @pytest.mark.needs('lab')
 @pytest.mark.parametrize(
     ('mode', 'components'),
-    [('--no-single-process', ['store-1', 'api-1', 'node-1']), ('--single-process', ['components'])],
+    [
+        ('--no-single-process', ['store-1', 'api-1', 'node-1']),
+        pytest.param('--single-process', ['components'], marks=pytest.mark.repetition),
+    ],
 )
 def test_a_running_cluster_keeps_working(cluster, machine, installation, mode, components):
     cluster.kctl(machine, 'cluster', 'up', '--stores=1', '--nodes=1', mode, *BACKUPS)
@@ -175,7 +179,7 @@ def test_a_running_server_keeps_working_and_the_command_of_its_unit_starts_it_ag
 
 
 @pytest.mark.needs('lab', 'busybox')
-@pytest.mark.parametrize('released', ['0.3.0'], indirect=True)
+@pytest.mark.parametrize('released', in_ci([LAST], of=since('0.3.0')), indirect=True)
 def test_traced_pods_keep_running_with_exec_logs_and_restarts_and_keep_their_claims(cluster, machine, installation):
     kctl = partial(cluster.kctl, machine)
     images = {'of-image': 'app:1', 'stand-in': 'busybox'}
@@ -197,9 +201,10 @@ def test_traced_pods_keep_running_with_exec_logs_and_restarts_and_keep_their_cla
     cluster.ready(machine)
     kctl('image', 'build', '-t', 'app:1', str(quickstart.write(machine.home / 'app')))
     start('of-image', 'app:1')
-    assert 'NotIsolated' in kctl('describe', 'pod', 'of-image')
+    until('the event of a traced pod', lambda: 'NotIsolated' in kctl('get', 'events'), WAIT_S)
     kctl('apply', '-f', '-', input=CLAIM_USER.replace('NAME', 'old'))
-    expect_log('old', 'old\n999\n999\n')
+    owner_of_bin = 999 if installation.release == '0.3.0' else 0  # that release showed all files as the reader's
+    expect_log('old', f'old\n999\n{owner_of_bin}\n')
     installation.upgrade()
     start('stand-in', 'busybox')  # the old zygote starts this tracer, and its files are gone
     kctl('upgrade')

@@ -22,7 +22,7 @@ from tests.support.registry import recipes
 from tests.support.registry.archives import docker_save
 from tests.support.registry.content import tar
 
-pytestmark = pytest.mark.needs('root', 'userns', 'util-linux', 'mount')
+pytestmark = [pytest.mark.needs('root', 'userns', 'util-linux', 'mount'), pytest.mark.repetition('site')]
 
 USERS = {'root': (), 'owner of the devices': ('unshare', '--map-user=4242', '--map-group=4242')}
 USUAL = '/dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty /dev/stdin'

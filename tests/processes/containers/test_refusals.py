@@ -54,7 +54,10 @@ def test_tracing_is_refused_with_its_reason_where_the_machine_denies_it(tmp_path
 
 @pytest.mark.parametrize(
     ('agent', 'refusal'),
-    [(ORDINARY if os.geteuid() == 0 else (), AS_UBUNTU), pytest.param((), AS_GVISOR, marks=pytest.mark.needs('root'))],
+    [
+        (ORDINARY if os.geteuid() == 0 else (), AS_UBUNTU),
+        pytest.param((), AS_GVISOR, marks=[pytest.mark.needs('root'), pytest.mark.repetition]),
+    ],
     ids=['ubuntu', 'gvisor'],
 )
 async def test_a_claim_keeps_its_data_while_the_machine_gains_and_loses_namespaces(

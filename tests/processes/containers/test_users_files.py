@@ -24,6 +24,7 @@ from tests.support.containers.fixtures import ORDINARY
 from tests.support.own_machine import own_machine
 from tests.support.paths import ROOT
 from tests.support.ports import port_base
+from tests.support.repetitions import in_ci
 from tests.support.tracer.running import fingerprint
 
 pytestmark = pytest.mark.needs('root', 'userns', 'util-linux', 'mount', 'busybox')
@@ -45,7 +46,7 @@ NESTED = {'/data': '', '/one': 'a', '/two': 'b/b', '/data/c/a/b': 'inner', '/aga
 """The mount paths of one volume, with their subPaths."""
 
 
-@pytest.fixture(scope='module', params=('root', 'one id', 'range', 'traced'))
+@pytest.fixture(scope='module', params=in_ci(('root', 'traced'), of=('root', 'one id', 'range', 'traced')))
 def site(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp('site')
     users = {'root': (), 'range': subordinate.prefix(folder / 'tools')}

@@ -94,6 +94,7 @@ MANAGERS = {'10.0.0.1': 'one', '10.0.0.2': 'two', '10.0.0.3': 'three'}
 
 
 @pytest.mark.parametrize('seed', range(4))
+@pytest.mark.repetition('seed')
 def test_only_the_lease_holder_writes_whichever_manager_is_paused(tmp_path, seed):
     """Three managers on hosts that stop for longer and shorter than a lease while a Deployment is kept busy."""
 

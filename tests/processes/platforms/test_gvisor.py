@@ -14,6 +14,7 @@ from tests.support.platforms import quickstart
 
 @pytest.mark.needs('root', 'runsc', 'busybox', 'util-linux')
 @pytest.mark.timeout(600)
+@pytest.mark.repetition
 def test_the_quick_start_passes_under_runsc(tmp_path):
     app = quickstart.write(tmp_path / 'app')
     runsc = ['runsc', f'--root={tmp_path}/state', '--network=none', '--ignore-cgroups', 'do']

@@ -8,7 +8,11 @@ from knode.runtime.remedies import RUN_OPTIONS
 from tests.support.platforms import podman, quickstart
 from tests.support.platforms.docker import BASE
 
-pytestmark = [pytest.mark.needs('root', 'podman', 'busybox', 'util-linux'), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.needs('root', 'podman', 'busybox', 'util-linux'),
+    pytest.mark.timeout(600),
+    pytest.mark.repetition,
+]
 
 REASON = 'tracing, which is no isolation (no container starts in namespaces: sethostname: '
 BUILD = f"""

@@ -40,6 +40,7 @@ async def stored(open_images, served):
 
 
 @pytest.mark.parametrize('seed', [0, 1])
+@pytest.mark.repetition('seed')
 async def test_an_image_with_a_flipped_bit_in_any_file_is_pulled_again(open_images, stored, tmp_path, seed):
     rng = random.Random(seed)
     for pattern in ('layers-*/*/fs/base', 'layers-*/*/fs/own', 'layers-*/*/layer.json', 'nodes/a/*.json'):

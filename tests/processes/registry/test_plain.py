@@ -56,6 +56,7 @@ def test_random_layers_give_the_same_files_and_errors_as_with_overlayfs(tmp_path
 @pytest.mark.needs('userns')
 @pytest.mark.parametrize('ids', [kind for kind in KINDS if kind is not Ids.TRACED])
 @pytest.mark.parametrize('to_tracing', [True, False])
+@pytest.mark.repetition('ids')
 async def test_a_loaded_image_outlives_a_change_of_the_sandbox(tmp_path, served, ids, to_tracing):
     lower = [Entry('gone'), directory('home', mode=0o500, uid=7), Entry('home/su', b'program', mode=0o4511, gid=8)]
     upper = [Entry('.wh.gone'), Entry('same', kind=tarfile.LNKTYPE, link='home/su'), link('link', 'same')]

@@ -22,7 +22,7 @@ from knode.runtime.tracer.filesystem.layers import NOTES
 from tests.support.registry.content import Entry, digest_of, directory, header, link, tar, zstd
 from tests.support.registry.node import KINDS
 
-pytestmark = pytest.mark.needs('userns')
+pytestmark = [pytest.mark.needs('userns'), pytest.mark.repetition('any_node')]
 
 
 def hard(name, target):

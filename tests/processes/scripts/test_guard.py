@@ -18,10 +18,10 @@ KUBERNETES = ('kube-apiserver',)
 SCRIPTS = {
     'chaos': ('-m scripts.chaos_runs', 'chaos_runs.member', ()),
     'soak': ('-m scripts.soak_run --nodes 5', 'cluster up', ()),
-    'everyday': ('-m scripts.everyday_run describe', 'cluster up', ()),
+    'everyday': ('-m scripts.everyday_run describe', 'cluster up', ('kubectl',)),
     'twin': ('-m scripts.comparison', '--etcd-servers', KUBERNETES),
     'etcd_clients': ('-m scripts.etcd_clients --only aetcd', '--initial-cluster', ()),
-    'compatibility': ('scripts/compatibility.py', 'cluster up', ()),
+    'compatibility': ('scripts/compatibility.py', 'cluster up', ('kubectl',)),
     'bench': ('-m bench watch', '-m kstore', ()),
 }
 """The arguments of each script, words in the command line of one of its servers, and what it needs."""
@@ -55,6 +55,7 @@ WAITING = SCRIPT.format(work="print('ready', flush=True); signal.pause()")
 
 
 @pytest.mark.parametrize(('arguments', 'server', 'number'), CASES)
+@pytest.mark.repetition('number')
 def test_a_signal_to_a_script_leaves_no_process_and_no_file(arguments, server, number, tmp_path):
     (tmp_path / 'pip.py').write_text('')  # etcd_clients installs nothing, and waits in the import of its client
     (tmp_path / 'aetcd.py').write_text('import signal; signal.pause()')

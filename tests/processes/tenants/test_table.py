@@ -69,6 +69,7 @@ async def verdicts(site, rows):
 
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize('user', USERS)
+@pytest.mark.repetition('user')
 async def test_a_tenant_gets_exactly_the_access_that_the_security_table_lists(site, user, registry):
     cluster = site.cluster
     cluster.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()

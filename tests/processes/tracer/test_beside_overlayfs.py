@@ -52,6 +52,7 @@ def in_kernel(top, layers, upper, seed):
 
 @pytest.mark.needs('root', 'userns')
 @pytest.mark.parametrize('seed', SEEDS)
+@pytest.mark.repetition('seed')
 def test_results_are_those_of_the_kernel_and_each_writable_layer_serves_as_the_next_lower_one(tmp_path, seed):
     ours = prepare(tmp_path / 'ours')
     theirs = prepare(tmp_path / 'theirs')
@@ -73,6 +74,7 @@ def test_results_are_those_of_the_kernel_and_each_writable_layer_serves_as_the_n
 
 @pytest.mark.needs('root', 'userns')
 @pytest.mark.parametrize('seed', SEEDS)
+@pytest.mark.repetition('seed')
 def test_the_layer_of_a_stand_in_gives_the_results_of_the_kernel(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(mounting, 'Overlay', MachineOverlay)  # so a directory of the test stands for the machine
     prepare(tmp_path / 'theirs')

@@ -47,6 +47,7 @@ VIEWS = {
 
 
 @pytest.mark.parametrize(('width', 'theme'), [(1440, 'light'), (390, 'dark')])
+@pytest.mark.repetition('width', 'theme')
 def test_every_view_is_accessible_and_fits(
     visit: Visit, link: str, api: Http, *, tmp_path: Path, width: int, theme: str
 ) -> None:

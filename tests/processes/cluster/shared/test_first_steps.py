@@ -138,6 +138,7 @@ BAD = {
 
 @pytest.mark.parametrize('what', list(BAD))
 @pytest.mark.parametrize('tool', ['kubectl', 'kctl'])
+@pytest.mark.repetition('tool')
 def test_a_bad_manifest_is_a_clear_error(cluster: LocalCluster, namespace: str, tool: str, what: str) -> None:
     manifest, named = BAD[what]
     run = cluster.kubectl if tool == 'kubectl' else cluster.kctl

@@ -106,6 +106,7 @@ RUN for d in $DIRECTORIES; do \
 """
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_new_directory_has_its_owner_as_soon_as_another_process_can_see_it(project):
     made = project.build(RACE.replace('$DIRECTORIES', ' '.join(map(str, range(60))))).below('/tmp')
@@ -139,6 +140,7 @@ END
 """
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', ALL_IDS)
 def test_mounts_are_there_for_their_step_and_leave_nothing_in_the_image(project, ids):
     project.write(
@@ -202,6 +204,7 @@ def web(project):
         thread.join()
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', ALL_IDS)
 def test_copy_and_add_take_files_only_from_the_context_and_put_them_only_into_the_image(project, web):
     outside = project.folder / 'outside'
@@ -276,6 +279,7 @@ COPY last /
 """
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_FORMS)
 def test_a_step_runs_again_only_if_what_it_reads_has_changed_or_the_cache_has_lost_it(project):
     project.write({'source': 'a1', 'last': '1'})
@@ -292,11 +296,13 @@ def test_a_step_runs_again_only_if_what_it_reads_has_changed_or_the_cache_has_lo
     assert set(first.document['rootfs']['diff_ids']) - blobs == {first.document['rootfs']['diff_ids'][-1]}
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_working_directory_that_the_layers_lack_is_created_by_the_next_command(project):
     assert '/gone' in project.build('FROM base\nWORKDIR /gone\nRUN rm -r /gone\nRUN true').files
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_failed_command_shows_its_line_and_even_a_quiet_build_shows_its_output(project):
     log = project.run(*project.words('FROM base\n\nRUN echo reason; exit 3', '-q'), code=1)
@@ -309,6 +315,7 @@ def test_a_failed_command_shows_its_line_and_even_a_quiet_build_shows_its_output
 
 
 @pytest.mark.parametrize('number', [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_build_that_is_interrupted_beside_another_leaves_no_process_and_a_usable_cache(project, number):
     with project.start(*project.words('FROM base\nRUN touch /a; setsid sleep 600 & echo waiting; sleep 600')) as build:

@@ -64,6 +64,7 @@ RUN --mount=type=cache,target=/c cp /c/rounds /
 """
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_build_without_the_cache_begins_with_empty_cache_mounts(project):
     def rounds(number, *flags):
@@ -76,6 +77,7 @@ def test_a_build_without_the_cache_begins_with_empty_cache_mounts(project):
     assert project.cached() == [True, False, False]
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_a_command_runs_again_with_another_network_or_other_hosts(project):
     text = 'FROM base\nRUN cp /etc/hosts /hosts'
@@ -94,6 +96,7 @@ def test_a_copy_runs_again_if_two_files_have_become_one(project):
     assert project.build('FROM scratch\nCOPY . /').files['/b'].linkname == 'a'
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_FORMS)
 def test_damaged_blobs_and_trees_are_made_again(project):
     text = 'FROM scratch AS first\nCOPY a /\nWORKDIR /w\nFROM first\nCOPY --from=first {} /copied'

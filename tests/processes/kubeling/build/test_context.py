@@ -71,6 +71,7 @@ def test_each_file_with_keys_or_secrets_is_named_also_by_a_quiet_build_from_the_
     (project.folder / 'image.tar').unlink()
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_FORMS)
 def test_standard_input_is_an_archive_of_the_context_or_a_dockerfile_without_one(project, tmp_path):
     def built(data, *flags):

@@ -25,6 +25,7 @@ ODD = [
 ]
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_odd_values_that_pass_the_plan_are_built_or_refused(project):
     rng = random.Random(1)

@@ -30,6 +30,7 @@ RUN id -G >> /tmp/groups
 """
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', ALL_IDS)
 def test_owners_groups_and_modes_are_those_of_docker(project):
     project.write({'s/f': ''})
@@ -53,6 +54,7 @@ def test_owners_groups_and_modes_are_those_of_docker(project):
     assert with_group == '50'
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_builds_with_a_source_date_epoch_give_the_same_archive(project):
     text = 'FROM base\nARG SOURCE_DATE_EPOCH\nCOPY f .\nRUN echo $SOURCE_DATE_EPOCH > g; ln g h; touch -d @7 old'
@@ -69,6 +71,7 @@ def test_builds_with_a_source_date_epoch_give_the_same_archive(project):
     assert image.document['created'] == '1970-01-01T00:16:40Z'
 
 
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_FORMS)
 def test_the_flags_and_the_proxies_of_docker_are_taken(project):
     proxies = {'httpProxy': 'http://127.0.0.1:1', 'noProxy': 'configured'}
@@ -121,6 +124,7 @@ CAUSES = {
 
 
 @pytest.mark.parametrize('text', CAUSES)
+@pytest.mark.repetition('ids')
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
 def test_an_error_names_its_cause(project, text):
     project.write({'e.sh': '#!/bin/sh\r\ntrue\r\n'})

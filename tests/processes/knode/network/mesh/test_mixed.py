@@ -160,6 +160,7 @@ def restart_agents_without_the_api(*machines):
 
 
 @pytest.mark.parametrize(('private', 'network'), CLUSTERS)
+@pytest.mark.repetition('private', 'network')
 async def test_servers_see_their_clients_and_policies_hold_across_machines(tmp_path, private, network):
     with Lab(tmp_path) as lab, tempfile.TemporaryDirectory() as sockets:
         cluster = LabCluster(lab)

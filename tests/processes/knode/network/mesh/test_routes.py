@@ -27,6 +27,7 @@ def networks_of(name, whole):
 
 @pytest.mark.parametrize(('mode', 'link'), [('routes', 0), ('vxlan', 1)])
 @pytest.mark.parametrize('whole', [ip_range('127.64.0.0/23'), ip_range('fd11::/63')], ids=str)
+@pytest.mark.repetition('whole')
 async def test_pods_of_two_machines_talk_while_there_is_a_route(name, pod, tmp_path, *, mode, link, whole):
     ranges = [*whole.subnets()]
     with Lab(tmp_path) as lab, networks_of(name, whole) as networks, networks_of(f'{name}-b', whole) as other:
