@@ -40,6 +40,7 @@ from kapi.loops.definitions import DefinitionLoop
 from kapi.loops.faults import FaultRules
 from kapi.loops.legacytokens import note_use
 from kapi.loops.repair import AddressRepair
+from kapi.loops.staleness import end_stale_watches
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.catalog import Catalog
 from kapi.registry.earlier import EarlierObjects
@@ -222,6 +223,7 @@ class ApiServer(Services):
             'add-ons': self._addons.run,
             'address repair': AddressRepair(self.own, self.addresses).run,
             'flow schemas': partial(flows.report_dangling, self.own),
+            'staleness': partial(end_stale_watches, self.cache),
             'seats': partial(flows.lend_seats, self.fairness),
         }
 
@@ -233,6 +235,8 @@ class ApiServer(Services):
         return ''
 
     async def _cache_check(self) -> str:
+        if self.cache.is_stale:
+            return 'it cannot follow the store'
         return '' if self._bootstrapped else 'the first objects are not there yet'
 
 

@@ -103,6 +103,8 @@ class Cache:
         """How often a watcher was notified of a change."""
         self.closing = False
         """True while the server stops. Watches then end as they do at their time limit."""
+        self.is_stale = False
+        """True from `mark_stale` until the cache follows the store again."""
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._ticket = 0
         self.batches = WriteBatches()
@@ -135,6 +137,18 @@ class Cache:
     def end_watches(self) -> None:
         """Let all watches end in good order."""
         self.closing = True
+        self._wake_watchers()
+
+    def mark_stale(self) -> None:
+        """Note that the cache cannot follow the store. Watches end, so that their clients can go elsewhere."""
+        self.is_stale = True
+        self._wake_watchers()
+
+    @property
+    def serves_watches(self) -> bool:
+        return not (self.closing or self.is_stale)
+
+    def _wake_watchers(self) -> None:
         for resource in self._resources.values():
             for watcher in resource.hub.everyone():
                 watcher.wake()
@@ -194,7 +208,9 @@ class Cache:
             observer.changed(events)
 
     def _advance(self, rv: int) -> None:
-        self.revision = max(self.revision, rv)
+        if rv > self.revision:
+            self.revision = rv
+            self.is_stale = False
         waiting = self._waiting
         while waiting and waiting[0][0] <= self.revision:
             _, _, future = heappop(waiting)
@@ -250,6 +266,7 @@ class Cache:
                 await self.reach(rv)
         except FutureRevision:
             raise StorageUnavailable('the watch cache lags behind the store') from None
+        self.is_stale = False
         return self.revision
 
     async def current_revision(self) -> int:

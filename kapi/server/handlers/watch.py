@@ -64,6 +64,8 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     view = view_of(ctx, kind)
     name = ctx.info.name or selection.name
     prefix, scope = scope_of(kind, namespace_of(ctx, kind), name)
+    if ctx.server.cache.is_stale:
+        await ctx.server.cache.fresh()  # which refuses the watch, unless the store is back
     await settle(ctx.server.cache, options)
     watcher, initial, failure = _subscribe(ctx, options, selection, prefix, scope)
     try:
@@ -262,7 +264,7 @@ class _Stream:
         transport = self.ctx.raw.transport
         cache = self.ctx.server.cache
         faults = self.ctx.server.faults
-        while not cache.closing:
+        while cache.serves_watches:
             taken = await take()
             if taken and self._webhook is not None:
                 taken = await self._convert(self._webhook, taken)
@@ -285,7 +287,7 @@ class _Stream:
 
     def _is_open(self) -> bool:
         """Whether the watch has time left, the server goes on, and the client has neither left nor been cut off."""
-        return self.loop.time() < self.end and not self.ctx.server.cache.closing and self.is_connected()
+        return self.loop.time() < self.end and self.ctx.server.cache.serves_watches and self.is_connected()
 
     def _push(self, outlet: Callable[[bytes], bool], deliveries: Deliveries, size: int) -> bool:
         """Send events directly, without waking the watch's task, unless that could block.

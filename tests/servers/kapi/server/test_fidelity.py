@@ -217,7 +217,7 @@ async def test_a_watch_whose_timeout_passes_during_a_write_still_ends(env):
     server = SimpleNamespace(
         env=env,
         metrics=metrics,
-        cache=SimpleNamespace(revision=9, closing=False),
+        cache=SimpleNamespace(revision=9, serves_watches=True),
         fairness=fairness,
         faults=Faults(env.rng),
         relay=Relay(None, env, 'api'),
