@@ -165,7 +165,8 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice
     try:
         port = await acceptor.open(server.env.net, host, port, shared=config.permit_port_sharing)
         if config.common_listen:
-            await acceptor.open(server.env.net, *split_address(config.common_listen), shared=True)
+            common = split_address(config.common_listen)
+            await acceptor.open_common(server.env.net, *common, is_fit=lambda: not server.cache.is_stale)
         bound = join_address(host, port)
         server.config = config.model_copy(update={'listen': bound})  # the next server of this process keeps the port
         address = config.advertise or bound

@@ -25,7 +25,7 @@ class ApiConfig(Config):
     advertise: Address | None = Field(None, description='Address that clients use for this server; default: --listen.')
     permit_port_sharing: bool = Field(False, description='Let several API servers listen on one port (SO_REUSEPORT).')
     common_listen: Address | None = Field(
-        None, description='A further address, at which other API servers of this machine listen too (SO_REUSEPORT).'
+        None, description='A further address, at which other API servers of this machine listen too.'
     )
     storage: str = Field(
         'memory://', description='Storage backend: kstore://host:port,host:port, etcd://host,host or memory://.'

@@ -10,6 +10,8 @@ from __future__ import annotations
 import asyncio
 import errno
 import ssl
+import sys
+from collections.abc import Callable
 from typing import NoReturn
 
 import aiohttp
@@ -21,7 +23,7 @@ from kapi.server.connection import Connection, Serve, serve_on_its_connection
 from kapi.server.http2 import Http2Connection, Shared
 from kapi.server.quick_connection import QuickConnection
 from kcore import routine, tasks
-from kcore.env import aiohttp_internals
+from kcore.env import aiohttp_internals, common_port
 from kcore.env.net import Acceptor, Incoming, Network
 from kcore.network.request_heads import HEAD_BYTES_MAX
 
@@ -162,6 +164,13 @@ class ListeningSockets:
         bound = await net.bind(host, port, shared=shared)
         self._acceptors += bound
         return bound[0].address[1]
+
+    async def open_common(self, net: Network, host: str, port: int, is_fit: Callable[[], bool]) -> None:
+        """Listen at an address of several servers. Where possible, a frozen or unfit one gets no connections."""
+        if sys.platform == 'linux' and host == common_port.HOST:
+            self._acceptors.append(await common_port.open_common_port(port, is_fit))
+        else:
+            await self.open(net, host, port, shared=True)
 
     async def run(self) -> None:
         """Accept connections until cancelled."""

@@ -146,7 +146,7 @@ class _RealIncoming:
         self._socket.close()
 
 
-class _RealAcceptor:
+class RealAcceptor:
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
         self.address: tuple[str, int] = sock.getsockname()[:2]
@@ -154,6 +154,9 @@ class _RealAcceptor:
 
     async def accept(self) -> Incoming:
         connection, _ = await asyncio.get_running_loop().sock_accept(self._socket)
+        return self._incoming(connection)
+
+    def _incoming(self, connection: socket.socket) -> Incoming:
         return _RealIncoming(connection, self._threads)
 
     def close(self) -> None:
@@ -207,7 +210,7 @@ class RealNetwork:
                 keep_alive(sock, host, backpressure=True)
                 sock.bind(address)
                 sock.listen(BACKLOG)
-                acceptors.append(_RealAcceptor(sock))
+                acceptors.append(RealAcceptor(sock))
             on_error.pop_all()
         return acceptors
 
