@@ -3,6 +3,9 @@
 TLS passes through. A machine without power closes no connection, so the balancer tests a server with a new connection
 when a request stays unanswered. The kernel of a busy server still accepts that. If the test fails, the server's
 connections are closed, and their clients reconnect to another server.
+
+The kernel of a frozen server accepts connections too. Such a server gets no new ones once it has left a handshake
+unanswered, and loses the others when the coordinator reports it as unhealthy.
 """
 
 from __future__ import annotations
@@ -26,6 +29,8 @@ SILENCE_S = 0.2
 """How long a request may be unanswered before its server is tested with a new connection."""
 CONNECT_S, LAST_CONNECT_S = 0.4, 5.0
 """The timeouts for connecting to a server, and for a second attempt after all servers have failed."""
+HANDSHAKE_PERIODS = 5
+"""After so many periods of SILENCE_S without a first answer on a connection, its server becomes the last choice."""
 TESTS_MAX = 25
 """Most tests of a server for one unanswered request. The input of an `exec` may never get an answer."""
 
@@ -35,8 +40,10 @@ class _ServerEnd(End):
         super().__init__()
         self._balancer = balancer
         self.address = address
+        self.has_answered = False
 
     def data_received(self, data: bytes) -> None:
+        self.has_answered = True
         self._balancer.unanswered.pop(self, None)
         super().data_received(data)
 
@@ -67,6 +74,8 @@ class Balancer:
         self._env = env
         self._servers: Sequence[Address] = ()
         self._down: set[Address] = set()
+        self._doubted: set[Address] = set()
+        """The servers that get new connections only if the others fail. They keep those that they have."""
         self.arrivals: asyncio.Queue[_ClientEnd] = asyncio.Queue()
         self.open: set[_ServerEnd] = set()
         self.unanswered: dict[_ServerEnd, int] = {}
@@ -77,8 +86,11 @@ class Balancer:
         """Protocol factory of the listening socket."""
         return _ClientEnd(self)
 
-    def update(self, servers: Sequence[Address], unhealthy: Collection[Address] = ()) -> None:
-        """Set the API servers, the preferred one first, and those of them that are unhealthy."""
+    def update(
+        self, servers: Sequence[Address], unhealthy: Collection[Address] = (), doubted: Collection[Address] = ()
+    ) -> None:
+        """Set the API servers, the preferred one first, and those of them that are unhealthy or may be."""
+        self._doubted = set(doubted)
         self._servers = servers
         self._down = set(unhealthy)
         self._close_dead()
@@ -95,7 +107,7 @@ class Balancer:
 
     async def _connect(self, client: _ClientEnd) -> None:
         for timeout_s in (CONNECT_S, LAST_CONNECT_S):
-            for address in sorted(self._servers, key=self._down.__contains__):
+            for address in sorted(self._servers, key=lambda server: (server in self._down, server in self._doubted)):
                 server = await self._dial(address, timeout_s)
                 if server:
                     self.open.add(server)
@@ -120,6 +132,9 @@ class Balancer:
                 await self.asked.wait()
             self.unanswered = {end: waited + 1 for end, waited in self.unanswered.items() if waited < TESTS_MAX}
             await asyncio.sleep(SILENCE_S)
+            for end, waited in self.unanswered.items():
+                if waited >= HANDSHAKE_PERIODS and not end.has_answered:
+                    self._doubted.add(end.address)
             await asyncio.gather(*map(self._test, {end.address for end, waited in self.unanswered.items() if waited}))
 
     async def _test(self, address: Address) -> None:

@@ -83,6 +83,8 @@ class Coordinator:
         self._duties = (ServerDuties if layout.is_server else AgentDuties)(layout, client)
         self._changed = asyncio.Event()
         self._retired = asyncio.Event()
+        self._silent: set[str] = set()
+        """The URLs of the servers that did not answer the last survey."""
         self._unhealthy: set[str] = set()
         self._named = named
         self._tainted = not layout.is_server
@@ -111,7 +113,8 @@ class Coordinator:
         servers = [server for name, server in roster.servers.items() if name not in self._rivals]
         servers.sort(key=lambda s: (s.uid != uid, zlib.crc32(f'{uid}{s.uid}'.encode())))
         unhealthy = [roster.api(s) for s in servers if roster.url(s) in self._unhealthy]
-        self._balancer.update([roster.api(s) for s in servers], unhealthy)
+        doubted = [roster.api(s) for s in servers if roster.url(s) in self._silent]
+        self._balancer.update([roster.api(s) for s in servers], unhealthy, doubted)
 
     def _learn(self, latest: Roster) -> None:
         if latest is self._roster:
@@ -138,16 +141,15 @@ class Coordinator:
 
         This finds what a watch cannot: servers that hang, and a cluster that has gone on without this machine.
         """
-        silent: set[str] = set()
         async with contextlib.aclosing(Survey(self._env)) as survey:
             while True:
                 urls = self._roster.urls()
                 answers = await survey.ask({*urls, *self._named}, self._roster.authority)
-                before = silent
-                silent = set(urls) - answers.keys()
-                self._unhealthy = before & silent  # twice in a row
+                before = self._silent
+                self._silent = set(urls) - answers.keys()
+                self._unhealthy = before & self._silent  # twice in a row
                 self._judge(answers)
-                await asyncio.sleep(RETRY_S if silent - before else PERIOD_S)
+                await asyncio.sleep(RETRY_S if self._silent - before else PERIOD_S)
 
     def _judge(self, answers: split.Answers) -> None:
         known = self._roster

@@ -92,6 +92,20 @@ def test_a_slow_answer_arrives_and_an_idle_connection_causes_no_traffic():
     simulate(scenario)
 
 
+def test_a_server_that_leaves_a_handshake_unanswered_gets_no_new_connections_but_keeps_its_own():
+    async def scenario(site):
+        old = site.reader, site.transport
+        await site.connect()
+        site.transport.write(b'600\n')
+        await asyncio.sleep(1.5)
+        await site.connect()
+        assert await site.ask() == b'b'
+        site.reader, site.transport = old
+        assert await site.ask() == b'a'
+
+    simulate(scenario)
+
+
 def test_connections_survive_an_outage_of_the_only_server():
     async def scenario(site):
         site.balancer.update(SERVERS[:1])
