@@ -50,6 +50,8 @@ class Http:
         """The headers of every request. A name may occur several times."""
         self._tls = config.ssl_context()
         self._warned: set[str] = set()
+        self._silent: set[str] = set()
+        """The servers that could not be reached. They are tried last, since each may cost CONNECT_S."""
         self._kept: http.client.HTTPConnection | None = None
         self.server = config.servers[0]
         """The server of the last connection."""
@@ -135,6 +137,7 @@ class Http:
             while chunk := response.read1(65_536):
                 yield chunk
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
+            self.close()  # the kept connection may lead to the same failed server
             raise Unreachable(f'{method} {path}: {_why(e)}') from None
         finally:
             connection.close()
@@ -153,11 +156,17 @@ class Http:
             connection.close()
 
     def lines(
-        self, path: str, params: Mapping[str, Any] | None = None, *, accept: str = JSON, body: Any = None
+        self,
+        path: str,
+        params: Mapping[str, Any] | None = None,
+        *,
+        accept: str = JSON,
+        body: Any = None,
+        silence_s: float | None = None,
     ) -> Iterator[bytes]:
         """The stream cut at newlines (watch frames)."""
         rest = b''
-        for chunk in self.stream(path, params, {'Accept': accept}, body):
+        for chunk in self.stream(path, params, {'Accept': accept}, body, silence_s=silence_s):
             *whole, rest = (rest + chunk).split(b'\n')
             yield from (line for line in whole if line.strip())
 
@@ -194,7 +203,7 @@ class Http:
 
     def _open(self) -> http.client.HTTPConnection:
         problem = ''
-        for server in self.config.servers:
+        for server in sorted(self.config.servers, key=self._silent.__contains__):
             url = urlsplit(server)
             host = url.hostname or ''
             port = url.port or (443 if url.scheme == 'https' else 80)
@@ -207,6 +216,7 @@ class Http:
             except ssl.SSLError as e:
                 problem = problem or f'Unable to connect to the server: tls: {e.reason or e}'
             except OSError as e:
+                self._silent.add(server)
                 problem = problem or f'Unable to connect to the server: {join_address(host, port)}: {e}'
         raise Unreachable(problem or 'the kubeconfig names no server')
 

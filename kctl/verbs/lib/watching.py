@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 
 RETRY_S = 0.5
 """Pause before an interrupted watch is taken up again."""
+WATCH_S = 10
+"""How long each watch lasts. HTTP/1.1 has no ping, so a server that hangs is known by a watch that does not end."""
+GRACE_S = 5
 
 
 def states(session: Session, target: Target, timeout_s: float | None) -> Iterator[Obj | None]:
@@ -34,14 +37,15 @@ def states(session: Session, target: Target, timeout_s: float | None) -> Iterato
         yield {'apiVersion': r.api_version, 'kind': r.kind, **items[0]} if items else None
         if left is not None and left <= 0:
             return
+        lasting_s = WATCH_S if left is None else min(WATCH_S, max(1, round(left)))
         params = {
             **only,
             'watch': 'true',
             'resourceVersion': (listed.get('metadata') or {}).get('resourceVersion'),
-            'timeoutSeconds': str(max(1, round(left))) if left is not None else '300',
+            'timeoutSeconds': str(lasting_s),
         }
         try:
-            for line in session.http.lines(collection, params):
+            for line in session.http.lines(collection, params, silence_s=lasting_s + GRACE_S):
                 event = json.loads(line)
                 if event['type'] == 'ERROR':
                     break
