@@ -17,11 +17,12 @@ import aiohttp
 import orjson
 
 from kclient.errors import ApiError, BadRequest, Timeout, Unavailable, failure, from_status
+from kclient.failover import Response
 from kclient.kubeconfig import ClientConfig
 from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
 from kclient.progress import Progress
 from kclient.release import Release
-from kclient.transport import READS, Call, HttpTransport, Observer, Response
+from kclient.transport import READS, Call, HttpTransport, Observer
 from kcore.contracts import catchup
 from kcore.env import Env
 from kcore.features.gates import HEADER as RELEASE_HEADER
@@ -71,6 +72,8 @@ class Client:
         self._deadline_s = REQUEST_DEADLINE_S
         self.decoders: dict[Resource, Callable[[bytes], WatchEvent]] = {}
         """What takes the place of `decode_event` for a resource. See `kclient.shared_events`."""
+        self.failing_since: dict[Resource, float] = {}
+        """The monotonic time since which an informer has been unable to list or watch a resource."""
 
     @property
     def config(self) -> ClientConfig:
@@ -92,7 +95,7 @@ class Client:
         await self._transport.close()
 
     def within(self, deadline_s: float) -> Client:
-        """A view of this client with another deadline. After a missed deadline, requests go to the next server."""
+        """A view of this client with another deadline. A server that is silent for so long is left."""
         view = copy.copy(self)
         view._deadline_s = deadline_s
         return view
@@ -285,6 +288,7 @@ class Client:
         try:
             if response.status >= 400:
                 raise await _error(response)
+            self.failing_since.pop(r, None)
             if self.progress.component and not (RELEASE_HEADER in response.headers or self.release.known.is_set()):
                 await self.ask_release()
             self.release.hear(response.headers.get(RELEASE_HEADER))

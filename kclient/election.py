@@ -4,7 +4,7 @@ Theory: candidates never compare clocks of two machines. A candidate takes over 
 `lease_duration_s`; the leader stops `renew_deadline_s` after the *start* of its last successful renewal, by its own
 monotonic clock. The difference is the safety margin: `lead` is cancelled, and `check` refuses writes, before another
 candidate can have taken over, even if this process was stopped (SIGSTOP) meanwhile.
-Source: client-go tools/leaderelection/leaderelection.go. Differs: `check`; rejoins instead of exiting.
+Source: client-go tools/leaderelection/leaderelection.go. Differs: `check`; `hindrance`; rejoins instead of exiting.
 """
 
 from __future__ import annotations
@@ -30,6 +30,8 @@ log = structlog.get_logger('kclient.election')
 
 JITTER = 0.2
 """Retries of a candidate are stretched by up to this share, so that candidates do not collide for ever."""
+ABSTAIN_PERIODS = 3
+"""For so many retry periods, a leader that has stepped down leaves the lease to the other candidates."""
 FIRST_CONTACT_S = 0.05
 """The first pause while the API has never answered; it doubles up to the retry period.
 
@@ -74,6 +76,11 @@ class Observer:
     @property
     def holder(self) -> str:
         return self._seen[0] if self._seen else ''
+
+    @property
+    def expires_at(self) -> float:
+        """The earliest monotonic time at which the lease can be taken from its holder."""
+        return self._since + self._timing.lease_duration_s
 
     def may_take(self, lease: Obj, now: float) -> bool:
         """Whether the lease is free, ours, or unchanged for the whole of its holder's duration."""
@@ -148,20 +155,26 @@ class LeaderElector:
             raise Deposed(f'{self._identity} does not hold lease {self._namespace}/{self._name} for certain any more')
         return left
 
-    async def run(self, lead: Callable[[], Awaitable[None]]) -> NoReturn:
-        """Compete, lead, and on loss compete again. An exception of `lead` ends it; cancellation releases the lease."""
+    async def run(self, lead: Callable[[], Awaitable[None]], *, hindrance: Callable[[], str] = lambda: '') -> NoReturn:
+        """Compete, lead, and on loss compete again. An exception of `lead` ends it; cancellation releases the lease.
+
+        hindrance: is called after each renewal. If it returns why `lead` cannot do its work, the leader steps down.
+        """
         while True:
             await self._win()
             self.transitions += 1
             log.info('leadership gained', object=f'{self._namespace}/{self._name}', identity=self._identity)
             task = start_detached(f'leading {self._name}', _as_coroutine(lead))
             try:
-                await self._hold(task)
+                hindered = await self._hold(task, hindrance)
             finally:
                 # Order matters: nothing of ours acts any more when the lease is given back.
                 await _stopped(task)
                 await self._release()
             log.warning('leadership lost', object=f'{self._namespace}/{self._name}', identity=self._identity)
+            if hindered:
+                log.warning('the leader has stepped down', object=f'{self._namespace}/{self._name}', err=hindered)
+                await asyncio.sleep(ABSTAIN_PERIODS * self.timing.retry_period_s)
 
     async def _win(self) -> None:
         """Try to acquire the lease until that succeeds."""
@@ -169,11 +182,17 @@ class LeaderElector:
         won = await self._try()
         while not won:
             usual = self.timing.retry_period_s * (1 + JITTER * self._env.rng.random())
+            expires_in_s = self._observer.expires_at - self._env.clock.monotonic()
+            if expires_in_s > 0:
+                usual = min(usual, expires_in_s)
             await asyncio.sleep(usual if self._met else meeting.next())
             won = await self._try()
 
-    async def _hold(self, task: asyncio.Task[None]) -> None:
-        """Renew until the deadline passes without success (returns) or `lead` ends (raises what it raised)."""
+    async def _hold(self, task: asyncio.Task[None], hindrance: Callable[[], str]) -> str:
+        """Renew until the deadline passes without success, or until there is a hindrance, which is returned.
+
+        Raises what `lead` has raised, if that ends.
+        """
         monotonic = self._env.clock.monotonic
         retry_at = monotonic() + self.timing.retry_period_s
         while monotonic() < self._valid_until:
@@ -187,9 +206,12 @@ class LeaderElector:
                 async with asyncio.timeout(self._valid_until - monotonic()):
                     renewed = await self._try()
             except TimeoutError:
-                return
+                break
+            if renewed and (hindered := hindrance()):
+                return hindered
             if not renewed and self._observer.holder not in ('', self._identity):
                 self._valid_until = float('-inf')
+        return ''
 
     async def _try(self) -> bool:
         """Take or renew once. False when another candidate holds the lease or the API cannot be reached."""

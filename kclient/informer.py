@@ -14,7 +14,7 @@ from typing import Any, NoReturn
 import structlog
 
 from kclient.api import Client
-from kclient.errors import BadRequest, ClientError, Expired, Invalid, NotFound
+from kclient.errors import BadRequest, ClientError, Expired, Invalid, NotFound, TooManyRequests
 from kclient.progress import Position
 from kclient.reflector import Begin, Commit, Delete, List, Lost, Put, Reflector, Refused, StoreOp, Stream, Watch
 from kclient.store import IndexFn, Objects, Store
@@ -128,6 +128,8 @@ class Informer:
                     self._position.revision = wanted
                 gone = absent or isinstance(e, Expired)
                 machine.feed(Lost(gone=gone))
+                if not (gone or isinstance(e, TooManyRequests)):
+                    self._client.failing_since.setdefault(self.resource, self._client.env.clock.monotonic())
                 say = log.debug if gone else log.warning
                 say('list or watch failed', kind=self.resource.qualified, err=f'{type(e).__name__}: {e}')
             # A server that ends every call at once without news must not be asked in a tight loop.
@@ -153,6 +155,7 @@ class Informer:
                 continue_=call.continue_,
                 metadata_only=self._metadata_only,
             )
+            self._client.failing_since.pop(self.resource, None)
             self.apply(machine.feed(page))
             return True
         try:

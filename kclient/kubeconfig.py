@@ -13,7 +13,7 @@ from pathlib import Path
 
 from kclient.errors import ConfigError
 from kclient.kubefile import Entry, KubeFiles
-from kclient.servers import servers_of
+from kclient.servers import common_of, servers_of
 from kcore.env import Env
 from kcore.network.trust import foreign_client
 
@@ -69,6 +69,13 @@ class ClientConfig:
     """The cluster's name in the kubeconfig."""
     compression: bool = True
     """Whether the server may compress large answers."""
+    common: str = ''
+    """The one of `servers` that leads to any of the others; empty if there is none."""
+
+    @property
+    def failover_servers(self) -> tuple[str, ...]:
+        """The preferred server and its substitutes. `common` is none: a probe there may reach another process."""
+        return (*self.servers[:1], *(server for server in self.servers[1:] if server != self.common))
 
     def current(self, env: Env) -> ClientConfig:
         """This configuration, or a reloaded one if its files have changed. Raises ConfigError."""
@@ -105,6 +112,7 @@ def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> C
     token, certificate, key, ends = _credentials(files, user, cluster)
     return ClientConfig(
         servers=servers,
+        common=common_of(cluster),
         ca_data=authority,
         client_cert=certificate,
         client_key=key,

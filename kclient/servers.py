@@ -22,9 +22,15 @@ _FIRST_RELEASE = re.compile(r'(kubeling|cluster)(-[2-9]|-[1-9][0-9]+)?')
 """
 
 
-def extensions(servers: Sequence[str]) -> list[dict[str, Any]]:
+def extensions(servers: Sequence[str], common: str = '') -> list[dict[str, Any]]:
     """The `extensions` field for the kubeconfig's cluster entry of each of these servers."""
-    return [{'name': EXTENSION, 'extension': {'servers': list(servers)}}]
+    marked = {'common': common} if common else {}
+    return [{'name': EXTENSION, 'extension': {'servers': list(servers), **marked}}]
+
+
+def common_of(cluster: Entry) -> str:
+    """The URL at which all servers of the cluster listen; empty if there is none."""
+    return str((_extension(cluster) or {}).get('common') or '')
 
 
 def servers_of(files: KubeFiles, cluster: Entry) -> tuple[str, ...]:
@@ -33,12 +39,19 @@ def servers_of(files: KubeFiles, cluster: Entry) -> tuple[str, ...]:
     return tuple(dict.fromkeys([first, *_others(files, cluster)]))
 
 
-def _others(files: KubeFiles, cluster: Entry) -> Iterator[str]:
+def _extension(cluster: Entry) -> Mapping[str, Any] | None:
     for extension in cluster.body.get('extensions') or ():
         if isinstance(extension, Mapping) and extension.get('name') == EXTENSION:
-            for server in (extension.get('extension') or {}).get('servers') or ():
-                yield _url(cluster, server)
-            return
+            return extension.get('extension') or {}
+    return None
+
+
+def _others(files: KubeFiles, cluster: Entry) -> Iterator[str]:
+    extension = _extension(cluster)
+    if extension is not None:
+        for server in extension.get('servers') or ():
+            yield _url(cluster, server)
+        return
     family = _family(cluster)
     authority = files.data(cluster, 'certificate-authority')
     if family is None or authority is None:

@@ -3,7 +3,7 @@
 A request goes to the server that answered last. When a connection cannot be made the next server is tried at once:
 nothing was sent, so every method may move on. When a connection breaks later, only reads move on; a write may have
 happened, and the caller gets Unavailable. `Retry-After` on 429 and 503 is honoured for every method, since the server
-says that it did nothing.
+says that it did nothing. `kclient.failover` leaves a server that hangs.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ import math
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import aiohttp
 import structlog
@@ -21,6 +20,7 @@ from multidict import CIMultiDict
 
 from kclient import causes
 from kclient.errors import ConfigError, Timeout, Unavailable, failure
+from kclient.failover import Failover, R, Response
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore.contracts.causes import HEADER as CAUSE
@@ -28,7 +28,7 @@ from kcore.env import Env
 from kcore.network import http
 from kcore.network.deadlines import Deadline, Deadlines
 from kcore.network.route import QuickRoute, Route, open_route
-from kcore.network.shared_route import PROTOCOLS, SharedRoute, StreamResponse
+from kcore.network.shared_route import PROTOCOLS, SharedRoute
 
 log = structlog.get_logger('kclient.transport')
 
@@ -38,6 +38,8 @@ OPENING_MAX = 4
 """The most concurrent TLS handshakes of a pool. A server does them in order, so a burst would delay new clients."""
 WATCHES = 'watches'
 """The name of the connection pool for watches. It has no limit, because watches keep a connection for minutes."""
+PROBES = 'probes'
+"""The name of the connection pool for health probes, which must not wait behind the requests that hang."""
 IDLE_S = 60.0
 """How long an idle connection is kept: a new one costs as much as several requests. API servers close after 90 s."""
 CONNECT_TIMEOUT_S = http.CONNECT_TIMEOUT_S
@@ -84,8 +86,6 @@ class Answer:
 
 
 Observer = Callable[[Answer], None]
-Response = aiohttp.ClientResponse | StreamResponse
-R = TypeVar('R', bound=Response)
 
 
 def open_connector(env: Env) -> aiohttp.BaseConnector:
@@ -115,21 +115,20 @@ class HttpTransport:
         self._watch_routes: dict[str, SharedRoute] = {}
         """The prepared route for watches, by server."""
         self._deadlines = Deadlines()
-        self._current = 0
+        self._failover = Failover(config.failover_servers, self._probe, self._deadlines)
         self._closed = False
 
     @property
     def server(self) -> str:
         """The server that the next request goes to."""
-        return self.config.servers[self._current]
+        return self._failover.server
 
     def _check_open(self) -> None:
         if self._closed:
             raise Unavailable(failure(503, 'ServiceUnavailable', 'the client is closed'))
 
-    def _route(self, lane: str) -> Route:
+    def _route(self, lane: str, server: str) -> Route:
         self._check_open()
-        server = self.server
         route = self._routes.get((lane, server))
         if route is None:
             config = self.config
@@ -144,7 +143,7 @@ class HttpTransport:
         return route
 
     def _watch_route(self) -> SharedRoute:
-        plain = self._route(WATCHES)
+        plain = self._route(WATCHES, self.server)
         if self.server not in self._watch_routes:
             self._watch_routes[self.server] = SharedRoute(self._http2_route(), plain)
         return self._watch_routes[self.server]
@@ -193,7 +192,7 @@ class HttpTransport:
         self._tls = tls
         self._routes = {}
         self._watch_routes = {}
-        self._current = min(self._current, len(fresh.servers) - 1)
+        self._failover.set_servers(fresh.failover_servers)
         log.info('credentials were read anew', file=str(fresh.origin.path if fresh.origin else ''))
 
     async def close(self) -> None:
@@ -202,7 +201,7 @@ class HttpTransport:
             self._deadlines.close()
         sessions = self._sessions
         self._sessions = {}
-        await asyncio.gather(*(session.close() for session in sessions.values()))
+        await asyncio.gather(self._failover.close(), *(session.close() for session in sessions.values()))
 
     async def send(self, call: Call) -> aiohttp.ClientResponse:
         """Send a request, with retries, and return the final response. The caller reads or releases its body.
@@ -217,28 +216,35 @@ class HttpTransport:
 
     async def _send(self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
         self._check_open()  # the loop of its deadlines may have ended too
-        first = self._current
+        first = self.server
+        answers = self._failover.answers
         try:
             with Deadline(self._deadlines, math.inf if call.deadline_s is None else call.deadline_s):
                 return await self._attempts(call, once)
         except TimeoutError:
             text = f'{call.method} {call.path}: no answer from {self.server} within {call.deadline_s:g} s'
-            self._leave(first)
+            if self._failover.answers == answers:  # otherwise only this request is slow
+                self._failover.skip(first)
             raise Timeout(failure(504, 'Timeout', text)) from None
 
-    def _leave(self, failed: int) -> None:
-        """Use the next server. Requests that fail together move on by one, not back to the failed server."""
-        if failed == self._current:
-            self._current = (failed + 1) % len(self.config.servers)
+    async def _probe(self, server: str, path: str) -> bool:
+        """Whether a server answers a health path without a failure of its own."""
+        headers = self._headers_of(Call('GET', path))
+        try:
+            async with await self._route(PROBES, server).request('GET', path, {}, headers, None) as response:
+                return response.status < 500
+        except (aiohttp.ClientError, Unavailable):
+            return False
 
     async def _attempts(self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
         attempt = 0
         while True:
-            asked = self._current
+            await self._refresh()
+            asked = self.server
             try:
                 response = await self._observed(call, once, attempt)
             except aiohttp.ClientError as e:
-                self._leave(asked)
+                self._failover.skip(asked)
                 never_sent = isinstance(e, aiohttp.ClientConnectorError)
                 if attempt >= RETRIES_MAX or not (never_sent or call.method in READS):
                     raise Unavailable(failure(503, 'ServiceUnavailable', f'{call.method} {call.path}: {e}')) from e
@@ -260,19 +266,17 @@ class HttpTransport:
         code = FAILED
         began = monotonic()
         try:
-            response = await once(call)
+            response = await self._failover.monitored(once(call))
             code = str(response.status)
             return response
         finally:
             self._observe(Answer(call, host, code, monotonic() - began, attempt))
 
     async def _once(self, call: Call) -> aiohttp.ClientResponse:
-        await self._refresh()
-        headers = self._headers_of(call)
-        return await self._route(call.lane).request(call.method, call.path, call.params, headers, call.body)
+        route = self._route(call.lane, self.server)
+        return await route.request(call.method, call.path, call.params, self._headers_of(call), call.body)
 
     async def _watch_once(self, call: Call) -> Response:
-        await self._refresh()
         return await self._watch_route().get(call.path, call.params, self._headers_of(call))
 
     def _headers_of(self, call: Call) -> CIMultiDict[str]:

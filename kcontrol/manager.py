@@ -7,7 +7,8 @@ caches when it gains the lease and drops everything when it loses it; its writes
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
 
 import structlog
 
@@ -31,7 +32,7 @@ from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.backoff import Backoff
 from kcore.contracts import catchup
 from kcore.env import Env
-from kcore.meta.gvk import PODS
+from kcore.meta.gvk import NODES, PODS
 from kcore.process import Ready
 from kcore.tasks import start_essential
 
@@ -41,6 +42,11 @@ LEASE_NAMESPACE = 'kube-system'
 MANAGER_LEASE = 'kube-controller-manager'
 ADD_ONS_LEASE = 'kubeling-controllers'
 SCHEDULER_LEASE = 'kube-scheduler'
+BLIND_S_MAX = 20.0
+"""A leader steps down when it could not watch pods or nodes for so long, although it renews its Lease.
+
+Other resources do not count. One that is broken for everybody would stop the controllers of all the others.
+"""
 
 
 class UnknownController(ValueError):
@@ -96,6 +102,15 @@ def scheduler_policy(config: ControlConfig, env: Env) -> Policy:
     return read_policy(config.scheduler_config, env)
 
 
+def _blindness(client: Client) -> str:
+    """Why a leader with this client cannot see its work; empty if it can."""
+    now = client.env.clock.monotonic()
+    for resource in (PODS, NODES):
+        if now - client.failing_since.get(resource, now) > BLIND_S_MAX:
+            return f'it could not watch {resource.plural} for {BLIND_S_MAX:g} s'
+    return ''
+
+
 class Manager:
     """Competes for the two leaderships, and runs the controllers or the scheduler while it holds one."""
 
@@ -125,7 +140,7 @@ class Manager:
             finally:
                 self.runner = None
 
-        await elector.run(self._counted(lease, lambda: following(client, lead)))
+        await self._compete(lease, client, lead, lambda: _blindness(client) or self._stuck_controllers())
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)
@@ -136,7 +151,10 @@ class Manager:
                 guarded, self._env, policy=self._policy, metrics=self.metrics, host=self._config.identity
             )
 
-        await elector.run(self._counted(SCHEDULER_LEASE, lambda: following(client, lead)))
+        await self._compete(SCHEDULER_LEASE, client, lead, lambda: _blindness(client))
+
+    def _stuck_controllers(self) -> str:
+        return ', '.join(f'the {name} controller hangs' for name, hangs in self.stuck().items() if hangs)
 
     def _elector(self, client: Client, lease: str) -> LeaderElector:
         elector = LeaderElector(
@@ -145,18 +163,21 @@ class Manager:
         self.electors[lease] = elector
         return elector
 
-    def _counted(self, lease: str, lead: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[None]]:
+    async def _compete(
+        self, lease: str, client: Client, lead: Callable[[], Coroutine[Any, Any, None]], hindrance: Callable[[], str]
+    ) -> None:
         gauge = self.metrics.leader.labels(lease)
         gauge.set(0)
 
-        async def counted() -> None:
+        async def term() -> None:
+            client.failing_since.clear()  # the informers of an earlier term are gone
             gauge.set(1)
             try:
-                await lead()
+                await following(client, lead)
             finally:
                 gauge.set(0)
 
-        return counted
+        await self.electors[lease].run(term, hindrance=hindrance)
 
     async def _served(self, client: Client, chosen: Sequence[Controller | Loop]) -> list[Controller | Loop]:
         """Wait for discovery, and return the controllers whose kinds the server has.

@@ -48,6 +48,13 @@ class Deadlines:
         if self._timer is not None:
             self._timer.cancel()
 
+    def move(self, deadline: Deadline, limit_s: float) -> None:
+        """Let a deadline come due `limit_s` from now, unless it has struck."""
+        if deadline in self.due:
+            when = self.due[deadline] = self.loop.time() + limit_s
+            if when < self.timer_at:
+                self.arm(when)
+
     def arm(self, when: float) -> None:
         self.close()
         # The timer serves all tasks, so it must not pause with the simulated host of the one that arms it.

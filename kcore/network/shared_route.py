@@ -19,7 +19,7 @@ from yarl import URL
 
 from kcore.network.http2.client import ClientConnection
 from kcore.network.http2.fields import OF_CONNECTION, Field, Fields
-from kcore.network.http2.frames import Code, StreamViolation
+from kcore.network.http2.frames import PING, Code, StreamViolation, frame
 from kcore.network.http2.streams import Limits, Stream
 from kcore.network.route import QuickRoute, Route
 
@@ -29,6 +29,11 @@ BUFFER_BYTES = 256 * 1024
 """With twice this many unread bytes, an answer gives the server no further window."""
 AGE_S_MAX = 300.0
 """An older connection gets no new streams. Otherwise a balancer could never move its client to another server."""
+PING_S = 15.0
+"""A connection that was silent for such a period gets a ping, and is closed if the next is silent too.
+
+That finds a frozen process behind an address of several servers within 45 s, as client-go does.
+"""
 PROTOCOLS = ('h2', 'http/1.1')
 """What a client offers in its TLS handshake."""
 
@@ -64,6 +69,10 @@ class StreamResponse:
         self._stream.reset(Code.CANCEL)
 
     release = close
+
+    @property
+    def closed(self) -> bool:
+        return self._stream.is_closed
 
     # — called by the connection —
 
@@ -117,6 +126,8 @@ class _SharedConnection(ClientConnection):
         self._below = below
         self._opened_at = self._loop.time()
         self._is_ending = True  # so that `_on_ending` looks whether a stream that closes was the last
+        self._silent_periods = 0
+        self._silence = self._loop.call_later(PING_S, self._check_silence)
         self.connection_made(below.transport)
         below.protocol.set_parser(self, None)
 
@@ -150,7 +161,17 @@ class _SharedConnection(ClientConnection):
 
     def close(self, reason: str) -> None:
         super().close(reason)
+        self._silence.cancel()
         self._below.close()
+
+    def _check_silence(self) -> None:
+        if self._silent_periods > 1:
+            self.close('the server did not answer a ping')
+            return
+        if self._silent_periods:
+            self._output.add(frame(PING, 0, 0, bytes(8)))
+        self._silent_periods += 1
+        self._silence = self._loop.call_later(PING_S, self._check_silence)
 
     def _on_fields(self, number: int, found: Fields, *, end: bool) -> None:
         stream = self._receiving(number)
@@ -162,6 +183,7 @@ class _SharedConnection(ClientConnection):
     # — called by aiohttp, to which this object is a WebSocket's parser. Source: aiohttp 3.14, client_proto.py —
 
     def feed_data(self, data: bytes) -> tuple[bool, bytes]:
+        self._silent_periods = 0
         self.data_received(data)
         return False, b''  # no error, and no bytes are left over
 

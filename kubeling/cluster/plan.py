@@ -492,6 +492,7 @@ class Plan:
             leaf.user,
             name=lay.context,
             first_alone=lay.api_urls()[0] if people and lay.in_terminals else '',
+            common=lay.api_urls()[-1] if lay.in_terminals else '',
         )
         path = lay.kubeconfig if people else lay.pki / f'{leaf.name}.kubeconfig'
         if people or not disk.exists(path) or disk.read(path) != text:  # a write waits for the disk twice

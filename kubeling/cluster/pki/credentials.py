@@ -38,11 +38,13 @@ def kubeconfig(
     *,
     name: str = ALIAS,
     first_alone: str = '',
+    common: str = '',
 ) -> bytes:
     """A kubeconfig with everything inline; the server that answers is found among all of the cluster.
 
     name:  of the cluster. The context for its first server has it, too, those for the others are `<name>.2`, …
     first_alone:  the first server's own URL, if all servers share `servers[0]`. Its context is `<name>.1`.
+    common:  the one of `servers` that all of them share, if any.
 
     The contexts `kubeling`, `kubeling-2`, … stand for the same: short names, good as long as no other file is merged.
     """
@@ -57,7 +59,7 @@ def kubeconfig(
     aliases = [ALIAS, *(f'{ALIAS}-{n}' for n in numbered)]
     contexts = dict(zip(names, names, strict=True)) | dict(zip(aliases, names, strict=True))
     user = f'{user}@{name}'
-    shared = {'certificate-authority-data': encode(authority_pem), 'extensions': extensions(servers)}
+    shared = {'certificate-authority-data': encode(authority_pem), 'extensions': extensions(servers, common)}
     document: dict[str, Any] = {
         'apiVersion': 'v1',
         'kind': 'Config',

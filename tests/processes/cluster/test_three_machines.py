@@ -210,6 +210,20 @@ def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
     assert cluster.processes() == []
 
 
+def test_plain_kubectl_and_all_components_go_on_while_an_api_server_is_frozen(machines: Machines) -> None:
+    cluster = machines.cluster
+    machines.run_pods()
+    cluster.kill('api-1', 'STOP')
+    config = load(cluster.data / 'kubeconfig', Env.real())
+    for _ in range(20):  # like kubectl, this client knows only the common port
+        with contextlib.closing(Http(replace(config, servers=config.servers[:1]), ())) as common:
+            assert common.raw('GET', '/livez') == b'ok'
+    cluster.kubectl('scale', 'deployment', 'hello', f'--replicas={REPLICAS + len(ALL)}')
+    with machines.api(2) as api:
+        until_sync(lambda: ready_pods(api), lambda nodes: len(nodes) == REPLICAS + len(ALL), every_s=0.1)
+    cluster.kill('api-1', 'CONT')
+
+
 def test_a_machine_runs_only_once_and_a_new_start_waits_for_its_stop(new_cluster: Callable[[], LocalCluster]) -> None:
     cluster = new_cluster()
     with contextlib.closing(Window(cluster.environment)) as first:

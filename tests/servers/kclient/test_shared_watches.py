@@ -137,6 +137,25 @@ async def test_a_reset_breaks_one_watch_and_a_lost_connection_all(world, authori
         await end(*await begun(client))
 
 
+async def test_a_silent_connection_lives_while_it_answers_pings(world, authority):
+    async with connected(world, authority, Watched().answer) as (_, client):
+        [watch] = await begun(client)
+        connection = watch.ag_frame.f_locals['response']._connection
+
+        def pass_periods(count):
+            for _ in range(count):
+                connection._silence.cancel()
+                connection._check_silence()
+
+        pass_periods(2)
+        await until(lambda: connection._silent_periods == 0)
+        pass_periods(2)
+        assert not connection.failure
+        pass_periods(1)  # the server shares this loop, so it could not answer meanwhile
+        with pytest.raises(Unavailable, match='did not answer a ping'):
+            await anext(watch)
+
+
 async def test_closing_the_client_breaks_its_watches(world, authority):
     async with connected(world, authority, Watched().answer) as (_, client):
         [watch] = await begun(client)
