@@ -73,7 +73,10 @@ async def codes(client, namespace: str, times: int) -> list[int]:
 @pytest.mark.parametrize(
     ('rule', 'expected'),
     [
-        ({'verb': 'list', 'resource': 'configmaps', 'skip': 1, 'count': 2}, [200, 500, 500, 200]),
+        (
+            {'verb': 'list', 'resource': 'configmaps', 'user': 'kubernetes-admin', 'skip': 1, 'count': 2},
+            [200, 500, 500, 200],
+        ),
         ({'user_agent': 'kcli', 'namespace': 'test-*', 'user': 'kubernetes-admin'}, [500]),
         *(({key: 'other'}, [200]) for key in ('user_agent', 'resource', 'namespace', 'user', 'name')),
         ({'verb': 'deletecollection'}, [200]),
