@@ -38,11 +38,19 @@ transactions that delete are long writes, which pause.
 
 A checker sees only the clients' history (`history.py`) and the members' record (`ledger.py`). The checkers are tested
 on histories that are known to be wrong, and the linearizability search is compared with brute force.
+
+The world `cluster` runs only with `--only`, since a seed takes seconds. Runs: three each of members, API servers,
+managers and agents with simulated pods, under a Deployment, a StatefulSet and Jobs. Faults: SIGSTOP, isolation, cuts
+from one or all servers (also one way), slow links and disks, power cuts and wrong clocks; of one part or of a whole
+server; some stay. Checkers: no acknowledged write is lost or missed by a read; watches are complete, and never stale
+while open; informers converge; one leader a Lease; Jobs count each pod once; no eviction from a healthy node; no part
+dies; a new Deployment gets a pod and all work ends, while faults stay.
 """
 
 from __future__ import annotations
 
 import argparse
+import gc
 import logging
 import sys
 import time
@@ -53,6 +61,7 @@ from typing import Any
 
 import structlog
 
+from tests.support.sim.cluster import world as cluster_world
 from tests.support.sim.kstore import etcdapi_world, members_world, node_world, raft_world, store_world
 
 WORLDS: dict[str, Callable[[int], Any]] = {
@@ -61,6 +70,7 @@ WORLDS: dict[str, Callable[[int], Any]] = {
     'store': store_world.simulate,
     'etcdapi': etcdapi_world.simulate,
     'members': members_world.simulate,
+    'cluster': cluster_world.simulate,
 }
 SHARES = ('raft', 'store', 'raft', 'node', 'members', 'raft', 'store', 'members', 'etcdapi', 'raft')
 """Which world gets seed n, by n modulo ten."""
@@ -70,6 +80,7 @@ REPORT_S = 10.0
 def one(case: tuple[str, int]) -> tuple[str, int, str]:
     """Run one seed, and return its world, its number and the reason of the failure, which is empty for a success."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
+    gc.set_threshold(50_000)  # with the default, collections take a seventh of the time of a cluster
     world, seed = case
     try:
         WORLDS[world](seed)

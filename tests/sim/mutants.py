@@ -15,24 +15,15 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
 
+from tests.sim.cluster_mutants import CLUSTER_MUTANTS
+from tests.sim.mutant import Mutant
 from tests.support.paths import ROOT
 
-PACKAGES = ('kcore', 'kstore', 'tests/sim', 'tests/support', 'tests/unit/kstore', 'tests/servers')
-
-
-class Mutant(NamedTuple):
-    """A bug in one place: `old` occurs there once and becomes `new`."""
-
-    what: str
-    world: str
-    """`raft`, `node`, `store` or `etcdapi`; or `unit FILE` for a bug whose window is too short for random faults."""
-    seed: int
-    """The seed that found it last. The search starts there."""
-    path: str
-    old: str
-    new: str
+PACKAGES = (
+    *('kapi', 'kclient', 'kcontrol', 'kcore', 'knode', 'kstore', 'kubeling'),
+    *('tests/sim', 'tests/support', 'tests/unit/kstore', 'tests/servers'),
+)
 
 
 MUTANTS = (
@@ -191,13 +182,14 @@ MUTANTS = (
            "        self.leases = LeaseBook()\n        for raw, ttl", '        for raw, ttl'),
     Mutant('a detached key goes with its old lease', 'store', 5, 'kstore/mvcc/store.py',
            'if old_lease and old_lease != lease:', 'if False:'),
+    *CLUSTER_MUTANTS,
 )  # fmt: skip
 
 
 def plant(mutant: Mutant, into: Path) -> bool:
     """Copy the packages and plant the bug; False when the place to change is gone."""
     for package in PACKAGES:
-        shutil.copytree(ROOT / package, into / package, ignore=shutil.ignore_patterns('__pycache__'))
+        shutil.copytree(ROOT / package, into / package)  # with the bytecode, which takes long to compile
     path = into / mutant.path
     text = path.read_text()
     if not mutant.old or text.count(mutant.old) != 1:
@@ -231,9 +223,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog='python -m tests.sim.mutants', description=__doc__)
     parser.add_argument('--jobs', type=int, default=1)
     parser.add_argument('--seeds', type=int, default=1500, help='at most so many a bug')
-    parser.add_argument('--only', default='', help='bugs whose description contains this')
+    parser.add_argument('--only', default='', help='bugs whose description contains this, or those of this world')
     args = parser.parse_args()
-    chosen = [m for m in MUTANTS if args.only in m.what]
+    chosen = [m for m in MUTANTS if args.only in m.what or args.only == m.world]
     missed = 0
     print('| bug | world | failing seed | found by |\n|---|---|---|---|')
     with ThreadPoolExecutor(args.jobs) as pool:
