@@ -17,6 +17,7 @@ from contextvars import Context, copy_context
 from typing import TYPE_CHECKING, Any
 
 from kcore.env.net import Incoming, ProtocolFactory
+from kcore.env.simulated.uplink import Flow, Uplink
 from kcore.ip import join_address
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ WRITE_HIGH_BYTES = 64 << 10
 CONNECT_TIMEOUT_S = 5.0
 NEVER_S = 1e9
 FIRST_PORT = 20_000
+HANDSHAKE_ROUND_TRIPS = 2
+"""What TCP and TLS take together."""
 
 
 class Switch:
@@ -38,6 +41,8 @@ class Switch:
         """Bounds of one segment's delay."""
         self.lag_s: dict[str, float] = {}
         """Further delay of all that a host sends or receives."""
+        self.uplinks: dict[str, Uplink] = {}
+        """The hosts whose link has a bandwidth. Its latency replaces the delays above, for their later connections."""
         self._listeners: dict[tuple[str, int], tuple[ProtocolFactory, Context]] = {}
         self._cut: set[tuple[str, str]] = set()
         self._isolated: set[str] = set()
@@ -99,7 +104,8 @@ class Switch:
 
     async def connect(self, source: str, address: tuple[str, int], factory: ProtocolFactory) -> SimTransport:
         target = address[0]
-        await asyncio.sleep(self.delay())
+        round_trip_s = sum(self.uplinks[host].latency_s for host in (source, target) if host in self.uplinks)
+        await asyncio.sleep(self.delay() + HANDSHAKE_ROUND_TRIPS * round_trip_s)
         if self.is_cut(source, target) or self.is_cut(target, source):
             await asyncio.sleep(CONNECT_TIMEOUT_S)
             raise TimeoutError(errno.ETIMEDOUT, f'{os.strerror(errno.ETIMEDOUT)}: {target}:{address[1]}')
@@ -142,13 +148,15 @@ class SimTransport(asyncio.Transport):
         self._timer: asyncio.Handle | None = None
         self._closing = self._lost = self._paused_writing = False
         self._reading_paused = False
+        uplink = switch.uplinks.get(local)
+        self._flow = None if uplink is None else Flow(uplink, arrived=self._arrived, is_blocked=self._is_blocked)
 
     # --- asyncio.Transport --------------------------------------------------------------------------------------------
 
     def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
         if self._closing or not data:
             return
-        self._out.append(bytes(data))
+        self._queue(bytes(data))
         self._out_bytes += len(data)
         if self._out_bytes > WRITE_HIGH_BYTES and not self._paused_writing:
             self._paused_writing = True
@@ -158,7 +166,7 @@ class SimTransport(asyncio.Transport):
     def close(self) -> None:
         if not self._closing:
             self._closing = True
-            self._out.append(None)
+            self._queue(None)
             self.flush()
 
     def abort(self) -> None:
@@ -201,11 +209,25 @@ class SimTransport(asyncio.Transport):
 
     # --- delivery -----------------------------------------------------------------------------------------------------
 
+    def _queue(self, segment: bytes | None) -> None:
+        if self._flow is None:
+            self._out.append(segment)
+        else:
+            self._flow.write(segment)
+
+    def _arrived(self, segment: bytes | None) -> None:
+        self._out.append(segment)
+        self.flush()
+
+    def _is_blocked(self) -> bool:
+        return self._lost or self._switch.is_cut(self.local, self.remote) or self.peer._reading_paused
+
     def flush(self) -> None:
         """Arm the delivery of the oldest segment, if it can pass."""
-        blocked = self._switch.is_cut(self.local, self.remote) or self.peer._reading_paused
-        if self._out and self._timer is None and not blocked and not self._lost:
-            delay_s = self._switch.delay(self.local, self.remote)
+        if self._flow is not None:
+            self._flow.resume()
+        if self._out and self._timer is None and not self._is_blocked():
+            delay_s = self._switch.delay(self.local, self.remote) if self._flow is None else 0.0
             if delay_s:
                 self._timer = self._loop.call_later(delay_s, self._deliver, context=self.peer._context)
             else:
@@ -214,7 +236,7 @@ class SimTransport(asyncio.Transport):
     def _deliver(self) -> None:
         """Deliver all segments in flight at once, as a read from a socket's buffer would."""
         self._timer = None
-        if self._lost or self._switch.is_cut(self.local, self.remote) or self.peer._reading_paused:
+        if self._is_blocked():
             return
         if self.peer._lost:  # the peer has forgotten this connection and answers with a reset
             self._loop.call_soon(self.abort, context=self._context)
@@ -229,7 +251,8 @@ class SimTransport(asyncio.Transport):
                 self._out_bytes -= len(segment)
         if segments and isinstance(self.peer.protocol, asyncio.Protocol):
             self.peer.protocol.data_received(b''.join(segments))
-        if self._paused_writing and not self._lost:
+        drained = self._flow is None or not self._out_bytes
+        if self._paused_writing and drained and not self._lost:
             self._paused_writing = False
             self._loop.call_soon(self.protocol.resume_writing, context=self._context)
         if ended:
