@@ -165,7 +165,7 @@ class Cluster:
     async def _admin(self, *request: Any, refusal: GrpcError | None = None) -> None:
         """Ask the leader for a membership change. If it refuses twice, raise `refusal`, or else the leader's error.
 
-        A refused request is made once more: after each check of its quorum, a leader knows of no live peer.
+        A refused request is made once more: the leader may not yet have heard a member that has just started.
         """
         with contextlib.suppress(Refused):
             await self._member.router.ask(Op.ADMIN, list(request))

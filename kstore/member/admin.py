@@ -139,7 +139,7 @@ class Admin:
             forget()  # it removed itself as leader, so its successor has to delete its address
             return
         if not status.checked:
-            self._tickets.retry(ticket, uncertain=False)  # a ticket that waits ends the rest
+            self._tickets.retry(ticket, uncertain=False)  # a ticket that waits ends quiescence
             return
         rest = [v for v in status.conf.voters if v != member]
         active = sum(v == self._node.config.id or status.peers[v].active for v in rest)

@@ -99,7 +99,7 @@ class LeaseKeeper:
         self._barrier.read(ready)
 
     def serve(self, ticket: Ticket) -> None:
-        """Serve a KEEPALIVE or LEASE_TTL request at the leader."""
+        """Serve a KEEPALIVE or LEASE_TTL request at the leader. The ticket's body is the id of the lease."""
         asked = self._clock.monotonic()
         term = self._term
         if ticket.op == Op.KEEPALIVE and asked < self._proved_until and self._surely_lives(ticket.body, asked):
@@ -121,9 +121,8 @@ class LeaseKeeper:
     def _surely_lives(self, lease_id: int, now: float) -> bool:
         """Whether a lease is certainly alive.
 
-        An entry that is not applied here may revoke it, and another member may have applied that entry.
-
-        It is not while an unapplied entry could revoke it, as others may know that.
+        That is uncertain while the log has an unapplied entry. It may revoke the lease, and another member may have
+        applied it already.
         """
         return self._node.all_applied and self._leases.remaining(lease_id, now) > 0
 

@@ -156,11 +156,11 @@ class Member:
         self.fsm.auth.on_enabled = lambda: self.access.check_peers(self.connections)
         self.peers.on_up = self._peer_up
         self.peers.on_down = self._peer_down
-        self.node.patient = lambda: not self.hub.watches
-        self.node.may_rest = self._may_rest
+        self.node.has_watches = lambda: self.hub.watches > 0
+        self.node.may_quiesce = self._may_quiesce
         self.node.on_leader_change(self._leader_changed)
 
-    def _may_rest(self) -> bool:
+    def _may_quiesce(self) -> bool:
         """Whether an idle leader may pause its heartbeats.
 
         Members of Kubeling 0.2.0 do not support that. Between machines, a silent failure would too often be found late.

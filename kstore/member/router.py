@@ -118,7 +118,7 @@ class Router:
     # -- deadlines -----------------------------------------------------------------------------------------------
 
     async def run(self) -> NoReturn:
-        """Sweep periodically while any request waits. It may wait for a leader that has failed during a rest."""
+        """Sweep periodically while any request waits. It may wait for a leader that has failed during quiescence."""
         while True:
             await self._pending.wait()
             await asyncio.sleep(SWEEP_S)

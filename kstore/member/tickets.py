@@ -49,7 +49,7 @@ class Ticket:
 
     op: int
     body: Any
-    """The request's content; for a write, the encoded command."""
+    """By `op`: a write's encoded command, a lease's id, a hash's revision, or an operator's verb and arguments."""
     respond: Respond
     deadline: float
     guard: bytes | None = None

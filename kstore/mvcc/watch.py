@@ -6,9 +6,9 @@ delivering them costs a listener one append of shared bytes. Watches in the past
 present.
 
 Each listener costs a system call per frame, however many events the frame holds. After sending, a feed therefore
-rests, and sends the events of that time as one frame. After a single event it rests only as long as the sending takes,
-so events wait for little but each other. The rest grows with the square root of the events in the frame, which makes it
-proportional to their rate. An event that finds its feed rested leaves at once.
+waits for a batching delay, and sends the events of that time as one frame. After a single event the delay is only as
+long as the sending takes, so events wait for little but each other. It grows with the square root of the events in the
+frame, which makes it proportional to their rate. An event that comes after the delay leaves at once.
 
 To find the feeds of a key, the line of keys is cut at every start and end of a feed. The pieces are the leaves of a
 segment tree, so a look-up takes logarithmic time, and overlapping ranges need little memory.
@@ -32,11 +32,11 @@ from kstore.mvcc.store import Change, Store
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
 """Log records, and their bytes, read for one watch per event-loop iteration. A revision is sent only as a whole."""
-REST_PER_LISTENER_S = 0.000025
+DELAY_PER_LISTENER_S = 0.000025
 """About what it takes to send one frame to a listener of weight 1."""
-REST_S_MIN = 0.001
+DELAY_S_MIN = 0.001
 """The shortest pause of a feed between two frames. A pause below the timers' resolution is skipped."""
-REST_S_MAX = 0.03
+DELAY_S_MAX = 0.03
 """The longest pause of a feed between two frames."""
 PENDING_BYTES_MAX = 256 * 1024
 """A pausing feed sends early once its pending events have this size."""
@@ -67,7 +67,7 @@ class Feed:
     pending_bytes: int = 0
     first: int = 0
     """Revision of the oldest pending event."""
-    resting: bool = False
+    batching: bool = False
     progress: int = 0
     """Newest revision sent to the listeners."""
 
@@ -110,8 +110,8 @@ class Hub:
         self.history_records = HISTORY_RECORDS
         self.history_cost = 0
         """A running total of the work spent on reading history, in records, by which callers bound an iteration."""
-        self.rest_per_listener_s = REST_PER_LISTENER_S
-        self.rest_s_max = REST_S_MAX
+        self.delay_per_listener_s = DELAY_PER_LISTENER_S
+        self.delay_s_max = DELAY_S_MAX
         self.watches = 0
         """Open watches of all connections."""
         self.events = 0
@@ -217,8 +217,8 @@ class Hub:
         if not self._reporting.keys() <= touched.keys():
             self.on_unreported()
         for feed in touched:
-            if not feed.resting:
-                self._send_and_rest(feed)
+            if not feed.batching:
+                self._send_and_delay(feed)
             elif feed.pending_bytes >= PENDING_BYTES_MAX:
                 self._send(feed)
 
@@ -241,12 +241,12 @@ class Hub:
         self.on_restart(served)
         return served
 
-    def _send_and_rest(self, feed: Feed) -> None:
-        sending_s = sum([listener.weight for listener in feed.listeners]) * self.rest_per_listener_s
-        rest_s = min(sending_s * math.sqrt(len(feed.pending)), self.rest_s_max)
-        feed.resting = rest_s >= REST_S_MIN
-        if feed.resting:
-            self._call_later(rest_s, self._send_and_rest, feed)
+    def _send_and_delay(self, feed: Feed) -> None:
+        sending_s = sum([listener.weight for listener in feed.listeners]) * self.delay_per_listener_s
+        batch_delay_s = min(sending_s * math.sqrt(len(feed.pending)), self.delay_s_max)
+        feed.batching = batch_delay_s >= DELAY_S_MIN
+        if feed.batching:
+            self._call_later(batch_delay_s, self._send_and_delay, feed)
         self._send(feed)
 
     def _send(self, feed: Feed) -> None:
@@ -271,7 +271,7 @@ class Hub:
                     note = progress_frame(feed.id, self.published)
                     for listener in tuple(feed.listeners):
                         listener.deliver(note, self.published + 1)
-                feed.progress = -1  # at rest: one notice per interval
+                feed.progress = -1  # idle: one notice per interval
 
     def history(self, scope: Scope, start: int, backlog: Backlog) -> tuple[list[bytes], int]:
         """Read one slice of the log from `start` on. Returns the events of whole revisions, and the last of those.

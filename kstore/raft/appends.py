@@ -18,22 +18,28 @@ def feed(core: RaftCore, follower: int, pr: Progress, *, announce: bool) -> None
     """Send the entries that the follower lacks. announce: send a new commit index even without entries."""
     log = core.log
     while pr.next <= log.last and not pr.paused:
-        held = pr.patient and not announce and log.committed - pr.sent_commit < COMMITS_HELD_MAX
-        if not _append(core, follower, pr, with_entries=True, held=held):
-            return
+        held = not (pr.has_watches or announce) and log.committed - pr.sent_commit < COMMITS_HELD_MAX
+        _append(core, follower, pr, with_entries=True, held=held)
     if pr.state is not State.REPLICATE:
         if not pr.paused:
-            _append(core, follower, pr)
-    elif pr.nudge:
-        _append(core, follower, pr)
+            _append(core, follower, pr)  # a probe is needed also where there is no entry to send
     elif announce and pr.sent_commit < min(log.committed, pr.next - 1):
         _append(core, follower, pr, hint=NOTICE if core.config.thrifty else 0)
 
 
+def check_for_loss(core: RaftCore, follower: int, pr: Progress) -> None:
+    """Send an empty append behind those that are unanswered. Without it, the loss of the last would stall the follower.
+
+    Only the answer to it makes the leader repeat entries, because on a slow link they may still be on their way.
+    """
+    if pr.inflights:
+        _append(core, follower, pr)
+
+
 def _append(
     core: RaftCore, follower: int, pr: Progress, *, with_entries: bool = False, held: bool = False, hint: int = 0
-) -> bool:
-    """Send one append, or start a snapshot when what the follower needs is gone. Returns False for the latter.
+) -> None:
+    """Send one append, or start a snapshot when what the follower needs is gone.
 
     held: repeat the commit index that was sent last.
     """
@@ -42,7 +48,7 @@ def _append(
     if previous < log.offset or (previous == 0 and not core.founded_with(follower)):
         pr.become_snapshot(log.applied)
         core.post(Message(MessageType.SNAPSHOT, follower, core.id, core.term, index=log.applied))
-        return False
+        return
     entries = tuple(log.slice(pr.next, log.last, core.config.append_bytes_max)) if with_entries else ()
     commit = pr.sent_commit if held else log.committed
     position = previous, log.term(previous), commit
@@ -50,4 +56,3 @@ def _append(
     last = previous + len(entries)
     pr.sent_commit = min(commit, last)
     pr.sent(last, data_bytes(entries))
-    return True

@@ -26,7 +26,8 @@ from kstore.raft.log import RaftLog
 from kstore.raft.messages import NO_ONE, ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
 from kstore.raft.roles import Role
 
-_KIND = attrgetter('kind')
+_IS_CONF_CHANGE = attrgetter('kind')
+"""Whether an entry changes the membership: the only other kind, NORMAL, is 0. This saves a call for each entry."""
 _NORMAL = int(EntryKind.NORMAL)
 
 
@@ -51,12 +52,12 @@ class RaftConfig:
     apply_bytes_max: int = 4 << 20
     """Committed entry data handed out in one Ready."""
     thrifty: bool = False
-    """Defer messages that no client waits for until `release`, and send fewer heartbeats while idle."""
+    """Defer messages that no client waits for until `flush_deferred`, and send fewer heartbeats while idle."""
     entry_ticks: int = 8
     """The shortest average gap between entries at which a leader still pauses its heartbeats."""
 
     @property
-    def rest_ticks(self) -> int:
+    def quiescent_ticks(self) -> int:
         """The ticks between the heartbeats of an idle leader."""
         return 8 * self.election_ticks
 
@@ -169,12 +170,12 @@ class RaftCore:
         self.leading: Leading | None = None
         self.votes: dict[int, bool] = {}
         self.elapsed = 0
-        """Ticks since the leader's last message, or since this candidacy or quorum check began; below 0 in a rest."""
+        """Ticks since the leader's last message, or since this candidacy began; below 0 during quiescence."""
         self.election_timeout = 0
         """Ticks of silence after which this member campaigns; drawn at random on each role change."""
-        self.patient: Callable[[], bool] = lambda: False
-        """Whether this member, as a follower, may learn of commits only from heartbeats."""
-        self.may_rest: Callable[[], bool] = lambda: False
+        self.has_watches: Callable[[], bool] = lambda: True
+        """Whether this member serves watches. A follower without any may learn of commits only from heartbeats."""
+        self.may_quiesce: Callable[[], bool] = lambda: False
         """Whether this member, as the leader, may pause its heartbeats while idle."""
         self._rng = rng
         self._now: list[Message] = []
@@ -198,18 +199,19 @@ class RaftCore:
 
     def tick(self) -> None:
         """Advance the core's time by one tick."""
-        self.elapsed += 1
         if self.leading is not None:
             if self.leading.tick():
                 self._settled = False
-        elif self.elapsed >= self.election_timeout and self.promotable:
+            return
+        self.elapsed += 1
+        if self.elapsed >= self.election_timeout and self.promotable:
             self._settled = False
             roles.campaign(self)
 
-    def release(self, *, patient: bool) -> None:
-        """Send the deferred messages now instead of with the next heartbeat. See `Leading.release`."""
+    def flush_deferred(self, *, to_all: bool) -> None:
+        """Send the deferred messages now instead of with the next heartbeat. See `Leading.flush_deferred`."""
         if self.leading is not None:
-            self._lead().release(patient=patient)
+            self._lead().flush_deferred(to_all=to_all)
 
     def step(self, m: Message) -> None:
         """Handle a message from a peer. Stale, misaddressed and unknown ones are ignored."""
@@ -313,12 +315,12 @@ class RaftCore:
             return None
         log = self.log
         committed = log.take_committed(self.config.apply_bytes_max)
-        reconfigured = any(map(_KIND, committed))
+        reconfigured = any(map(_IS_CONF_CHANGE, committed))
         if self.leading is not None:
             # Announce a commit after its clients have their answers. A membership change is the exception: it must be
             # announced before it takes effect, or a removed member would never learn of its removal.
             if reconfigured:
-                self.leading.release()
+                self.leading.flush_deferred(to_all=True)
             self.leading.before_ready(announce=reconfigured or not committed)
         entries = log.take_unstable()
         terms = self._written_state != (self.term, self.vote)
@@ -364,11 +366,10 @@ class RaftCore:
                 self.leading.stored()
 
     def _applied(self, committed: Sequence[Entry]) -> None:
-        for e in filter(_KIND, committed):
-            if e.kind == EntryKind.CONF_CHANGE:
-                self._confs.append((e.index, confchange.apply(self.conf, ConfChange.decode(e.data))))
-                if self.leading is not None:
-                    self.leading.conf_changed()
+        for e in filter(_IS_CONF_CHANGE, committed):
+            self._confs.append((e.index, confchange.apply(self.conf, ConfChange.decode(e.data))))
+            if self.leading is not None:
+                self.leading.conf_changed()
         if self.leading is not None:
             self.leading.applied(committed)
 

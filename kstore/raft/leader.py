@@ -4,8 +4,8 @@
 
 Appends are not sent where they become due but once per `Ready`, for every follower at a time: however many proposals
 and answers arrived in between, each follower gets one message (or as many as the inflight limits allow).
-A thrifty leader also defers the messages that no client waits for until `release`: commit notices, and everything for
-standby followers.
+A thrifty leader also defers the messages that no client waits for until `flush_deferred`: commit notices, and
+everything for standby followers.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from itertools import dropwhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.raft import confchange, quorum
-from kstore.raft.appends import feed
+from kstore.raft.appends import check_for_loss, feed
 from kstore.raft.confchange import ConfChange
 from kstore.raft.errors import ConfChangeRefused, ProposalDropped
 from kstore.raft.heartbeats import Heartbeats
-from kstore.raft.messages import NO_ONE, PATIENT, RESTING, Entry, EntryKind, Message, MessageType, data_bytes
+from kstore.raft.messages import NO_ONE, QUIESCENT, UNWATCHED, Entry, EntryKind, Message, MessageType, data_bytes
 from kstore.raft.progress import Inflights, Progress, State
 from kstore.raft.standby import choose_standbys
 
@@ -31,6 +31,8 @@ READS_WAITING_MAX = 4096
 """Reads waiting for their round (one stands for a whole batch of a member); more are dropped and asked again."""
 STANDBY_ENTRIES_MAX = 256
 """The number of deferred entries at which a standby is fed early, so that it can replace a stalled follower quickly."""
+QUORUM_TIMEOUTS = 2
+"""The election timeouts of silence after which a follower no longer counts for the leader's majority."""
 
 
 class _Read(NamedTuple):
@@ -50,6 +52,7 @@ class Leading:
         self.term = core.term
         self.progress: dict[int, Progress] = {}
         self.transferee = NO_ONE
+        self._transfer_ends_at = 0
         self._uncommitted = 0
         """The bytes proposed in this term and not yet committed."""
         self._conf_index = core.log.last
@@ -57,7 +60,9 @@ class Leading:
         self.heartbeats = Heartbeats(core, self)
         self._heartbeat_due = False
         self.deferred = False
-        """Whether messages to a follower that serves watches are waiting for `release`."""
+        """Whether messages to a follower that serves watches are waiting for `flush_deferred`."""
+        self._flushed: set[int] = set()
+        """The followers to which the next Ready sends everything that was deferred."""
         self._round = 0
         """Newest read round; a heartbeat carries it, the answer confirms it and all before it."""
         self._round_sent = 0
@@ -72,25 +77,25 @@ class Leading:
         """Advance by one tick, and return whether there is work now. A leader without followers mostly has none."""
         core = self._core
         self.heartbeats.tick()
-        election_over = core.elapsed >= core.config.election_ticks
-        if election_over:
-            core.elapsed = 0
+        if self.transferee != NO_ONE and self.heartbeats.now >= self._transfer_ends_at:
             self.transferee = NO_ONE  # it had its chance; take proposals again
-            if core.config.check_quorum and not self._check_quorum():
-                core.become_follower(core.term, NO_ONE)
-                return True
             self._retire_if_removed()
-        if self.heartbeats.ticks_left <= 0 or (election_over and core.config.thrifty):  # renews `Progress.active`
-            self.heartbeats.plan()
-            self._heartbeat_due = bool(self.progress)
-            self.release()
-        return election_over or self._heartbeat_due
+        if self.heartbeats.ticks_left > 0 or not self.progress:
+            return False
+        if core.config.check_quorum and not quorum.has_quorum(core.conf, self._counts):
+            core.become_follower(core.term, NO_ONE)
+            return True
+        self.heartbeats.plan()
+        self._heartbeat_due = True
+        self.flush_deferred(to_all=True)
+        return True
 
-    def release(self, *, patient: bool = True) -> None:
-        """Send the deferred messages with the next Ready; with `patient`, also those to followers without watches."""
+    def flush_deferred(self, *, to_all: bool) -> None:
+        """Send the deferred messages with the next Ready: to all followers, or only to those that serve watches."""
         self.deferred = False
-        for pr in self.progress.values():
-            pr.due |= patient or not pr.patient
+        for i, pr in self.progress.items():
+            if to_all or pr.has_watches:
+                self._flushed.add(i)
 
     @property
     def awaited(self) -> tuple[int, int] | None:
@@ -100,11 +105,13 @@ class Leading:
             return log.committed + 1, 0
         return (0, self._reads[0].round) if self._reads else None
 
-    def _check_quorum(self) -> bool:
-        alive = quorum.has_quorum(self._core.conf, lambda i: i == self._core.id or self.progress[i].active)
-        for pr in self.progress.values():
-            pr.active = False
-        return alive
+    def is_active(self, pr: Progress, timeouts: int = 1) -> bool:
+        """Whether a follower was heard within so many election timeouts."""
+        return self.heartbeats.now - pr.heard_at < timeouts * self._core.config.election_ticks
+
+    def _counts(self, member: int) -> bool:
+        """Whether a member counts for the majority without which this leader steps down (§6.2)."""
+        return member == self._core.id or self.is_active(self.progress[member], QUORUM_TIMEOUTS)
 
     # --- proposals --------------------------------------------------------------------------------------------------
 
@@ -141,9 +148,7 @@ class Leading:
         self.progress = {i: pr for i, pr in self.progress.items() if i in wanted}
         for i in sorted(wanted - self.progress.keys()):
             inflights = Inflights(config.inflight_max, config.inflight_bytes_max)
-            self.progress[i] = Progress(0, core.log.last + 1, inflights)
-            # A fresh member counts as alive until the next check, or adding one could depose the leader.
-            self.progress[i].active = True
+            self.progress[i] = Progress(0, core.log.last + 1, inflights, now=self.heartbeats.now)
         if self.transferee not in core.conf.voters:
             self.transferee = NO_ONE
         choose_standbys(core.id, core.conf, self.progress)
@@ -171,23 +176,34 @@ class Leading:
         beat = self._heartbeat_due
         self._heartbeat_due = False
         self._round_sent = self._round
-        eager = not core.config.thrifty or self.transferee != NO_ONE
+        defers = core.config.thrifty and self.transferee == NO_ONE  # a hand-over waits for its target's log
         for i, pr in self.progress.items():
-            due = pr.due
-            pr.due = False
-            now = due or eager or not pr.standby or log.last - pr.next >= STANDBY_ENTRIES_MAX
-            if beat or (now and self._reads and pr.sent_round < self._round):
-                pr.sent_round = self._round
-                commit = min(pr.match, self._core.log.committed)
-                hint = RESTING if self.heartbeats.resting else 0
-                seq = self._round
-                core.post(Message(MessageType.HEARTBEAT, i, core.id, self.term, commit=commit, hint=hint, seq=seq))
-            if due or eager or pr.state is not State.REPLICATE:
-                feed(core, i, pr, announce=announce or (due and not eager))
-            elif now and pr.next <= log.last:
+            flushed = i in self._flushed
+            # No client waits for a standby. But one that lagged too far could not quickly replace a stalled follower.
+            may_wait = defers and pr.standby and not flushed and log.last - pr.next < STANDBY_ENTRIES_MAX
+            read_waits = not may_wait and self._reads and pr.sent_round < self._round
+            if beat or read_waits:
+                self._send_heartbeat(i, pr)
+            if beat and self.is_active(pr):  # a probe may start a snapshot, which is wasted on a silent follower
+                check_for_loss(core, i, pr)
+            if defers and flushed:
+                feed(core, i, pr, announce=True)
+            elif not defers or pr.state is not State.REPLICATE:  # probes are never deferred
+                feed(core, i, pr, announce=announce)
+            elif not may_wait and pr.next <= log.last:
                 feed(core, i, pr, announce=False)
-            if not (pr.patient or pr.paused):
-                self.deferred |= pr.nudge or pr.next <= log.last or pr.sent_commit < log.committed
+            if pr.has_watches and not pr.paused:
+                self.deferred |= pr.next <= log.last or pr.sent_commit < log.committed
+        self._flushed.clear()
+
+    def _send_heartbeat(self, follower: int, pr: Progress) -> None:
+        core = self._core
+        pr.sent_round = self._round
+        commit = min(pr.match, self._core.log.committed)  # beyond `match`, its log may differ from ours
+        hint = QUIESCENT if self.heartbeats.quiescent else 0
+        core.post(
+            Message(MessageType.HEARTBEAT, follower, core.id, self.term, commit=commit, hint=hint, seq=self._round)
+        )
 
     def stored(self) -> None:
         """Try to commit, because our own disk has confirmed more of the log."""
@@ -229,7 +245,7 @@ class Leading:
         elif m.frm in self.progress:
             pr = self.progress[m.frm]
             if m.type == MessageType.APPEND_RESP:
-                pr.active = True
+                pr.heard_at = self.heartbeats.now
                 if m.reject:
                     _append_refused(self._core, m, pr)
                 else:
@@ -254,11 +270,8 @@ class Leading:
             self._maybe_hand_over(m.frm)
 
     def _heartbeat_answered(self, m: Message, pr: Progress) -> None:
-        pr.active = pr.answered = True
-        pr.waiting = False
-        pr.patient = m.hint == PATIENT
-        if pr.match < self._core.log.last:
-            pr.nudge = True
+        pr.heard_at = self.heartbeats.now
+        pr.has_watches = m.hint != UNWATCHED
         self._maybe_hand_over(m.frm)  # it may have been lost, or have come before the target could campaign
         if m.seq > pr.acked_round:
             pr.acked_round = m.seq
@@ -271,7 +284,7 @@ class Leading:
             if not ok:
                 pr.snapshot = 0
             pr.become_probe()
-            pr.waiting = True  # until a heartbeat's answer: do not fire the next snapshot at once
+            pr.await_probe()  # it leaves with a heartbeat, so the next snapshot does not start at once
 
     # --- reads --------------------------------------------------------------------------------------------------------
 
@@ -285,7 +298,7 @@ class Leading:
         if self._round == self._round_sent:  # answers to a round that left before this read prove nothing about it
             self._round += 1
         if asker in self.progress:
-            self.progress[asker].due = True  # it must apply the commit index before it can read
+            self._flushed.add(asker)  # it must apply the commit index before it can read
         self._reads.append(_Read(self._round, self._core.log.committed, asker, context))
         self._confirm_reads()  # the only voter confirms itself
 
@@ -313,7 +326,7 @@ class Leading:
             return
         self.transferee = target
         self.heartbeats.wake()
-        self._core.elapsed = 0
+        self._transfer_ends_at = self.heartbeats.now + self._core.config.election_ticks
         self._maybe_hand_over(target)
 
     def _maybe_hand_over(self, peer: int) -> None:
@@ -332,7 +345,7 @@ class Leading:
     def ahead(self) -> int:
         """The voter with the most of the log on disk, if that is more than the leader has; else NO_ONE."""
         log = self._core.log
-        fit = [i for i in self._core.conf.voters if i in self.progress and self.progress[i].active]
+        fit = [i for i in self._core.conf.voters if i in self.progress and self.is_active(self.progress[i])]
         best = max(fit, key=lambda i: self.progress[i].match, default=NO_ONE)
         return best if best != NO_ONE and self.progress[best].match > log.stable else NO_ONE
 

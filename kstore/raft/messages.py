@@ -17,10 +17,10 @@ NO_ONE = 0
 """The id that no member has; members are numbered from 1."""
 NOTICE = 1
 """The `hint` of an append that only announces a commit. It needs no answer, but older members send one."""
-PATIENT = 1
+UNWATCHED = 1
 """The `hint` of a heartbeat's answer from a member without watches. Older members neither send nor read it."""
-RESTING = 1
-"""The `hint` of a heartbeat after which the leader rests: see `kstore.raft.heartbeats`."""
+QUIESCENT = 1
+"""The `hint` of a heartbeat after which the leader is quiescent: see `kstore.raft.heartbeats`."""
 
 
 class EntryKind(IntEnum):
@@ -136,7 +136,7 @@ class Message(NamedTuple):
     commit: int = 0
     reject: bool = False
     hint: int = 0
-    """In a rejected append, the index to try next; in a transfer, the new leader. Else NOTICE, PATIENT or RESTING."""
+    """Rejected append: the index to try next. Transfer: the new leader. Else NOTICE, UNWATCHED or QUIESCENT."""
     seq: int = 0
     """Heartbeats: number of the newest read round, echoed by the follower."""
     entries: tuple[Entry, ...] = ()

@@ -1,9 +1,9 @@
 """What the leader knows about one follower's log, and how fast it may feed it.
 
-Three states. *Probe*: the leader does not know where the logs part; one append at a time, the next only after an
-answer or a heartbeat's answer. *Replicate*: the logs are known to agree up to `match`; appends are pipelined and
-`next` runs ahead optimistically, up to the inflight limits. *Snapshot*: the follower needs entries that are gone from
-the log; nothing is sent until the snapshot is in or has failed.
+Three states. *Probe*: the leader does not know where the logs part; one append with entries at a time.
+*Replicate*: the logs are known to agree up to `match`; appends are pipelined and `next` runs ahead optimistically, up
+to the inflight limits. *Snapshot*: the follower needs entries that are gone from the log; nothing is sent until the
+snapshot is in or has failed.
 
     probe ──append accepted──► replicate ──append rejected──► probe
       └─ entries compacted ─► snapshot ──accepted or failed──► probe
@@ -62,36 +62,26 @@ class Progress:
 
     __slots__ = (
         'acked_round',
-        'active',
-        'answered',
-        'due',
+        'has_watches',
+        'heard_at',
         'inflights',
         'match',
         'next',
-        'nudge',
-        'patient',
         'sent_commit',
         'sent_round',
         'snapshot',
         'standby',
         'state',
-        'waiting',
     )
 
-    def __init__(self, match: int, next_: int, inflights: Inflights) -> None:
+    def __init__(self, match: int, next_: int, inflights: Inflights, *, now: int) -> None:
         self.match = match
         """Highest index known to be on the follower's disk."""
         self.next = next_
         """Index of the next entry to send."""
         self.state = State.PROBE
-        self.waiting = False
-        """Probe only: an append is out and unanswered."""
-        self.nudge = False
-        """Whether to send even an empty append, to detect a lost one: the follower answered a heartbeat but lags."""
-        self.active = False
-        """The follower has responded since the last quorum check."""
-        self.answered = False
-        """The follower has answered a heartbeat since the last regular one."""
+        self.heard_at = now
+        """When the follower was last heard. A new one counts as alive, or adding it could depose the leader."""
         self.snapshot = 0
         """In the snapshot state, the index to which the snapshot brings the follower."""
         self.sent_commit = 0
@@ -100,12 +90,10 @@ class Progress:
         """Newest read round that the follower's heartbeat answers confirm."""
         self.standby = False
         """The quorum is complete without this follower, so its entries and read rounds are deferred."""
-        self.patient = False
-        """The follower serves no watches, so deferred messages may wait for the next heartbeat."""
+        self.has_watches = True
+        """The follower serves watches, so its deferred messages may not wait for the next heartbeat."""
         self.sent_round = 0
         """Newest read round sent to the follower."""
-        self.due = False
-        """The next Ready sends everything that was deferred for this follower."""
         self.inflights = inflights
 
     @property
@@ -113,7 +101,7 @@ class Progress:
         """Whether appends with entries must wait."""
         if self.state is State.REPLICATE:
             return self.inflights.full
-        return self.state is State.SNAPSHOT or self.waiting
+        return self.state is State.SNAPSHOT or bool(self.inflights)
 
     def become_probe(self) -> None:
         # After a snapshot the follower holds at least what the snapshot held, if it was accepted at all.
@@ -130,28 +118,28 @@ class Progress:
 
     def _reset(self, state: State) -> None:
         self.state = state
-        self.waiting = False
-        self.nudge = False
         self.snapshot = 0
         self.sent_commit = min(self.sent_commit, self.match)
         self.inflights.clear()
 
     def sent(self, last: int, size: int) -> None:
         """Record an append with `size` bytes of payload and the last entry `last` (`next - 1` if it was empty)."""
-        self.nudge = False
-        if self.state is State.REPLICATE:
-            if last >= self.next:
-                self.next = last + 1
-                self.inflights.add(last, size)
-        else:
-            self.waiting = True
+        if self.state is State.PROBE:
+            self.await_probe()
+        elif last >= self.next:
+            self.next = last + 1
+            self.inflights.add(last, size)
+
+    def await_probe(self) -> None:
+        """Send no entries until the follower has answered a probe."""
+        if not self.inflights:
+            self.inflights.add(self.next - 1, 0)
 
     def acknowledged(self, index: int) -> bool:
         """Record that the follower's log agrees up to `index`. Returns whether `match` advanced."""
         advanced = index > self.match
         if advanced:
             self.match = index
-            self.waiting = False
         self.next = max(self.next, index + 1)
         return advanced
 
@@ -168,5 +156,5 @@ class Progress:
         if self.state is State.SNAPSHOT or index != self.next - 1:
             return False  # an answer to an older probe
         self.next = max(min(index, hint + 1), self.match + 1)
-        self.waiting = False
+        self.inflights.clear()
         return True

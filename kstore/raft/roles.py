@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from kstore.raft.messages import NO_ONE, NOTICE, PATIENT, RESTING, EntryKind, Message, MessageType
+from kstore.raft.messages import NO_ONE, NOTICE, QUIESCENT, UNWATCHED, EntryKind, Message, MessageType
 from kstore.raft.quorum import Vote
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ def _refusal(core: RaftCore, kind: MessageType, candidate: int) -> Message:
 def slack(core: RaftCore) -> int:
     """How many ticks may be delivered in one batch, because nothing is due before the last of them."""
     if core.leading is not None:
-        return core.leading.heartbeats.ticks_left if core.leading.progress else 2 * core.config.rest_ticks
+        return core.leading.heartbeats.ticks_left if core.leading.progress else 2 * core.config.quiescent_ticks
     return 1 if core.leader == NO_ONE else max(1, core.config.election_ticks // 2 - core.elapsed)
 
 
@@ -173,7 +173,7 @@ def _heard_leader(core: RaftCore, m: Message) -> None:
         core.become_follower(m.term, m.frm)
     elif core.election_timeout < core.config.election_ticks:  # hastened in vain
         core.draw_election_timeout()
-    core.elapsed = min(core.elapsed, 0)  # only a heartbeat ends a rest
+    core.elapsed = min(core.elapsed, 0)  # only a heartbeat ends quiescence
     core.leader = m.frm
 
 
@@ -198,9 +198,9 @@ def _append(core: RaftCore, m: Message) -> None:
 
 def _heartbeat(core: RaftCore, m: Message) -> None:
     _heard_leader(core, m)
-    core.elapsed = -core.config.rest_ticks if m.hint == RESTING else 0
+    core.elapsed = -core.config.quiescent_ticks if m.hint == QUIESCENT else 0
     core.log.commit_to(m.commit)
-    hint = PATIENT if core.patient() else 0
+    hint = 0 if core.has_watches() else UNWATCHED
     core.post(Message(MessageType.HEARTBEAT_RESP, m.frm, core.id, core.term, hint=hint, seq=m.seq))
 
 

@@ -57,9 +57,9 @@ class Node:
         self._traffic = Traffic(transport, self._snapshots, fsm, self._applier, self._schedule)
         self.writer = LogWriter(config, env, self._applier, self._traffic, self._schedule)
         self._reads = Reads(self._raft_config, env.rng)
-        self.patient: Callable[[], bool] = lambda: False
-        """Whether this member may learn of commits only from heartbeats (`RaftCore.patient`). Set it before `run`."""
-        self.may_rest: Callable[[], bool] = lambda: False
+        self.has_watches: Callable[[], bool] = lambda: True
+        """Whether this member serves watches (`RaftCore.has_watches`). Set it before `run`."""
+        self.may_quiesce: Callable[[], bool] = lambda: False
         """Whether this member, as an idle leader, may pause its heartbeats. Set it before `run`."""
         self._stored: Stored | None = None
         self._core: RaftCore | None = None
@@ -89,8 +89,8 @@ class Node:
             core = self._core = RaftCore(self._raft_config, await self.recover(), self._rng)
             self._stored = None
             self._applier.term = self._first_term = core.term
-            core.patient = self.patient
-            core.may_rest = self.may_rest
+            core.has_watches = self.has_watches
+            core.may_quiesce = self.may_quiesce
             self._timers = Timers(core, self.config.tick_s, lambda: self._tick(core), self._iterate)
             self._timers.arm()
             async with asyncio.TaskGroup() as group:
@@ -355,7 +355,7 @@ def _status(core: RaftCore, applied: int, writer: LogWriter) -> NodeStatus:
     peers = {}
     if core.leading is not None:
         for i, pr in core.leading.peers():
-            peers[i] = PeerStatus(pr.match, pr.next, pr.state.value, pr.active)
+            peers[i] = PeerStatus(pr.match, pr.next, pr.state.value, core.leading.is_active(pr))
     return NodeStatus(
         id=core.id,
         role=core.role.value,

@@ -97,7 +97,7 @@ class NodeStatus:
     conf: ConfState
     peers: dict[int, PeerStatus] = field(default_factory=dict)
     checked: bool = True
-    """Whether `PeerStatus.active` is up to date. While the cluster rests, a silent member is noticed late."""
+    """Whether `PeerStatus.active` is up to date. During quiescence, a silent member is noticed late."""
     log_full: bool = False
     """The log's disk has no room: this member writes nothing until it has."""
     log_crowded: bool = False

@@ -1,4 +1,4 @@
-"""The timers of a node: Raft's ticks, and the release of messages that the leader has deferred.
+"""The timers of a node: Raft's ticks, and the flush of messages that the leader has deferred.
 
 A member sleeps through the ticks in which nothing can happen (`roles.slack`), and counts them when it next wakes up.
 Each heartbeat moves a follower's timer, so that the timer never fires while the leader lives. A stalled process counts
@@ -35,7 +35,7 @@ class Timers:
         self._planned = 0
         """The ticks from `_counted_at` until the timer fires."""
         self._ticker: asyncio.TimerHandle | None = None
-        self._releaser: asyncio.Handle | None = None
+        self._flusher: asyncio.Handle | None = None
         self._hurried_at = 0.0
         self._stall: asyncio.TimerHandle | None = None
         self._awaited: tuple[int, int] | None = None
@@ -60,25 +60,25 @@ class Timers:
             self._ticker = self._loop.call_at(due, self._ticked, context=self._context)
         awaited = None if core.leading is None else core.leading.awaited
         if core.leading is not None and core.leading.deferred:
-            self._plan_release(committed=awaited is None)
+            self._plan_flush(committed=awaited is None)
         if awaited != self._awaited:
             self._awaited = awaited
             if self._stall is not None:
                 self._stall.cancel()
             self._stall = self._loop.call_later(STALL_S, self._stalled, context=self._context) if awaited else None
 
-    def _plan_release(self, *, committed: bool) -> None:
+    def _plan_flush(self, *, committed: bool) -> None:
         now = self._loop.time() if committed else None
         if now is not None and now >= self._hurried_at + DEFER_S:
             self._hurried_at = now
-            if self._releaser is not None:
-                self._releaser.cancel()
-            self._releaser = self._loop.call_soon(self._release, context=self._context)
-        elif self._releaser is None:
-            self._releaser = self._loop.call_later(DEFER_S, self._release, context=self._context)
+            if self._flusher is not None:
+                self._flusher.cancel()
+            self._flusher = self._loop.call_soon(self._flush, context=self._context)
+        elif self._flusher is None:
+            self._flusher = self._loop.call_later(DEFER_S, self._flush, context=self._context)
 
     def close(self) -> None:
-        for timer in (self._ticker, self._releaser, self._stall):
+        for timer in (self._ticker, self._flusher, self._stall):
             if timer is not None:
                 timer.cancel()
 
@@ -92,14 +92,14 @@ class Timers:
         self._counted_at = self._loop.time() - (self._planned + 1) * self._tick_s  # timers may fire slightly early
         self._iterate()
 
-    def _release(self) -> None:
-        self._releaser = None
-        self._core.release(patient=False)
+    def _flush(self) -> None:
+        self._flusher = None
+        self._core.flush_deferred(to_all=False)
         self._iterate()
 
     def _stalled(self) -> None:
         self.catch_up()
-        self._core.release(patient=True)
+        self._core.flush_deferred(to_all=True)
         if self._core.leading is not None:
             self._core.leading.heartbeats.interrupt()
         self._iterate()

@@ -205,4 +205,4 @@ async def test_a_feed_rests_longer_only_when_events_come_faster(member: Member):
         _, wake, feed = rests[-1]
         wake(feed)
     assert [seconds for seconds, _, _ in rests] == pytest.approx([0.002, 0.008, 0.03, 0.002])
-    assert not feed.resting
+    assert not feed.batching

@@ -91,7 +91,7 @@ async def test_a_client_that_does_not_read_is_served_from_history_later(store, m
 
 @simulated()
 async def test_progress_never_overtakes_events_nor_precedes_the_start_of_a_watch(store):
-    store.member.hub.rest_per_listener_s = store.member.hub.rest_s_max = 5.0
+    store.member.hub.delay_per_listener_s = store.member.hub.delay_s_max = 5.0
     etcd = await store.etcd()
     stream = await watching(etcd)
     early = await watching(etcd, start_revision=5)
@@ -106,7 +106,7 @@ async def test_progress_never_overtakes_events_nor_precedes_the_start_of_a_watch
 
 @simulated()
 async def test_a_watcher_that_has_read_history_does_not_get_it_again_from_a_resting_feed(store):
-    store.member.hub.rest_per_listener_s = store.member.hub.rest_s_max = 5.0
+    store.member.hub.delay_per_listener_s = store.member.hub.delay_s_max = 5.0
     etcd = await store.etcd()
     hub = store.member.hub
     stream = await watching(etcd)

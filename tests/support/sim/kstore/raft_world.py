@@ -161,7 +161,7 @@ class Member:
         stored = Stored(d.hard_state, d.snapshot, tuple(d.entries), d.applied)
         config = RaftConfig(self.id, **self.world.limits, **self.world.options)
         self.core = RaftCore(config, stored, self.world.rng)
-        self.core.patient = lambda: self.id % 2 == 1
+        self.core.has_watches = lambda: self.id % 2 == 0
         self.up = True
         self.checked = self.core.log.committed
         self.applied = [Entry(0, d.applied, 0, b'')]

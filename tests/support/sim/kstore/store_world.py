@@ -115,11 +115,11 @@ class StoreWorld:
         self.contended = False
         self.sleep_s = 0.5, 2.5
         """The range of seconds for which a deposed leader (a zombie) is paused."""
-        self.rest_s = 0.0
+        self.batch_delay_s = 0.0
         """How long every feed rests, as those with many listeners do."""
         if seed % 2 and faults is None:
             self._be_nasty(random.Random(f'nasty {seed}'))
-            self.rest_s = random.Random(f'rest {seed}').choice([0.0, 0.03, 0.5])
+            self.batch_delay_s = random.Random(f'rest {seed}').choice([0.0, 0.03, 0.5])
             prompt = random.Random(f'prompt {seed}')
             for machine in self.machines:
                 machine.host.disk.prompt = prompt.random() < 0.5
@@ -184,8 +184,8 @@ class StoreWorld:
             member.flusher.linger_s = 0.0  # so that logs are cut often
         member.fsm.chunk_bytes = self.chunk_bytes
         member.hub.history_records = self.history_records
-        if self.rest_s:
-            member.hub.rest_per_listener_s = member.hub.rest_s_max = self.rest_s
+        if self.batch_delay_s:
+            member.hub.delay_per_listener_s = member.hub.delay_s_max = self.batch_delay_s
         self.ledger.attach(machine.id, member.fsm)
         self.ledger.stands(machine.id, member.fsm)
         member.node.on_leader_change(lambda leader, term: self._led(machine.id, leader, term))
