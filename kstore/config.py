@@ -54,7 +54,9 @@ class StoreConfig(Config):
     tls_key: Path | None = Field(None, description='Private key of --tls-cert.')
     tls_ca: Path | None = Field(None, description='CA of the certificates that clients and peers must present.')
     tick_ms: int = Field(25, ge=5, le=1_000, description='Length of one Raft tick.')
-    election_ticks: int = Field(12, ge=3, description='Ticks without a message from the leader before an election.')
+    election_ticks: int = Field(
+        12, ge=3, description='Ticks of silence before an election. Long links stretch only the default.'
+    )
     heartbeat_ticks: int = Field(
         2, ge=1, description='Ticks between heartbeats. An idle leader waits a third of --election-ticks.'
     )
@@ -109,6 +111,11 @@ class StoreConfig(Config):
     @property
     def advice(self) -> str:
         return self.remedy or ADVICE
+
+    @property
+    def has_fixed_timeout(self) -> bool:
+        """Whether the user has chosen the election timeout."""
+        return bool(self.model_fields_set & {'election_ticks', 'tick_ms'})
 
     @property
     def founders(self) -> tuple[int, ...]:

@@ -113,8 +113,8 @@ class Handler(Protocol):
     def peer_frame(self, peer: int, frame: list[Any]) -> None:
         """Handle a peer's frame `[kind, body]`. Raises ProtocolError."""
 
-    def peer_read(self) -> None:
-        """Called after all frames of one read from a peer have been handled."""
+    def peer_read(self, peer: int, *, in_frame: bool) -> None:
+        """Called after all frames of one read from a peer have been handled. in_frame: the next one has begun."""
 
     def opened(self, connection: Connection) -> None: ...
 
@@ -184,7 +184,7 @@ class Connection(asyncio.Protocol):
             for payload in self._reader.feed(data):
                 self._receive(payload)
             if self.peer:
-                self._handler.peer_read()
+                self._handler.peer_read(self.peer, in_frame=self._reader.pending > 0)
         except ProtocolError as e:
             self._refuse(str(e))
 

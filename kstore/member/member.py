@@ -44,7 +44,7 @@ from kstore.mvcc.watch import Hub
 from kstore.raft.messages import Message
 from kstore.replication.node import Node
 from kstore.replication.peers import Peers
-from kstore.replication.ports import NodeConfig
+from kstore.replication.ports import STRETCHED_TIMEOUT_S_MAX, NodeConfig
 from kstore.replication.trace import Tracer
 from kstore.state.fsm import StoreFsm
 from kstore.wire import LEVEL, Hello, Op, Peer, Role, cluster_id
@@ -84,10 +84,8 @@ class Member:
         self.access = Access(config, env, self.fsm, lambda: self.members)
         self.peers.secret_for = self.access.secret_for
         self._members_changed()
-        ticks = config.tick_ms / 1000, config.election_ticks, config.heartbeat_ticks
-        raft = NodeConfig(config.id, config.data_dir, config.founders, *ticks, config.log_keep_entries)
         self.tracer = Tracer(clock, config.trace_ms / 1000) if config.trace_ms else None
-        self.node = Node(raft, env, self.fsm, self.peers, self.tracer)
+        self.node = Node(_node_config(config), env, self.fsm, self.peers, self.tracer)
         self._build_request_path(config, env, engine)
         self.outbox = Outbox()
         self.http_frontend: HttpFrontend | None = None
@@ -274,6 +272,8 @@ class Member:
                 for raw in items:
                     self.node.receive(Message.from_wire(raw))
             elif kind == Peer.FORWARD:
+                if self.node.is_leader:
+                    self.node.hear(peer)  # its answers to heartbeats may wait behind many of these
                 for item in items:
                     self.router.serve_forwarded(peer, item)
             elif kind == Peer.ANSWER:
@@ -284,7 +284,9 @@ class Member:
         except (ValueError, TypeError) as e:
             raise ProtocolError(f'malformed peer frame: {e}') from e
 
-    def peer_read(self) -> None:
+    def peer_read(self, peer: int, *, in_frame: bool) -> None:
+        if in_frame:
+            self.node.hear(peer)
         self.node.received()
 
     # -- status --------------------------------------------------------------------------------------------------
@@ -346,6 +348,20 @@ class Member:
             unreported.clear()
             self.hub.progress()
             await set_within(unreported, PROGRESS_REPEAT_S - PROGRESS_S)
+
+
+def _node_config(config: StoreConfig) -> NodeConfig:
+    return NodeConfig(
+        config.id,
+        config.data_dir,
+        config.founders,
+        tick_s=config.tick_ms / 1000,
+        election_ticks=config.election_ticks,
+        heartbeat_ticks=config.heartbeat_ticks,
+        log_keep_entries=config.log_keep_entries,
+        stretched_timeout_s_max=0.0 if config.has_fixed_timeout else STRETCHED_TIMEOUT_S_MAX,
+        read_timeout_s=config.request_timeout_s,
+    )
 
 
 def _status(member: Member, elections: list[dict[str, Any]], own_alarms: list[str]) -> dict[str, Any]:

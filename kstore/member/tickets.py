@@ -24,6 +24,8 @@ ORDINARY_INFLIGHT_MAX = 18_000
 """The lower limit for writes in flight. The difference is reserved for lease renewals and operators."""
 INFLIGHT_BYTES_MAX = 128 * 1024 * 1024
 """Bytes of commands in flight at one member; a write beyond that is refused as Overloaded."""
+SLOWEST_BYTES_PER_S = 100_000
+"""The rate that a write's deadline allows for: a link of 5 Mbit/s, which carries the bytes up to six times."""
 
 Respond = Callable[[bytes], None]
 """A callback that takes the packed result of a request, once."""
@@ -94,7 +96,8 @@ class Tickets:
             raise Overloaded(f'more than {INFLIGHT_BYTES_MAX} bytes of writes under way')
         self.inflight += 1
         self._bytes += size
-        return Ticket(op, body, respond, self._now() + self._timeout_s, guard, size)
+        deadline = self._now() + self._timeout_s + size / SLOWEST_BYTES_PER_S
+        return Ticket(op, body, respond, deadline, guard, size)
 
     def finish(self, ticket: Ticket, result: bytes) -> None:
         self.inflight -= 1

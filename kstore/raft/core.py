@@ -20,15 +20,18 @@ from typing import NamedTuple
 
 from kstore.raft import confchange, heartbeats, quorum, roles
 from kstore.raft.confchange import ConfChange
+from kstore.raft.contact import Contact
 from kstore.raft.errors import NotLeader, ProposalDropped
 from kstore.raft.leader import Leading
 from kstore.raft.log import RaftLog
 from kstore.raft.messages import NO_ONE, ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
-from kstore.raft.roles import Role
+from kstore.raft.roles import Ballot, Role
 
 _IS_CONF_CHANGE = attrgetter('kind')
 """Whether an entry changes the membership: the only other kind, NORMAL, is 0. This saves a call for each entry."""
 _NORMAL = int(EntryKind.NORMAL)
+TIMEOUT_ROUND_TRIPS = 4
+"""The round trips that an election timeout should outlast. TCP needs about two to repeat a lost packet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +41,8 @@ class RaftConfig:
     id: int
     election_ticks: int = 12
     """Silence after which a follower wants to lead; the actual wait is drawn from [1, 5/3) times this."""
+    stretched_ticks_max: int = 0
+    """Up to where a long link may stretch the election timeout; 0 if it is fixed."""
     heartbeat_ticks: int = 2
     pre_vote: bool = True
     """Ask before raising the term, so that a member that was cut off causes no election (thesis §9.6)."""
@@ -60,6 +65,10 @@ class RaftConfig:
     def quiescent_ticks(self) -> int:
         """The ticks between the heartbeats of an idle leader."""
         return 8 * self.election_ticks
+
+    def timeout_ticks(self, round_trip: int) -> int:
+        """The election timeout on a link whose round trip takes so many ticks."""
+        return max(self.election_ticks, min(TIMEOUT_ROUND_TRIPS * round_trip, self.stretched_ticks_max))
 
     def __post_init__(self) -> None:
         if self.id == NO_ONE:
@@ -168,7 +177,8 @@ class RaftCore:
         self.role = Role.FOLLOWER
         self.leader = NO_ONE
         self.leading: Leading | None = None
-        self.votes: dict[int, bool] = {}
+        self.ballot = Ballot(decided_term=self.term)
+        self.contact = Contact(self)
         self.elapsed = 0
         """Ticks since the leader's last message, or since this candidacy began; below 0 during quiescence."""
         self.election_timeout = 0
@@ -177,6 +187,8 @@ class RaftCore:
         """Whether this member serves watches. A follower without any may learn of commits only from heartbeats."""
         self.may_quiesce: Callable[[], bool] = lambda: False
         """Whether this member, as the leader, may pause its heartbeats while idle."""
+        self.sync_ticks: Callable[[], int] = lambda: 0
+        """How long this member's syncs take at present."""
         self._rng = rng
         self._now: list[Message] = []
         self._durable: list[Message] = []
@@ -203,8 +215,11 @@ class RaftCore:
             if self.leading.tick():
                 self._settled = False
             return
+        if self._open_terms:
+            return  # no message leaves before the term and the vote are on disk, so no answer can be late yet
         self.elapsed += 1
-        if self.elapsed >= self.election_timeout and self.promotable:
+        self.contact.tick()
+        if self.elapsed >= self.election_timeout + self._stretch and self.promotable:
             self._settled = False
             roles.campaign(self)
 
@@ -231,6 +246,13 @@ class RaftCore:
         else:
             roles.step(self, m)
 
+    def hear(self, peer: int) -> None:
+        """Count a transfer from a peer as a sign of life, since its heartbeats or their answers wait behind it."""
+        if self.leading is not None:
+            self.leading.hear(peer)
+        elif peer == self.leader:
+            self.contact.heard()
+
     def propose(self, data: bytes) -> tuple[int, int]:
         """Append a command. Returns its (index, term): it took effect iff that index is committed with that term.
 
@@ -245,8 +267,8 @@ class RaftCore:
     def read_index(self, context: bytes) -> None:
         """Ask for a point in the log that is at least as new as everything acknowledged so far.
 
-        The answer comes in some later `Ready.reads`, or never: ask again with a *new* context. Raises NotLeader when no
-        leader is known. Source: thesis §6.4.
+        The answer comes in some later `Ready.reads`, or never. A context must not be reused for a later read. Raises
+        NotLeader when no leader is known. Source: thesis §6.4.
         """
         self._settled = False
         if self.leading is not None:
@@ -284,7 +306,7 @@ class RaftCore:
 
     def hasten(self) -> None:
         """Shorten the election timeout, so that this member campaigns within a few ticks."""
-        soon = self.elapsed + self._rng.randint(1, max(2, self.config.election_ticks // 3))
+        soon = self.elapsed - self._stretch + self._rng.randint(1, max(2, self.config.election_ticks // 3))
         self.election_timeout = min(self.election_timeout, soon)
 
     def report_snapshot(self, peer: int, *, ok: bool) -> None:
@@ -402,7 +424,19 @@ class RaftCore:
     @property
     def has_live_leader(self) -> bool:
         """Whether the leader's last message is so recent that no other member should be elected."""
-        return self.config.check_quorum and self.leader != NO_ONE and self.elapsed < self.config.election_ticks
+        return self.leader != NO_ONE and self.is_content
+
+    @property
+    def is_content(self) -> bool:
+        """Whether this member has lately heard its leader, or has lately voted and awaits the outcome."""
+        awaits_outcome = self.vote != NO_ONE and self.term > self.ballot.decided_term
+        in_time = self.elapsed < self.config.election_ticks + self._stretch
+        return self.config.check_quorum and in_time and (self.leader != NO_ONE or awaits_outcome)
+
+    @property
+    def _stretch(self) -> int:
+        """The ticks that the link to the last leader adds to the election timeout."""
+        return self.config.timeout_ticks(self.contact.round_trip) - self.config.election_ticks
 
     def post(self, m: Message) -> None:
         """Queue a message to be sent as soon as possible."""
@@ -435,16 +469,20 @@ class RaftCore:
         self._enter(Role.FOLLOWER, term, leader)
 
     def become_pre_candidate(self) -> None:
+        votes = self.ballot.votes
         self._enter(Role.PRE_CANDIDATE, self.term, NO_ONE)
-        self.votes[self.id] = True
+        self.ballot.votes = votes  # a candidacy stays open, because its voters may be waiting for slow disks
+        self.ballot.pre_votes[self.id] = True
+        self.ballot.decided_term = self.term
 
     def become_candidate(self) -> None:
         self._enter(Role.CANDIDATE, self.term + 1, NO_ONE)
         self.vote = self.id
-        self.votes[self.id] = True
+        self.ballot.votes[self.id] = True
 
     def become_leader(self) -> None:
         self._enter(Role.LEADER, self.term, self.id)
+        self.ballot.decided_term = self.term
         self.leading = Leading(self)
         self.leading.put(EntryKind.NORMAL, b'')  # entries of older terms commit only under one of its own
 
@@ -456,13 +494,10 @@ class RaftCore:
         self.role = role
         self.leader = leader
         self.leading = None
-        self.votes = {}
+        self.ballot.votes = {}
+        self.ballot.pre_votes = {}
         self.elapsed = 0
         self.draw_election_timeout()
-
-    def election(self) -> quorum.Vote:
-        """How the current candidacy stands."""
-        return quorum.vote_result(self.conf, self.votes)
 
     def agreed(self, value: Callable[[int], int]) -> int:
         return quorum.agreed(self.conf, value)

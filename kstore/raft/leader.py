@@ -10,6 +10,7 @@ everything for standby followers.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import dropwhile
@@ -31,6 +32,8 @@ READS_WAITING_MAX = 4096
 """Reads waiting for their round (one stands for a whole batch of a member); more are dropped and asked again."""
 STANDBY_ENTRIES_MAX = 256
 """The number of deferred entries at which a standby is fed early, so that it can replace a stalled follower quickly."""
+TRANSFER_TIMEOUTS_MAX = 10
+"""The most election timeouts that a hand-over waits for its target's disk. Proposals are refused meanwhile."""
 QUORUM_TIMEOUTS = 2
 """The election timeouts of silence after which a follower no longer counts for the leader's majority."""
 
@@ -80,15 +83,15 @@ class Leading:
         if self.transferee != NO_ONE and self.heartbeats.now >= self._transfer_ends_at:
             self.transferee = NO_ONE  # it had its chance; take proposals again
             self._retire_if_removed()
-        if self.heartbeats.ticks_left > 0 or not self.progress:
+        if self.heartbeats.ticks_left > 0:
             return False
         if core.config.check_quorum and not quorum.has_quorum(core.conf, self._counts):
             core.become_follower(core.term, NO_ONE)
             return True
         self.heartbeats.plan()
-        self._heartbeat_due = True
+        self._heartbeat_due = bool(self.progress)
         self.flush_deferred(to_all=True)
-        return True
+        return self._heartbeat_due
 
     def flush_deferred(self, *, to_all: bool) -> None:
         """Send the deferred messages with the next Ready: to all followers, or only to those that serve watches."""
@@ -107,7 +110,11 @@ class Leading:
 
     def is_active(self, pr: Progress, timeouts: int = 1) -> bool:
         """Whether a follower was heard within so many election timeouts."""
-        return self.heartbeats.now - pr.heard_at < timeouts * self._core.config.election_ticks
+        return self.heartbeats.now - pr.heard_at < timeouts * self._core.config.timeout_ticks(pr.round_trip)
+
+    def hear(self, peer: int) -> None:
+        if peer in self.progress:
+            self.progress[peer].heard_at = self.heartbeats.now
 
     def _counts(self, member: int) -> bool:
         """Whether a member counts for the majority without which this leader steps down (§6.2)."""
@@ -146,9 +153,10 @@ class Leading:
         config = core.config
         wanted = confchange.members(core.conf) - {core.id}
         self.progress = {i: pr for i, pr in self.progress.items() if i in wanted}
+        round_trip = core.contact.round_trip  # until it is measured, that to the former leader is the best guess
         for i in sorted(wanted - self.progress.keys()):
             inflights = Inflights(config.inflight_max, config.inflight_bytes_max)
-            self.progress[i] = Progress(0, core.log.last + 1, inflights, now=self.heartbeats.now)
+            self.progress[i] = Progress(0, core.log.last + 1, inflights, now=self.heartbeats.now, round_trip=round_trip)
         if self.transferee not in core.conf.voters:
             self.transferee = NO_ONE
         choose_standbys(core.id, core.conf, self.progress)
@@ -200,10 +208,19 @@ class Leading:
         core = self._core
         pr.sent_round = self._round
         commit = min(pr.match, self._core.log.committed)  # beyond `match`, its log may differ from ours
-        hint = QUIESCENT if self.heartbeats.quiescent else 0
-        core.post(
-            Message(MessageType.HEARTBEAT, follower, core.id, self.term, commit=commit, hint=hint, seq=self._round)
+        heartbeat = Message(
+            MessageType.HEARTBEAT,
+            follower,
+            core.id,
+            self.term,
+            index=self.heartbeats.now,
+            log_term=pr.round_trip,
+            commit=commit,
+            reject=not self._counts(follower),
+            hint=QUIESCENT if self.heartbeats.quiescent else 0,
+            seq=self._round,
         )
+        core.post(heartbeat)
 
     def stored(self) -> None:
         """Try to commit, because our own disk has confirmed more of the log."""
@@ -272,6 +289,9 @@ class Leading:
     def _heartbeat_answered(self, m: Message, pr: Progress) -> None:
         pr.heard_at = self.heartbeats.now
         pr.has_watches = m.hint != UNWATCHED
+        pr.sync_ticks = m.commit
+        if m.index:
+            pr.round_trip = max(0, self.heartbeats.now - m.index)
         self._maybe_hand_over(m.frm)  # it may have been lost, or have come before the target could campaign
         if m.seq > pr.acked_round:
             pr.acked_round = m.seq
@@ -326,7 +346,11 @@ class Leading:
             return
         self.transferee = target
         self.heartbeats.wake()
-        self._transfer_ends_at = self.heartbeats.now + self._core.config.election_ticks
+        pr = self.progress[target]
+        timeout = self._core.config.timeout_ticks(pr.round_trip)
+        # The target ends the sync under way, and syncs the rest of the log and then its vote.
+        syncs = min(3 * pr.sync_ticks, TRANSFER_TIMEOUTS_MAX * timeout)
+        self._transfer_ends_at = self.heartbeats.now + timeout + syncs
         self._maybe_hand_over(target)
 
     def _maybe_hand_over(self, peer: int) -> None:
@@ -342,12 +366,20 @@ class Leading:
         if self.transferee == NO_ONE and not core.is_voter(core.conf):
             self.transfer(max(core.conf.voters, key=lambda i: self.progress[i].match))
 
-    def ahead(self) -> int:
-        """The voter with the most of the log on disk, if that is more than the leader has; else NO_ONE."""
+    def ahead(self, sync_ticks_max: float = math.inf) -> int:
+        """The voter with the most of the log on disk, if that is more than the leader has; else NO_ONE.
+
+        Voters that are silent, or whose syncs take longer than `sync_ticks_max`, do not count.
+        """
         log = self._core.log
-        fit = [i for i in self._core.conf.voters if i in self.progress and self.is_active(self.progress[i])]
+        voters = [(i, self.progress[i]) for i in self._core.conf.voters if i in self.progress]
+        fit = [i for i, pr in voters if self.is_active(pr) and pr.sync_ticks <= sync_ticks_max]
         best = max(fit, key=lambda i: self.progress[i].match, default=NO_ONE)
         return best if best != NO_ONE and self.progress[best].match > log.stable else NO_ONE
+
+    def oldest_needed(self) -> int:
+        """The index after which the followers that answer still need entries, once their snapshots are in."""
+        return min((pr.position for i, pr in self.progress.items() if self._counts(i)), default=self._core.log.last)
 
     def peers(self) -> Iterable[tuple[int, Progress]]:
         """The other members, for status and tests."""

@@ -107,12 +107,15 @@ class MessageType(IntEnum):
     APPEND = 5
     APPEND_RESP = 6
     HEARTBEAT = 7
+    """`index` = the leader's clock; `log_term` = the last round trip in ticks; `reject` = no answers reach the leader.
+    Releases up to 0.4.0 neither send nor read these, nor the two fields of the answer."""
     HEARTBEAT_RESP = 8
+    """`index` = that of the heartbeat, or 0 if none has come; `commit` = the ticks that the follower's syncs take."""
     SNAPSHOT = 9
-    """From the core: start streaming to `to`. On the wire: one chunk (`index` = byte offset, `context` = bytes,
-    `commit` = total bytes or 0 while unknown). Into the core: all chunks are here, `snapshot` describes them."""
+    """From the core: start streaming to `to`. On the wire: one chunk (`index` = its number, `context` = bytes,
+    `hint` = 1 for the last). Into the core: all chunks are here, `snapshot` describes them."""
     SNAPSHOT_RESP = 10
-    """`index` = the next byte offset wanted; `reject` = start again or give up. Node to node, never for the core."""
+    """`index` = the number of the next chunk wanted; `seq` = that of the question. Node to node, never for the core."""
     TRANSFER = 11
     """A follower passes on an operator's request that the member `hint` should lead."""
     TIMEOUT_NOW = 12

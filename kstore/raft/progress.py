@@ -67,14 +67,16 @@ class Progress:
         'inflights',
         'match',
         'next',
+        'round_trip',
         'sent_commit',
         'sent_round',
         'snapshot',
         'standby',
         'state',
+        'sync_ticks',
     )
 
-    def __init__(self, match: int, next_: int, inflights: Inflights, *, now: int) -> None:
+    def __init__(self, match: int, next_: int, inflights: Inflights, *, now: int, round_trip: int) -> None:
         self.match = match
         """Highest index known to be on the follower's disk."""
         self.next = next_
@@ -82,6 +84,10 @@ class Progress:
         self.state = State.PROBE
         self.heard_at = now
         """When the follower was last heard. A new one counts as alive, or adding it could depose the leader."""
+        self.round_trip = round_trip
+        """The ticks that the last heartbeat and its answer took."""
+        self.sync_ticks = 0
+        """How long the follower says that its syncs take."""
         self.snapshot = 0
         """In the snapshot state, the index to which the snapshot brings the follower."""
         self.sent_commit = 0
@@ -102,6 +108,11 @@ class Progress:
         if self.state is State.REPLICATE:
             return self.inflights.full
         return self.state is State.SNAPSHOT or bool(self.inflights)
+
+    @property
+    def position(self) -> int:
+        """The index from which the follower is expected to go on."""
+        return self.next - 1 if self.state is State.PROBE else max(self.match, self.snapshot)
 
     def become_probe(self) -> None:
         # After a snapshot the follower holds at least what the snapshot held, if it was accepted at all.

@@ -7,11 +7,12 @@ is in `leader.py`. Section numbers are the thesis'.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from kstore.raft.messages import NO_ONE, NOTICE, QUIESCENT, UNWATCHED, EntryKind, Message, MessageType
-from kstore.raft.quorum import Vote
+from kstore.raft.messages import NO_ONE, NOTICE, EntryKind, Message, MessageType
+from kstore.raft.quorum import Vote, vote_result
 
 if TYPE_CHECKING:
     from kstore.raft.core import RaftCore
@@ -30,6 +31,20 @@ class Role(Enum):
     LEADER = 'leader'
 
 
+@dataclass(slots=True)
+class Ballot:
+    """What a member remembers of elections, beyond its stored vote."""
+
+    decided_term: int
+    """The last term whose outcome this member no longer awaits: it has known the leader, timed out or restarted."""
+    votes: dict[int, bool] = field(default_factory=dict)
+    """The answers to its candidacy in this term, with its own; empty without a candidacy."""
+    pre_votes: dict[int, bool] = field(default_factory=dict)
+    """The same for its pre-vote about the next term."""
+    yielded: dict[int, int] = field(default_factory=dict)
+    """For each rival, the last term that this member has left to it."""
+
+
 VOTES = frozenset({MessageType.PRE_VOTE, MessageType.VOTE})
 WAKING = frozenset({MessageType.WAKE, MessageType.PRE_VOTE})
 FROM_LEADER = frozenset({MessageType.APPEND, MessageType.HEARTBEAT, MessageType.SNAPSHOT})
@@ -40,8 +55,10 @@ FROM_LEADER = frozenset({MessageType.APPEND, MessageType.HEARTBEAT, MessageType.
 
 def adopt_term(core: RaftCore, m: Message) -> bool:
     """Become a follower in a message's later term where Raft demands it. Returns whether to process the message."""
-    if m.type in VOTES and core.has_live_leader and m.context != TRANSFER:
+    if m.type == MessageType.VOTE and core.has_live_leader and m.context != TRANSFER:
         return False  # §4.2.3: a live leader is not disturbed, not even by a later term
+    if m.type == MessageType.PRE_VOTE and core.is_content:
+        return False  # nor is an election under way, which a member with a quick disk would cut short again and again
     granted_pre_vote = m.type == MessageType.PRE_VOTE_RESP and not m.reject
     if m.type != MessageType.PRE_VOTE and not granted_pre_vote:  # those two name a term that has not begun
         core.become_follower(m.term, m.frm if m.type in FROM_LEADER else NO_ONE)
@@ -74,6 +91,8 @@ def consider_vote(core: RaftCore, m: Message) -> None:
     answer = Message(kind, m.frm, core.id, m.term) if granted else _refusal(core, kind, m.frm)
     if not real:
         core.post(answer)
+        if granted:
+            _yield_to_rival(core, m)
         # Without check-quorum, a follower cannot tell whether its leader is alive.
         leaderless = core.role is Role.FOLLOWER and core.config.check_quorum and not core.has_live_leader
         if core.config.thrifty and free and not granted and leaderless and core.promotable:
@@ -83,6 +102,19 @@ def consider_vote(core: RaftCore, m: Message) -> None:
         core.elapsed = 0
         core.vote = m.frm
     core.post_durable(answer)
+
+
+def _yield_to_rival(core: RaftCore, m: Message) -> None:
+    """Give up our own pre-vote for that of a member with a longer log, or else a lower id.
+
+    On a long link two pre-votes usually cross. Both would succeed, and split the vote. A member yields a term only
+    once to each rival, because the rival may be unable to win.
+    """
+    ballot = core.ballot
+    is_better = (m.log_term, m.index, -m.frm) > (core.log.last_term, core.log.last, -core.id)
+    if ballot.pre_votes and is_better and ballot.yielded.get(m.frm, 0) < m.term:
+        ballot.yielded[m.frm] = m.term
+        ballot.pre_votes = {}
 
 
 def _refusal(core: RaftCore, kind: MessageType, candidate: int) -> Message:
@@ -109,6 +141,7 @@ def campaign(core: RaftCore, *, transfer: bool = False) -> None:
     if core.config.pre_vote and not transfer:
         core.become_pre_candidate()
         _ask(core, MessageType.PRE_VOTE, core.term + 1, b'')
+        _tally(core)  # the only voter needs no answer
     else:
         _campaign_for_real(core, TRANSFER if transfer else b'')
 
@@ -116,23 +149,27 @@ def campaign(core: RaftCore, *, transfer: bool = False) -> None:
 def _campaign_for_real(core: RaftCore, context: bytes) -> None:
     core.become_candidate()
     _ask(core, MessageType.VOTE, core.term, context)
+    _tally(core)
 
 
 def _ask(core: RaftCore, kind: MessageType, term: int, context: bytes) -> None:
-    if core.election() is Vote.WON:  # the only voter
-        _won(core)
-        return
     log = core.log
     for voter in sorted({*core.conf.voters, *core.conf.outgoing} - {core.id}):
         m = Message(kind, voter, core.id, term, index=log.last, log_term=log.last_term, context=context)
         (core.post_durable if kind == MessageType.VOTE else core.post)(m)
 
 
-def _won(core: RaftCore) -> None:
-    if core.role is Role.PRE_CANDIDATE:
-        _campaign_for_real(core, b'')
-    else:
+def _tally(core: RaftCore) -> None:
+    """Act on the answers so far. Late votes for this term go before the pre-votes for the next."""
+    ballot = core.ballot
+    if ballot.votes and vote_result(core.conf, ballot.votes) is Vote.WON:
         core.become_leader()
+        return
+    outcome = vote_result(core.conf, ballot.pre_votes or ballot.votes)
+    if outcome is Vote.WON:
+        _campaign_for_real(core, b'')
+    elif outcome is Vote.LOST:
+        core.become_follower(core.term, NO_ONE)
 
 
 def _has_conf_change(log: RaftLog, after: int, last: int) -> bool:
@@ -156,12 +193,12 @@ def _learn_membership(core: RaftCore, m: Message) -> bool:
 def _count_vote(core: RaftCore, m: Message) -> None:
     if _learn_membership(core, m):
         return
-    core.votes.setdefault(m.frm, not m.reject)
-    outcome = core.election()
-    if outcome is Vote.WON:
-        _won(core)
-    elif outcome is Vote.LOST:
-        core.become_follower(core.term, NO_ONE)
+    real = m.type == MessageType.VOTE_RESP
+    answers = core.ballot.votes if real else core.ballot.pre_votes
+    is_outdated = not real and not m.reject and m.term <= core.term  # it was granted for a term that has begun since
+    if answers and not is_outdated:
+        answers.setdefault(m.frm, not m.reject)
+        _tally(core)
 
 
 # --- following --------------------------------------------------------------------------------------------------------
@@ -173,8 +210,12 @@ def _heard_leader(core: RaftCore, m: Message) -> None:
         core.become_follower(m.term, m.frm)
     elif core.election_timeout < core.config.election_ticks:  # hastened in vain
         core.draw_election_timeout()
-    core.elapsed = min(core.elapsed, 0)  # only a heartbeat ends quiescence
     core.leader = m.frm
+    core.ballot.decided_term = m.term
+    if m.type == MessageType.HEARTBEAT:
+        core.contact.heartbeat(m)
+    else:
+        core.contact.heard()
 
 
 def _append(core: RaftCore, m: Message) -> None:
@@ -198,10 +239,7 @@ def _append(core: RaftCore, m: Message) -> None:
 
 def _heartbeat(core: RaftCore, m: Message) -> None:
     _heard_leader(core, m)
-    core.elapsed = -core.config.quiescent_ticks if m.hint == QUIESCENT else 0
     core.log.commit_to(m.commit)
-    hint = 0 if core.has_watches() else UNWATCHED
-    core.post(Message(MessageType.HEARTBEAT_RESP, m.frm, core.id, core.term, hint=hint, seq=m.seq))
 
 
 def _snapshot(core: RaftCore, m: Message) -> None:
@@ -244,7 +282,7 @@ _HANDLERS: Mapping[Role, Mapping[int, Handler]] = {
         MessageType.TRANSFER: _forward,
         MessageType.READ_INDEX_RESP: _read_answer,
     },
-    Role.PRE_CANDIDATE: {**_COMMON, MessageType.PRE_VOTE_RESP: _count_vote},
+    Role.PRE_CANDIDATE: {**_COMMON, MessageType.PRE_VOTE_RESP: _count_vote, MessageType.VOTE_RESP: _count_vote},
     Role.CANDIDATE: {**_COMMON, MessageType.VOTE_RESP: _count_vote},
 }
 

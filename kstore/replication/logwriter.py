@@ -20,7 +20,6 @@ import structlog
 from kcore.buckets import Buckets
 from kcore.env import Env
 from kstore.raft.core import RaftCore, Ready
-from kstore.raft.log import RaftLog
 from kstore.raft.messages import NO_ONE, SnapshotMeta
 from kstore.replication.applier import Applier
 from kstore.replication.ports import FULL_RETRY_S, Fsm, NodeConfig
@@ -32,21 +31,21 @@ log = structlog.get_logger('kstore.node')
 
 DISK_BUCKETS_S = tuple(0.001 * 2**n for n in range(14))
 """The histogram bounds for disk latency: 1 ms to 8.2 s, as in etcd."""
+QUICKER = 4
+"""How many times as quick another member's disk must be to be worth an election."""
+LOG_HELD_ENTRIES_MAX = 200_000
+"""The most applied entries that a leader keeps for a follower which is catching up."""
 
 
 class LogWriter:
     """The only writer of a running member's log."""
 
-    def __init__(
-        self, config: NodeConfig, env: Env, applier: Applier, traffic: Traffic, wake: Callable[[], None]
-    ) -> None:
-        """`wake` schedules an iteration of the node."""
+    def __init__(self, config: NodeConfig, env: Env, applier: Applier, traffic: Traffic) -> None:
         self._config = config
         self._disk = env.disk
         self._now = env.clock.monotonic
         self._applier = applier
         self._traffic = traffic
-        self._wake = wake
         self.wal = Wal(config.data_dir / 'wal', env.disk)
         self.unsynced: deque[Ready] = deque()
         self.disk_full = False
@@ -56,6 +55,8 @@ class LogWriter:
         self._in_task: int | None = None
         """How many of the `unsynced` Readys are in the batch that `run` is writing; None while `run` is idle."""
         self._writing_since: float | None = None
+        self.recent_s: deque[float] = deque([0.0] * 3, maxlen=3)
+        """The times of the last syncs, the newest last."""
         self._cut: SnapshotMeta | None = None
         """The new start of the log. Older segments are deleted once its record is durable."""
 
@@ -80,7 +81,7 @@ class LogWriter:
             except DiskFull:
                 self.wal.give_back(batch)
             else:
-                self.syncs.add(self._now() - began)
+                self._count_sync(began)
                 self._confirm(core, batch, count)
                 return True
         if len(self.unsynced) > (self._in_task or 0):
@@ -99,7 +100,7 @@ class LogWriter:
             if received is not None:
                 await self._traffic.install_received(received)
             if batch.payloads:
-                await self._write_until_it_fits(core, batch)
+                await self._write_until_it_fits(batch)
             self._confirm(core, batch, count)
             self._in_task = 0
             if received is not None:
@@ -132,22 +133,17 @@ class LogWriter:
             return None
         return next((rd.snapshot for rd in reversed(self.unsynced) if rd.snapshot is not None), None)
 
-    async def _write_until_it_fits(self, core: RaftCore, batch: Batch) -> None:
+    async def _write_until_it_fits(self, batch: Batch) -> None:
         while True:
             self._writing_since = began = self._now()
             try:
                 await self._disk.sync_soon(self.wal.write, batch)
-                self.syncs.add(self._now() - began)
+                self._count_sync(began)
                 break
             except DiskFull as e:
                 if not self.disk_full:
                     log.error('log disk full', dir=str(self._config.data_dir), err=str(e))
                     self.disk_full = True
-                if core.leading is not None:
-                    target = core.leading.ahead()
-                    if target != NO_ONE:
-                        core.transfer_leader(target)
-                        self._wake()
             finally:
                 self._writing_since = None
             await asyncio.sleep(FULL_RETRY_S)
@@ -155,18 +151,36 @@ class LogWriter:
             log.warning('log disk has room again', dir=str(self._config.data_dir))
             self.disk_full = False
 
-    def hand_over_if_slow(self, core: RaftCore) -> None:
-        """Give up leadership when one write outlasts an election timeout while another member's disk keeps up."""
-        since = self._writing_since
-        config = self._config
-        if since is not None and core.leading is not None:
-            waited_s = self._now() - since
-            if waited_s > config.election_ticks * config.tick_s:
-                target = core.leading.ahead()
-                if target != NO_ONE:
-                    log.warning('slow disk, leadership handed over', to=target, waited_s=round(waited_s, 3))
-                    self._writing_since = None  # once per write
-                    core.transfer_leader(target)
+    def _count_sync(self, began: float) -> None:
+        took_s = self._now() - began
+        self.syncs.add(took_s)
+        self.recent_s.append(took_s)
+
+    @property
+    def waited_s(self) -> float:
+        """For how long the sync under way has lasted; 0 without one."""
+        return 0.0 if self._writing_since is None else self._now() - self._writing_since
+
+    def sync_ticks(self) -> int:
+        """How long a sync takes at present: the last one, or the one under way if that is longer."""
+        return int(max(self.recent_s[-1], self.waited_s) / self._config.tick_s)
+
+    def hand_over_if_hindered(self, core: RaftCore) -> None:
+        """Give up leadership if the disk is full, or if a sync outlasts an election timeout and another disk is quick.
+
+        Where all disks are slow, some follower is always ahead for a moment, and leadership would go round and round.
+        """
+        if core.leading is None or core.leading.transferee != NO_ONE:
+            return
+        waited_ticks = self.waited_s / self._config.tick_s
+        target = NO_ONE
+        if self.disk_full:
+            target = core.leading.ahead()
+        elif waited_ticks > self._config.election_ticks:
+            target = core.leading.ahead(sync_ticks_max=waited_ticks / QUICKER)
+        if target != NO_ONE:
+            log.info('leadership is handed to a member whose disk keeps up', to=target)
+            core.transfer_leader(target)
 
     def cut(self, core: RaftCore, index: int) -> None:
         """Drop the entries up to `index`, unless an earlier cut is still being written."""
@@ -176,12 +190,18 @@ class LogWriter:
             self._work.set()
 
 
-def cut_point(entries: RaftLog, config: NodeConfig, fsm: Fsm) -> int:
+def cut_point(core: RaftCore, config: NodeConfig, fsm: Fsm) -> int:
     """Where to cut the log once it holds twice as much as is kept for lagging followers; 0 until then."""
+    entries = core.log
     heavy = entries.bytes >= 2 * config.log_keep_bytes
     most = 2 * config.log_keep_entries
     if not heavy and (entries.applied - entries.offset < most or fsm.durable_index - entries.offset < most):
         return 0
     durable = min(fsm.durable_index, entries.applied)
     keep = min(config.log_keep_entries, (durable - entries.offset) // 2)
-    return durable - keep if durable - keep > entries.offset else 0
+    index = durable - keep
+    # A slow follower that lost the entries behind its snapshot would need another one, and so on for ever.
+    may_hold = not heavy and entries.applied - entries.offset < LOG_HELD_ENTRIES_MAX
+    if may_hold and core.leading is not None and core.leading.oldest_needed() < index:
+        return 0
+    return index if index > entries.offset else 0

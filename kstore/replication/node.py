@@ -48,15 +48,21 @@ class Node:
     ) -> None:
         """Build the node; only `run` opens files. Raises ValueError for an inconsistent configuration."""
         self.config = config
-        self._raft_config = RaftConfig(config.id, config.election_ticks, config.heartbeat_ticks, thrifty=True)
+        self._raft_config = RaftConfig(
+            config.id,
+            election_ticks=config.election_ticks,
+            stretched_ticks_max=round(config.stretched_timeout_s_max / config.tick_s),
+            heartbeat_ticks=config.heartbeat_ticks,
+            thrifty=True,
+        )
         self._rng = env.rng
         self._fsm = fsm
         self._tracer = tracer
         self._snapshots = SnapshotFiles(config.data_dir / 'snap', env.disk)
         self._applier = Applier(fsm, tracer, pause_s=lambda: self.config.apply_pause_s, on_resume=self._iterate)
         self._traffic = Traffic(transport, self._snapshots, fsm, self._applier, self._schedule)
-        self.writer = LogWriter(config, env, self._applier, self._traffic, self._schedule)
-        self._reads = Reads(self._raft_config, env.rng)
+        self.writer = LogWriter(config, env, self._applier, self._traffic)
+        self._reads = Reads(self._raft_config, env.rng, round(config.read_timeout_s / config.tick_s))
         self.has_watches: Callable[[], bool] = lambda: True
         """Whether this member serves watches (`RaftCore.has_watches`). Set it before `run`."""
         self.may_quiesce: Callable[[], bool] = lambda: False
@@ -91,6 +97,7 @@ class Node:
             self._applier.term = self._first_term = core.term
             core.has_watches = self.has_watches
             core.may_quiesce = self.may_quiesce
+            core.sync_ticks = self.writer.sync_ticks
             self._timers = Timers(core, self.config.tick_s, lambda: self._tick(core), self._iterate)
             self._timers.arm()
             async with asyncio.TaskGroup() as group:
@@ -144,7 +151,7 @@ class Node:
             self._reads.applied(self._fsm.applied_index)
             if self._reads.ask(core):
                 self._schedule()
-            index = cut_point(core.log, self.config, self._fsm)
+            index = cut_point(core, self.config, self._fsm)
             if index:
                 self.writer.cut(core, index)
             timers.arm()
@@ -217,6 +224,13 @@ class Node:
             self._inbox.append(message)
             self._schedule()
 
+    def hear(self, peer: int) -> None:
+        """Report that a transfer from a peer goes on: see `RaftCore.hear`."""
+        if self._core is not None and self._timers is not None:
+            self._timers.catch_up()
+            self._core.hear(peer)
+            self._schedule()
+
     def received(self) -> None:
         """Mark the end of a burst of input. This iterates at once, unless proposals wait to share a sync."""
         core = self._core
@@ -248,8 +262,8 @@ class Node:
     def _tick(self, core: RaftCore) -> None:
         if not self.writer.disk_full or core.leading is not None:  # a candidate must store its vote
             core.tick()
-        self._reads.tick()
-        self.writer.hand_over_if_slow(core)
+        self._reads.tick(core)
+        self.writer.hand_over_if_hindered(core)
 
     # -- leadership ----------------------------------------------------------------------------------------------
 

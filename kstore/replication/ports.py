@@ -13,6 +13,8 @@ LOG_KEEP_ENTRIES = 10_000
 """Applied entries kept for followers that lag; one that lags further gets a snapshot. The log is cut at twice this."""
 LOG_KEEP_BYTES = 32 << 20
 """The limit on the applied entries that are kept for lagging followers, in bytes of data."""
+STRETCHED_TIMEOUT_S_MAX = 2.0
+"""The election timeout on the longest of links, whose round trip takes 0.5 s."""
 FULL_RETRY_S = 0.5
 """Pause before a log batch or a snapshot that did not fit on the disk is retried."""
 
@@ -126,5 +128,9 @@ class NodeConfig:
     heartbeat_ticks: int = 2
     log_keep_entries: int = LOG_KEEP_ENTRIES
     log_keep_bytes: int = LOG_KEEP_BYTES
+    stretched_timeout_s_max: float = STRETCHED_TIMEOUT_S_MAX
+    """Up to where a long link may stretch the election timeout; 0 if it is fixed."""
+    read_timeout_s: float = 5.0
+    """How long a read waits for the answer of a leader that is known."""
     apply_pause_s: float = 0.0
     """The pause between two steps of a long command. In virtual time it stands for the work."""

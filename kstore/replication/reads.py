@@ -1,8 +1,8 @@
 """Linearizable reads that wait: for a round of confirmation, then for the state machine to catch up.
 
 One round runs at a time and serves all reads that arrived before it began. Later reads share the next round.
-A round that is not answered (message lost, leader gone) is begun again under a new token: an answer to the old token
-might be older than the question.
+An unanswered round is asked again under the same token, since on a slow link the first answer may be on its way. No
+later read ever joins a token, because the answer might be older than that read.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections import deque
 
 from kstore.raft.core import RaftConfig, RaftCore
 from kstore.raft.errors import NotLeader, ReadDropped
+from kstore.raft.messages import NO_ONE
 from kstore.replication.ports import Done
 
 READS_MAX = 65_536
@@ -23,7 +24,9 @@ PATIENCE_ELECTIONS = 4
 class Reads:
     """All waiting reads of one member."""
 
-    def __init__(self, config: RaftConfig, rng: random.Random) -> None:
+    def __init__(self, config: RaftConfig, rng: random.Random, timeout_ticks: int) -> None:
+        """`timeout_ticks`: how long a round waits for a leader that is known."""
+        self._timeout_ticks = timeout_ticks
         self._retry_ticks = config.election_ticks
         self._patience_ticks = PATIENCE_ELECTIONS * config.election_ticks
         self._incarnation = rng.getrandbits(64).to_bytes(8, 'big')
@@ -33,7 +36,7 @@ class Reads:
         """The reads without a round, each with the tick at which it arrived."""
         self._round: list[tuple[int, Done]] = []
         self._token = b''
-        self._asked_at = 0
+        self._began_at = 0
         self._confirmed: deque[tuple[int, list[tuple[int, Done]]]] = deque()
         """Rounds waiting for the state machine, by index."""
         self._count = 0
@@ -58,7 +61,7 @@ class Reads:
         except NotLeader:
             return False
         self._token = token
-        self._asked_at = self._now
+        self._began_at = self._now
         self._round = self._waiting
         self._waiting = []
         return True
@@ -77,11 +80,14 @@ class Reads:
             for _, done in readers:
                 done(at)
 
-    def tick(self) -> None:
-        """Advance by one tick: restart an unanswered round, and fail the reads that have waited too long."""
+    def tick(self, core: RaftCore) -> None:
+        """Advance by one tick: repeat an unanswered round, and fail the reads that have waited too long."""
         self._now += 1
-        if self._round and self._now - self._asked_at >= self._retry_ticks:
+        age = self._now - self._began_at
+        if self._round and age >= self._timeout_ticks:
             self.leader_changed()
+        elif self._round and age % self._retry_ticks == 0 and core.leader != NO_ONE:
+            core.read_index(self._token)
         if self._waiting and self._now - self._waiting[0][0] > self._patience_ticks:
             late = [done for at, done in self._waiting if self._now - at > self._patience_ticks]
             self._waiting = [w for w in self._waiting if self._now - w[0] <= self._patience_ticks]

@@ -1,9 +1,12 @@
 """Snapshots on their way from a leader to a follower that fell behind the log.
 
 The sender streams the state machine's own chunks, numbered, a few at a time; the receiver answers with the number it
-wants next, so a lost chunk or answer is simply sent again from there. Received chunks are kept as files beside the log:
-`<index>-<n>.chunk` (CRC-32 and bytes), and, when all are there, `<index>.meta`. The files stay until state machine and
-log both stand on the snapshot, so that a crash in the middle can finish the work from them.
+wants next. After a silence the sender only asks for that number, because on a slow link the chunks may still be on
+their way. The question travels behind them, so its answer shows which are lost.
+
+Received chunks are kept as files beside the log: `<index>-<n>.chunk` (CRC-32 and bytes), and, when all are there,
+`<index>.meta`. The files stay until state machine and log both stand on the snapshot, so that a crash in the middle can
+finish the work from them.
 """
 
 from __future__ import annotations
@@ -30,9 +33,11 @@ CHUNKS_MAX = 1 << 20
 CHUNK_BYTES_MAX = 1 << 20
 """The size limit of a snapshot chunk. No member sends a larger one, so it is not stored."""
 ANSWER_S = 1.0
-"""How long a sender waits for an acknowledgement before it sends the open snapshot chunks again."""
-TRIES = 10
+"""How long a sender waits for an acknowledgement before it asks which chunk is wanted."""
+TRIES = 30
 """The timeouts in a row after which a snapshot transfer is given up. The leader probes the follower again later."""
+_QUESTION = CHUNKS_MAX
+"""The number of a chunk that only asks. No release stores it."""
 _CRC_BYTES = 4
 
 
@@ -122,7 +127,7 @@ class Receiver:
                 await self._disk.offload(self._files.complete, m.snapshot, self._next)
                 self._done = became_complete = True
         wanted = self._next if stream == self._stream else 0
-        answer = Message(MessageType.SNAPSHOT_RESP, m.frm, m.to, m.term, index=wanted, snapshot=m.snapshot)
+        answer = Message(MessageType.SNAPSHOT_RESP, m.frm, m.to, m.term, index=wanted, seq=m.seq, snapshot=m.snapshot)
         return answer, became_complete
 
     def reset(self) -> None:
@@ -135,18 +140,40 @@ class Sender:
 
     def __init__(self, first: Message, meta: SnapshotMeta, send: Callable[[list[Message]], None]) -> None:
         """`first` is the core's SNAPSHOT message, addressed to the follower."""
-        self._first = first
+        self._first = first._replace(snapshot=meta)
         self._meta = meta
         self._send = send
         self._window: deque[Message] = deque()
         self._wanted = 0
         self._answered = asyncio.Event()
+        self._sendings = 0
+        """How often chunks were sent. A question carries it, so that its answer says nothing about later chunks."""
+        self._is_futile = False
 
     def answer(self, m: Message) -> None:
         """Take a SNAPSHOT_RESP, which names the next chunk that the follower wants."""
-        if m.snapshot == self._meta and m.index > self._wanted:
+        if m.snapshot != self._meta:
+            return
+        if m.index > self._wanted:
             self._wanted = m.index
             self._answered.set()
+        elif m.seq == self._sendings and m.index == self._wanted:
+            self._send_chunks(list(self._window))
+        elif m.seq == self._sendings:  # the follower has restarted, and wants chunks that are gone
+            self._end()
+
+    def end_if_before(self, term: int) -> None:
+        """Give up a transfer of an earlier term, which the follower ignores."""
+        if self._first.term < term:
+            self._end()
+
+    def _end(self) -> None:
+        self._is_futile = True
+        self._answered.set()
+
+    def _send_chunks(self, chunks: list[Message]) -> None:
+        self._sendings += 1
+        self._send(chunks)
 
     async def run(self, chunks: AsyncIterator[bytes]) -> bool:
         """Send the chunks, and return whether the follower has received all of them."""
@@ -161,9 +188,9 @@ class Sender:
                     return False
                 following = await anext(chunks, None)
                 ended = following is None
-                m = self._first._replace(index=sent, context=ahead, snapshot=self._meta, hint=int(ended))
+                m = self._first._replace(index=sent, context=ahead, hint=int(ended))
                 self._window.append(m)
-                self._send([m])
+                self._send_chunks([m])
                 sent += 1
                 ahead = following or b''
             try:
@@ -172,9 +199,9 @@ class Sender:
                 silences = 0
             except TimeoutError:
                 silences += 1
-                if silences >= TRIES:
-                    return False
-                self._send(list(self._window))
+                self._send([self._first._replace(index=_QUESTION, seq=self._sendings)])
+            if self._is_futile or silences >= TRIES:
+                return False
             self._answered.clear()
             while self._window and self._window[0].index < self._wanted:
                 self._window.popleft()

@@ -65,7 +65,10 @@ class Traffic:
         self._transport.send(plain)
 
     def _send_snapshot(self, core: RaftCore, m: Message) -> None:
-        if m.to in self._senders or self._group is None:
+        if self._group is None:
+            return
+        if m.to in self._senders:
+            self._senders[m.to].end_if_before(m.term)  # the core then asks again
             return
         self._applier.apply()  # the core counts every entry that it has handed out as applied
         if self._applier.committed:  # a long command is under way; the core asks again after a heartbeat
@@ -99,6 +102,7 @@ class Traffic:
                 continue  # it cannot be stored; the leader sends it again
             if m.type == MessageType.SNAPSHOT:
                 if m.snapshot is not None and m.term == core.term and m.frm == core.leader:
+                    core.hear(m.frm)
                     with contextlib.suppress(asyncio.QueueFull):
                         self._chunks.put_nowait(m)
             elif m.type == MessageType.SNAPSHOT_RESP:

@@ -80,7 +80,10 @@ class EtcdFlags(Config):
         None, ge=5, le=10_000, description='Milliseconds between heartbeats; default: 50.'
     )
     election_timeout: int | None = Field(
-        None, ge=25, le=50_000, description='Milliseconds of silence before an election; default: 6 heartbeats.'
+        None,
+        ge=25,
+        le=50_000,
+        description='Milliseconds of silence before an election; default: 6 heartbeats, or more on long links.',
     )
     corrupt_check_time: Seconds = Field(
         600, ge=0, description='Time between comparisons with the contents of the leader, such as 10m; 0: never.'
@@ -182,13 +185,12 @@ class EtcdFlags(Config):
         heartbeat = self.heartbeat_interval or min(50, (self.election_timeout or 300) // 5)
         election = self.election_timeout or 6 * heartbeat
         tick = max(5, math.gcd(heartbeat, TICK_MS))
+        timing = {'tick_ms': tick, 'heartbeat_ticks': heartbeat // tick, 'election_ticks': election // tick}
         quota = self.quota_backend_bytes or 2 << 30
         return {
             'log_level': self.log_level,
             'http': next(map(listening_address, self.listen_metrics_urls), None),
-            'tick_ms': tick,
-            'heartbeat_ticks': heartbeat // tick,
-            'election_ticks': election // tick,
+            **(timing if self.heartbeat_interval or self.election_timeout else {}),  # only the default is stretched
             'request_timeout_s': 5 + 2 * election / 1000,
             'quota_mb': max(0, math.ceil(quota / (1 << 20))),
             'hash_check_s': math.ceil(self.corrupt_check_time),
