@@ -91,6 +91,9 @@ class Stream(IntEnum):
     FEED = 3  # [0, 3, feed, revision, more, events]
     PROGRESS = 4  # [0, 4, feed, revision]
     CANCELLED = 5  # [0, 5, watch, code, body]
+    # Notes about the connection. They name watch 0, so that clients up to 0.4.0 ignore them.
+    RECEIVING = 6  # [0, 6, 0]: a large request is arriving, and the client's pings wait behind it
+    HINDRANCE = 7  # [0, 7, 0, why]: the member cannot follow the store, or with an empty text, can again
 
 
 class Peer(IntEnum):

@@ -18,7 +18,6 @@ from kcore.env import Env
 from kcore.network.tls import ClientTls
 from kcore.tasks import start_detached, stop
 from kstore.client.connector import SILENCE_S, Connector, Hooks
-from kstore.client.link import ClientLink
 from kstore.client.watchstream import WatchStream, WatchTable
 from kstore.command import COMMAND_BYTES_MAX, Action, Command, encode_request, too_large
 from kstore.errors import (
@@ -40,6 +39,10 @@ INFLIGHT_MAX = 2_048
 _NO_WATCH = 0
 _TXN = int(Action.TXN)
 _STATUS = int(Op.STATUS)
+_REPEATABLE = (WRITE, Op.KEEPALIVE, Op.LEASE_TTL)
+"""The requests for the leader that may be sent again when their outcome is unknown."""
+LARGE_BYTES = 64 * 1024
+"""The size from which a write is not sent twice merely to reach the leader directly."""
 RETRY_S = 0.02
 """Pause before a request that a member could not serve is sent again."""
 
@@ -58,6 +61,8 @@ class _Call:
     """A write's sequence number; 0 for a read; minus the session's number for the write that opens it."""
     session: int = 0
     tries: int = 0
+    size: int = 0
+    """The bytes of a write."""
     error: StoreError | None = None
     """Why the last try failed."""
 
@@ -75,16 +80,19 @@ class Calls:
         follow_leader: bool = True,
         discover: bool = False,
         cluster: str = '',
+        transfer_s: float = 0.0,
     ) -> None:
         """`deadline_s`: longest time of one call. `follow_leader` False stays with the first endpoint that answers.
 
         `discover`: replace the endpoints by the members' own addresses, and follow changes of membership.
         `cluster`: a member whose `--cluster` is another counts as unreachable; by default any is accepted.
+        `transfer_s`: how much longer a call may take on a slow link, because large messages are on their way.
         """
         if not endpoints:
             raise ValueError('endpoints must not be empty')
         self._env = env
         self.deadline_s = deadline_s
+        self._transfer_s = transfer_s
         self._calls: dict[int, _Call] = {}
         self._number = 0
         self._session = 0
@@ -103,8 +111,8 @@ class Calls:
             connected=self._attach,
             disconnected=self._watches.reset,
             ping=lambda: self._notify(Op.PROGRESS, _NO_WATCH),  # the cheapest request
-            ask=self._ask,
             waiting=lambda: bool(self._calls),
+            bound=lambda: any(call.size >= LARGE_BYTES or call.op == Op.ADMIN for call in self._calls.values()),
         )
         self._connector = Connector(
             endpoints, env, hooks, tls=tls, follow_leader=follow_leader, discover=discover, cluster=cluster
@@ -263,7 +271,7 @@ class Calls:
         link = self._connector.link
         if link is None or not link.up:
             return  # sent when there is one
-        if self._connector.resting:
+        if self._connector.quiescent:
             self._connector.wake()
         call.tries += 1
         if call.op == WRITE:
@@ -272,7 +280,8 @@ class Calls:
             else:
                 acked = next(iter(self._unacked), call.sequence)
                 command = encode_request(call.session, call.sequence, acked, call.tries > 1, call.arguments)
-            if len(command) > COMMAND_BYTES_MAX:
+            call.size = len(command)
+            if call.size > COMMAND_BYTES_MAX:
                 self._fail(call, too_large(command))
                 return
             guard = _swapped_key(call.arguments) if call.tries == 1 else None
@@ -286,11 +295,18 @@ class Calls:
         loop = asyncio.get_running_loop()
         self._timer = None
         for call in tuple(self._calls.values()):
-            if call.deadline <= loop.time():
+            if self._deadline_of(call) <= loop.time():
                 self._fail(call, call.error or self.unavailable())
-        next_ = min((call.deadline for call in self._calls.values()), default=math.inf)
+        next_ = min(map(self._deadline_of, self._calls.values()), default=math.inf)
         if next_ < math.inf:
             self._timer = loop.call_at(next_, self._expire)
+
+    def _deadline_of(self, call: _Call) -> float:
+        """When a call is overdue. Within `transfer_s`, its time counts from the end of the last large message."""
+        link = self._connector.link
+        if link is None:
+            return call.deadline
+        return min(max(call.deadline, link.transfer_at + self.deadline_s), call.deadline + self._transfer_s)
 
     def _fail(self, call: _Call, error: StoreError) -> None:
         self._calls.pop(call.number, None)
@@ -314,7 +330,7 @@ class Calls:
             return
         error = from_wire(code, message[2])
         elsewhere = isinstance(error, Corrupt) and len(self._connector.endpoints) > 1
-        if elsewhere or error.retriable or (isinstance(error, Timeout) and call.op == WRITE):
+        if elsewhere or error.retriable or (isinstance(error, Timeout) and call.op in _REPEATABLE):
             call.error = error
             asyncio.get_running_loop().call_later(RETRY_S, self._again, call)
             if isinstance(error, NoLeader | Stopped | Corrupt):
@@ -338,16 +354,6 @@ class Calls:
                 self._send(call)
         for stream in tuple(self._watches.streams.values()):
             self.resume(stream)
-
-    async def _ask(self, link: ClientLink, op: Op, timeout_s: float) -> Any:
-        future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        call = self._begin(future, op, ())
-        try:
-            link.send(frame(pack((call.number, int(op)))), alone=True)
-            async with asyncio.timeout(timeout_s):
-                return await future
-        finally:
-            self._calls.pop(call.number, None)
 
     def _notify(self, op: Op, watch_id: int) -> None:
         """Send a request about a watch and ignore its reply. Does nothing while disconnected."""

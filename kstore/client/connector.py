@@ -1,32 +1,30 @@
 """Keeps a client's one connection open, to the leader if possible.
 
-It moves to another endpoint when the connection breaks or falls silent, or when its member knows no leader.
+It moves when the connection breaks or falls silent, when another member leads, and when its member says that it cannot
+follow the store. In the last two cases it keeps the old connection until it has a better one.
 
-A store on this machine rests while idle (see `kstore.raft.heartbeats`), and so does its client. If its member then
-leaves a call unanswered, the client reads at another member, which makes the others notice a silent leader.
+A store on this machine is quiescent while idle (see `kstore.raft.heartbeats`), and so is its client. If its member then
+leaves a call unanswered, the client reads at the other members, which makes them notice a silent leader.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, NoReturn, cast
+from typing import Any, NoReturn
 
 import structlog
 
-from kcore.backoff import Backoff
+from kcore import tasks
 from kcore.env import Env
 from kcore.ip import is_loopback, join_address, split_address
-from kcore.network.tls import BadCertificate, ClientTls, trouble
-from kcore.tasks import set_within
+from kcore.network.tls import ClientTls
+from kstore.client.dialer import HEAD_START_S, STEP_TIMEOUT_S, Dialer, Endpoint, Reached
 from kstore.client.link import ClientLink
-from kstore.errors import (
-    StoreError,
-    Unreachable,
-)
-from kstore.wire import Op, cluster_id
+from kstore.errors import StoreError, Unreachable
+from kstore.wire import Op
 
 log = structlog.get_logger('kstore.client')
 
@@ -37,10 +35,9 @@ The time doubles until a call is answered, because a member may be busy with the
 """
 SILENCE_MAX_S = 12.0
 """The limit up to which the tolerated silence of a connection doubles."""
+ROUND_TRIPS = 5
+"""The round trips that a long link adds to a wait. That is enough to connect, or for TCP to repeat a lost packet."""
 PING_S = 0.25
-DIAL_TIMEOUT_S = 0.5
-"""How long an attempt to connect may take at first. It is short, so that a frozen member is soon passed over."""
-DIAL_TIMEOUT_MAX_S = 4.0
 LEADER_CHECK_S = 3.0
 """The interval at which a client checks which member leads, to return to it. Also the longest idle pause."""
 
@@ -53,30 +50,23 @@ class Hooks:
     connected: Callable[[], None]
     disconnected: Callable[[], None]
     ping: Callable[[], None]
-    ask: Callable[[ClientLink, Op, float], Awaitable[Any]]
-    """Makes a request with a timeout, over a link that need not be the current one."""
     waiting: Callable[[], bool]
     """Whether a call is unanswered."""
+    bound: Callable[[], bool]
+    """Whether a call is unanswered that should not be sent twice: a large write, or a change of members."""
 
 
-class _Foreign(ConnectionError):
-    """The member belongs to another cluster."""
-
-
-def _dial_timeout_s(unconnected_s: float) -> float:
-    """The timeout of an attempt to connect, for a client that has had no connection for so long.
-
-    It grows, because on a starved machine or a long link every attempt can exceed the first timeout.
-    """
-    return min(max(DIAL_TIMEOUT_S, unconnected_s / 2), DIAL_TIMEOUT_MAX_S)
+def _is_hindered(status: dict[str, Any]) -> bool:
+    """Whether a member cannot follow the store. Those of 0.4.0 tell only whether they know a leader."""
+    return bool(status.get('hindrance')) or not status['leader']
 
 
 class Connector:
-    """Chooses the endpoint, connects, and detects dead connections."""
+    """Chooses the endpoint, and detects dead connections."""
 
     def __init__(
         self,
-        endpoints: Sequence[tuple[str, int]],
+        endpoints: Sequence[Endpoint],
         env: Env,
         hooks: Hooks,
         *,
@@ -86,31 +76,33 @@ class Connector:
         cluster: str = '',
     ) -> None:
         self.endpoints = list(endpoints)
-        self._env = env
         self._hooks = hooks
-        self._tls = tls
-        self._follow = follow_leader
         self._discover = discover
-        self._cluster = cluster
+        self._chooses = follow_leader and (len(endpoints) > 1 or discover)
+        """Whether the client may leave a member that answers."""
+        self._dialer = Dialer(env, hooks.message, tls=tls, cluster=cluster, asks_status=self._chooses)
+        self._turn = env.rng.randrange(len(endpoints)) if follow_leader else 0
+        """The position of the endpoint that is tried first."""
         self.link: ClientLink | None = None
-        self.endpoint: tuple[str, int] | None = None
+        self.endpoint: Endpoint | None = None
         self.silence_s = SILENCE_S
-        self.resting = False
+        self.quiescent = False
         """Whether the monitoring of the idle connection is paused, so that `wake` must be called before a request."""
         self._woken = asyncio.Event()
-        self._look_around_at = 0.0
-        self._hint: tuple[str, int] | None = None
-        """The leader's endpoint, to connect to next."""
-        self._avoided: tuple[str, int] | None = None
-        """The endpoint that failed last."""
-        self._leaderless = False
-        """Whether the connected member knew no leader at the last check."""
-        self._problem = ''
-        """The certificate or the foreign cluster behind the last failure to connect, if any."""
+        self._leader_check_at = 0.0
+        self._leader_check_due = asyncio.Event()
+        self._doubted = asyncio.Event()
+        """Set when the member may be unable to serve."""
+        self._may_doubt_at = 0.0
+        self._reassured = asyncio.Event()
+        self._next: Reached | None = None
+        """The connection that is about to replace the present one."""
+        self._avoided: Endpoint | None = None
+        """The endpoint that failed last. Its peers may still take it for the leader."""
 
     def unreachable(self) -> Unreachable:
         names = ', '.join(join_address(host, port) for host, port in self.endpoints)
-        why = f': {self._problem}' if self._problem else ''
+        why = f': {self._dialer.problem}' if self._dialer.problem else ''
         return Unreachable(f'no member of the store answers at {names}{why}')
 
     def leave(self, *, avoid: bool) -> None:
@@ -122,85 +114,115 @@ class Connector:
 
     async def run(self) -> NoReturn:
         """Keep a connection up until cancelled."""
-        backoff = Backoff(0.02, 0.5, self._env.rng)
-        attempt = self._env.rng.randrange(len(self.endpoints)) if self._follow else 0
-        skipped = False
-        now = asyncio.get_running_loop().time
-        unconnected_since = now()
+        try:
+            while True:
+                reached = self._next = self._next or await self._dialer.first(self._in_turn())
+                await self._reach_leader(reached, HEAD_START_S + ROUND_TRIPS * reached.link.round_trip_s)
+                reached, self._next = self._next, None
+                await self._use(reached)
+        finally:
+            if self._next is not None:
+                self._next.link.close()
+
+    def _in_turn(self) -> list[Endpoint]:
+        at = self._turn % len(self.endpoints)
+        self._turn += 1
+        return sorted(self.endpoints[at:] + self.endpoints[:at], key=lambda endpoint: endpoint == self._avoided)
+
+    async def _use(self, reached: Reached) -> None:
+        """Serve the client over a connection until that ends."""
+        link = self.link = reached.link
+        self.endpoint = reached.endpoint
+        link.on_hindrance = lambda why: self._doubted.set() if why else self._reassured.set()
+        self._doubted.clear()
+        searches = []
+        if self._chooses:
+            if link.hindrance or _is_hindered(reached.status):
+                self._doubted.set()
+            searches.append(tasks.start_detached('store leader check', self._follow_leader(reached)))
+            searches.append(tasks.start_detached('store escape', self._escape(reached)))
+        try:
+            self._hooks.connected()
+            await link.lost
+        finally:
+            self.link = self.endpoint = None
+            link.close()
+            self._hooks.disconnected()
+            await tasks.stop(*searches)
+
+    # -- better members ------------------------------------------------------------------------------------------
+
+    def _move_to(self, better: Reached) -> None:
+        if self._next is not None:
+            self._next.link.close()
+        self._next = better
+        self.leave(avoid=False)
+
+    async def _reach_leader(self, here: Reached, timeout_s: float | None) -> None:
+        """Move to the leader that a member has named, if it is another of our endpoints, and answers in time."""
+        leader = here.leader
+        if self._discover and leader is not None and here.status['leader'] in here.status['members']:
+            self.endpoints = [split_address(address) for address in here.status['members'].values()]
+        if leader is None or leader not in self.endpoints or leader in (here.endpoint, self._avoided):
+            return
+        there = None
+        with contextlib.suppress(TimeoutError):  # the member at hand forwards requests, and the next check tries again
+            async with asyncio.timeout(timeout_s):
+                there = await self._dialer.reach(leader)
+        if there is None:
+            return
+        is_costly = self.link is not None and self._hooks.bound()
+        if is_costly or _is_hindered(there.status):
+            there.link.close()
+        else:
+            self._move_to(there)
+
+    async def _follow_leader(self, here: Reached) -> NoReturn:
         while True:
-            target = self._hint
-            self._hint = None
-            if target is None:
-                target = self.endpoints[attempt % len(self.endpoints)]
-                attempt += 1
-                if target == self._avoided and len(self.endpoints) > 1 and not skipped:
-                    skipped = True  # try the other endpoints first
-                    continue
-            link = None
-            timeout_s = _dial_timeout_s(now() - unconnected_since)
-            try:
-                link = await self._dial(target, timeout_s)
-                self._hint = await self._leader_elsewhere(link, timeout_s)
-            except (OSError, TimeoutError, StoreError, BadCertificate) as e:
-                log.debug('endpoint unreachable', endpoint=join_address(*target), err=str(e))
-                self._problem = str(e) if isinstance(e, _Foreign) else trouble(e) or trouble(e.__cause__)
-                self._avoided = target  # its peers may still take it for the leader
-                if link is not None:
-                    link.close()
-                if attempt % len(self.endpoints) == 0:
-                    await asyncio.sleep(backoff.next())
-                continue
-            if self._hint is not None:
-                link.close()
-                continue
-            self.link = link
-            self.endpoint = target
-            skipped = False
-            backoff.reset()
-            self._problem = ''
-            try:
-                self._hooks.connected()
-                await link.lost
-            finally:
-                self.link = self.endpoint = None
-                link.close()
-                self._hooks.disconnected()
-            unconnected_since = now()
+            await self._leader_check_due.wait()
+            self._leader_check_due.clear()
+            self._avoided = None
+            status = await _status_of(here.link)
+            if status is not None and _is_hindered(status):
+                self._doubted.set()
+            elif status is not None:
+                await self._reach_leader(here._replace(status=status), None)
 
-    async def _dial(self, target: tuple[str, int], timeout_s: float = DIAL_TIMEOUT_S) -> ClientLink:
-        """Connect to an endpoint, and return the connection once it is ready."""
-        async with asyncio.timeout(timeout_s):
-            _, protocol = await self._env.net.connect(
-                lambda: ClientLink(self._hooks.message), target[0], target[1], tls=self._tls and self._tls()
-            )
-            link = cast(ClientLink, protocol)
-            try:
-                hello = await link.ready
-                if self._cluster and hello.cluster != cluster_id(self._cluster):
-                    raise _Foreign(f'{join_address(*target)} does not belong to the cluster {self._cluster}')
-            except BaseException:
-                link.close()
-                raise
-        return link
+    async def _escape(self, here: Reached) -> NoReturn:
+        """After each doubt, move to a member that serves, unless ours serves again before one is found."""
+        while True:
+            await self._doubted.wait()
+            self._doubted.clear()
+            await tasks.first(self._find_serving(here.endpoint), self._recovery(here.link))
+            self._leader_check_at = 0.0  # there has probably been an election
 
-    async def _leader_elsewhere(self, link: ClientLink, timeout_s: float = DIAL_TIMEOUT_S) -> tuple[str, int] | None:
-        """The leader's address, if that is another of our endpoints and not one that just failed us."""
-        if not self._follow or (len(self.endpoints) == 1 and not self._discover):
-            return None
-        status = await self._hooks.ask(link, Op.STATUS, timeout_s)
-        self._leaderless = not status['leader']
-        if self._discover and status['leader'] in status['members']:
-            self.endpoints = [split_address(address) for address in status['members'].values()]
-        address = status['members'].get(status['leader'])
-        if not address or status['leader'] == status['member']:
-            return None
-        found = split_address(address)
-        return found if found in self.endpoints and found != self._avoided else None
+    async def _find_serving(self, ours: Endpoint) -> None:
+        others = [endpoint for endpoint in self.endpoints if endpoint != ours]
+        while True:
+            found = await self._dialer.first(others, serving=True)
+            if found.leader != ours:
+                log.info('connection given up', endpoint=join_address(*ours), err='it does not follow the store')
+                self._move_to(found)
+                return
+            found.link.close()  # our member has just served that read as the leader, so it is only busy
+            await asyncio.sleep(PING_S)
+
+    async def _recovery(self, link: ClientLink) -> None:
+        """Return once the member says that it follows the store. Those of 0.4.0 say so only when asked."""
+        self._reassured.clear()
+        while True:
+            status = await _status_of(link)
+            if status is not None and not _is_hindered(status):
+                return
+            if await tasks.set_within(self._reassured, PING_S):
+                return
+
+    # -- silence -------------------------------------------------------------------------------------------------
 
     async def monitor(self) -> NoReturn:
         """Give up a connection that has fallen silent: its member may be stopped without having closed it."""
         loop = asyncio.get_running_loop()
-        check_at = loop.time() + LEADER_CHECK_S
+        self._leader_check_at = loop.time() + LEADER_CHECK_S
         while True:
             due = loop.time() + PING_S
             await asyncio.sleep(PING_S)
@@ -211,81 +233,50 @@ class Connector:
             if stalled_s > PING_S:
                 # This process could neither ask nor listen for so long, so that time is not the member's silence.
                 link.received_at = min(link.received_at + stalled_s, loop.time())
+            if loop.time() >= self._leader_check_at:
+                self._leader_check_at = loop.time() + LEADER_CHECK_S
+                self._leader_check_due.set()
             local = all(is_loopback(host) for host, _ in self.endpoints)
-            if not (local and link.answered and not self._hooks.waiting()):
-                await self._check_silence(link, local=local)
-            if link.up and loop.time() >= check_at:
-                check_at = loop.time() + LEADER_CHECK_S
-                self._avoided = None
-                if await self._moved(link):
-                    link.close()
-            if local and link.up and link.answered and not self._hooks.waiting():
-                await self._rest()
+            if local and link.answered and not self._hooks.waiting():
+                await self._quiesce()
+            else:
+                self._check_silence(link, loop.time(), local=local)
 
-    async def _rest(self) -> None:
-        self.resting = True
+    async def _quiesce(self) -> None:
+        self.quiescent = True
         self._woken.clear()
-        if not await set_within(self._woken, LEADER_CHECK_S):
+        if not await tasks.set_within(self._woken, LEADER_CHECK_S):
             self.wake()
             self._hooks.ping()
 
     def wake(self) -> None:
         """Resume monitoring the connection after an idle pause. The member's silence counts from now."""
-        self.resting = False
+        self.quiescent = False
         self._woken.set()
         if self.link is not None:
             self.link.received_at = asyncio.get_running_loop().time()
             self.link.answered = False
 
-    async def _check_silence(self, link: ClientLink, *, local: bool) -> None:
-        now = asyncio.get_running_loop().time
-        if link.answered and now() - link.received_at <= PING_S:
-            return
-        successor = None
-        if now() - link.received_at <= self.silence_s:
-            link.answered = False
-            self._hooks.ping()
-            if local and self._hooks.waiting() and self.silence_s == SILENCE_S and now() >= self._look_around_at:
-                self._look_around_at = now() + LEADER_CHECK_S
-                successor = await self._look_around()
-        if link.up and ((successor and not link.answered) or now() - link.received_at > self.silence_s):
+    def _check_silence(self, link: ClientLink, now: float, *, local: bool) -> None:
+        silent_s = now - link.received_at
+        if silent_s > self.silence_s + ROUND_TRIPS * link.round_trip_s:
             self.silence_s = min(2 * self.silence_s, SILENCE_MAX_S)
             log.info('connection given up', endpoint=str(self.endpoint), err='no answer')
-            self._avoided = self.endpoint
-            self._hint = successor
-            link.close()
+            self.leave(avoid=True)
+        elif silent_s > PING_S or not link.answered:
+            link.answered = False
+            self._hooks.ping()
+            # The others may be quiescent, and would then miss a silent leader for seconds.
+            if local and self._hooks.waiting() and self.silence_s == SILENCE_S and now >= self._may_doubt_at:
+                self._may_doubt_at = now + LEADER_CHECK_S
+                self._doubted.set()
 
-    async def _look_around(self) -> tuple[str, int] | None:
-        """Read at another member. Returns the leader's endpoint, if the client should move there."""
-        ours = self.endpoint
-        for other in [endpoint for endpoint in self.endpoints if endpoint != ours]:
-            try:
-                with contextlib.closing(await self._dial(other)) as link:
-                    await self._hooks.ask(link, Op.REVISION, SILENCE_S)
-                    status = await self._hooks.ask(link, Op.STATUS, DIAL_TIMEOUT_S)
-            except TimeoutError:
-                break
-            except (OSError, StoreError, BadCertificate) as e:
-                log.debug('endpoint unreachable', endpoint=join_address(*other), err=str(e))
-            else:
-                address = status['members'].get(status['leader'])
-                found = split_address(address) if address else None
-                return found if self._follow and found != ours and found in self.endpoints else None
+
+async def _status_of(link: ClientLink) -> dict[str, Any] | None:
+    """The member's status, or None without one. `Connector.monitor` sees to a connection that stays silent."""
+    try:
+        status: dict[str, Any] = await link.ask(Op.STATUS, STEP_TIMEOUT_S)
+    except (OSError, StoreError) as e:
+        log.debug('status was not read', err=str(e))
         return None
-
-    async def _moved(self, link: ClientLink) -> bool:
-        """Whether to look elsewhere: another member leads, or ours has known no leader twice in a row.
-
-        A member without a leader is cut off from the others, and its watches would stay silent.
-        """
-        alone = self._leaderless
-        self._leaderless = False
-        try:
-            self._hint = await self._leader_elsewhere(link)
-        except (OSError, TimeoutError, StoreError):
-            self._hint = None  # the next round detects a silent connection
-        if alone and self._leaderless:
-            log.info('connection given up', endpoint=str(self.endpoint), err='it knows no leader')
-            self._avoided = self.endpoint
-            return True
-        return self._hint is not None
+    return status

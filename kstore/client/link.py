@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Any, cast
 
 from kcore.network.tls import lost
-from kstore.errors import ProtocolError
-from kstore.wire import FrameReader, Hello, Role, unpack
+from kstore.errors import ProtocolError, from_wire
+from kstore.wire import FrameReader, Hello, Op, Role, Stream, frame, pack, unpack
+
+_FIRST_QUESTION = 1 << 60
+"""The request id of a link's own first question. The client's calls count from 1."""
+_FIRST_NOTE = int(Stream.RECEIVING)
 
 
 class ClientLink(asyncio.Protocol):
-    """Decodes frames and passes each message to `on_message`."""
+    """Decodes frames and passes each message to `on_message`, apart from those about the connection itself."""
 
     def __init__(self, on_message: Callable[[list[Any]], None]) -> None:
         self._loop = asyncio.get_running_loop()
@@ -28,6 +33,16 @@ class ClientLink(asyncio.Protocol):
         self.lost: asyncio.Future[None] = self._loop.create_future()
         self.error = ''
         """Why the connection was given up, if we did it."""
+        self.round_trip_s = 0.0
+        """The shortest time in which the member has answered the hello or a question."""
+        self.transfer_at = -math.inf
+        """Loop time at which a large frame was last on its way, in either direction."""
+        self.hindrance = ''
+        """The member's last note of why it cannot follow the store; empty once it can."""
+        self.on_hindrance: Callable[[str], None] = lambda why: None
+        self._greeted_at = 0.0
+        self._question = _FIRST_QUESTION
+        self._questions: dict[int, asyncio.Future[list[Any] | None]] = {}
 
     @property
     def up(self) -> bool:
@@ -36,20 +51,65 @@ class ClientLink(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(high=0)  # uvloop then writes at once, not after another poll
+        self._greeted_at = self._loop.time()
         self._transport.write(Hello(Role.CLIENT, 0, 0).encode())
 
     def data_received(self, data: bytes) -> None:
         self.received_at = self._loop.time()
         self.answered = True
         try:
-            for payload in self._reader.feed(data):
-                if self.ready.done():
-                    self._on_message(unpack(payload))
-                else:
+            payloads = self._reader.feed(data)
+            if not payloads:
+                self.transfer_at = self.received_at
+            for payload in payloads:
+                if not self.ready.done():
+                    self.round_trip_s = self.received_at - self._greeted_at
                     self.ready.set_result(Hello.decode(payload))
+                    continue
+                message = unpack(payload)
+                number = message[0]
+                if not number and message[1] >= _FIRST_NOTE:
+                    self._on_note(message)
+                elif number >= _FIRST_QUESTION:
+                    self._answer(number, message)
+                else:
+                    self._on_message(message)
         except ProtocolError as e:
             self.error = str(e)
             self.close()
+
+    def _on_note(self, message: list[Any]) -> None:
+        if message[1] == Stream.RECEIVING:
+            self.transfer_at = self.received_at
+        elif message[1] == Stream.HINDRANCE:
+            self.hindrance = message[3]
+            self.on_hindrance(self.hindrance)
+
+    def _answer(self, number: int, reply: list[Any] | None) -> None:
+        question = self._questions.get(number)
+        if question is not None and not question.done():
+            question.set_result(reply)
+
+    async def ask(self, op: Op, timeout_s: float) -> Any:
+        """Make a request of this very member, once. Raises StoreError, ConnectionError, TimeoutError."""
+        if not self.up:
+            raise ConnectionError('the connection is closed')
+        number = self._question = self._question + 1
+        question = self._questions[number] = self._loop.create_future()
+        asked_at = self._loop.time()
+        try:
+            self.send(frame(pack((number, int(op)))), alone=True)
+            async with asyncio.timeout(timeout_s):
+                reply = await question
+        finally:
+            del self._questions[number]
+        if reply is None:
+            raise ConnectionError('the connection was closed before the answer')
+        self.round_trip_s = min(self.round_trip_s, self._loop.time() - asked_at)
+        _, code, body = reply
+        if code:
+            raise from_wire(code, body)
+        return body
 
     def connection_lost(self, exc: Exception | None) -> None:
         transport = self._transport
@@ -59,6 +119,8 @@ class ClientLink(asyncio.Protocol):
             failure.__cause__ = lost(transport, exc)
             self.ready.set_exception(failure)
             self.ready.exception()  # the connector may have stopped waiting, and asyncio would log it
+        for number in self._questions:
+            self._answer(number, None)
         if not self.lost.done():
             self.lost.set_result(None)
 

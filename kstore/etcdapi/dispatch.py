@@ -27,7 +27,7 @@ EARLY_BYTES_MAX = 1024 * 1024
 EARLY_MESSAGE_BYTES = 64
 """The overhead with which each waiting message counts against EARLY_BYTES_MAX."""
 LEADERLESS_S = 3.0
-"""Streams that ask for a leader are ended, and refused, when there has been none for this long.
+"""Streams that ask for a leader are ended, and refused, when the member has not followed one for this long.
 
 Until then they are admitted. Clients resume their watches just when a member has died or started, and kube-apiserver
 lists everything again if one is refused. At such moments etcd still names the old leader, or does not serve yet.
@@ -51,8 +51,8 @@ class Dispatcher:
         self._admits_led = True
         self.started: Counter[str] = Counter()
         self.handled: Counter[tuple[str, Code]] = Counter()
-        self._node.on_leader_change(self._leader_changed)
-        self._leader_changed(self._node.leader_id, self._node.term)
+        self._member.troubles.listeners.append(self._hindrance_changed)
+        self._hindrance_changed(self._member.troubles.hindrance)
 
     def watch_figures(self) -> tuple[int, int]:
         """The number of open watch streams, and of watchers that read history."""
@@ -130,7 +130,8 @@ class Dispatcher:
         if self._member.verifier.corrupt and not method.name.startswith(_OF_CORRUPT):
             raise errors.CORRUPT()
         if call.metadata.get(b'hasleader') == b'true':
-            if not (self._node.leader_id or (method.streams_responses and self._admits_led)):
+            is_led = self._admits_led if method.streams_responses else self._node.leader_id
+            if not is_led:
                 raise errors.NO_LEADER()
             if method.streams_responses:
                 self._led[call] = None
@@ -151,12 +152,12 @@ class Dispatcher:
         self.handled[method.name, call.code] += 1
         self._led.pop(call, None)
 
-    def _leader_changed(self, leader: int, term: int) -> None:
-        if leader and self._leaderless is not None:
+    def _hindrance_changed(self, hindrance: str) -> None:
+        if not hindrance and self._leaderless is not None:
             self._leaderless.cancel()
             self._leaderless = None
             self._admits_led = True
-        elif not leader and self._leaderless is None:
+        elif hindrance and self._leaderless is None:
             self._leaderless = asyncio.get_running_loop().call_later(LEADERLESS_S, self._end_led)
 
     def _end_led(self) -> None:

@@ -27,7 +27,10 @@ from kstore.wire import (
     FrameReader,
     Hello,
     Role,
+    Stream,
     failure,
+    frame,
+    pack,
     reply,
     unpack,
 )
@@ -38,6 +41,8 @@ WRITE_BUFFER_BYTES = 1024 * 1024
 """Unsent bytes at which a connection counts as slow: no more events, no more requests read, until it drains."""
 EVENT_WRITES = 64
 """Connections that are sent events in one event-loop iteration. Requests and Raft are served in between."""
+RECEIVING_S = 0.1
+"""The interval at which a client is told that its large request is still arriving."""
 HELLO_TIMEOUT_S = 10.0
 """A connection that has sent no hello by then is closed."""
 
@@ -149,6 +154,9 @@ class Connection(asyncio.Protocol):
         self._receive: Callable[[bytes], None] = self._on_hello
         self._timer: asyncio.TimerHandle | None = None
         self._stuck = False
+        self._is_client = False
+        """Whether the other side has greeted as a client of our own protocol."""
+        self._receiving_noted_at = self._loop.time()
         self._first: bytes | None = b''
         """What has arrived while the protocol is still unknown; None once it is ours."""
         self.writable = False
@@ -181,12 +189,21 @@ class Connection(asyncio.Protocol):
             if not data:
                 return
         try:
-            for payload in self._reader.feed(data):
+            payloads = self._reader.feed(data)
+            for payload in payloads:
                 self._receive(payload)
             if self.peer:
                 self._handler.peer_read(self.peer, in_frame=self._reader.pending > 0)
+            elif not payloads:
+                self._note_receiving()
         except ProtocolError as e:
             self._refuse(str(e))
+
+    def _note_receiving(self) -> None:
+        now = self._loop.time()
+        if now >= self._receiving_noted_at + RECEIVING_S:
+            self._receiving_noted_at = now
+            self.note(Stream.RECEIVING)
 
     def _refuse(self, why: str) -> None:
         log.warning('connection refused', client=self.name, peer=self.peer, err=why)
@@ -225,6 +242,11 @@ class Connection(asyncio.Protocol):
         """Queue a whole frame; up to WRITE_BUFFER_BYTES from one loop iteration leave in one write."""
         self._handler.outbox.add_answer(self)
         self._queue(data)
+
+    def note(self, kind: Stream, *body: str) -> None:
+        """Send a note about the connection, if the other side is a client of our own protocol."""
+        if self._is_client:
+            self.send(frame(pack([0, int(kind), 0, *body])))
 
     def send_events(self, frames: bytes) -> None:
         """Queue frames that may wait for the answers to other connections. The bytes are shared, not copied."""
@@ -311,6 +333,7 @@ class Connection(asyncio.Protocol):
         self.peer = theirs.member if theirs.role is Role.PEER else 0
         self._receive = self._on_peer_frame if theirs.role is Role.PEER else self._on_request
         self.send(ours.encode())
+        self._is_client = not theirs.member
         if self.peer:
             self._secret = theirs.proof
             self._handler.peer_joined(self)
@@ -340,10 +363,10 @@ class Connection(asyncio.Protocol):
                 self._refuse(str(e))
 
     def _on_peer_frame(self, payload: bytes) -> None:
-        frame = unpack(payload)
-        if not isinstance(frame, list) or len(frame) != 2:
+        message = unpack(payload)
+        if not isinstance(message, list) or len(message) != 2:
             raise ProtocolError('malformed peer frame')
-        self._handler.peer_frame(self.peer, frame)
+        self._handler.peer_frame(self.peer, message)
 
     def _on_request(self, payload: bytes) -> None:
         request = unpack(payload)

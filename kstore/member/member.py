@@ -36,6 +36,7 @@ from kstore.member.requests import Requests
 from kstore.member.router import Router
 from kstore.member.space import Space
 from kstore.member.tickets import Tickets
+from kstore.member.troubles import Troubles
 from kstore.member.upkeep import Flusher, compact_history
 from kstore.member.usage import Usage
 from kstore.member.verify import Hasher, Verifier
@@ -47,7 +48,7 @@ from kstore.replication.peers import Peers
 from kstore.replication.ports import STRETCHED_TIMEOUT_S_MAX, NodeConfig
 from kstore.replication.trace import Tracer
 from kstore.state.fsm import StoreFsm
-from kstore.wire import LEVEL, Hello, Op, Peer, Role, cluster_id
+from kstore.wire import LEVEL, Hello, Op, Peer, Role, Stream, cluster_id
 
 log = structlog.get_logger('kstore.member')
 
@@ -87,6 +88,7 @@ class Member:
         self.tracer = Tracer(clock, config.trace_ms / 1000) if config.trace_ms else None
         self.node = Node(_node_config(config), env, self.fsm, self.peers, self.tracer)
         self._build_request_path(config, env, engine)
+        self.troubles = Troubles(self.node, self.peers, clock)
         self.outbox = Outbox()
         self.http_frontend: HttpFrontend | None = None
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
@@ -157,6 +159,8 @@ class Member:
         self.node.has_watches = lambda: self.hub.watches > 0
         self.node.may_quiesce = self._may_quiesce
         self.node.on_leader_change(self._leader_changed)
+        self.node.on_ticks = self.troubles.check_if_due
+        self.troubles.listeners.append(self._tell_clients)
 
     def _may_quiesce(self) -> bool:
         """Whether an idle leader may pause its heartbeats.
@@ -315,6 +319,11 @@ class Member:
         self.leases.leadership(leader, term, self.config.id)
         self._levels.raise_if_known()
         self.router.sweep()
+        self.troubles.check()
+
+    def _tell_clients(self, hindrance: str) -> None:
+        for connection in self.connections:
+            connection.note(Stream.HINDRANCE, hindrance)
 
     def _address_changed(self) -> None:
         self._members_changed()
@@ -381,6 +390,8 @@ def _status(member: Member, elections: list[dict[str, Any]], own_alarms: list[st
         'role': node.role,
         'term': node.term,
         'leader': node.leader,
+        'hindrance': node.hindrance,
+        'troubles': member.troubles.texts,
         'elections': elections,
         'commit_index': node.commit,
         'applied_index': node.applied,

@@ -20,6 +20,8 @@ import structlog
 from kcore.buckets import Buckets
 from kcore.env import Env
 from kstore.raft.core import RaftCore, Ready
+from kstore.raft.errors import LogFull, ProposalDropped, RaftError
+from kstore.raft.leader import Leading
 from kstore.raft.messages import NO_ONE, SnapshotMeta
 from kstore.replication.applier import Applier
 from kstore.replication.ports import FULL_RETRY_S, Fsm, NodeConfig
@@ -31,6 +33,8 @@ log = structlog.get_logger('kstore.node')
 
 DISK_BUCKETS_S = tuple(0.001 * 2**n for n in range(14))
 """The histogram bounds for disk latency: 1 ms to 8.2 s, as in etcd."""
+SUCCESSOR_S = 4.0
+"""How long a leader with a full disk waits for a follower to get ahead: two slow syncs and a long round trip."""
 QUICKER = 4
 """How many times as quick another member's disk must be to be worth an election."""
 LOG_HELD_ENTRIES_MAX = 200_000
@@ -49,6 +53,7 @@ class LogWriter:
         self.wal = Wal(config.data_dir / 'wal', env.disk)
         self.unsynced: deque[Ready] = deque()
         self.disk_full = False
+        self._full_since = 0.0
         self.syncs = Buckets(DISK_BUCKETS_S)
         """A histogram of the time to write and sync one batch."""
         self._work = asyncio.Event()
@@ -103,12 +108,13 @@ class LogWriter:
                 await self._write_until_it_fits(batch)
             self._confirm(core, batch, count)
             self._in_task = 0
+            self._writing_since = self._now()  # the disk can hang in these steps too, and holds up the next batch
             if received is not None:
                 await self._traffic.discard_received()
             if cut is not None:
                 self._cut = None
                 await self._disk.offload(self.wal.drop, cut.index)
-            self._in_task = None
+            self._in_task = self._writing_since = None
             written()
 
     def _take(self) -> tuple[Batch, int]:
@@ -144,6 +150,7 @@ class LogWriter:
                 if not self.disk_full:
                     log.error('log disk full', dir=str(self._config.data_dir), err=str(e))
                     self.disk_full = True
+                    self._full_since = self._now()
             finally:
                 self._writing_since = None
             await asyncio.sleep(FULL_RETRY_S)
@@ -181,6 +188,13 @@ class LogWriter:
         if target != NO_ONE:
             log.info('leadership is handed to a member whose disk keeps up', to=target)
             core.transfer_leader(target)
+
+    def refusal(self, leading: Leading) -> RaftError:
+        """Why a leader with a full disk takes no proposal. It is final only if no other member is about to lead."""
+        may_find_successor = leading.progress and self._now() < self._full_since + SUCCESSOR_S
+        if leading.transferee != NO_ONE or may_find_successor:
+            return ProposalDropped("the log's disk is full, and another member may take over")
+        return LogFull("the log's disk is full")
 
     def cut(self, core: RaftCore, index: int) -> None:
         """Drop the entries up to `index`, unless an earlier cut is still being written."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
 import structlog
 
@@ -20,14 +21,15 @@ from kcore import tasks
 from kcore.env import Env
 from kstore.raft.confchange import ConfChange
 from kstore.raft.core import RaftConfig, RaftCore, Ready, Stored
-from kstore.raft.errors import LeadershipLost, LogFull, ProposalDropped, RaftError, ReadDropped
+from kstore.raft.errors import LeadershipLost, ProposalDropped, RaftError, ReadDropped
 from kstore.raft.messages import NO_ONE, Message, MessageType
 from kstore.replication.applier import Applier
 from kstore.replication.logwriter import LogWriter, cut_point
-from kstore.replication.ports import Done, Fsm, NodeConfig, NodeStatus, PeerStatus, Transport
+from kstore.replication.ports import Done, Fsm, NodeConfig, NodeStatus, Transport
 from kstore.replication.reads import Reads
 from kstore.replication.recovery import recover
 from kstore.replication.snapshot import SnapshotFiles
+from kstore.replication.status import describe
 from kstore.replication.timers import Timers
 from kstore.replication.trace import Trace, Tracer
 from kstore.replication.traffic import Traffic
@@ -67,6 +69,8 @@ class Node:
         """Whether this member serves watches (`RaftCore.has_watches`). Set it before `run`."""
         self.may_quiesce: Callable[[], bool] = lambda: False
         """Whether this member, as an idle leader, may pause its heartbeats. Set it before `run`."""
+        self.on_ticks: Callable[[], None] = lambda: None
+        """Called whenever time has passed for Raft, which is every few seconds during quiescence."""
         self._stored: Stored | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None
@@ -98,7 +102,7 @@ class Node:
             core.has_watches = self.has_watches
             core.may_quiesce = self.may_quiesce
             core.sync_ticks = self.writer.sync_ticks
-            self._timers = Timers(core, self.config.tick_s, lambda: self._tick(core), self._iterate)
+            self._timers = Timers(core, self.config.tick_s, partial(self._tick, core), self._iterate)
             self._timers.arm()
             async with asyncio.TaskGroup() as group:
                 tasks.start_essential(group, 'raft disk', self.writer.run(core, self._batch_written))
@@ -173,8 +177,8 @@ class Node:
             self._applier.term = core.term
         for data, done, trace in proposals:
             try:
-                if disk_full and core.leading is not None and core.leading.transferee == NO_ONE:
-                    raise LogFull("the log's disk is full")
+                if disk_full and core.leading is not None:
+                    raise self.writer.refusal(core.leading)
                 index, _ = core.propose(data)
             except RaftError as e:
                 done(e)
@@ -259,11 +263,13 @@ class Node:
         self._applier.expect(index, done)
         self._schedule()
 
-    def _tick(self, core: RaftCore) -> None:
-        if not self.writer.disk_full or core.leading is not None:  # a candidate must store its vote
-            core.tick()
-        self._reads.tick(core)
+    def _tick(self, core: RaftCore, ticks: int) -> None:
+        for _ in range(ticks):
+            if not self.writer.disk_full or core.leading is not None:  # a candidate must store its vote
+                core.tick()
+            self._reads.tick(core)
         self.writer.hand_over_if_hindered(core)
+        self.on_ticks()
 
     # -- leadership ----------------------------------------------------------------------------------------------
 
@@ -347,7 +353,7 @@ class Node:
 
     def status(self) -> NodeStatus:
         """Role, term, indices and, on the leader, every peer's progress. Raises ProposalDropped before `run`."""
-        return _status(self._running(), self._fsm.applied_index, self.writer)
+        return describe(self._running(), self._fsm.applied_index, self.writer, self._traffic)
 
     def _running(self) -> RaftCore:
         if self._core is None:
@@ -363,25 +369,3 @@ def _died_of(cause: Exception) -> tasks.Died:
     died = tasks.Died(f'raft: {cause}')
     died.__cause__ = cause
     return died
-
-
-def _status(core: RaftCore, applied: int, writer: LogWriter) -> NodeStatus:
-    peers = {}
-    if core.leading is not None:
-        for i, pr in core.leading.peers():
-            peers[i] = PeerStatus(pr.match, pr.next, pr.state.value, core.leading.is_active(pr))
-    return NodeStatus(
-        id=core.id,
-        role=core.role.value,
-        term=core.term,
-        leader=core.leader,
-        commit=core.log.committed,
-        applied=applied,
-        last=core.log.last,
-        first=core.log.first,
-        conf=core.conf,
-        peers=peers,
-        checked=core.leading is None or core.leading.heartbeats.checked,
-        log_full=writer.disk_full,
-        log_crowded=writer.wal.crowded,
-    )

@@ -104,6 +104,8 @@ class NodeStatus:
     """The log's disk has no room: this member writes nothing until it has."""
     log_crowded: bool = False
     """The disk had no room to reserve another log segment, so only the rest of the current one is left."""
+    hindrance: str = ''
+    """Why this member cannot follow the store; empty while it can."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,6 +109,11 @@ class Receiver:
         self._next = 0
         self._done = False
 
+    @property
+    def index(self) -> int:
+        """The index of the current stream's snapshot; 0 without one."""
+        return 0 if self._stream is None else self._stream[2].index
+
     async def take(self, m: Message) -> tuple[Message, bool]:
         """Store one chunk. Returns the answer, and whether the snapshot became complete by it. Raises OSError."""
         assert m.snapshot is not None

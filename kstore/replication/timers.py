@@ -23,7 +23,7 @@ STALL_S = 0.01
 class Timers:
     """The timers of a Raft node. Call `catch_up` before the core gets input, and `arm` once its output is processed."""
 
-    def __init__(self, core: RaftCore, tick_s: float, tick: Callable[[], None], iterate: Callable[[], None]) -> None:
+    def __init__(self, core: RaftCore, tick_s: float, tick: Callable[[int], None], iterate: Callable[[], None]) -> None:
         self._core = core
         self._tick_s = tick_s
         self._tick = tick
@@ -85,8 +85,7 @@ class Timers:
     def _count(self, ticks: int) -> None:
         self._planned -= ticks
         self._counted_at = self._counted_at + ticks * self._tick_s if self._planned else self._loop.time()
-        for _ in range(ticks):
-            self._tick()
+        self._tick(ticks)
 
     def _ticked(self) -> None:
         self._counted_at = self._loop.time() - (self._planned + 1) * self._tick_s  # timers may fire slightly early

@@ -96,6 +96,11 @@ class Traffic:
 
     # -- incoming ------------------------------------------------------------------------------------------------
 
+    @property
+    def incoming_index(self) -> int:
+        """The index of the snapshot that is being received or installed; 0 without one."""
+        return self._receiver.index
+
     def deliver(self, core: RaftCore, messages: Sequence[Message], *, disk_full: bool) -> None:
         for m in messages:
             if disk_full and m.type in (MessageType.APPEND, MessageType.SNAPSHOT):

@@ -7,14 +7,15 @@ import asyncio
 import pytest
 
 from kstore.client import StoreClient
-from kstore.client.connector import DIAL_TIMEOUT_S, SILENCE_S
+from kstore.client.connector import SILENCE_S
+from kstore.client.dialer import HEAD_START_S
 from tests.support.sim.kstore.store_world import PORT, StoreWorld
 
 
 @pytest.mark.parametrize('members', [1, 3])
-def test_a_client_connects_although_each_attempt_takes_longer_than_its_first_timeout(members):
+def test_a_client_connects_although_each_attempt_takes_longer_than_its_head_start(members):
     world = StoreWorld(2, members=members, faults=())
-    world.world.net.lag_s['slow client'] = 1.2 * DIAL_TIMEOUT_S
+    world.world.net.lag_s['slow client'] = 1.2 * HEAD_START_S
     endpoints = [(machine.host.name, PORT) for machine in world.machines]
 
     async def main():
