@@ -102,6 +102,7 @@ class Peer(IntEnum):
     RAFT = 1  # [1, message bytes]
     FORWARD = 2  # [2, [[id, op, body, guard], ...]]
     ANSWER = 3  # [3, [[id, reply bytes], ...]]
+    MARK = 4  # [4, [index, term, checksum]], only to a peer whose hello had a mark
 
 
 def cluster_id(name: str) -> int:
@@ -123,9 +124,15 @@ class Hello:
     """The sender's feature level (LEVEL), in a hello between members."""
     proof: bytes = b''
     """From a dialling peer its secret, and in the answer to a member the hash of one: see `kstore.member.access`."""
+    mark: Any = None
+    """Between members, an entry that the sender has applied: see `kstore.member.witness`. None up to 0.4.0."""
+    past: Any = None
+    """In the answer to a member, an entry that this member has applied earlier."""
 
     def encode(self) -> bytes:
         rest = [self.address, self.level, self.proof] if self.address or self.level > 1 else []
+        if self.mark is not None:
+            rest = [self.address, self.level, self.proof, self.mark, self.past]
         return frame(pack([MAGIC, VERSION, int(self.role), self.cluster, self.member, *rest]))
 
     @staticmethod
@@ -141,7 +148,7 @@ class Hello:
             raise ProtocolError('malformed hello')
         address = address if isinstance(address, str) else ''
         proof = proof if isinstance(proof, bytes) else b''
-        return Hello(Role(role), cluster, member, address, level, proof)
+        return Hello(Role(role), cluster, member, address, level, proof, *value[8:10])
 
 
 def frame(payload: bytes) -> bytes:

@@ -40,6 +40,7 @@ from kstore.member.troubles import Troubles
 from kstore.member.upkeep import Flusher, compact_history
 from kstore.member.usage import Usage
 from kstore.member.verify import Hasher, Verifier
+from kstore.member.witness import Witness, parse_mark
 from kstore.mvcc.store import Change
 from kstore.mvcc.watch import Hub
 from kstore.raft.messages import Message
@@ -89,6 +90,7 @@ class Member:
         self.node = Node(_node_config(config), env, self.fsm, self.peers, self.tracer)
         self._build_request_path(config, env, engine)
         self.troubles = Troubles(self.node, self.peers, clock)
+        self.witness = Witness(config, env, self.node, self.peers)
         self.outbox = Outbox()
         self.http_frontend: HttpFrontend | None = None
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
@@ -159,7 +161,9 @@ class Member:
         self.node.has_watches = lambda: self.hub.watches > 0
         self.node.may_quiesce = self._may_quiesce
         self.node.on_leader_change(self._leader_changed)
-        self.node.on_ticks = self.troubles.check_if_due
+        self.node.on_ticks = self._ticked
+        self.peers.own_mark = self.witness.own_mark
+        self.peers.vet = self.witness.vet
         self.troubles.listeners.append(self._tell_clients)
 
     def _may_quiesce(self) -> bool:
@@ -183,6 +187,8 @@ class Member:
                     group, 'compaction', compact_history(self.config, self.store, self.node, self.space, self._clock)
                 )
                 start_essential(group, 'hash check', self.verifier.run())
+                start_essential(group, 'witness', self.witness.run())
+                await self.node.started.wait()  # a new link is judged by the log
                 start_essential(group, 'peers', self.peers.run(tls))
         finally:
             self.stop_serving()
@@ -195,6 +201,7 @@ class Member:
         """
         try:
             await self.fsm.flush()
+            await self.witness.save()
         except (OSError, Corrupt) as e:  # the log has it
             log.warning('state was not flushed at the end', err=str(e))
         finally:
@@ -252,7 +259,14 @@ class Member:
             self._admit(theirs)
         if not theirs.member:
             return self._hello
-        return replace(self._hello, level=LEVEL, proof=self.access.proof_for(theirs.member))
+        ours = replace(self._hello, level=LEVEL, proof=self.access.proof_for(theirs.member))
+        if theirs.mark is None:
+            return ours
+        mark = self.witness.own_mark(at_most=parse_mark(theirs.mark).index)
+        past = self.witness.past_of(theirs.member)
+        if self.fsm.auth.enabled:  # the asker is not proved yet, and a checksum would help to guess a short value
+            return replace(ours, mark=mark._replace(checksum=None), past=past._replace(checksum=None))
+        return replace(ours, mark=mark, past=past)
 
     def peer_joined(self, connection: Connection) -> None:
         self.access.check_peers([connection])
@@ -283,6 +297,8 @@ class Member:
             elif kind == Peer.ANSWER:
                 for number, result in items:
                     self.router.answered(number, result)
+            elif kind == Peer.MARK:
+                self.witness.heard(peer, parse_mark(items))
             else:
                 raise ProtocolError(f'unknown peer frame {kind!r}')
         except (ValueError, TypeError) as e:
@@ -314,12 +330,17 @@ class Member:
     def _leader_changed(self, leader: int, term: int) -> None:
         if leader:
             self.leader_known.set()
+            self.witness.announce()
             self._elections.append({'term': term, 'leader': leader, 'time': self._clock.wall().isoformat()})
         self.leader_changes += leader != 0
         self.leases.leadership(leader, term, self.config.id)
         self._levels.raise_if_known()
         self.router.sweep()
         self.troubles.check()
+
+    def _ticked(self) -> None:
+        self.troubles.check_if_due()
+        self.witness.announce_if_due()
 
     def _tell_clients(self, hindrance: str) -> None:
         for connection in self.connections:
@@ -331,6 +352,7 @@ class Member:
 
     def _peer_up(self) -> None:
         self.node.peer_found()
+        self.witness.announce()
         self._levels.raise_if_known()
 
     def _peer_down(self, peer: int) -> None:

@@ -39,5 +39,12 @@ class LogCorrupt(RaftError):
     """Stored state contradicts itself; starting with it could lose acknowledged writes."""
 
 
+def differing_history(index: int) -> LogCorrupt:
+    return LogCorrupt(
+        f"the leader's entry {index} conflicts with a committed one, so some member's directory was emptied or "
+        'replaced. Keep a copy of this directory, since it may hold writes that the others lack'
+    )
+
+
 class LogFull(RaftError):
     """The log's disk is full and no other member can lead. Nothing was written. It clears when space is freed."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kstore.raft.errors import Compacted, LogCorrupt
+from kstore.raft.errors import Compacted, LogCorrupt, differing_history
 from kstore.raft.messages import Entry, SnapshotMeta, data_bytes
 
 
@@ -122,7 +122,7 @@ class RaftLog:
     def _cut(self, index: int) -> None:
         """Drop entries from `index` on."""
         if index <= self.committed:
-            raise LogCorrupt(f'entry {index} conflicts with a committed one (committed to {self.committed})')
+            raise differing_history(index)
         self.bytes -= data_bytes(self._entries[index - self.first :])
         del self._entries[index - self.first :]
         self.last = index - 1

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING
 
+from kstore.raft.errors import differing_history
 from kstore.raft.messages import NO_ONE, NOTICE, EntryKind, Message, MessageType
 from kstore.raft.quorum import Vote, vote_result
 
@@ -219,10 +220,10 @@ def _heard_leader(core: RaftCore, m: Message) -> None:
 
 
 def _append(core: RaftCore, m: Message) -> None:
-    """Handle an append (§3.5). Committed entries agree with every leader, so an older append is answered from them."""
+    """Handle an append (§3.5). Raises LogCorrupt if the leader lacks an entry that is committed here."""
     _heard_leader(core, m)
     log = core.log
-    if m.index < log.committed:
+    if m.index < log.offset:  # the entries are gone, and the snapshot answers for them
         core.post_durable(Message(MessageType.APPEND_RESP, m.frm, core.id, core.term, index=log.committed))
     elif log.matches(m.index, m.log_term):
         last = m.index + len(m.entries)
@@ -230,6 +231,8 @@ def _append(core: RaftCore, m: Message) -> None:
         log.commit_to(max(log.committed, min(m.commit, last)))
         if m.hint != NOTICE:
             core.post_durable(Message(MessageType.APPEND_RESP, m.frm, core.id, core.term, index=last))
+    elif m.index <= log.committed:
+        raise differing_history(m.index)
     else:
         hint, hint_term = log.conflict_hint(m.index, m.log_term)
         core.post(

@@ -22,6 +22,7 @@ from kcore.env import Env
 from kstore.raft.confchange import ConfChange
 from kstore.raft.core import RaftConfig, RaftCore, Ready, Stored
 from kstore.raft.errors import LeadershipLost, ProposalDropped, RaftError, ReadDropped
+from kstore.raft.log import RaftLog
 from kstore.raft.messages import NO_ONE, Message, MessageType
 from kstore.replication.applier import Applier
 from kstore.replication.logwriter import LogWriter, cut_point
@@ -71,6 +72,8 @@ class Node:
         """Whether this member, as an idle leader, may pause its heartbeats. Set it before `run`."""
         self.on_ticks: Callable[[], None] = lambda: None
         """Called whenever time has passed for Raft, which is every few seconds during quiescence."""
+        self.started = asyncio.Event()
+        """Set once the log is read."""
         self._stored: Stored | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None
@@ -104,6 +107,7 @@ class Node:
             core.sync_ticks = self.writer.sync_ticks
             self._timers = Timers(core, self.config.tick_s, partial(self._tick, core), self._iterate)
             self._timers.arm()
+            self.started.set()
             async with asyncio.TaskGroup() as group:
                 tasks.start_essential(group, 'raft disk', self.writer.run(core, self._batch_written))
                 self._traffic.start(core, group)
@@ -337,6 +341,19 @@ class Node:
     @property
     def all_applied(self) -> bool:
         return self._core is not None and self._core.log.last == self._fsm.applied_index
+
+    @property
+    def applied_index(self) -> int:
+        return self._fsm.applied_index
+
+    @property
+    def log(self) -> RaftLog:
+        """The log, to be read only. Raises ProposalDropped before `run`."""
+        return self._running().log
+
+    def is_voter(self, member: int) -> bool:
+        conf = self._running().conf
+        return member in conf.voters or member in conf.outgoing
 
     @property
     def is_learner(self) -> bool:

@@ -18,6 +18,7 @@ from kcore.env import Env
 from kcore.network.tls import BadCertificate, ClientTls, lost, trouble
 from kcore.tasks import start_essential
 from kstore.errors import ProtocolError
+from kstore.raft.marks import Mark
 from kstore.raft.messages import Message
 from kstore.wire import HELLO_BYTES_MAX, LEVEL, FrameReader, Hello, Peer, Role, frame, pack
 
@@ -39,7 +40,9 @@ _ANSWER = int(Peer.ANSWER)
 class PeerLink(asyncio.Protocol):
     """The dialling end of one connection to one peer. Nothing but the hello comes back on it."""
 
-    def __init__(self, ours: Hello, member: int) -> None:
+    def __init__(self, ours: Hello, member: int, vet: Callable[[Hello], None] = lambda theirs: None) -> None:
+        """`vet` raises ProtocolError for an answer after which the link must not be used."""
+        self._vet = vet
         self._loop = asyncio.get_running_loop()
         self._ours = ours
         self._member = member
@@ -56,7 +59,7 @@ class PeerLink(asyncio.Protocol):
         """Done once the peer has sent a valid hello."""
         self.lost: asyncio.Future[None] = self._loop.create_future()
         self.error: Exception | None = None
-        """Why the connection broke, if the kernel or TLS reported a reason."""
+        """Why the connection broke, if we refused the peer, or the kernel or TLS reported a reason."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -71,15 +74,16 @@ class PeerLink(asyncio.Protocol):
                     raise ProtocolError('the peer belongs to another cluster')
                 if theirs.member != self._member:
                     raise ProtocolError(f'the peer calls itself member {theirs.member}, not {self._member}')
+                self._vet(theirs)
                 self.theirs = theirs
                 if not self.ready.done():
                     self.ready.set_result(None)
         except ProtocolError as e:
-            log.warning('peer refused', peer=self._member, err=str(e))
+            self.error = e
             self.close()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.error = exc if self.ready.done() else lost(self._transport, exc)
+        self.error = self.error or (exc if self.ready.done() else lost(self._transport, exc))
         self._transport = None
         for future in (self.ready, self.lost):
             if not future.done():
@@ -101,6 +105,13 @@ class PeerLink(asyncio.Protocol):
         """Queue a message for the next `flush`."""
         if not self.full:
             self._messages.append(message)
+
+    def send_mark(self, mark: Mark) -> None:
+        knows_marks = self.theirs is not None and self.theirs.mark is not None  # or it would close the connection
+        if knows_marks and self._transport is not None and not self.full:
+            data = frame(pack((int(Peer.MARK), mark)))
+            self.sent_bytes += len(data)
+            self._transport.write(data)
 
     def forward(self, item: Any) -> None:
         self._forwards.append(item)
@@ -157,6 +168,9 @@ class Peers:
         """The feature level (`kstore.wire.LEVEL`) that each peer has last announced."""
         self.secret_for: Callable[[int], bytes] = lambda peer: b''
         """Returns the secret by which this member proves its identity to a peer that it dials."""
+        self.own_mark: Callable[[], Mark] = Mark
+        self.vet: Callable[[Hello], None] = lambda theirs: None
+        """These two compare the histories of both ends of a new link: see `kstore.member.witness`."""
         self._env = env
         self._links: dict[int, PeerLink] = {}
         self._sent_bytes: dict[int, int] = {}
@@ -177,6 +191,10 @@ class Peers:
                 used[link] = None
         for link in used:
             link.flush()
+
+    def send_mark(self, mark: Mark) -> None:
+        for link in self._links.values():
+            link.send_mark(mark)
 
     def up(self, peer: int) -> bool:
         link = self._links.get(peer)
@@ -227,7 +245,7 @@ class Peers:
         raise AssertionError('the group never ends by itself')
 
     def _link(self, peer: int) -> PeerLink:
-        return PeerLink(replace(self._hello, proof=self.secret_for(peer)), peer)
+        return PeerLink(replace(self._hello, proof=self.secret_for(peer), mark=self.own_mark()), peer, self.vet)
 
     async def _keep(self, peer: int, address: tuple[str, int], tls: ClientTls) -> NoReturn:
         """Keep the link to one peer up until cancelled."""
@@ -263,8 +281,8 @@ class Peers:
 
 
 def _log_failure(peer: int, e: Exception, logged: str) -> str:
-    """Log a failure to connect. A certificate problem is a warning only once. Returns the last warning."""
-    text = trouble(e)
+    """Log a failure to connect. A refusal or a certificate problem is a warning only once. Returns the last warning."""
+    text = str(e) if isinstance(e, ProtocolError) else trouble(e)
     if text and text != logged:
         log.warning('peer refused', peer=peer, err=text)
     else:

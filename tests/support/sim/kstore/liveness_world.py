@@ -305,7 +305,7 @@ class LivenessWorld(StoreWorld):
         await self._until(is_done)
 
     async def _until(self, holds: Callable[[Member], bool]) -> None:
-        while not all(m.member is not None and holds(m.member) for m in self.healthy):  # noqa: ASYNC110 — virtual time
+        while not all(m.member is not None and holds(m.member) for m in self.healthy):
             await asyncio.sleep(0.02)
 
     async def _put(self, client: StoreClient, key: bytes, size: int) -> None:
