@@ -37,6 +37,8 @@ from kstore import errors
 from kstore.client import StoreClient, WatchStream, prefix_end
 from kstore.model import KeyValue
 
+TRANSFER_S = 55.0
+"""How much longer a call may take while large objects cross a slow link. An API request ends after 60 s anyway."""
 REPORT_S = 1.0
 """A member that takes longer to send its status is reported as unreachable."""
 REPORTED = (
@@ -82,7 +84,13 @@ class KstoreStorage:
         deadline_s = float(query.get('deadline_s', '5'))
         discover = query.get('discover') == 'true'
         self.client = StoreClient(
-            endpoints, env, tls=tls, deadline_s=deadline_s, discover=discover, cluster=query.get('cluster', '')
+            endpoints,
+            env,
+            tls=tls,
+            deadline_s=deadline_s,
+            discover=discover,
+            cluster=query.get('cluster', ''),
+            transfer_s=TRANSFER_S,
         )
         self._leases = Leases(self.client.lease_grant, env)
         self._streams: list[WatchStream] = []
