@@ -103,7 +103,10 @@ def _one_port(config: StoreConfig, env: Env) -> Site:
 async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site) -> None:
     claim = partial(datadir.claim, config.data_dir, env.disk, config.id)
     backend = LmdbBackend(config.data_dir / 'state', converting=claim)
-    member = Member(config, env, Engine(backend))
+    with contextlib.ExitStack() as on_error:
+        on_error.callback(backend.close)
+        member = Member(config, env, Engine(backend))
+        on_error.pop_all()
     frontend = member.http_frontend = LazyFrontend(member, env)
     member.verifier.urgent = backend.converted  # the checksums cannot tell what was damaged before
     try:
