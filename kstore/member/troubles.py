@@ -103,10 +103,10 @@ class Troubles:
 
     def _note(self, key: str, text: str, now: float) -> None:
         trouble = self._known.setdefault(key, _Trouble(text, began_at=now, seen_at=now))
-        trouble.text = text
         trouble.seen_at = now
         due = trouble.began_at + LASTING_S if trouble.logged_at is None else trouble.logged_at + REMINDER_S
         if now >= due:
+            trouble.text = text  # between two lines of the log, the status keeps its words and figures too
             trouble.logged_at = now
             log.warning('store member in trouble', cause=text, for_s=round(now - trouble.began_at))
 

@@ -38,7 +38,7 @@ class Contact:
         core = self._core
         core.elapsed = min(core.elapsed, 0)  # only a heartbeat ends quiescence
         if self._silent_ticks >= core.config.election_ticks // 2:
-            self._answer(sent_at=0, read_round=0)  # or the leader would step down for want of a majority
+            self._answer(None)  # or the leader would step down for want of a majority
 
     def heartbeat(self, m: Message) -> None:
         """Restart the election timer, and answer the heartbeat."""
@@ -46,11 +46,14 @@ class Contact:
         core.elapsed = -core.config.quiescent_ticks if m.hint == QUIESCENT else 0
         self.round_trip = m.log_term
         self.is_one_way = m.reject
-        self._answer(sent_at=m.index, read_round=m.seq)
+        self._answer(m)
 
-    def _answer(self, *, sent_at: int, read_round: int) -> None:
+    def _answer(self, heartbeat: Message | None) -> None:
         core = self._core
         self._silent_ticks = 0
         hint = 0 if core.has_watches() else UNWATCHED
         header = MessageType.HEARTBEAT_RESP, core.leader, core.id, core.term
-        core.post(Message(*header, index=sent_at, commit=core.sync_ticks(), hint=hint, seq=read_round))
+        if heartbeat is None:
+            core.post(Message(*header, commit=core.sync_ticks(), hint=hint, reject=True))
+        else:
+            core.post(Message(*header, commit=core.sync_ticks(), hint=hint, index=heartbeat.index, seq=heartbeat.seq))

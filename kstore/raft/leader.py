@@ -23,7 +23,7 @@ from kstore.raft.errors import ConfChangeRefused, ProposalDropped
 from kstore.raft.heartbeats import Heartbeats
 from kstore.raft.messages import NO_ONE, QUIESCENT, UNWATCHED, Entry, EntryKind, Message, MessageType, data_bytes
 from kstore.raft.progress import Inflights, Progress, State
-from kstore.raft.standby import choose_standbys
+from kstore.raft.standby import LARGE_ENTRY_BYTES, HeadStart, choose_standbys
 
 if TYPE_CHECKING:
     from kstore.raft.core import RaftCore
@@ -62,6 +62,7 @@ class Leading:
         """No membership change is proposed before the log is applied up to here, since it may hold one."""
         self.heartbeats = Heartbeats(core, self)
         self._heartbeat_due = False
+        self._head_start = HeadStart(core.config.election_ticks)
         self.deferred = False
         """Whether messages to a follower that serves watches are waiting for `flush_deferred`."""
         self._flushed: set[int] = set()
@@ -134,7 +135,10 @@ class Leading:
         """Append an entry without checks: the leader's own entries, and those that `propose` has accepted."""
         self._uncommitted += len(data)
         self.heartbeats.wrote()
-        return self._core.log.add(self.term, kind, data), self.term
+        index = self._core.log.add(self.term, kind, data)
+        if len(data) >= LARGE_ENTRY_BYTES:
+            self._head_start.begin(index, self.progress, self.heartbeats.now)
+        return index, self.term
 
     def propose_conf_change(self, change: ConfChange) -> tuple[int, int]:
         log = self._core.log
@@ -194,6 +198,8 @@ class Leading:
                 self._send_heartbeat(i, pr)
             if beat and self.is_active(pr):  # a probe may start a snapshot, which is wasted on a silent follower
                 check_for_loss(core, i, pr)
+            if defers and pr.standby and not may_wait and self._head_start.holds(log.committed, self.heartbeats.now):
+                continue
             if defers and flushed:
                 feed(core, i, pr, announce=True)
             elif not defers or pr.state is not State.REPLICATE:  # probes are never deferred
@@ -290,6 +296,8 @@ class Leading:
         pr.heard_at = self.heartbeats.now
         pr.has_watches = m.hint != UNWATCHED
         pr.sync_ticks = m.commit
+        if m.reject and not pr.standby:
+            self._head_start.extend(self.heartbeats.now)
         if m.index:
             pr.round_trip = max(0, self.heartbeats.now - m.index)
         self._maybe_hand_over(m.frm)  # it may have been lost, or have come before the target could campaign

@@ -108,9 +108,10 @@ class MessageType(IntEnum):
     APPEND_RESP = 6
     HEARTBEAT = 7
     """`index` = the leader's clock; `log_term` = the last round trip in ticks; `reject` = no answers reach the leader.
-    Releases up to 0.4.0 neither send nor read these, nor the two fields of the answer."""
+    Releases up to 0.4.0 neither send nor read these, nor the fields of the answer."""
     HEARTBEAT_RESP = 8
-    """`index` = that of the heartbeat, or 0 if none has come; `commit` = the ticks that the follower's syncs take."""
+    """`index` = that of the heartbeat; `reject` = none has come, but a transfer goes on; `commit` = the ticks that the
+    follower's syncs take."""
     SNAPSHOT = 9
     """From the core: start streaming to `to`. On the wire: one chunk (`index` = its number, `context` = bytes,
     `hint` = 1 for the last). Into the core: all chunks are here, `snapshot` describes them."""

@@ -10,6 +10,32 @@ from collections.abc import Mapping
 from kstore.raft.messages import ConfState
 from kstore.raft.progress import Progress
 
+LARGE_ENTRY_BYTES = 256 << 10
+
+
+class HeadStart:
+    """Lets the quorum have the leader's link to itself for a large entry, which halves the wait on a slow link.
+
+    The standbys get no entries until that one is committed, or until the quorum has stopped receiving for `ticks`.
+    """
+
+    def __init__(self, ticks: int) -> None:
+        self._ticks = ticks
+        self._index = 0
+        self._ends_at = 0
+
+    def begin(self, index: int, progress: Mapping[int, Progress], now: int) -> None:
+        # A stream of large entries must not starve the standbys.
+        if all(pr.next > self._index or pr.paused for pr in progress.values()):
+            self._index = index
+            self.extend(now)
+
+    def extend(self, now: int) -> None:
+        self._ends_at = now + self._ticks
+
+    def holds(self, committed: int, now: int) -> bool:
+        return committed < self._index and now < self._ends_at
+
 
 def choose_standbys(leader: int, conf: ConfState, progress: Mapping[int, Progress]) -> None:
     """Choose the standbys: all followers but the most advanced voters that complete the quorum.

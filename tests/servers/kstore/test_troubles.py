@@ -111,6 +111,16 @@ def test_leadership_can_be_moved_under_writes_on_slow_disks():
     play(body)
 
 
+def test_a_large_value_crosses_the_link_of_the_leader_only_once_before_its_commit():
+    async def body(world, client, machines):
+        link = world.world.net.uplinks[machines[0].host.name]
+        link.bits_per_s = 5e6
+        await client.put(b'/large', bytes(900_000))
+        assert link.sent_bytes < 1_000_000
+
+    play(body)
+
+
 @pytest.mark.parametrize(('transfer_s', 'outcome'), [(30, contextlib.nullcontext()), (0, pytest.raises(Timeout))])
 def test_a_call_outlasts_its_deadline_only_by_the_time_allowed_for_transfers(transfer_s, outcome):
     async def body(world, client, machines):
