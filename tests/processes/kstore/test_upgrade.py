@@ -24,7 +24,7 @@ from kstore.ops import backup
 from scripts.lab.waiting import until
 from tests.support.kstore.damage import overwrite
 from tests.support.kstore.fixtures import LocalStores
-from tests.support.releases import COMMITS, check_out
+from tests.support.releases import COMMITS, LAST, check_out
 
 
 class Mixed(LocalStores):
@@ -227,3 +227,28 @@ def test_a_conversion_that_lacks_space_or_is_interrupted_changes_nothing_and_is_
         assert seen == [before]
         assert (backend.applied, dict(backend.scan(Table.KEYS, b'', None))) == (7, rows)
         assert not list(backend.scan(Table.META, b'', None))
+
+
+@pytest.mark.needs('history')
+async def test_members_of_the_last_release_are_replaced_one_by_one_under_writes(env: Env, tmp_path: Path):
+    async with mixed(env, tmp_path, 3, LAST) as store:
+        for i in store.addresses:
+            store.start_old(i)
+        client = await store.client(deadline_s=60)
+        written = []
+
+        async def write_during(step):
+            task = asyncio.ensure_future(step)
+            while not task.done():
+                written.append(await client.put(b'/%d' % len(written), bytes(2_000)))
+            task.result()
+
+        for i in store.addresses:
+            await write_during(store.lead(i))  # so an old member leads new ones, and then a new member old ones
+            store.kill_old(i)
+            await write_during(store.start(i))
+            await write_during(store.lead(i))
+        members = [await store.one(i) for i in store.addresses]
+        assert [(await one.range(b'/', b'0')).count for one in members] == [len(written)] * 3
+        assert [reply.revision for reply in written] == list(range(2, len(written) + 2))
+        assert len({await one.content_hash() for one in members}) == 1
