@@ -1,10 +1,13 @@
 """The report of what a run did not check, for `kctl cluster run`, pytest and `kctl cluster status`.
 
-The nodes record these gaps; see `kcore.contracts.gaps`.
+The nodes record these gaps; see `kcore.contracts.gaps`. A run also judges the clusters that its command starts. They
+learn of it from their environment, and their nodes copy their gaps into a directory of the run, its *collection*.
 """
 
 from __future__ import annotations
 
+import os
+import tempfile
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -18,6 +21,11 @@ from kcore.statefile import Damaged
 HEADLINE = 'These things were not checked, so what passes here can fail on Kubernetes (kctl help strict):'
 TRACED = 'The pods were traced, which is no isolation (kctl help containers).'
 """Ends the summary of a traced run. Tracing explains many gaps, but is none itself."""
+UNCHECKED = 123
+"""The exit code of a strict run whose command has passed, but whose clusters left something unchecked."""
+COLLECTION_VARIABLE = 'KNODE_GAP_COLLECTION'
+REFUSED_VARIABLE = 'KUBELING_REFUSED_GAPS'
+"""Names the gaps for which a surrounding run fails, so that a new cluster avoids them where it can."""
 
 
 class Explanation(NamedTuple):
@@ -64,6 +72,23 @@ def parse_names(texts: Iterable[str]) -> frozenset[Gap]:
     return frozenset(map(Gap, names))
 
 
+def refused_outside() -> frozenset[Gap]:
+    """The gaps for which a run around this process fails. That may be of a release with more kinds of gap."""
+    names = os.environ.get(REFUSED_VARIABLE, '').split(',')
+    return frozenset(gap for gap in Gap if gap in names)
+
+
+def outer_collection() -> Path | None:
+    """The collection of a run around this process, if there is one."""
+    named = os.environ.get(COLLECTION_VARIABLE, '')
+    return Path(named) if os.path.isdir(named) else None
+
+
+def new_collection(parent: Path | None = None) -> Path:
+    """Create a collection. Within another run it lies in that one's instead of `parent`, so that both see its gaps."""
+    return Path(tempfile.mkdtemp(prefix='kubeling-gaps-', dir=outer_collection() or parent))
+
+
 @dataclass(slots=True)
 class GapReport:
     """The gaps of some nodes. The fields hold only plain values, so that they can be sent to another process."""
@@ -86,6 +111,13 @@ class GapReport:
             for gap, found in stored.items():
                 if found.time >= since:
                     self.add(GapReport({gap.value: found.pods}, traced=found.traced))
+
+    def add_collection(self, disk: Disk, collection: Path) -> None:
+        """Add the gaps of the clusters that a run's command has started."""
+        if not disk.exists(collection):
+            self.errors.append(f'{collection} was deleted')
+        for folder in sorted(collection.glob('**/')):
+            self.add_cluster(disk, folder)
 
     def add(self, other: GapReport) -> None:
         for name, pods in other.pods.items():
@@ -119,12 +151,26 @@ class GapPolicy:
     accepted: frozenset[Gap] = frozenset()
 
     @property
+    def _refused(self) -> frozenset[Gap]:
+        """The gaps for which this run fails, or one around it."""
+        return refused_outside() | {gap for gap in Gap if self.is_strict and gap not in self.accepted}
+
+    @property
     def refuses_stand_ins(self) -> bool:
-        return self.is_strict and Gap.STAND_INS not in self.accepted
+        return Gap.STAND_INS in self._refused
 
     @property
     def needs_file_permissions(self) -> bool:
-        return self.is_strict and Gap.FILE_PERMISSIONS not in self.accepted
+        return Gap.FILE_PERMISSIONS in self._refused
+
+    def variables(self) -> dict[str, str]:
+        """The environment variables that make a new cluster follow this policy."""
+        if not self.is_strict:
+            return {}
+        return {
+            REFUSED_VARIABLE: ','.join(sorted(self._refused)),
+            'KNODE_REFUSE_STAND_INS': str(self.refuses_stand_ins).lower(),
+        }
 
     def fails(self, report: GapReport) -> bool:
         return self.is_strict and bool(report.lines(self.accepted))

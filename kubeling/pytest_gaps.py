@@ -6,7 +6,9 @@ pytest loads it in every run, so it imports `kubeling.gaps` only once an option 
 from __future__ import annotations
 
 import sys
+import tempfile
 from dataclasses import asdict
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -34,6 +36,7 @@ class GapPlugin:
     def __init__(self, config: pytest.Config) -> None:
         """Pass the options on to the test clusters. Raises pytest.UsageError."""
         self._summary: list[str] = []
+        self._collection: Path | None = None
         is_strict = config.getoption('kubeling_strict')
         accepted = config.getoption('kubeling_accept')
         if not (is_strict or accepted or _is_in_use()):
@@ -49,6 +52,19 @@ class GapPlugin:
         config.add_cleanup(patch.undo)
         patch.setattr(TEST_CLUSTERS, 'policy', policy)
         patch.setattr(TEST_CLUSTERS, 'report', GapReport())
+        if is_strict:
+            self._reach_child_processes(config, patch)
+
+    def _reach_child_processes(self, config: pytest.Config, patch: pytest.MonkeyPatch) -> None:
+        """Extend a strict run to the clusters that tests start with a command, such as `kind create cluster`."""
+        from kubeling.gaps import COLLECTION_VARIABLE, TEST_CLUSTERS, new_collection  # noqa: PLC0415
+
+        folder = tempfile.TemporaryDirectory(prefix='kubeling-')
+        config.add_cleanup(folder.cleanup)
+        self._collection = new_collection(Path(folder.name))
+        patch.setenv(COLLECTION_VARIABLE, str(self._collection))
+        for name, value in TEST_CLUSTERS.policy.variables().items():
+            patch.setenv(name, value)
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
@@ -63,8 +79,11 @@ class GapPlugin:
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         if not _is_in_use():
             return
+        from kcore.env import RealDisk  # noqa: PLC0415
         from kubeling.gaps import TEST_CLUSTERS  # noqa: PLC0415
 
+        if self._collection:
+            TEST_CLUSTERS.report.add_collection(RealDisk(), self._collection)
         to_controller = getattr(session.config, 'workeroutput', None)
         if to_controller is not None:
             to_controller[_FROM_WORKER] = asdict(TEST_CLUSTERS.report)

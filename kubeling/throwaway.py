@@ -46,7 +46,7 @@ from kubeling.cluster.settings.model import PROGRAMS_VARIABLE
 from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.pod_ends import kill_pods
-from kubeling.gaps import TEST_CLUSTERS, GapReport
+from kubeling.gaps import COLLECTION_VARIABLE, TEST_CLUSTERS, GapReport, new_collection
 
 MARK = 'KUBELING_RUN_DIR'
 """The environment variable that identifies the command's processes, also those whose parent has exited."""
@@ -97,13 +97,14 @@ class Throwaway:
             outcome, _, detail = lines.readline().rstrip('\n').partition(' ')
         if outcome != 'ready':
             raise ClusterError(detail or 'the cluster ended during its start.')
-        own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder)}
+        ready = json.loads(detail)
+        own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder), COLLECTION_VARIABLE: ready['collection']}
         layout = Layout.load(self._folder, self._env)
         if layout and layout.settings.registry:
             own['KUBELING_REGISTRY'] = layout.registry_host
         if layout and layout.settings.is_upstream:  # a suite that creates its own cluster must not fall back to ours
             own[PROGRAMS_VARIABLE] = layout.settings.control_plane_dir
-        return environment.variables(Path(detail)) | own
+        return environment.variables(Path(ready['kubeconfig'])) | own
 
     def adopt(self, pid: int) -> None:
         """Have the process `pid` ended with the cluster, even if it clears its environment."""
@@ -111,7 +112,7 @@ class Throwaway:
             self._socket.sendall(b'%d\n' % pid)
 
     def finish(self) -> GapReport:
-        """Let the keeper end what the command has left running, and return what the cluster did not check."""
+        """Let the keeper end what the command has left running, and return what the clusters did not check."""
         with suppress(OSError), self._socket.makefile() as lines:  # a keeper that has died is reported below
             self._socket.shutdown(socket.SHUT_WR)
             outcome, _, detail = lines.readline().partition(' ')
@@ -142,13 +143,16 @@ class Throwaway:
     def _serve(self, peer: socket.socket) -> None:
         try:
             with self._started() as kubeconfig:
-                peer.sendall(f'ready {kubeconfig}\n'.encode())
+                collection = new_collection(self._folder)
+                ready = {'kubeconfig': str(kubeconfig), 'collection': str(collection)}
+                peer.sendall(f'ready {json.dumps(ready)}\n'.encode())
                 for line in peer.makefile():
                     with suppress(psutil.NoSuchProcess):
                         self._command.append(psutil.Process(int(line)))
                 self._end_command()
             report = TEST_CLUSTERS.report  # a simulated cluster has added its gaps, and removed its own directory
             report.add_cluster(self._env.disk, self._folder)
+            report.add_collection(self._env.disk, collection)
             peer.sendall(f'gaps {json.dumps(asdict(report))}\n'.encode())
         except* ClusterError as e:
             kept = str(self.logs or 'the directory of --logs')

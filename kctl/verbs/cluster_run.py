@@ -15,13 +15,11 @@ from kctl.verbs.lib.clusters import from_options
 from kctl.verbs.lib.settings import settings_options, user_defaults
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command
-from kubeling.cluster.settings.overrides import Overrides, override, with_user_defaults
+from kubeling.cluster.settings.overrides import Overrides, with_user_defaults
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
 """Exit codes, the same as those of env(1) and timeout(1)."""
-UNCHECKED = 123
-"""The exit code of a strict run whose command has passed, but whose cluster left something unchecked."""
 
 
 @click.command(context_settings={'allow_interspersed_args': False})
@@ -33,7 +31,7 @@ UNCHECKED = 123
     help='Simulated pods become ready without an image or a process.',
 )
 @click.option('--logs', type=click.Path(file_okay=False, path_type=Path), help="Save the components' logs here.")
-@click.option('--strict', is_flag=True, help='Use no stand-ins, and fail if the cluster left something unchecked.')
+@click.option('--strict', is_flag=True, help='Use no stand-ins, and fail if a cluster left something unchecked.')
 @click.option('--accept', multiple=True, metavar='GAP,...', help='Neither report these gaps nor fail for them.')
 @from_options
 @click.argument('command', nargs=-1, required=True)
@@ -52,7 +50,8 @@ def run(
     """Run COMMAND against a new cluster, then delete the cluster.
 
     COMMAND gets KUBECONFIG and USE_EXISTING_CLUSTER=true. Its exit code is passed on; 125 means that the cluster did
-    not start. At the end it lists what the cluster did not check; see `kctl help strict`.
+    not start. At the end it lists what this cluster, and any that COMMAND has started, did not check; see
+    `kctl help strict`.
     Example: kctl cluster run -- go test ./...
     """
     if pods == 'process' and not LINUX:
@@ -73,15 +72,10 @@ def run(
         policy = gaps.GapPolicy(strict, gaps.parse_names(accept))
     except ValueError as e:
         fail(NO_CLUSTER, f'--accept: {e}.')
-    if policy.refuses_stand_ins:
-        given |= override(component_flags=('node=refuse-stand-ins',))
+    os.environ.update(policy.variables())  # for this cluster, and for those that the command starts
     foreground.exit_on_signals()
     try:
         given = with_user_defaults(given, user_defaults(), is_copy=source is not None)
-        if policy.needs_file_permissions and pods == 'process':
-            from kubeling.cluster.settings.sandbox import with_file_permissions  # noqa: PLC0415 — Linux only
-
-            given = with_file_permissions(given)
         if logs:
             logs.mkdir(parents=True, exist_ok=True)
         with throwaway.Throwaway(pods == 'simulated', given, logs, source, trust) as cluster:
@@ -96,7 +90,7 @@ def run(
     summary = policy.summary(report, '--accept')
     if summary:
         print('kubeling:', '\n'.join(summary), file=sys.stderr)
-    return UNCHECKED if code == 0 and policy.fails(report) else code
+    return gaps.UNCHECKED if code == 0 and policy.fails(report) else code
 
 
 def fail(code: int, text: str) -> NoReturn:

@@ -17,6 +17,7 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore import __version__, goyaml, imports
+from kcore.contracts.gaps import Gap
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kctl.verbs import image_nodes
@@ -26,7 +27,7 @@ from kctl.verbs.lib.session import Flags, Session, Verb, say
 from kctl.verbs.lib.settings import settings_options, user_defaults
 from kctl.verbs.lib.suggestions import Commands
 from knode.node.errors import ImageError
-from kubeling import files
+from kubeling import files, gaps
 from kubeling.cluster.compat import launchers, nearest, shell
 from kubeling.cluster.compat.kind import clusters, images, kubeconfig, releases
 from kubeling.cluster.container import placement
@@ -149,11 +150,37 @@ def install(directory: Path) -> None:
 
 @command.command('env')
 @click.option('--shadow-docker', is_flag=True, help="Use Kubeling's docker even if a real one works.")
-def environment(*, shadow_docker: bool) -> None:
+@click.option('--strict', is_flag=True, help='New clusters use no stand-ins, and `kctl kind gaps` judges them.')
+@click.option('--accept', multiple=True, metavar='GAP,...', help='Neither report these gaps nor fail for them.')
+def environment(*, shadow_docker: bool, strict: bool, accept: tuple[str, ...]) -> None:
     """Print the command that gives this shell `kind` and `docker`: `eval "$(kctl kind env)"`."""
-    say(shell.setup(Env.real(), _remark, shadow_docker=shadow_docker))
+    if accept and not strict:
+        raise CommandError('--accept needs --strict')
+    try:
+        accepted = gaps.parse_names(accept)
+    except ValueError as e:
+        raise CommandError(f'--accept: {e}') from None
+    line = shell.setup(Env.real(), _remark, shadow_docker=shadow_docker)
+    if strict:
+        line += f'; {shell.strictness(accepted)}'
+        _remark('After your tests, run `kctl kind gaps`. It fails if a cluster left something unchecked.')
+    say(line)
     if sys.stdout.isatty():
-        _remark('# To apply this, run: eval "$(kctl kind env)"')
+        _remark(f'# To apply this, run: eval "$(kctl kind env{" --strict" if strict else ""})"')
+
+
+@command.command('gaps')
+def judge_gaps() -> None:
+    """List what the clusters since `kctl kind env --strict` did not check, and exit with 123 if there is any."""
+    collection = gaps.outer_collection()
+    if collection is None or gaps.REFUSED_VARIABLE not in os.environ:
+        raise CommandError('no gaps were collected; run `eval "$(kctl kind env --strict)"` before you create a cluster')
+    report = gaps.GapReport()
+    report.add_collection(Env.real().disk, collection)
+    policy = gaps.GapPolicy(is_strict=True, accepted=frozenset(Gap) - gaps.refused_outside())
+    if policy.fails(report):
+        click.echo('\n'.join(policy.summary(report, 'this to `kctl kind env --strict`: --accept')), err=True)
+        sys.exit(gaps.UNCHECKED)
 
 
 @command.command()

@@ -116,7 +116,7 @@ class AgentParts:
         self._pods.on_change(events.forget_deleted)
         self._mirrors = Mirrors(client, env, self._pods, self._statuses, keeper.known_node)
         self._workers = workers = Workers()
-        self._gaps = GapRecorder(env, config.data_dir, traced=config.is_traced)
+        self._gaps = GapRecorder(env, config.data_dir, traced=config.is_traced, collection=config.gap_collection)
         self._network = None
         if config.proxy_mode != 'none':
             from knode.agent.network import ServiceNetwork  # noqa: PLC0415 — a simulated node has no proxy

@@ -177,6 +177,9 @@ class NodeConfig(Config):
     refuse_stand_ins: bool = Field(
         default=False, description='Run no stand-in, whatever the image sources are. A strict run sets this.'
     )
+    gap_collection: Path | None = Field(
+        None, description="A directory that gets a copy of the node's gaps while it exists. A strict run sets this."
+    )
     registry_mirrors: dict[str, str] = Field(
         default_factory=dict,
         description='Mirrors to try before a registry: docker.io=https://a https://b,ghcr.io=https://c.',

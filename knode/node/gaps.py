@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from pathlib import Path
 
 import structlog
@@ -19,10 +20,12 @@ log = structlog.get_logger('knode.gaps')
 class GapRecorder:
     """Writes the first few pods with each kind of gap to the node's file. Later pods cost no write."""
 
-    def __init__(self, env: Env, directory: Path, *, traced: bool = False) -> None:
+    def __init__(self, env: Env, directory: Path, *, traced: bool = False, collection: Path | None = None) -> None:
         self._env = env
         self._directory = directory
         self._traced = traced
+        self._collection = collection
+        """The directory of the run that has started this cluster. It gets a copy, which outlives the cluster."""
         self._written: dict[Gap, list[str]] = {}
         """The pods that this process has recorded. They replace the examples of an earlier agent."""
 
@@ -35,9 +38,15 @@ class GapRecorder:
             return
         occurrence = Occurrence([*known, key_of(pod)], self._env.clock.wall().timestamp(), self._traced)
         try:
-            stored = gaps.load(self._env.disk, self._directory)
-            gaps.save(self._env.disk, self._directory, stored | {gap: occurrence})
+            if self._collection and self._env.disk.exists(self._collection):  # else that run has ended
+                copy = self._collection / f'node-{hashlib.sha256(bytes(self._directory)).hexdigest()[:16]}'
+                self._env.disk.mkdir(copy)
+                self._add(copy, gap, occurrence)
+            self._add(self._directory, gap, occurrence)
         except (OSError, Damaged) as e:  # a damaged file stays, so that no reader takes the list for complete
             log.error('cannot record a gap', gap=gap.value, object=key_of(pod), err=str(e))
             return
         self._written[gap] = occurrence.pods
+
+    def _add(self, directory: Path, gap: Gap, occurrence: Occurrence) -> None:
+        gaps.save(self._env.disk, directory, gaps.load(self._env.disk, directory) | {gap: occurrence})

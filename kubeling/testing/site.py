@@ -30,7 +30,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE
 from kubeling.cluster.settings.overrides import Overrides, override
-from kubeling.gaps import TEST_CLUSTERS
+from kubeling.gaps import TEST_CLUSTERS, outer_collection
 from kubeling.testing import deadlock
 from kubeling.testing.authority import key_files
 from kubeling.testing.errors import UsageError
@@ -101,7 +101,13 @@ class Site:
 
     def node_config(self, name: str) -> NodeConfig:
         devices = {'devices': self._shape.devices} if self._shape.devices else {}
-        return self._config(NodeConfig, name, refuse_stand_ins=TEST_CLUSTERS.policy.refuses_stand_ins, **devices)
+        return self._config(
+            NodeConfig,
+            name,
+            refuse_stand_ins=TEST_CLUSTERS.policy.refuses_stand_ins,
+            gap_collection=outer_collection(),
+            **devices,
+        )
 
     def simulated_shape(self) -> Shape:
         """The options for a copy of this cluster with simulated pods.

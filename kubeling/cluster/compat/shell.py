@@ -10,7 +10,9 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from kcore.contracts.gaps import Gap
 from kcore.env import Env
+from kubeling import gaps
 from kubeling.cluster.compat import launchers
 from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.errors import ClusterError
@@ -41,6 +43,14 @@ def setup(env: Env, remark: Callable[[str], None], *, shadow_docker: bool) -> st
         launchers.write(installation / name, {name: launchers.module('kctl', name)}, env)
     path = os.pathsep.join((*(str(installation / name) for name in names), others))
     return f'export PATH={shlex.quote(path)}'
+
+
+def strictness(accepted: frozenset[Gap]) -> str:
+    """Create a collection of gaps, and return the command that makes the shell's new clusters strict."""
+    os.environ.pop(gaps.REFUSED_VARIABLE, None)  # this call replaces an earlier one, and may accept more
+    variables = gaps.GapPolicy(is_strict=True, accepted=accepted).variables()
+    variables[gaps.COLLECTION_VARIABLE] = str(gaps.new_collection())
+    return shlex.join(['export', *(f'{name}={value}' for name, value in variables.items())])
 
 
 def _works(program: str) -> bool:

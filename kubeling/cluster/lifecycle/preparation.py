@@ -11,6 +11,7 @@ from pathlib import Path
 
 import psutil
 
+from kcore.contracts.gaps import Gap
 from kcore.env import Env
 from knode.node.linux import userns
 from kubeling.cluster.directory import claims, hints, intact, supervisors
@@ -24,6 +25,7 @@ from kubeling.cluster.settings.layout import CONTAINER_FILE, DNS_PORT, HEALTHZ_P
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 from kubeling.cluster.supervisor.upkeep import local_plan
+from kubeling.gaps import refused_outside
 
 TERMINALS = 3
 """The number of terminals in which `kctl cluster server` runs one cluster."""
@@ -37,6 +39,7 @@ def layout_for(data: Path, given: Overrides, env: Env, *, in_terminals: bool = F
     before = _existing(data, env)
     given = with_implied(given)
     if before is None:
+        given = _for_strict_run(given)
         base = network.chosen(Layout(data), given)
     else:
         network.require_same(before, given)
@@ -68,6 +71,15 @@ def layout_for(data: Path, given: Overrides, env: Env, *, in_terminals: bool = F
 
         return completed(wanted, given, env)
     return wanted.changed(override(control_plane_dir=''))
+
+
+def _for_strict_run(given: Overrides) -> Overrides:
+    """The settings of a new cluster, with the sandbox that a strict run around this process needs."""
+    if not (systems.IS_LINUX and Gap.FILE_PERMISSIONS in refused_outside()):
+        return given
+    from kubeling.cluster.settings.sandbox import with_file_permissions  # noqa: PLC0415 — Linux only
+
+    return with_file_permissions(given)
 
 
 def _with_new_workers(settings: ClusterSettings) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ from kcore.env import Env
 from kctl.verbs import cluster_run
 from knode.runtime import cgroups
 from kubeling.cluster.directory.processes import survivors
+from kubeling.gaps import UNCHECKED
 from tests.support.clusters import command_line
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.paths import ROOT
@@ -155,7 +156,7 @@ def gaps_in(text):
 def test_a_strict_run_fails_for_the_gaps_of_a_pod_that_is_gone(start):
     process = start('--nodes=1', '--sandbox=tracing', '--strict', '--accept=stand-ins', 'sh', '-ec', WITH_GAPS)
     out, err = process.communicate()
-    assert process.returncode == cluster_run.UNCHECKED, err
+    assert process.returncode == UNCHECKED, err
     assert gaps_in(out) == ['stand-ins', 'network-policies', 'security-context']
     assert gaps_in(err) == ['network-policies', 'security-context']
     assert 'add --accept=network-policies,security-context' in err
@@ -172,6 +173,45 @@ def test_a_strict_run_uses_no_stand_in_and_says_nothing_without_a_gap(start):
     out, err = process.communicate()
     assert (process.returncode, err) == (0, '')
     assert 'a strict run uses no stand-ins' in ' '.join(out.split())
+
+
+OWN_CLUSTER = """
+export XDG_DATA_HOME="$KUBELING_RUN_DIR/data" KUBECONFIG="$KUBELING_RUN_DIR/other" HOME="$KUBELING_RUN_DIR"
+kctl kind create cluster --image-sources=catalogue
+trap 'kctl kind delete cluster' EXIT
+kubectl run missing --image=nginx:no-such-tag
+kubectl run web --image=web --override-type=strategic --overrides='{"spec": {"containers": [
+  {"name": "web", "image": "host:/bin/sleep", "args": ["600"],
+   "securityContext": {"appArmorProfile": {"type": "RuntimeDefault"}}}]}}'
+kubectl wait --for=condition=Ready pod/web --timeout=30s
+message='jsonpath={.status.containerStatuses[0].state.waiting.message}'
+kubectl wait --for="$message" pod/missing --timeout=30s
+kubectl get pod/missing -o "$message"
+"""
+
+
+def test_a_strict_run_judges_a_cluster_that_its_command_has_created_and_deleted(start):
+    process = start('--pods=simulated', '--strict', 'sh', '-ec', OWN_CLUSTER)
+    out, err = process.communicate()
+    assert process.returncode == UNCHECKED, err
+    assert 'a strict run uses no stand-ins' in out
+    assert 'security-context' in gaps_in(err)
+
+
+def test_a_strict_shell_judges_its_clusters_since_the_last_setup_and_the_run_around_it_sees_them_all(start):
+    script = """
+        export XDG_DATA_HOME="$KUBELING_RUN_DIR/data"
+        pod='kubectl run web --image=web && kubectl wait --for=condition=Ready pod/web --timeout=90s'
+        kctl kind gaps; echo $?
+        for accepted in '' simulated-pods; do
+            eval "$(kctl kind env --shadow-docker --strict --accept=$accepted)"
+            kctl cluster run --pods=simulated sh -c "$pod" >/dev/null 2>&1; echo $?
+            kctl kind gaps; echo $?
+        done
+    """
+    out, err = start('--pods=simulated', 'sh', '-c', script).communicate()
+    assert out.split() == ['1', '0', str(UNCHECKED), '0', '0'], err
+    assert gaps_in(err) == ['simulated-pods', 'simulated-pods']
 
 
 @pytest.mark.needs('root', 'userns')

@@ -9,6 +9,12 @@ import pytest
 from scripts.lab.localcluster import OFFLINE
 
 TESTS = """
+import subprocess
+
+def test_command():
+    pod = 'kctl run web --image=web && kctl wait --for=condition=Ready pod/web --timeout=90s'
+    subprocess.run(['kctl', 'cluster', 'run', '--pods=simulated', 'sh', '-c', pod], check=True)
+
 async def test_simulated(shared_cluster):
     await shared_cluster.kubectl('run', 'web', '--image=nginx')
     await shared_cluster.eventually('pod/web', 'Ready')
@@ -30,7 +36,8 @@ def test_refused(local_cluster):
     [
         ('-k stand_in', 0, '  stand-ins: a stand-in ran in place of the image (default/web)'),
         ('-k simulated -n 1 --kubeling-strict', 1, 'To accept them, add --kubeling-accept=simulated-pods'),
-        ('--deselect test_it.py::test_stand_in --kubeling-strict --kubeling-accept=simulated-pods', 0, '%]\n2 passed'),
+        ('--deselect test_it.py::test_stand_in --kubeling-strict --kubeling-accept=simulated-pods', 0, '%]\n3 passed'),
+        ('-k command --kubeling-strict', 1, 'To accept them, add --kubeling-accept=simulated-pods'),
         ('--kubeling-accept=limits', 4, '--kubeling-accept: no gap is named "limits"'),
     ],
 )
