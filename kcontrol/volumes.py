@@ -152,7 +152,7 @@ def allows(storage: Obj, labels: Mapping[str, str]) -> bool:
 def reservation(volume: Obj, claim: Obj) -> Obj | None:
     """The patch that reserves the volume for the claim; None if it is reserved already."""
     ref = get_path(volume, 'spec.claimRef') or {}
-    if ref.get('uid') == uid_of(claim):
+    if ref.get('uid') and refers_to(volume, claim):
         return None
     # A reservation that a person made stays theirs: it is not dropped when the claim chooses otherwise.
     mark = {} if ref else {'metadata': {'annotations': {BY_CONTROLLER: 'yes'}}}

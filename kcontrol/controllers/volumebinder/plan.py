@@ -110,7 +110,8 @@ def _bound(claim: Obj, volume: Obj | None) -> ClaimPlan:
     if volume is None:
         text = 'Bound claim has lost its PersistentVolume. Data on the volume is lost!'
         return ClaimPlan('Lost', note=('Warning', 'ClaimLost', text))
-    if get_path(volume, 'spec.claimRef') is None or refers_to(volume, claim):
+    ref = get_path(volume, 'spec.claimRef')
+    if ref is None or ref.get('uid') == uid_of(claim) or refers_to(volume, claim):
         return ClaimPlan('Bound', volume)
     text = 'Two claims are bound to the same volume, this one is bound incorrectly'
     return ClaimPlan('Lost', note=('Warning', 'ClaimMisbound', text))
@@ -195,10 +196,12 @@ def _policy(volume: Obj) -> str:
 
 def _released(volume: Obj) -> VolumePlan:
     """Plan a volume that has lost its claim. Its provisioner deletes it if the reclaim policy is Delete."""
-    # Failed is final, so that an upgrade empties no volume that an earlier Kubeling version had given up on.
-    if _policy(volume) == 'Recycle' and (not directory_of(volume) or get_path(volume, 'status.phase') == 'Failed'):
+    if get_path(volume, 'status.phase') == 'Failed':  # final, so no upgrade or edit empties a volume that was given up
+        return VolumePlan('Failed')
+    if _policy(volume) == 'Recycle' and not directory_of(volume):
         return VolumePlan('Failed', note=('Warning', 'VolumeFailedRecycle', 'No recycler plugin found for the volume!'))
-    if _policy(volume) == 'Delete' and not annotations_of(volume).get(PROVISIONED_BY):
+    has_deleter = annotations_of(volume).get(PROVISIONED_BY) or get_path(volume, 'spec.csi')
+    if _policy(volume) == 'Delete' and not has_deleter:
         what = f'error getting deleter volume plugin for volume "{name_of(volume)}"'
         text = f'{what}: no deletable volume plugin matched'
         return VolumePlan('Failed', note=('Warning', 'VolumeFailedDelete', text))

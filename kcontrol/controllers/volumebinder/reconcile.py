@@ -23,7 +23,17 @@ from kcontrol.volumes import (
 )
 from kcore.contracts.localvolumes import claim_key
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, key_of, labels_of, name_of, status_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    get_path,
+    is_pod_finished,
+    key_of,
+    labels_of,
+    name_of,
+    status_of,
+    uid_of,
+)
 
 RETRY_S = 15.0
 """Claims that wait are looked at again after this, as upstream's resync does."""
@@ -31,11 +41,16 @@ BYPASSED = 'The pod sets nodeName itself. Kubernetes leaves this claim pending; 
 
 
 def claims_for_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The claim that a volume is reserved for; all pending claims if it is not reserved."""
-    key = claim_key(new or old or {})
-    if key:
-        return (key,)
-    return map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _unbound, ''))
+    """The claims that name a volume, and the one that it is reserved for; all pending claims if it is not reserved."""
+    volume = new or old or {}
+    yield from map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _by_volume, name_of(volume)))
+    key = claim_key(volume)
+    yield from (key,) if key else map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _unbound, ''))
+
+
+def _by_volume(claim: Obj) -> Iterable[str]:
+    name = get_path(claim, 'spec.volumeName')
+    return (name,) if name else ()
 
 
 def _unbound(claim: Obj) -> Iterable[str]:
@@ -57,11 +72,9 @@ def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def volume_of_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    claim = new if new is not None else old
-    name = get_path(claim, 'spec.volumeName') if claim is not None else None
-    if new is None and old is not None:  # also volumes that were reserved for it and never bound
-        return map(name_of, c.indexed(PERSISTENTVOLUMES, by_reservation, key_of(old)))
-    return (str(name),) if name else ()
+    """The volume that a claim names, and those that are reserved for it, which it may have passed over."""
+    claim = new or old or {}
+    return [*_by_volume(claim), *map(name_of, c.indexed(PERSISTENTVOLUMES, by_reservation, key_of(claim)))]
 
 
 @controller(
@@ -87,6 +100,8 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
     step = p.plan_claim(claim, volumes, storage, waiting=waiting, node=node)
     if step.phase is None:
         return None
+    if step.bind is not None and _returns_to_another(c, step.bind, claim):
+        return Result(1.0)
     if step.bind is None and step.phase == 'Pending' and not get_path(claim, 'spec.volumeName'):
         given = p.default_class(claim, c.list(STORAGECLASSES))
         if given:
@@ -105,6 +120,14 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
         claim = await _bind(c, claim, step.bind)
     await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, p.claim_status(claim, step.bind, step.phase))
     return None if step.phase in ('Bound', 'Lost') else Result(RETRY_S)
+
+
+def _returns_to_another(c: Ctx, volume: Obj, claim: Obj) -> bool:
+    """Whether a volume only looks free: it has lost its `claimRef`, which the pass of its bound claim will restore."""
+    if claim_key(volume) or annotations_of(claim).get(COMPLETED):
+        return False
+    naming = c.indexed(PERSISTENTVOLUMECLAIMS, _by_volume, name_of(volume))
+    return any(annotations_of(other).get(COMPLETED) for other in naming)
 
 
 def _bypasses_scheduler(claim: Obj, storage: Obj | None, volume: Obj) -> bool:
@@ -177,7 +200,9 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
     ref = get_path(volume, 'spec.claimRef')
     claim = await _claim(c, volume, ref) if ref else None
     step = p.plan_volume(volume, claim)
-    if step.note is not None and get_path(volume, 'status.phase') != step.phase:
+    if step.phase == 'Failed' == get_path(volume, 'status.phase'):
+        return None
+    if step.note is not None:
         c.event(volume, 'Warning', step.note[1], step.note[2])
     if step.claim_ref is not None:
         gone = dict.fromkeys((get_path(volume, 'spec.claimRef') or {}).keys() - step.claim_ref.keys())
@@ -193,6 +218,9 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
 
 async def _claim(c: Ctx, volume: Obj, ref: Obj) -> Obj | None:
     """The claim that a volume's `claimRef` names. An absence is confirmed with the server, since it can delete data."""
+    for claim in c.indexed(PERSISTENTVOLUMECLAIMS, _by_volume, name_of(volume)):
+        if uid_of(claim) == ref.get('uid'):  # it outweighs a name that was edited
+            return claim
     name = str(ref.get('name'))
     namespace = str(ref.get('namespace'))
     held = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace}/{name}')
