@@ -106,6 +106,15 @@ def claim_owners(owner: Obj, claim: Obj, pod: Obj | None, *, condemned: bool) ->
     return None if sorted(kept, key=_uid) == sorted(held, key=_uid) else kept
 
 
+def remaining_owners(owner: Obj, claim: Obj, *, condemned: bool) -> list[Obj] | None:
+    """A claim's `ownerReferences` without those that would delete it against the policy; None if it has none such."""
+    with_set, with_pod = retention(owner)
+    held: list[Obj] = claim['metadata'].get('ownerReferences') or []
+    kept = [ref for ref in held if with_set or _uid(ref) != uid_of(owner)]
+    kept = [ref for ref in kept if (with_pod and condemned) or not _names_its_pod(owner, ref, claim)]
+    return None if kept == held else kept
+
+
 def has_other_controller(owner: Obj, claim: Obj) -> bool:
     """Whether another object controls the claim.
 

@@ -113,6 +113,20 @@ def plan(view: StatefulSetView) -> StatefulSetPlan:
     return StatefulSetPlan(tuple(create), tuple(delete))
 
 
+def reached(view: StatefulSetView) -> set[int]:
+    """The ordinals whose claims a pass gives the owners of the retention policy.
+
+    An ordered pass ends at the first pod that is not available, and includes that one only while it is pending.
+    """
+    found: set[int] = set()
+    for ordinal in wanted(view.owner) if view.ordered else ():
+        pod = view.pods.get(ordinal)
+        if pod is None or not view.available(pod):
+            return found | {ordinal} if pod and status_of(pod).get('phase') == 'Pending' else found
+        found.add(ordinal)
+    return set(view.pods)
+
+
 def _from_current(view: StatefulSetView, ordinal: int) -> bool:
     if not view.rolling:
         return False
@@ -160,8 +174,8 @@ def _update_several(view: StatefulSetView) -> list[Obj]:
     first = first_updated(view.owner)
     most = get_path(view.owner, 'spec.updateStrategy.rollingUpdate.maxUnavailable')
     spare = max(1, resolve(most, len(ordinals), up=False)) - sum(not view.available(view.pods[o]) for o in ordinals)
-    reached = (view.pods[o] for o in reversed(ordinals) if o >= first)
-    old = [pod for pod in reached if revision_of(pod) != view.update and not deleting(pod)]
+    updated = (view.pods[o] for o in reversed(ordinals) if o >= first)
+    old = [pod for pod in updated if revision_of(pod) != view.update and not deleting(pod)]
     serving = [pod for pod in old if view.available(pod)]
     return [pod for pod in old if not view.available(pod)] + serving[: max(0, spare)]
 
@@ -212,6 +226,7 @@ __all__ = [
     'live_revisions',
     'plan',
     'plan_status',
+    'reached',
     'recheck_s',
     'view_of',
 ]

@@ -20,10 +20,19 @@ from kcontrol.controllers.statefulset.identity import (
     is_doomed,
     ordinal_of,
     pod_for,
+    remaining_owners,
     retention,
     wanted,
 )
-from kcontrol.controllers.statefulset.plan import StatefulSetView, live_revisions, plan, plan_status, recheck_s, view_of
+from kcontrol.controllers.statefulset.plan import (
+    StatefulSetView,
+    live_revisions,
+    plan,
+    plan_status,
+    reached,
+    recheck_s,
+    view_of,
+)
 from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
 from kcontrol.pods import Failed, Words, create_pods, delete_pods
@@ -151,8 +160,9 @@ async def _tend(c: Ctx, view: StatefulSetView) -> None:
     if deleting(owner):
         return
     keep = wanted(owner)
+    ordinals = reached(view)
     for ordinal, pod in view.pods.items():
-        changed = await _keep_claims(c, owner, ordinal, pod)
+        changed = await _keep_claims(c, owner, ordinal, pod, is_reached=ordinal in ordinals)
         if ordinal not in keep or deleting(pod):
             continue
         if status_of(pod).get('phase') == 'Pending' and not pod['spec'].get('nodeName'):
@@ -164,14 +174,21 @@ async def _tend(c: Ctx, view: StatefulSetView) -> None:
             c.event(owner, 'Normal', 'SuccessfulUpdate', text)
 
 
-async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj) -> bool:
-    """Set the owners of an ordinal's claims as the retention policy says. Returns whether any changed."""
+async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj, *, is_reached: bool) -> bool:
+    """Set the owners of an ordinal's claims as the retention policy says. Returns whether any changed.
+
+    Upstream leaves a claim alone that its pass has not reached. Here that claim gains no owner either. But it loses one
+    with which the policy no longer wants it deleted.
+    """
     changed = False
     for template in claim_templates(owner):
         claim = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace_of(owner)}/{claim_name(template, owner, ordinal)}')
         if claim is None:
             continue
-        owners = claim_owners(owner, claim, pod, condemned=ordinal not in wanted(owner))
+        if is_reached:
+            owners = claim_owners(owner, claim, pod, condemned=ordinal not in wanted(owner))
+        else:
+            owners = remaining_owners(owner, claim, condemned=ordinal not in wanted(owner))
         starting = status_of(pod).get('phase') == 'Pending'
         if (starting or owners is not None) and any(retention(owner)) and has_other_controller(owner, claim):
             text = (
