@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.adoption import carry_out
@@ -51,7 +51,7 @@ async def _create(c: Ctx, owner: Obj, resource: Resource, number: int) -> Obj | 
     return None
 
 
-async def forget_old(c: Ctx, owner: Obj, revisions: Iterable[Obj], live: Collection[str]) -> None:
+async def forget_old(c: Ctx, owner: Obj, revisions: Collection[Obj], live: Collection[str]) -> None:
     """Delete the revisions beyond the history limit."""
     for revision in obsolete(owner, revisions, live):
         try:

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Sequence
 import orjson
 
 from kcontrol.controllers.deployment.history import template_hash
-from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
+from kcontrol.kinds import CONTROLLERREVISIONS, DAEMONSETS, STATEFULSETS
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import (
     Obj,
@@ -100,8 +100,12 @@ def new_revision(owner: Obj, resource: Resource, number: int) -> Obj:
     }
 
 
-def obsolete(owner: Obj, revisions: Iterable[Obj], live: Collection[str]) -> list[Obj]:
-    """The revisions beyond `revisionHistoryLimit` that no pod uses, oldest first. `live` names those in use."""
+def obsolete(owner: Obj, revisions: Collection[Obj], live: Collection[str]) -> list[Obj]:
+    """The revisions beyond `revisionHistoryLimit` that no pod uses, oldest first. `live` names those in use.
+
+    A StatefulSet's limit counts only unused revisions. A DaemonSet's counts all but the newest.
+    """
     limit = int(spec_of(owner).get('revisionHistoryLimit', DEFAULT_LIMIT))
     unused = [r for r in by_number(revisions) if name_of(r) not in live]
-    return unused[: max(0, len(unused) - limit)] if limit >= 0 else []
+    counted = len(revisions) - 1 if owner.get('kind') == DAEMONSETS.kind else len(unused)
+    return unused[: max(0, counted - limit)] if limit >= 0 else []

@@ -3,12 +3,11 @@
 Nodes first get what they lack and lose what does not belong there; then the rollout replaces old pods, within
 `maxUnavailable` (delete old, create new) or `maxSurge` (create new beside the old, delete the old once the new is
 available). Source: pkg/controller/daemon/daemon_controller.go (podsShouldBeOnNode), update.go (rollingUpdate).
-Differs: an old pod that is not available counts against `maxUnavailable`, so that the bound holds in every pass.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -44,23 +43,24 @@ class _Nodes:
 
 
 def by_age(pods: Iterable[Obj]) -> list[Obj]:
-    """Sort pods: scheduled ones first, then ready ones, then the oldest."""
+    """Sort pods: scheduled ones first, then the oldest, then ready ones."""
     return sorted(
         pods,
         key=lambda p: (
             not spec_of(p).get('nodeName'),
-            not is_pod_ready(p),
             p['metadata'].get('creationTimestamp') or '',
+            not is_pod_ready(p),
             name_of(p),
         ),
     )
 
 
 def group(pods: Iterable[Obj]) -> dict[str, list[Obj]]:
-    """Group daemon pods by the name of their node."""
+    """Group daemon pods by the name of their node. Those that have ended and are being deleted count as gone."""
     found: dict[str, list[Obj]] = {}
     for pod in pods:
-        found.setdefault(node_of(pod), []).append(pod)
+        if not (deleting(pod) and is_pod_finished(pod)):
+            found.setdefault(node_of(pod), []).append(pod)
     return found
 
 
@@ -74,12 +74,12 @@ def bounds(ds: Obj, desired: int) -> tuple[int, int]:
 
 def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str, now: datetime) -> DaemonSetPlan:
     """Plan one pass over a DaemonSet. `pods` are those it has claimed, and `revision_hash` is that of its template."""
-    if deleting(ds):
-        return DaemonSetPlan((), (), (), None)
     placed = group(pods)
     work = _Nodes()
     wanted = {name_of(n): fits(ds, n) for n in nodes}
-    surge, unavailable = bounds(ds, sum(should for should, _ in wanted.values()))
+    desired = {name for name, (should, _) in wanted.items() if should}
+    is_rolling = (ds['spec'].get('updateStrategy') or {}).get('type') != 'OnDelete'
+    surge, unavailable = bounds(ds, max(1, len(desired))) if is_rolling else (0, 0)
     for name, (should, may_stay) in wanted.items():
         _tend(
             work, name, placed.get(name, []), should=should, may_stay=may_stay, surging=revision_hash if surge else ''
@@ -87,10 +87,11 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
     for name, lost in placed.items():
         if name not in wanted:  # bound pods of a vanished node are the pod collector's
             work.delete += [p for p in lost if not deleting(p) and not spec_of(p).get('nodeName')]
-    if (ds['spec'].get('updateStrategy') or {}).get('type') != 'OnDelete':
-        homes = {name: placed.get(name, []) for name, (should, _) in wanted.items() if should}
+    if is_rolling:
+        # A node that should have no pod takes part while it has one, so that a stuck rollout stays stuck.
+        homes = {name: placed.get(name, []) for name in wanted if name in desired or name in placed}
         rollout = _Rollout(ds, revision_hash, now, homes, work)
-        rollout.surge(surge) if surge else rollout.replace(unavailable)
+        rollout.surge(surge, desired) if surge else rollout.replace(unavailable)
     return DaemonSetPlan(
         tuple(work.create)[:BURST_MAX],
         tuple(work.delete)[:BURST_MAX],
@@ -139,12 +140,12 @@ class _Rollout:
     def _available(self, pod: Obj) -> bool:
         return available_in_s(pod, self._min_ready_s, self._now) == 0
 
-    def _pair(self, pods: list[Obj]) -> tuple[Obj | None, Obj | None] | None:
-        """The old and the new pod of a node; None while one of its pods is being deleted."""
+    def _pair(self, pods: list[Obj]) -> tuple[Obj | None, Obj | None]:
+        """The old and the new pod of a node, apart from those that are being deleted."""
         old = new = None
         for pod in pods:
             if deleting(pod) or id(pod) in self._going:
-                return None
+                continue
             if labels_of(pod).get(HASH_LABEL) == self._hash:
                 new = pod
             else:
@@ -156,8 +157,7 @@ class _Rollout:
         missing = 0
         candidates = []
         for pods in self._homes.values():
-            pair = self._pair(pods)
-            old, new = pair if pair is not None else (None, None)
+            old, new = self._pair(pods)
             if new is not None and old is None:
                 missing += not self._available(new)
             elif old is not None and new is None and self._available(old):
@@ -168,24 +168,33 @@ class _Rollout:
                     self._work.delete.append(old)
         self._work.delete += candidates[: max(0, most - missing)]
 
-    def surge(self, most: int) -> None:
-        """Create new pods beside old ones, at most `most` at a time; an old one goes when the new one is available."""
-        surging = 0
+    def surge(self, most: int, desired: Collection[str]) -> None:
+        """Create new pods beside old ones, at most `most` at a time.
+
+        An old pod goes when the new one is available, or when it is unready itself. Outside the `desired` nodes it gets
+        no successor. If it is available there, it goes only while more nodes have an available pod than are desired.
+        """
+        surging = serving = 0
         candidates = []
+        misplaced: list[Obj] = []
         for name, pods in self._homes.items():
-            pair = self._pair(pods)
-            old, new = pair if pair is not None else (None, None)
+            old, new = self._pair(pods)
+            first = old or new
+            serving += first is not None and self._available(first)
             if old is None:
                 continue
             if new is not None:
-                if self._available(new):
+                if self._available(new) or not is_pod_ready(old):
                     self._work.delete.append(old)
                 else:
                     surging += 1
+            elif name not in desired:
+                (misplaced if self._available(old) else self._work.delete).append(old)
             elif self._available(old):
                 candidates.append(name)
             else:
                 self._work.create[name] = None
+        self._work.delete += misplaced[: max(0, serving - len(desired))]
         self._work.create.update(dict.fromkeys(candidates[: max(0, most - surging)]))
 
 
@@ -196,7 +205,7 @@ def plan_status(ds: Obj, nodes: Iterable[Obj], pods: Iterable[Obj], revision_has
     desired = current = misplaced = ready = updated = available = 0
     for node in nodes:
         should, _ = fits(ds, node)
-        there = by_age(p for p in placed.get(name_of(node), ()) if not (deleting(p) and is_pod_finished(p)))
+        there = by_age(placed.get(name_of(node), ()))
         if not should:
             misplaced += bool(there)
             continue

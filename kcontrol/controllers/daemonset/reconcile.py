@@ -15,7 +15,7 @@ from kcontrol.pods import Failed, create_pods, delete_pods
 from kcontrol.revisions import HASH_LABEL, hash_of
 from kcore.backoff import Backoff
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
+from kcore.meta.objects import Obj, deleting, key_of, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
 
 CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
@@ -44,7 +44,7 @@ def _placement(node: Obj) -> tuple[object, object]:
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
     ds = c.get(DAEMONSETS, key)
-    if ds is None:
+    if ds is None or deleting(ds):
         return None
     if selector_of(ds).empty:
         c.event(
