@@ -51,6 +51,11 @@ async def budget(_: Reader, ref: Ref, obj: Obj) -> Findings:
     if allowed:
         yield Finding(ref, 'DisruptionsAllowed', f'The budget allows {counted(allowed, "eviction")}.', severity='info')
         return
+    if spec_of(obj).keys().isdisjoint({'minAvailable', 'maxUnavailable'}):
+        message = f'PodDisruptionBudget {ref.name} blocks evictions and drains, because it sets no bound.'
+        advice = [f'Set minAvailable or maxUnavailable: `kubectl edit {ref.args}`.']
+        yield Finding(ref, 'DisruptionBudget', message, (), advice, 'waiting')
+        return
     message = (
         f'PodDisruptionBudget {ref.name} blocks evictions and drains: it requires '
         f'{counted(status.get("desiredHealthy", 0), "healthy pod")} and has {status.get("currentHealthy", 0)}.'

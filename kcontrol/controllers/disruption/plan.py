@@ -55,7 +55,8 @@ def count(budget: Obj, pods: Sequence[Obj], scales: Mapping[str, int]) -> Count:
     """
     spec = spec_of(budget)
     if not needs_scale(budget):
-        return Count(len(pods), int(spec.get('minAvailable', 1)))
+        # A budget without a bound expects no pods, and so allows no eviction.
+        return Count(0, 0) if spec.get('minAvailable') is None else Count(len(pods), int(spec['minAvailable']))
     expected = sum(scales.values())
     if spec.get('maxUnavailable') is not None:
         return Count(expected, max(0, expected - resolve(spec['maxUnavailable'], expected, up=True)))
@@ -125,11 +126,10 @@ def _with_condition(budget: Obj, status: Obj, allowed: int, now: datetime) -> Ob
 
 
 def failed_status(budget: Obj, why: str, now: datetime) -> Obj:
-    """The status of a budget whose pods cannot be counted, which allows no eviction."""
+    """The status of a budget whose pods cannot be counted, which allows no eviction and observes no generation."""
     holder: Obj = {'status': {**status_of(budget), 'disruptionsAllowed': 0}}
     holder['status']['conditions'] = [dict(c) for c in holder['status'].get('conditions') or ()]
     set_condition(holder, 'DisruptionAllowed', 'False', now, reason='SyncFailed', message=why)
-    holder['status']['observedGeneration'] = budget['metadata'].get('generation', 0)
     for field in ('currentHealthy', 'desiredHealthy', 'expectedPods'):
         holder['status'].setdefault(field, 0)
     return dict(holder['status'])
