@@ -101,7 +101,7 @@ def plan(view: DeploymentView) -> DeploymentPlan:
         sizes = rollout.recreate_step(d, view.new, view.old, view.old_pods_left) or {}
     step = replace(step, scale=_scales(view, sizes))
     figures = counts(d, view.new, view.sets)
-    return replace(step, delete=cleanup(d, view.old)) if complete(d, figures) else step
+    return replace(step, delete=cleanup(d, view.old)) if view.new is not None and complete(d, figures) else step
 
 
 def _recreate_clear(view: DeploymentView) -> bool:
@@ -110,8 +110,8 @@ def _recreate_clear(view: DeploymentView) -> bool:
 
 def _resized(view: DeploymentView) -> bool:
     """Whether an active ReplicaSet was last scaled for another size of the Deployment."""
-    if rollout.strategy(view.deployment) != 'RollingUpdate' and any(rollout.size(rs) for rs in view.old):
-        return False  # nothing to spread: the old sets go to zero anyway
+    if rollout.strategy(view.deployment) != 'RollingUpdate' and sum(rollout.size(rs) > 0 for rs in view.sets) > 1:
+        return False  # Recreate spreads no size over several sets, so upstream hangs here
     goal = str(rollout.wanted(view.deployment))
     marks = [annotations_of(rs).get(history.DESIRED) for rs in view.sets if rollout.size(rs)]
     return any(mark is not None and mark != goal for mark in marks)

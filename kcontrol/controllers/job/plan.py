@@ -179,10 +179,10 @@ def plan(
         return JobPlan(status, tuple(counted.release))
     failure = _failure(job, counted, [*active, *ending], now)
     if failure is not None:
-        _count_stopped(job, counted, active)
+        _count_stopped(job, counted, [*active, *ending])
         status['uncountedTerminatedPods'] = _shown(counted)
         return _end(status, counted, active, ending, ('FailureTarget', 'Failed', failure, now))
-    success = _success(job, counted, active, ending)
+    success = _success(job, counted, active)
     if success is not None:
         return _end(status, counted, active, ending, ('SuccessCriteriaMet', 'Complete', success, now))
     if job['spec'].get('suspend'):
@@ -216,11 +216,11 @@ def _shown(counted: JobTally) -> Obj:
     return {kind: uids for kind, uids in counted.uncounted.items() if uids}
 
 
-def _count_stopped(job: Obj, counted: JobTally, active: Sequence[Obj]) -> None:
+def _count_stopped(job: Obj, counted: JobTally, running: Sequence[Obj]) -> None:
     """Count the running pods of a failed Job as failed."""
     known = counted.uncounted['failed']
     seen = set(known)
-    known += [uid_of(p) for p in active if tracked(p) and uid_of(p) not in seen and action_of(job, p)[0] != 'Ignore']
+    known += [uid_of(p) for p in running if tracked(p) and uid_of(p) not in seen and action_of(job, p)[0] != 'Ignore']
 
 
 def _failure(job: Obj, counted: JobTally, running: Sequence[Obj], now: datetime) -> Verdict | None:
@@ -260,7 +260,7 @@ def _restarts_exceed(spec: Obj, running: Sequence[Obj], limit: int) -> bool:
     return restarts > 0 and restarts >= limit
 
 
-def _success(job: Obj, counted: JobTally, active: Sequence[Obj], ending: Sequence[Obj]) -> Verdict | None:
+def _success(job: Obj, counted: JobTally, active: Sequence[Obj]) -> Verdict | None:
     held = get_condition(job, 'SuccessCriteriaMet')
     if held is not None and held.get('status') == 'True':
         return str(held.get('reason')), str(held.get('message'))
@@ -269,7 +269,7 @@ def _success(job: Obj, counted: JobTally, active: Sequence[Obj], ending: Sequenc
         return 'SuccessPolicy', matched
     done = len(counted.completed) if indexed(job) else counted.succeeded + len(counted.uncounted['succeeded'])
     queue = job['spec'].get('completions') is None
-    over = (done > 0 and not active and not ending) if queue else done >= _goal(job)
+    over = (done > 0 and not active) if queue else done >= _goal(job)
     return ('CompletionsReached', 'Reached expected number of succeeded pods') if over else None
 
 
@@ -289,7 +289,8 @@ def _end(status: Obj, counted: JobTally, active: Sequence[Obj], ending: Sequence
             note = ('Normal', 'Completed', 'Job completed')
         else:
             note = ('Warning', verdict[0], verdict[1])
-    return JobPlan(status, tuple(counted.release), tuple(active), note=note)
+    release = {uid_of(pod): pod for pod in (*counted.release, *ending) if tracked(pod)}  # their exits count no more
+    return JobPlan(status, tuple(release.values()), tuple(active), note=note)
 
 
 def _suspend(job: Obj, status: Obj, counted: JobTally, active: Sequence[Obj], now: datetime) -> JobPlan:
@@ -336,11 +337,25 @@ def _carry_on(
 
 def _surplus(job: Obj, active: Sequence[Obj], wanted: int) -> list[Obj]:
     """Pods to delete: those with an index that is out of range or taken, then the least advanced ones."""
-    kept = sorted(active, key=lambda p: (is_pod_ready(p), _created(p)))
+    kept = _least_advanced_first(active)
     if indexed(job):
-        kept = [*{i: p for p in kept if (i := index_of(p)) is not None and i < _goal(job)}.values()]
+        best = {i: p for p in kept if (i := index_of(p)) is not None and i < _goal(job)}
+        kept = _least_advanced_first(best[i] for i in sorted(best))
     uids = {uid_of(p) for p in kept[max(0, len(kept) - wanted) :]}
     return [p for p in active if uid_of(p) not in uids]
+
+
+def _least_advanced_first(pods: Iterable[Obj]) -> list[Obj]:
+    """Sort pods: unscheduled, then pending, then unready ones first. Among equals the younger comes first."""
+
+    def times(pod: Obj) -> tuple[str, str]:
+        ready = get_condition(pod, 'Ready') if is_pod_ready(pod) else None
+        return (ready or {}).get('lastTransitionTime') or '', _created(pod)
+
+    def stage(pod: Obj) -> tuple[bool, bool, bool]:
+        return bool(spec_of(pod).get('nodeName')), status_of(pod).get('phase') == 'Running', is_pod_ready(pod)
+
+    return sorted(sorted(pods, key=times, reverse=True), key=stage)
 
 
 def _by_index(

@@ -10,7 +10,7 @@ from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.replicaset.plan import plan_replicas, plan_status, pod_from_template
 from kcontrol.pods import Failed, create_pods, delete_pods
 from kcore.meta.gvk import PODS, REPLICASETS, Resource
-from kcore.meta.objects import Obj, controller_of, namespace_of, owner_ref
+from kcore.meta.objects import Obj, controller_of, is_pod_finished, namespace_of, owner_ref
 
 CATCH_UP_S = 5.0
 """A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
@@ -29,7 +29,7 @@ async def reconcile_replicas(c: Ctx, key: str, resource: Resource) -> Result | N
     if not c.caught_up(key, PODS):
         return Result(CATCH_UP_S)
     namespace = namespace_of(rs)
-    candidates = [*c.owned(PODS, rs), *c.orphans(PODS, namespace)]
+    candidates = [pod for pod in (*c.owned(PODS, rs), *c.orphans(PODS, namespace)) if not is_pod_finished(pod)]
     pods = await carry_out(c, plan_claim(rs, candidates), rs, resource, PODS)
     plan = plan_replicas(rs, pods, _siblings(c, rs, resource), c.now())
     c.pace(key, len(candidates) + plan.create)

@@ -39,10 +39,17 @@ def resource_of(name: str) -> str:
     return DEVICE_CLAIMS if name.endswith(DEVICE_CLASS) else 'pods'
 
 
+def _is_counted(name: str, counted: Counted) -> bool:
+    """Whether an entry has a usage. A kind that is not served has none, nor an extended resource without `requests.`"""
+    resource = resource_of(name)
+    is_unknown = resource == 'pods' and '/' in name and not name.startswith(('count/', 'requests.'))
+    return resource in counted and not is_unknown
+
+
 def used(quota: Obj, counted: Counted, extended: ExtendedDevices | None = None) -> dict[str, str]:
     """Compute a quota's `status.used`: the current usage of each resource that it limits."""
     hard = spec_of(quota).get('hard') or {}
-    total: Amounts = {name: Decimal(0) for name in hard}
+    total: Amounts = {name: Decimal(0) for name in hard if _is_counted(name, counted)}
     formats: dict[str, quantity.Format] = {}
     for resource, objects in counted.items():
         for obj in objects:

@@ -430,7 +430,8 @@ def test_quota_usage_sums_the_pods_and_objects_in_its_scope(golden):
         ),
         '10Gi',
     )
-    golden('resourcequota-used', quotas.used({'spec': {'hard': hard}}, counted))
+    uncounted = {'count/things.example.com': '1', 'example.com/gpu': '1'}
+    golden('resourcequota-used', quotas.used({'spec': {'hard': hard | uncounted}}, counted | {'secrets': []}))
     scoped = {'spec': {'hard': {'pods': '10'}, 'scopes': ['BestEffort']}}
     assert quotas.used(scoped, counted) == {'pods': '2'}
     named = {'scopeName': 'PriorityClass', 'operator': 'In', 'values': ['high']}
