@@ -1,4 +1,4 @@
-"""TLS to servers that others have set up: certificates that Go accepts are accepted, on every version of Python.
+"""TLS to servers that others have set up: certificates are judged as in Go, on every version of Python.
 
 Source: Go crypto/x509 (verify.go); python/cpython#107361.
 """
@@ -11,6 +11,8 @@ from datetime import datetime
 
 _DEPTH_ZERO_SELF_SIGNED = 18
 """OpenSSL's verification result for a self-signed server certificate."""
+_HOSTNAME_MISMATCH = 62
+_NO_NAMES = 'the certificate has no subjectAltName, and its common name does not count'
 
 
 def foreign_client(
@@ -30,6 +32,7 @@ def foreign_client(
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.hostname_checks_common_name = False
     context.sslobject_class = _Connection
     if insecure:
         context.check_hostname = False
@@ -75,6 +78,9 @@ class _Connection(ssl.SSLObject):
             super().do_handshake()
         except ssl.SSLCertVerificationError as e:
             chain = self._sslobj.get_unverified_chain()  # type: ignore[attr-defined]  # public only from 3.13 on
+            if e.verify_code == _HOSTNAME_MISMATCH and chain and not chain[0].get_info().get('subjectAltName'):
+                e.verify_message = e.strerror = _NO_NAMES
+                e.args = (e.errno, _NO_NAMES)
             if e.verify_code != _DEPTH_ZERO_SELF_SIGNED or not chain:
                 raise
             refusal = SelfIssued(*e.args)

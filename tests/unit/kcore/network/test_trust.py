@@ -77,3 +77,9 @@ async def test_certificates_that_go_accepts_are_accepted(tmp_path, case):
 async def test_a_certificate_without_a_subject_is_still_verified(tmp_path, case):
     with pytest.raises(aiohttp.ClientConnectorCertificateError):
         await call(tmp_path, *REFUSED[case])
+
+
+async def test_a_common_name_is_no_host_name(tmp_path):
+    leaf = {'subject': 'CN=hook.test', 'issuer': 'CN=ca', 'extensions': []}
+    with pytest.raises(aiohttp.ClientConnectorCertificateError, match='has no subjectAltName'):
+        await call(tmp_path, {'subject': 'CN=ca', 'issuer': 'CN=ca'}, leaf)
