@@ -14,6 +14,7 @@ from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
 from kingress.plan.hosts import HostSettings
 from kingress.plan.model import Plan, Port, Unusable
+from kingress.plan.nginx import refusals
 from kingress.plan.served import Served
 from kingress.plan.specs import SPECIAL, hosts_of, paths_of
 from kingress.plan.tls import Certificates, Contexts
@@ -116,6 +117,8 @@ class _Table:
             await plan.pause()
             with plan.alone(ingress):
                 notes = Annotations(plan, ingress, served=own, redirects_to_tls=class_of(ingress) == NGINX)
+                for text in refusals(ingress) if class_of(ingress) == NGINX else ():
+                    plan.warn(ingress, 'RefusedByNginx', text)
                 if notes.canary:
                     plan.warn(ingress, 'NotServed', 'a canary Ingress gets no traffic; use the weights of an HTTPRoute')
                 else:

@@ -166,6 +166,12 @@ def test_the_source_ranges_of_the_service_are_enforced(lab: Lab):
     assert lab.get(SERVICES, OWN_SERVICE)['spec']['loadBalancerSourceRanges']
 
 
+def test_a_path_that_ingress_nginx_refuses_is_served_with_a_warning_in_its_class(lab: Lab):
+    lab.ingress('/v2(/|$)(.*) a', ingressClassName='nginx', nginx={'use-regex': 'true'})
+    assert outcomes({'/v2/x': 0}) == {'/v2/x': 'a'}
+    assert lab.warned('RefusedByNginx', '/v2(/|$)(.*) with pathType Prefix')
+
+
 def test_invalid_rules_become_events_and_spare_the_other_rules(lab: Lab):
     lab.ingress('/one a', '/late late', defaultBackend=to('a', 81), nginx={'proxy-body-size': 'big', 'limit-rps': '1'})
     lab.ingress('/one b', '/x(?=x) b ImplementationSpecific', name='second', nginx={'use-regex': 'true'})
