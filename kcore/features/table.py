@@ -271,6 +271,7 @@ RULES: dict[str, Gate] = {
     'OnDelete completes the update of a StatefulSet': Gate(37),
     # Nodes.
     'a completed resize is an event': Gate(34),
+    'a pod may have two volumes of one claim': Gate(35),
     'each step of a resize is an event': Gate(35),
     'events of a start do not name the container': Gate(35),
     'tcp_slow_start_after_idle and tcp_notsent_lowat are safe': Gate(37),

@@ -16,7 +16,7 @@ import structlog
 
 from kclient.errors import ClientError
 from kcore.backoff import Backoff
-from kcore.contracts.programs import is_machine_program
+from kcore.contracts.programs import is_machine_program, is_stand_in
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_duration
@@ -187,6 +187,9 @@ class Pulls:
         if policy == 'Always':
             self._host.metrics.image_pulled(0.0, image.size_bytes)
             say('Normal', 'Pulled', _pulled(reference, 0.0, 0.0, image))
+            if self._host.images.registry is not None and not (is_machine_program(reference) or is_stand_in(image.id)):
+                text = f'This node asks no registry for "{reference}". With the pull policy Always, a kubelet would'
+                say('Warning', 'PullSkipped', f'{text}, and fail if none has it. Set imagePullPolicy: IfNotPresent')
         else:
             allowed = ' and can be accessed by the pod' if self._host.gates.is_open(OWN_LOGINS) else ''
             say('Normal', 'Pulled', f'Container image "{reference}" already present on machine{allowed}')

@@ -13,6 +13,7 @@ from knode.pods.host import Host
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
 from knode.pods.volumes import etc, held, sharing
+from knode.pods.volumes.claims import mounted_twice
 from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.runtime.driver import Sandbox
@@ -61,6 +62,7 @@ class Sandboxes:
         start_time = state.checkpoint.start_time or format_time(host.env.clock.wall())
         state.checkpoint = replace(state.checkpoint, address=address, start_time=start_time)
         self._refuse_impossible()
+        self._warn_of_repeated_claims()
         # No checkpoint yet: the next agent kills the shim of a pod directory without one.
         state.paths.root.mkdir(mode=0o700, parents=True, exist_ok=True)
         if host.log_directory is not None:
@@ -89,6 +91,13 @@ class Sandboxes:
         why = impossible.sandbox_error(self._state.pod, self._host.cluster_domain)
         if why:
             raise ShimError(why)
+
+    def _warn_of_repeated_claims(self) -> None:
+        if self._host.gates.is_open('a pod may have two volumes of one claim'):
+            return
+        for name in mounted_twice(self._state.pod):
+            text = f'Several volumes name the claim "{name}", so a kubelet before 1.35 would not start this pod'
+            self._emit('Warning', 'ClaimRepeated', f'{text}. Mount one volume at each path')
 
     async def close(self) -> None:
         """Remove the sandbox, and end whatever runs in it."""

@@ -5,6 +5,8 @@ Source: pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 
 from __future__ import annotations
 
+from collections import Counter
+
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from kcore.meta.objects import Obj, controller_of, deleting, status_of
 from knode.node.errors import ClaimError
@@ -16,6 +18,15 @@ def name_of(pod: Obj, volume: Obj) -> str | None:
     if 'persistentVolumeClaim' in volume:
         return str(volume['persistentVolumeClaim']['claimName'])
     return f'{pod["metadata"]["name"]}-{volume["name"]}' if 'ephemeral' in volume else None
+
+
+def mounted_twice(pod: Obj) -> list[str]:
+    """The claims that the pod's containers mount through more than one entry of `volumes`."""
+    spec = pod['spec']
+    containers = (*spec['containers'], *(spec.get('initContainers') or ()))
+    mounted = {mount['name'] for container in containers for mount in container.get('volumeMounts') or ()}
+    uses = Counter(name_of(pod, volume) for volume in spec.get('volumes') or () if volume['name'] in mounted)
+    return [name for name, count in uses.items() if name and count > 1]
 
 
 async def bound_volume(objects: Objects, pod: Obj, volume: Obj) -> Obj:

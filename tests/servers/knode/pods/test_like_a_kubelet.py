@@ -7,6 +7,7 @@ import contextlib
 
 import pytest
 
+from kubeling.testing import Cluster
 from tests.support.testing import objects
 
 HELD = {'metadata': {'finalizers': ['example.com/held']}}
@@ -114,3 +115,17 @@ async def test_a_sidecar_is_shown_as_running_before_the_next_container_is_shown_
     await cluster.apply(objects.pod('p', spec))
     pod = await cluster.eventually('pod/p', lambda pod: 'CreateContainerConfigError' in str(pod['status']))
     assert 'running' in pod['status']['initContainerStatuses'][0]['state']
+
+
+@pytest.mark.kubeling
+@pytest.mark.parametrize(('release', 'mounted', 'warnings'), [('1.34', 'ab', 1), ('1.34', 'a', 0), ('1.35', 'ab', 0)])
+async def test_two_volumes_of_one_claim_get_a_warning_where_a_kubelet_would_wait(release, mounted, warnings):
+    claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}
+    spec = objects.pod_spec('app', volumes=[{'name': n, 'persistentVolumeClaim': {'claimName': 'data'}} for n in 'ab'])
+    spec['containers'][0]['volumeMounts'] = [{'name': n, 'mountPath': f'/{n}'} for n in mounted]
+    async with Cluster(nodes=1, kubernetes=release) as cluster:
+        await cluster.apply(objects.obj('PersistentVolumeClaim', 'data', spec=claim))
+        await cluster.apply(objects.obj('Pod', 'p', spec=spec))
+        await cluster.eventually('pod/p', 'Ready')
+        await cluster.clock.advance(1)
+        assert [event['reason'] for event in await cluster.list('events')].count('ClaimRepeated') == warnings

@@ -346,3 +346,20 @@ def test_an_image_that_a_pods_login_has_pulled_needs_that_login_or_its_secret(tm
     names = ('copy', 'first', 'none', 'other', 'rotated')
     assert [name for name in names if waiting(node, name).get('reason') == 'ErrImageNeverPull'] == refused
     assert node.status('copy')['containerStatuses'][0]['restartCount'] == 1
+
+
+@pytest.mark.parametrize(
+    ('image', 'policy', 'warnings'), [('app', 'Always', 1), ('app', 'Never', 0), ('nginx', 'Always', 0)]
+)
+def test_a_loaded_image_that_a_kubelet_would_pull_gets_a_warning(make_node, image, policy, warnings):
+    registry = FakeRegistry()
+    registry.here['docker.io/library/app:latest'] = Image('app', 'app@sha256:1', ('x',))
+    node = make_node(registry, 'catalogue')
+
+    async def script():
+        node.create('p', **pod(image, imagePullPolicy=policy))
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert node.heard('p', 'Started')
+    assert len(node.heard('p', 'PullSkipped')) == warnings
