@@ -188,9 +188,8 @@ class Zone:
         """Follow ExternalNames while they point into the cluster, up to a loop or ALIASES_MAX."""
         aliases: dict[str, Record] = {}
         while name not in aliases and len(aliases) < ALIASES_MAX:
-            if IPV4.is_address(target):
-                found = self._addresses(name, kind, [target])
-                return Answer(records=(*aliases.values(), *found.records)) if aliases else found
+            if IPV4.is_address(target):  # CoreDNS takes only a name
+                return Answer(records=(*aliases.values(),)) if aliases else UNKNOWN
             target = target.rstrip('.').lower()
             aliases[name] = Record(name, 'CNAME', f'{target}.')
             if kind == 'CNAME':

@@ -21,7 +21,7 @@ from kclient.informer import Informer
 from kclient.progress import Wakeup
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
 from kcore.env import Env
-from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, join_address
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of, uid_of
 from kcore.tasks import start, start_restarting
@@ -30,7 +30,7 @@ from knode.network.proxy.health import HealthPort
 from knode.network.proxy.imported import EXPORT_INDEX, current, export_of
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.metrics import ProxyMetrics, TrafficMetrics
-from knode.network.proxy.model import NOTHING, POD, Frontend, Health, Plan, namespace_in
+from knode.network.proxy.model import NOTHING, POD, Backend, Frontend, Health, Plan, Target, namespace_in
 from knode.network.proxy.plan import AGENT, SERVICE_LABEL, Facts, agent_ports, host_ports, plan, published_ports
 from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import ALLOCATED, KINDS, Ports, reason
@@ -119,6 +119,8 @@ class Proxier:
         self._slicer = Slicer(env.clock)
         self._wake = Wakeup()
         self._told = Counter[str]()
+        self._reset: set[str] = set()
+        """The ports of Services that were reported for a reset since the last retry."""
         self._warned: dict[str, tuple[str, ...]] = {}
         self._planned_for: Facts | None = None
         self._health: dict[int, HealthPort] = {}
@@ -161,6 +163,7 @@ class Proxier:
         networks = self._side.networks if self._side else None
         work = Work(self._env.clock, self._prefix, networks, self._listeners, self._traced)
         work.has_service = partial(self._services.store.by_index, PRIVATE_INDEX)
+        work.on_reset = self._warn_of_reset
         ports = Ports(work, self._refused)
         if self._traced is not None:
             ports.on_change = partial(publish_route, self._traced, work)
@@ -203,6 +206,7 @@ class Proxier:
             if clock.monotonic() >= retry_at:
                 retry_at = clock.monotonic() + RETRY_S
                 self._told.clear()
+                self._reset.clear()
                 for frontend in ports.to_retry():
                     ports.settle(frontend)
                     await self._slicer.pause()
@@ -330,6 +334,17 @@ class Proxier:
         if routed:
             text += '; pods with their own network and port-forward can'
         self._emit(key, text, 'Normal' if routed and unprivileged else 'Warning')
+
+    def _warn_of_reset(self, target: Target, backend: Backend) -> None:
+        """Report that a Service's port has looked open, which it would not behind kube-proxy."""
+        if target.port_name in self._reset or self._services.store.get(target.service) is None:
+            return
+        self._reset.add(target.port_name)
+        text = (
+            f'{join_address(*backend.address)} took no connection, so a client was accepted and then reset. On '
+            'Kubernetes it could not connect. Check targetPort, and that the server does not listen only on localhost'
+        )
+        self._emit(target.service, text, kind='BackendUnreachable')
 
     def _is_expected(self, service: Obj, frontend: Frontend, why: str) -> bool:
         """Whether the frontend is served on another port, or may be by another machine."""

@@ -99,6 +99,7 @@ def join(sock: socket.socket, client: str, route: Route, work: Work) -> None:
             work.connections -= 1
             work.refused += 1
             abort(sock)
+            work.on_reset(route.target, backend)
             return
         route.keep(client, backend, work)
         relay(sock, sink, client, work)

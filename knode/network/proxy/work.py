@@ -16,7 +16,7 @@ from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
 from knode.network.netns.listening import has_listener
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
-from knode.network.proxy.model import Address
+from knode.network.proxy.model import Address, Backend, Target
 from knode.network.proxy.remote import Nowhere, Remote
 from knode.network.proxy.shares import Shares
 from knode.network.proxy.sockets import Then, from_source, toward
@@ -70,6 +70,8 @@ class Work:
         self.node = networks.node if networks else None
         self.has_service: Callable[[str], object] = lambda ip: False
         """Whether a Service has this cluster IP, if it lies outside 127.0.0.0/8."""
+        self.on_reset: Callable[[Target, Backend], None] = lambda target, backend: None
+        """Is told of a client that was accepted and then reset, with the last backend that did not answer."""
         self.address = ''
         """The node's address, unless it is a loopback address."""
         self.listeners = listeners or Listeners()

@@ -71,6 +71,6 @@ async def _forward(socket: Socket, number: int, relay: Relay, pod: PodPorts, por
         prefix = struct.pack('<H', port)
         await socket.send(2 * number, prefix)
         await socket.send(2 * number + 1, prefix)
-        problem = await relay.run(pod.connect(port), lambda data: socket.send(2 * number, data))
+        problem = await relay.run(pod, port, lambda data: socket.send(2 * number, data))
         if problem:
             await socket.send(2 * number + 1, problem.encode())

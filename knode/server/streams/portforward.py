@@ -18,7 +18,7 @@ from aiohttp import web
 from kcore.network.upgrade import Upgraded
 from kcore.tasks import start_detached, stop
 from knode.server.streams.channels import HEARTBEAT_S, MESSAGE_BYTES_MAX
-from knode.server.streams.podports import Connection, PodPorts
+from knode.server.streams.podports import PodPorts
 from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Frame, SpdyError
 from knode.server.streams.upgraded import SpdyConnection, accept, asks_for_spdy, negotiate
 
@@ -84,21 +84,21 @@ class Relay:
         if not self._over:
             await self._waiting.put(data)
 
-    async def run(self, connection: Awaitable[Connection], send: Callable[[bytes], Awaitable[None]]) -> str:
+    async def run(self, pod: PodPorts, port: int, send: Callable[[bytes], Awaitable[None]]) -> str:
         """Relay, and return the error on the pod's side or an empty string.
 
         Raises ConnectionError if the client is gone.
         """
         try:
-            return await self._run(connection, send)
+            return await self._run(pod, port, send)
         finally:
             self._over = True
             while not self._waiting.empty():
                 self._waiting.get_nowait()  # unblocks a waiting `put`
 
-    async def _run(self, connection: Awaitable[Connection], send: Callable[[bytes], Awaitable[None]]) -> str:
+    async def _run(self, pod: PodPorts, port: int, send: Callable[[bytes], Awaitable[None]]) -> str:
         try:
-            reader, writer = await connection
+            reader, writer = await pod.connect(port)
         except OSError as e:
             return str(e)
         forth = start_detached('forward input', self._feed(writer))
@@ -111,7 +111,7 @@ class Relay:
             raise
         finally:
             await stop(forth)
-        return ''
+        return pod.error(port, 'read: connection reset by peer') if data is None else ''
 
     async def _feed(self, writer: asyncio.StreamWriter) -> None:
         """Write the client's bytes to the pod. It empties the queue even after the pod has closed the connection."""
@@ -128,12 +128,12 @@ class Relay:
                 writer.write_eof()
 
 
-async def _read(reader: asyncio.StreamReader) -> bytes:
-    """Read from the pod. The result is empty at the end, and after a reset."""
+async def _read(reader: asyncio.StreamReader) -> bytes | None:
+    """Read from the pod. The result is empty at the end, and None after a reset."""
     try:
         return await reader.read(READ_BYTES)
     except ConnectionError:
-        return b''
+        return None
 
 
 @dataclass(slots=True)
@@ -204,7 +204,7 @@ class PortForwarder:
     async def _relay(self, stream: int, pair: _Pair, port: int) -> None:
         try:
             with contextlib.suppress(ConnectionError):  # the client is gone; `run` notices that too
-                work = pair.relay.run(self._pod.connect(port), lambda data: self._spdy.send(stream, data))
+                work = pair.relay.run(self._pod, port, lambda data: self._spdy.send(stream, data))
                 await self._end(stream, pair.error, await work)
         finally:
             self._pairs.pop(stream, None)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 import yaml
 
+from scripts.comparison.arguments import as_pattern, as_seeds
 from scripts.comparison.pods import images, report
 from scripts.comparison.pods.answers import RECORDED, Answers
 from scripts.comparison.pods.generator import generated
@@ -28,26 +28,12 @@ BATCH = 200
 """The real answers are saved after so many scenarios, so that an interrupted recording can go on."""
 
 
-def _seeds(text: str) -> range:
-    found = re.fullmatch(r'(\d+)(?:-(\d+))?', text)
-    if not found:
-        raise argparse.ArgumentTypeError('it takes a number, or a range such as 1000-1999')
-    return range(int(found[1]), int(found[2] or found[1]) + 1)
-
-
-def _pattern(text: str) -> re.Pattern[str]:
-    try:
-        return re.compile(text)
-    except re.error as error:
-        raise argparse.ArgumentTypeError(f'{text!r}: {error}') from error
-
-
 def _parse(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser('scripts/twin pods', description=__doc__)
     add = parser.add_argument
-    add('patterns', nargs='*', type=_pattern, metavar='REGEX', help='play only scenarios whose name matches')
+    add('patterns', nargs='*', type=as_pattern, metavar='REGEX', help='play only scenarios whose name matches')
     add('--pods', action='append', choices=KINDS_OF_PODS, help='our kind of pods; may be repeated (namespaces)')
-    add('--seeds', type=_seeds, default=RECORDED_SEEDS, metavar='A-B', help='generated pods, named "seed N" (0-59)')
+    add('--seeds', type=as_seeds, default=RECORDED_SEEDS, metavar='A-B', help='generated pods, named "seed N" (0-59)')
     add('--real', type=Path, metavar='KUBECONFIG', help='a throwaway cluster; default: the recorded answers')
     add('--registry', metavar='HOST:PORT', help='push the images there, if the real node is not this machine')
     add('--answers', type=Path, metavar='FILE', help='other recorded answers; --real adds the missing ones')

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import time
+from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -131,6 +132,16 @@ class Play:
         argv = ['/bin/sh', '-c', command] if isinstance(command, str) else command
         self._note('exec', argv[-1], await self._execute(MAIN, self._filled(argv)))
 
+    async def step_forward(self, port: int) -> None:
+        try:
+            channels = await self._stream('portforward', [('ports', str(port))], b'\0GET / HTTP/1.0\r\n\r\n')
+        except (aiohttp.WSServerHandshakeError, TimeoutError):
+            outcome = 'refused'
+        else:
+            answer, error = (channels[number][2:] for number in (0, 1))  # each channel begins with the port
+            outcome = f'exit {int(bool(error))}: {answer.decode(errors="backslashreplace")[:15]}'
+        self._note('exec', f'port-forward {port}', outcome)
+
     async def step_fail(self, container: str) -> None:
         await self._execute(container, ['/bin/kill', '-USR1', '1'])
 
@@ -246,26 +257,9 @@ class Play:
 
     async def _execute(self, container: str, argv: list[str]) -> str:
         """Run a command as `kubectl exec` does. Returns its exit code and output, or `refused`."""
-        config = self._client.config
         params = [('container', container), ('stdout', 'true'), ('stderr', 'true'), *(('command', a) for a in argv)]
-        channels = dict.fromkeys((STDOUT, STDERR, STATUS), b'')
         try:
-            async with (
-                asyncio.timeout(PATIENCE_S),
-                aiohttp.ClientSession(
-                    headers={'Authorization': f'Bearer {config.token}'} if config.token else {}
-                ) as web,
-                web.ws_connect(
-                    self._client.server + self._path('exec'),
-                    params=params,
-                    protocols=['v4.channel.k8s.io'],
-                    ssl=config.ssl_context() or True,
-                    server_hostname=config.server_name or None,
-                ) as socket,
-            ):
-                async for message in socket:
-                    if message.type is aiohttp.WSMsgType.BINARY and message.data:
-                        channels[message.data[0]] += message.data[1:]
+            channels = await self._stream('exec', params)
         except aiohttp.WSServerHandshakeError:
             return 'refused'
         except TimeoutError:
@@ -275,3 +269,26 @@ class Play:
         if status.get('reason') == 'NonZeroExitCode':
             return f'exit {status["details"]["causes"][0]["message"]}: {output}'
         return f'exit 0: {output}' if status.get('status') == 'Success' else 'refused'
+
+    async def _stream(self, subresource: str, params: list[tuple[str, str]], first: bytes = b'') -> dict[int, bytes]:
+        """Open a WebSocket, send `first`, and read all channels. Raises WSServerHandshakeError and TimeoutError."""
+        config = self._client.config
+        channels: dict[int, bytes] = defaultdict(bytes)
+        async with (
+            asyncio.timeout(PATIENCE_S),
+            aiohttp.ClientSession(headers={'Authorization': f'Bearer {config.token}'} if config.token else {}) as web,
+            web.ws_connect(
+                self._client.server + self._path(subresource),
+                params=params,
+                protocols=['v4.channel.k8s.io'],
+                ssl=config.ssl_context() or True,
+                server_hostname=config.server_name or None,
+            ) as socket,
+        ):
+            if first:
+                with contextlib.suppress(ConnectionError):  # the node has ended the stream, and a channel says why
+                    await socket.send_bytes(first)
+            async for message in socket:
+                if message.type is aiohttp.WSMsgType.BINARY and message.data:
+                    channels[message.data[0]] += message.data[1:]
+        return channels

@@ -90,7 +90,6 @@ def said(answer: Answer | None) -> list[str]:
         ('_web._tcp.db.ns.svc', 'SRV', [f'0 50 8080 db-0.db.ns.svc.{D}.', f'0 50 8080 127-64-0-3.db.ns.svc.{D}.']),
         ('db-0.db.ns.svc', 'SRV', [f'0 100 8080 db-0.db.ns.svc.{D}.']),
         ('10-1-2-3.ns.pod', 'A', ['10.1.2.3']),
-        ('ip.ns.svc', 'A', ['1.2.3.4']),
         ('out.ns.svc', 'CNAME', ['example.com.']),
         ('dns-version', 'TXT', ['"1.1.0"']),
         ('ns.dns', 'A', [SERVER]),
@@ -115,7 +114,7 @@ def test_an_existing_name_without_records_of_that_type_gets_an_empty_answer(zone
     'name',
     ['nosuch.ns.svc', 'web.other.svc', 'other.svc', 'db-2.db.ns.svc', 'x.db.ns.svc', 'empty.ns.svc', 'a.b.c.web.ns.svc',
      '_http._udp.web.ns.svc', '_nosuch._tcp.db.ns.svc', 'http.tcp.web.ns.svc', 'x.out.ns.svc', 'nonsense', 'x.ns.pod',
-     '10-1-2.ns.pod', '10-1-2-3.other.pod', '10-1-2-777.ns.pod', 'google.com'],
+     '10-1-2.ns.pod', '10-1-2-3.other.pod', '10-1-2-777.ns.pod', 'google.com', 'ip.ns.svc'],
 )  # fmt: skip
 def test_unknown_names_in_the_zone_do_not_exist(zone, name):
     assert zone.answer(f'{name}.{D}', 'A') == UNKNOWN

@@ -130,6 +130,16 @@ async def test_a_service_that_cannot_be_served_gets_an_event(world):
     assert text.startswith(f'this machine cannot reach {VIP}:18080/TCP: another process has taken the port')
 
 
+async def test_a_service_that_looks_open_although_its_backend_is_closed_gets_an_event(world):
+    closed = POD.removesuffix('3') + '4'
+    world.service()
+    world.slice(closed)
+    await until(lambda: listens(VIP, 18080) and listens(NODE, 30080) and world.told)
+    kind, reason, text = world.told[0]
+    assert (kind, reason) == ('Service', 'BackendUnreachable')
+    assert text.startswith(f'{closed}:8080 took no connection')
+
+
 async def test_an_address_of_another_machine_is_ignored_silently_unless_it_is_the_cluster_ip(world):
     world.slice(POD)
     world.service(externalIPs=['198.51.100.1'])
