@@ -260,10 +260,13 @@ class RealDisk:
 
     def open_append(self, path: Path, *, preallocate: int = 0, mode: int = 0o600) -> RealAppendFile:
         fresh = not path.exists()
-        file = RealAppendFile(path, preallocate, mode)
+        file = self._open(path, preallocate, mode)
         if fresh:
             _sync_directory(path.parent)
         return file
+
+    def _open(self, path: Path, preallocate: int, mode: int) -> RealAppendFile:
+        return RealAppendFile(path, preallocate, mode)
 
     async def offload(self, call: Callable[..., T], *args: Any) -> T:
         if self._threads is None:  # made late: a thread does not survive the launcher's fork
