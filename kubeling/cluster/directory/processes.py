@@ -48,7 +48,15 @@ def running(layout: Layout, component: str, env: Env) -> psutil.Process | None:
 def named_in(pid_file: Path, env: Env) -> psutil.Process | None:
     """The live process that a pid file names."""
     try:
-        known = orjson.loads(env.disk.read(pid_file))
+        return identified(env.disk.read(pid_file))
+    except FileNotFoundError:
+        return None
+
+
+def identified(text: bytes) -> psutil.Process | None:
+    """The live process that has this `identity`."""
+    try:
+        known = orjson.loads(text)
         found = psutil.Process(known['pid'])
         return found if _is(found, known) else None
     except (FileNotFoundError, ValueError, KeyError, TypeError, psutil.Error):

@@ -24,6 +24,7 @@ from kstore.errors import StoreError
 from kubeling.cluster import release
 from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.directory.backup_journal import Journal
+from kubeling.cluster.directory.faults import FaultFiles
 from kubeling.cluster.directory.processes import running
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
@@ -102,6 +103,8 @@ async def show(layout: Layout, env: Env) -> None:
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
     if layout.settings.single_process:
         print('The components share one process, and RSS is that of them all.')
+    for fault in FaultFiles(layout, env).sentences():
+        print(f'! fault: {fault}')
     if supervisors.of(layout, env):
         await show_health(local_parts(layout), layout, env)
     show_damage(layout, env)
@@ -180,11 +183,19 @@ def signal_named(name: str) -> signal.Signals:
 async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
     """Send signal `name` to a component or to the present holder of a role. Raises ClusterError."""
     number = signal_named(name)
+    if layout.settings.single_process:
+        return _kill_shared(layout, who, number, env)
+    target, process = await component_named(layout, who, env)
+    process.send_signal(number)
+    title = target if who.endswith('-leader') else who
+    return f'{title} (process {process.pid}) got {number.name}'
+
+
+async def component_named(layout: Layout, who: str, env: Env) -> tuple[str, psutil.Process]:
+    """The name and the process of a component, or of the present holder of a role. Raises ClusterError."""
     target: str | None = who
     if who.startswith('store-') and layout.settings.storage:
         raise ClusterError('this cluster uses an external store; manage its members with its own tools.')
-    if layout.settings.single_process:
-        return _kill_shared(layout, who, number, env)
     if who == 'store-leader':
         target = await store_leader(layout, env)
     elif who in LEASE_OF and layout.settings.is_upstream:
@@ -198,8 +209,7 @@ async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
     if process is None:
         names = ', '.join(by_title)
         raise ClusterError(f'{target} does not run; there are {names}, store-leader, {", ".join(LEASE_OF)}.')
-    process.send_signal(number)
-    return f'{target} (process {process.pid}) got {number.name}'
+    return by_title.get(target, target), process
 
 
 def _kill_shared(layout: Layout, who: str, number: signal.Signals, env: Env) -> str:

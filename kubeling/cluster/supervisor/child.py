@@ -15,6 +15,7 @@ from kubeling.cluster.directory.logs import STDERR, LogFile
 from kubeling.cluster.directory.processes import call_oneself, die_with_parent
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.supervisor.faults import with_faults
 from kubeling.cluster.supervisor.warm import Warm
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
@@ -69,17 +70,23 @@ def become(component: Component, warm: Warm, layout: Layout, ready: int, kept: I
     kept:  descriptors of the supervisor that live as long as the last of its children.
     """
     leave_supervisor(layout.log(component.name), ready, *kept)
-    return serve(component, warm, ready)
+    return serve(component, warm, ready, layout)
 
 
-def serve(component: Component, warm: Warm, ready: int) -> int:
-    """Run a component, and write to the descriptor `ready` once it serves. Returns the exit code."""
+def serve(component: Component, warm: Warm, ready: int, layout: Layout | None = None) -> int:
+    """Run a component, and write to the descriptor `ready` once it serves. Returns the exit code.
+
+    layout:  the cluster whose faults a store member follows.
+    """
 
     def say() -> None:
         os.write(ready, b'ready')
         os.close(ready)
 
     try:
-        return process.main(component.name, *warm.entry(component), ready=say)
+        run, config = warm.entry(component)
+        if component.role == 'store' and layout and not layout.has_peers:
+            run = with_faults(run, component.name, layout)
+        return process.main(component.name, run, config, ready=say)
     except SystemExit as e:
         return e.code if isinstance(e.code, int) else 1

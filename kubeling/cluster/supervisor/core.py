@@ -23,7 +23,7 @@ from pathlib import Path
 from kcore.backoff import Backoff
 from kcore.env import Env
 from knode.node.linux.host import watch_removals
-from kubeling.cluster.directory import api_pause, intact
+from kubeling.cluster.directory import api_pause, faults, intact
 from kubeling.cluster.directory.logs import last_error
 from kubeling.cluster.directory.processes import identity
 from kubeling.cluster.directory.runs import Recorder
@@ -33,6 +33,7 @@ from kubeling.cluster.settings.components import START_STAGES, STOP_ORDER, Compo
 from kubeling.cluster.settings.layout import Layout, Role
 from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.child import STOP_SIGNALS, become, fork
+from kubeling.cluster.supervisor.faults import ProcessFaults
 from kubeling.cluster.supervisor.upkeep import Report, Upkeep
 from kubeling.cluster.supervisor.warm import Warm, shared
 
@@ -82,9 +83,11 @@ class Supervisor:
     _selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
     _stopping: bool = False
     _runs: Recorder = field(init=False)
+    _faults: ProcessFaults = field(init=False)
 
     def __post_init__(self) -> None:
         self._runs = Recorder(self.layout, self.components, self.env, partial(self.report, 'unrecorded'))
+        self._faults = ProcessFaults(self.layout, self.env, self.report)
 
     def run(self) -> None:
         """Start all, keep them running, and return once a stop signal has been obeyed."""
@@ -94,13 +97,19 @@ class Supervisor:
                 self._selector.register(tie, selectors.EVENT_READ, partial(self._untie, tie))
             watch_removals(str(self.layout.data))
             self._start_all()
+            self._faults.apply(self._pids())  # the start has swallowed the signal of a fault that began meanwhile
             while not self._stopping:
                 self._wait(api_pause.POLL_S if self._paused else self._pause())
                 self._follow_pause()
+                self._faults.apply(self._pids())
                 self._restart_due()
                 self._end_for(self.upkeep.look())
             announce_stop(self.layout, self.env)
+            self._faults.heal(self._pids())
             self._stop_all()
+
+    def _pids(self) -> dict[str, int]:
+        return {name: child.pid for name, child in self._children.items() if child.pid}
 
     def _untie(self, tie: int) -> None:
         self._selector.unregister(tie)
@@ -170,6 +179,8 @@ class Supervisor:
             os.close(feed)
 
     def _pause(self) -> float:
+        if self._faults.in_force:
+            return faults.POLL_S
         now = self.env.clock.monotonic()
         return min([UPKEEP_S, *(max(0.0, c.restart_at - now) for c in self._children.values() if c.restart_at)])
 
@@ -248,6 +259,9 @@ class Supervisor:
         if self._stopping or child.dismissed:
             self.report('stopped', child.component.name, '')
             return
+        if self._faults.keeps_down(child.component.name):
+            child.restart_at = now
+            return
         if now - child.started > STABLE_AFTER_S:
             child.backoff.reset()
         delay = child.backoff.next()
@@ -263,6 +277,8 @@ class Supervisor:
     def _restart_due(self) -> None:
         now = self.env.clock.monotonic()
         for child in self._children.values():
+            if self._faults.keeps_down(child.component.name):
+                continue
             if not self._stopping and child.restart_at is not None and child.restart_at <= now:
                 child.component = self.upkeep.replan(child.component)
                 self._start(child)

@@ -1,0 +1,147 @@
+"""The faults of `kctl chaos` that are in force. Each is a file in `run/faults`, which only its owner can enter.
+
+A fault ends when its file is removed, when its time is up, or with one of the processes that it names. Those are the
+supervisor of its victim, and the run that has drawn it. So nobody has to stay alive to heal it.
+`kubeling.cluster.supervisor.faults` applies the faults.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+import orjson
+
+from kcore.env import Env
+from kcore.meta.times import format_duration
+from kubeling.cluster.directory.processes import identified
+from kubeling.cluster.settings.layout import Layout
+from kubeling.text.rates import format_rate
+
+WAKE_MEMBER = signal.SIGWINCH
+"""The signal at which a store member reads the faults. A member that still starts ignores it."""
+POLL_S = 0.1
+"""The interval at which the faults are read while there are any."""
+Kind = Literal['cut', 'slow', 'freeze', 'kill']
+Direction = Literal['both', 'in', 'out']
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """What is wrong with one component."""
+
+    kind: Kind
+    victim: str
+    peer: str = ''
+    """The other end of the only link that is hit; empty for all links of the victim."""
+    direction: Direction = 'both'
+    sync_s: float = 0.0
+    delay_s: float = 0.0
+    bits_per_s: float = 0.0
+    """The limit of each wire's bandwidth; 0 for none."""
+
+    @property
+    def is_of_links(self) -> bool:
+        return self.kind == 'cut' or bool(self.delay_s or self.bits_per_s)
+
+    def hits_wire(self, sender: str, receiver: str) -> bool:
+        if sender == self.victim:
+            return self.direction != 'in' and self.peer in ('', receiver)
+        return receiver == self.victim and self.direction != 'out' and self.peer in ('', sender)
+
+    def __str__(self) -> str:
+        peers = self.peer or 'its peers'
+        match self.kind:
+            case 'freeze':
+                return f'{self.victim} is frozen'
+            case 'kill':
+                return f'{self.victim} is killed'
+            case 'cut':
+                verb = {'both': 'is cut off from', 'in': 'cannot hear', 'out': 'cannot send to'}[self.direction]
+                return f'{self.victim} {verb} {peers}'
+        way = {'both': 'to and from', 'in': 'from', 'out': 'to'}[self.direction]
+        troubles = []
+        if self.sync_s:
+            troubles.append(f'syncs of {format_duration(self.sync_s)}')
+        if self.delay_s:
+            troubles.append(f'a delay of {format_duration(self.delay_s)}')
+        if self.bits_per_s:
+            troubles.append(format_rate(self.bits_per_s))
+        where = f' {way} {peers}' if self.is_of_links else ''
+        return f'{self.victim} has {" and ".join(troubles)}{where}'
+
+
+@dataclass(frozen=True, slots=True)
+class Injected:
+    """A fault, and what ends it."""
+
+    uid: str
+    fault: Fault
+    until: float | None
+    """A time of the monotonic clock, which all processes of a machine share."""
+    processes: list[str]
+    """The identities of the processes that it cannot outlive."""
+
+    def has_ended(self, env: Env) -> bool:
+        return (self.until is not None and env.clock.monotonic() >= self.until) or self.is_orphaned()
+
+    def is_orphaned(self) -> bool:
+        return not all(identified(process.encode()) for process in self.processes)
+
+
+class FaultFiles:
+    """The files of a cluster's faults, and those in which store members confirm them."""
+
+    def __init__(self, layout: Layout, env: Env) -> None:
+        self.folder = layout.data / 'run' / 'faults'
+        self._env = env
+
+    def add(self, injected: Injected) -> None:
+        self._env.disk.replace(self._path(injected), orjson.dumps(injected), sync=False)
+
+    def remove(self, injected: Injected) -> None:
+        self._env.disk.remove(self._path(injected))
+
+    def in_force(self) -> list[Injected]:
+        """Read the faults that have not ended, and remove the files of the others."""
+        found = []
+        for path in sorted(self.folder.glob('*.json')):
+            # The file may have been removed just now, or torn by a power cut. Neither is a fault in force.
+            with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+                fields = orjson.loads(self._env.disk.read(path))
+                injected = Injected(**fields | {'fault': Fault(**fields['fault'])})
+                if injected.has_ended(self._env):
+                    self.remove(injected)
+                else:
+                    found.append(injected)
+        return found
+
+    def sentences(self) -> list[str]:
+        """Each fault in force, with the time that it has left."""
+        now = self._env.clock.monotonic()
+        return [
+            f'{one.fault}, for another {format_duration(round(one.until - now))}' if one.until else str(one.fault)
+            for one in self.in_force()
+        ]
+
+    def confirm(self, member: str, applied: Iterable[Injected]) -> None:
+        self._env.disk.replace(self.folder / member, _receipt(applied), sync=False)
+
+    def has_confirmed(self, member: str, faults: Iterable[Injected]) -> bool:
+        path = self.folder / member
+        return self._env.disk.exists(path) and self._env.disk.read(path) == _receipt(faults)
+
+    def _path(self, injected: Injected) -> Path:
+        return self.folder / f'{injected.uid}.json'
+
+
+def victims(faults: Iterable[Injected], kind: Kind) -> set[str]:
+    return {one.fault.victim for one in faults if one.fault.kind == kind}
+
+
+def _receipt(faults: Iterable[Injected]) -> bytes:
+    return ' '.join(one.uid for one in faults).encode()
