@@ -21,7 +21,8 @@ from bench.figures import OUTPUT
 from kcore import log
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, ClientTls, Identity
-from scripts.lab import guard, progress, terminal
+from kubeling.text import terminal
+from scripts.lab import guard, progress
 from scripts.lab.systems import require_linux
 
 NO_ETCD = """\

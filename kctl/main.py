@@ -31,6 +31,7 @@ SECTIONS = {
         'docker': 'kctl.verbs.docker:command',
         'envtest': 'kctl.verbs.envtest:command',
         'test-operator': 'kctl.verbs.operator_tests:command',
+        'chaos': 'kctl.verbs.chaos:command',
         'image': 'kctl.verbs.image:command',
         'shell': 'kctl.verbs.shell:command',
         'dashboard': 'kctl.verbs.dashboard:command',

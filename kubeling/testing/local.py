@@ -63,6 +63,46 @@ class LocalCluster:
         limit_s = seconds(within)
         self._run(('caught-up', f'--timeout={limit_s:f}s'), None, limit_s + COMMAND_TIMEOUT_S)
 
+    def cut(self, who: str, *, peer: str = '', direction: str = 'both', duration: Duration | None = None) -> str:
+        """Cut a store member off from its peers, as `kctl chaos cut` does. It needs `stores=3`.
+
+        Like the other faults, it returns the name of its victim once it holds, and lasts for `duration` or until
+        `heal`. Raises CommandFailed.
+        """
+        return self._inject('cut', who, duration, peer=peer, direction=direction)
+
+    def slow(
+        self,
+        who: str,
+        *,
+        sync: Duration | None = None,
+        delay: Duration | None = None,
+        bandwidth: str = '',
+        peer: str = '',
+        direction: str = 'both',
+        duration: Duration | None = None,
+    ) -> str:
+        """Slow down a store member's disk or links, as `kctl chaos slow` does."""
+        times = {'sync': _flag_of(sync), 'delay': _flag_of(delay)}
+        return self._inject('slow', who, duration, **times, bandwidth=bandwidth, peer=peer, direction=direction)
+
+    def freeze(self, who: str, *, duration: Duration | None = None) -> str:
+        """Make a component hang, as `kctl chaos freeze` does."""
+        return self._inject('freeze', who, duration)
+
+    def kill(self, who: str, *, duration: Duration | None = None) -> str:
+        """Kill a component and keep it down, as `kctl chaos kill` does."""
+        return self._inject('kill', who, duration)
+
+    def heal(self) -> None:
+        """End all faults. Raises CommandFailed."""
+        self.kctl('chaos', 'heal', f'--data-dir={self.data}')
+
+    def _inject(self, verb: str, who: str, duration: Duration | None, **options: str) -> str:
+        options |= {'for': _flag_of(duration), 'data-dir': str(self.data)}
+        said = self.kctl('chaos', verb, who, *(f'--{name}={value}' for name, value in options.items() if value))
+        return said.split()[0]
+
     def _run(self, args: Sequence[str], stdin: str | None, limit_s: float) -> str:
         argv = [sys.executable, '-m', 'kctl', *args]
         done = subprocess.run(  # noqa: S603 — our own program
@@ -71,6 +111,10 @@ class LocalCluster:
         if done.returncode:
             raise CommandFailed(f'kctl {" ".join(args)}: {done.stderr or done.stdout}')
         return done.stdout
+
+
+def _flag_of(duration: Duration | None) -> str:
+    return '' if duration is None else f'{seconds(duration):f}s'
 
 
 def _for_file_permissions(ip_family: str | None) -> list[str]:

@@ -1,17 +1,19 @@
 """Break a store on purpose while clients write and watch, then count what was lost or wrong.
 
     ./scripts/chaos --seconds 120 [--seed S] [--stores 3] [--data-dir DIR]
-    ./scripts/chaos --plot [FILE]        # also draws the run: see plot.py
+    ./scripts/chaos --plot [FILE]        # also draws the run
     ./scripts/chaos --vs etcd [--bin DIR]   # a real etcd then gets the same faults: see peer.py
     ./scripts/chaos --cluster            # damages all files of a whole cluster instead: see cluster.py
     ./scripts/chaos --machines 3         # pulls the cables of whole servers instead: see machines.py
     ./scripts/chaos --kubernetes [--bin DIR]   # the real kube-apiserver is the store's client: see kubernetes.py
 
 It starts real members in a temporary directory, without root, and inflicts the faults of faults.py: kill -9,
-SIGSTOP, cut links, full disks, power cuts, flipped bits and clock jumps. Writers write values that occur only once, and
-a counter by compare-and-swap; a watcher follows everything from the beginning. At the end each member must hold every
-acknowledged write exactly once, and the watcher must have seen exactly what is there. Beside them run the clients of
-the simulation (gets, puts, transactions, leases, watches), and its checkers judge their history.
+SIGSTOP, cut and slow links, slow and full disks, power cuts, flipped bits and clock jumps.
+
+Writers write values that occur only once, and a counter by compare-and-swap; a watcher follows everything from the
+beginning. At the end each member must hold every acknowledged write exactly once, and the watcher must have seen
+exactly what is there. Beside them run the clients of the simulation (gets, puts, transactions, leases, watches), and
+its checkers judge their history. With --max-pause, the writes must also go on while each fault lasts.
 
 The exit code is 0 if all is well, and 2 if the cluster did not come up or back. It is 1 if anything was lost, wrong,
 duplicated, missed or has no explanation, or if a sound member ended by itself. A signal ends the faults early; the run
@@ -22,26 +24,26 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import importlib.util
 import math
 import os
 import random
 import shutil
 import sys
 import tempfile
-from collections.abc import Coroutine, Mapping
+from collections.abc import Coroutine
 from pathlib import Path
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kcore import log, tasks
 from kcore.env import Env
 from kstore.errors import StoreError
+from kubeling.chaos.deck import NoSuchFault
+from kubeling.chaos.report import Report, draw, mistake_of_picture
 from kubeling.cluster.upstream.programs import version_of
+from kubeling.text import durations
 from scripts.chaos_runs import cluster as chaos_cluster
 from scripts.chaos_runs import comparison, kubernetes, machines, trial
-from scripts.chaos_runs.deck import NoSuchFault
 from scripts.chaos_runs.peer import ComparedCluster, EtcdCluster
-from scripts.chaos_runs.report import Report
 from scripts.chaos_runs.store import Cluster, Died
 from scripts.comparison.sides import add_api_processes
 from scripts.lab import guard, progress
@@ -70,7 +72,7 @@ def break_store(run: Coroutine[None, None, Report], directory: Path) -> Report:
 
 def break_ours(args: argparse.Namespace, directory: Path) -> Report:
     if args.machines:
-        return machines.run(directory, args.machines, args.seconds, args.seed)
+        return machines.run(directory, args.machines, args.seconds, args.seed, args.max_pause)
     if args.cluster:
         return chaos_cluster.run(
             directory, args.stores, args.seconds, args.seed, args.only, api_processes=args.api_processes
@@ -96,16 +98,11 @@ def break_things(args: argparse.Namespace) -> dict[str, Report]:
     return reports
 
 
-def draw(reports: Mapping[str, Report], path: Path, seed: int) -> None:
-    from scripts.chaos_runs import plot  # noqa: PLC0415 — needs matplotlib
-
-    results = (
-        f'{name}: {report.struck.total()} faults, {report.violations["lost"]:,} of {report.work["acknowledged"]:,} '
-        'writes lost'
-        for name, report in reports.items()
-    )
-    plot.draw({name: report.timeline for name, report in reports.items()}, path, f'{"; ".join(results)} (seed {seed})')
-    print(f'chaos: wrote {path.absolute()}', file=sys.stderr)
+def duration(text: str) -> float:
+    try:
+        return durations.seconds(text)
+    except CommandError as e:
+        raise argparse.ArgumentTypeError(str(e)) from None
 
 
 def parse() -> argparse.Namespace:
@@ -124,6 +121,7 @@ def parse() -> argparse.Namespace:
     add_api_processes(parser)
     add('--bin', type=Path, metavar='DIR', help='where kube-apiserver or etcd is; default: the PATH')
     add('--only', default='', metavar='WORD', help='the faults whose name contains this')
+    add('--max-pause', type=duration, metavar='DURATION', help='fail if a fault stops the writes for longer')
     add('--writers', type=int, default=4, help='clients that write all the time (4)')
     add('--data-dir', type=Path, metavar='DIR', help="keep the members' data and logs here (must be empty)")
     add('--flag', action='append', help='passed to every member, for example --flag=--tick-ms=10')
@@ -136,6 +134,8 @@ def parse() -> argparse.Namespace:
         parser.error(f'--stores takes 1 to {STORES_MAX}, and --writers 0 to {WRITERS_MAX}')
     if args.machines and args.only:
         parser.error('--machines has no choice of faults')
+    if args.max_pause is not None and (args.max_pause <= 0 or args.cluster or args.stores < 3 or not args.writers):
+        parser.error('--max-pause takes a positive time, needs writers and three members, and excludes --cluster')
     args.etcd = shutil.which('etcd', path=args.bin)
     if mistake := _mistake_of_peer(args) or _mistake_of_plot(args):
         parser.error(mistake)
@@ -170,13 +170,7 @@ def _mistake_of_plot(args: argparse.Namespace) -> str:
         return ''
     if args.machines or args.cluster or args.kubernetes or not args.writers:
         return '--plot draws the writers of a store, so it does not go with the other forms or with --writers 0'
-    if args.plot.suffix not in {'.svg', '.png'}:
-        return '--plot takes a file that ends in .svg or .png'
-    if args.plot.is_dir() or not os.access(args.plot.parent, os.W_OK):
-        return f'--plot: cannot write {args.plot}'
-    if importlib.util.find_spec('matplotlib') is None:
-        return '--plot needs matplotlib, which `./scripts/chaos --plot` installs'
-    return ''
+    return mistake_of_picture(args.plot)
 
 
 def main() -> int:
@@ -208,8 +202,7 @@ def main() -> int:
         draw(reports, args.plot, args.seed)
     if sys.platform != 'linux':
         print(LEFT_OUT)
-    verdict = f'clean (seed {args.seed})' if report.is_clean else failed
-    print(f'partial: {verdict}' if guard.stopped() else verdict)
+    print(report.verdict(args.seed, is_partial=bool(guard.stopped())))
     return int(not report.is_clean)
 
 

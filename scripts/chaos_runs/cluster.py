@@ -22,12 +22,12 @@ import psutil
 from kclient.blocking.http import Http
 from kclient.kubeconfig import load
 from kcore.env import Env
+from kubeling.chaos.deck import deal
+from kubeling.chaos.report import Report
 from scripts.chaos_runs import bits, clock
 from scripts.chaos_runs.contents import CANARY, KEEPER, REGISTRY_PORT, Contents, image
-from scripts.chaos_runs.deck import deal
 from scripts.chaos_runs.disk import Disk
 from scripts.chaos_runs.machines import meanwhile
-from scripts.chaos_runs.report import Report
 from scripts.lab import guard
 from scripts.lab.cluster import until
 from scripts.lab.machines import Lab, LabError, Machine, unavailable

@@ -10,11 +10,11 @@ from collections.abc import Mapping, Sequence
 from rich import box
 from rich.table import Column, Table
 
-from scripts.chaos_runs.report import Report
-from scripts.chaos_runs.timeline import Timeline
-from scripts.lab import terminal
+from kubeling.chaos.report import Report
+from kubeling.chaos.timeline import Timeline
+from kubeling.text import terminal
 
-LEFT_OUT = 'left out, since they need hooks in the member: full disks, power cuts, flipped bits, clock jumps'
+LEFT_OUT = 'left out, since they need hooks in the member: slow and full disks, power cuts, flipped bits, clock jumps'
 
 
 def show(reports: Mapping[str, Report]) -> None:

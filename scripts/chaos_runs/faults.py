@@ -8,58 +8,74 @@ import random
 import resource
 import signal
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
 from kstore import datadir
 from kstore.config import ADVICE
 from kstore.errors import StoreError
+from kubeling.chaos.cases import BITS_PER_S, DELAY_S, LARGE_BYTES, SLOW_ELECTION, SYNC_S
+from kubeling.chaos.deck import deal
+from kubeling.chaos.timeline import Strike
+from kubeling.cluster.directory.faults import Direction, Fault
 from scripts.chaos_runs import bits
-from scripts.chaos_runs.deck import deal
 from scripts.chaos_runs.member import POWER_FAILS
 from scripts.chaos_runs.record import Record
-from scripts.chaos_runs.store import HEAL_S, Cluster, Member
-from scripts.chaos_runs.timeline import Strike
+from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster, Member
 
 FILES = {'log': r'/wal/', 'tables': r'/data\.mdb$', 'snapshot': r'\.(chunk|meta)$'}
 YEAR_S = 365 * 86400.0
 OUTAGE = 'power cut of all'
 KILL_OF_ALL = 'kill -9 of all'
+NARROW = 'narrow links'
+LONG_S = 12.0
+"""The time of the faults that outlast the timeouts of both stores and of their clients."""
 LEADER_SHARE = 2 / 3
 """The share of the faults that hit the leader."""
 DYING_S = 0.05
 """Time for a member to reach its next sync once the power fails."""
 
-Fault = Callable[[Member, float], Awaitable[None]]
+Inflict = Callable[[Member, float], Awaitable[None]]
 
 
 class Torment:
     """Inflicts the faults. At most a minority suffers at once, unless a fault is one of all members."""
 
-    def __init__(self, cluster: Cluster, record: Record, rng: random.Random, only: str) -> None:
+    def __init__(
+        self, cluster: Cluster, record: Record, rng: random.Random, only: str, max_pause_s: float | None
+    ) -> None:
+        self._max_pause_s = max_pause_s
         self._cluster = cluster
         self._record = record
         self._rng = rng
         self.struck: Counter[str] = Counter()
         self.unsynced_bytes = 0
-        self._faults: dict[str, Fault] = {
+        self._faults: dict[str, Inflict] = {
             'kill -9': self._kill,
             'SIGSTOP': self._stop,
-            'cut': partial(self._cut, both=True),
-            'cut one way': partial(self._cut, both=False),
+            'long freeze': lambda member, _: self._stop(member, LONG_S),
+            'cut': self._cut,
+            'cut one way': partial(self._cut, direction='out'),
+            'cut in': partial(self._cut, direction='in'),
+            'cut one link': self._cut_link,
+            'long partition': lambda member, _: self._cut(member, LONG_S),
+            'slow link': self._delay,
+            NARROW: self._narrow,
         }
         self._faults |= {KILL_OF_ALL: self._kill_all} if cluster.is_compared else self._faults_with_hooks()
         # A fault draws more or fewer numbers as it goes. The schedule must not depend on that.
         self._schedule = random.Random(rng.random())
         self._deck = deal(self._faults, only, self._schedule)
 
-    def _faults_with_hooks(self) -> dict[str, Fault]:
+    def _faults_with_hooks(self) -> dict[str, Inflict]:
         """The faults that need the hooks of `member.py`, or know our files."""
         members = self._cluster.members
-        faults: dict[str, Fault] = {
+        faults: dict[str, Inflict] = {
             'full disk': partial(self._fill, tables=False),
             'full tables': partial(self._fill, tables=True),
+            'slow disk': self._slow_disk,
+            SLOW_ELECTION: self._kill_on_slow_disks,
             'clock jump': self._jump,
             'power cut': lambda member, pause_s: self._cut_power([member], pause_s),
             OUTAGE: lambda _, __: self._cut_power(members, 0.0),
@@ -81,7 +97,7 @@ class Torment:
         async with asyncio.TaskGroup() as group:
             for kind in self._deck:
                 await asyncio.sleep(self._schedule.uniform(0.3, 2.0))
-                hits_all = kind in {OUTAGE, KILL_OF_ALL}
+                hits_all = kind in {OUTAGE, KILL_OF_ALL, NARROW}
                 faults_max = 1 if hits_all or between else max(1, (len(members) - 1) // 2)
                 while len(under_way := {p: t for p, t in under_way.items() if not t.done()}) >= faults_max:
                     await asyncio.wait(under_way.values(), return_when=asyncio.FIRST_COMPLETED)
@@ -111,13 +127,22 @@ class Torment:
         await self._faults[strike.kind](member, pause_s)
         strike.ended = asyncio.get_running_loop().time()
 
+    async def _last(self, seconds: float) -> None:
+        """Let a fault last. With a limit for pauses it stays until a write succeeds, so that no repair hides one."""
+        await asyncio.sleep(seconds)
+        if self._max_pause_s:
+            now = asyncio.get_running_loop().time
+            last_ack = self._record.last_ack
+            while self._record.last_ack == last_ack and now() - last_ack <= self._max_pause_s:  # noqa: ASYNC110
+                await asyncio.sleep(POLL_S)
+
     async def _kill_all(self, _: Member, __: float) -> None:
         await asyncio.gather(*(member.kill() for member in self._cluster.members))
         await self._restart(self._cluster.members)
 
     async def _kill(self, member: Member, pause_s: float) -> None:
         await member.kill()
-        await asyncio.sleep(pause_s)
+        await self._last(pause_s)
         await self._restart([member])
 
     async def _restart(self, members: Sequence[Member]) -> None:
@@ -128,19 +153,47 @@ class Torment:
 
     async def _stop(self, member: Member, pause_s: float) -> None:
         member.signal(signal.SIGSTOP)
-        await asyncio.sleep(pause_s)
+        await self._last(pause_s)
         member.signal(signal.SIGCONT)
 
-    async def _cut(self, member: Member, pause_s: float, *, both: bool) -> None:
-        self._cluster.links.cut(member.place, both=both)
-        await asyncio.sleep(pause_s)
-        self._cluster.links.heal(member.place)
+    async def _cut(self, member: Member, pause_s: float, *, direction: Direction = 'both', peer: str = '') -> None:
+        with self._cluster.links.suffering(Fault('cut', member.name, peer, direction)):
+            await self._last(pause_s)
+
+    async def _cut_link(self, member: Member, pause_s: float) -> None:
+        members = self._cluster.members
+        await self._cut(member, pause_s, peer=members[member.place % len(members)].name)
+
+    async def _delay(self, member: Member, pause_s: float) -> None:
+        with self._cluster.links.suffering(Fault('slow', member.name, delay_s=DELAY_S)):
+            await self._last(pause_s)
+
+    async def _narrow(self, _: Member, pause_s: float) -> None:
+        """Limit the bandwidth of all links, and send a large value over them."""
+        faults = [Fault('slow', member.name, bits_per_s=BITS_PER_S) for member in self._cluster.members]
+        with self._cluster.links.suffering(*faults):
+            try:
+                async with self._cluster.client(LONG_S) as client:
+                    await client.put(b'/chaos-large', self._rng.randbytes(LARGE_BYTES))
+            except StoreError as e:
+                self._record.say(f'  the large value was not acknowledged: {e}')
+            await self._last(pause_s)
+
+    async def _slow_disk(self, member: Member, pause_s: float) -> None:
+        with _slow_disks([member]):
+            await self._last(pause_s)
+
+    async def _kill_on_slow_disks(self, member: Member, pause_s: float) -> None:
+        with _slow_disks(self._cluster.members):
+            await member.kill()
+            await self._last(pause_s)
+        await self._restart([member])
 
     async def _fill(self, member: Member, pause_s: float, *, tables: bool) -> None:
         """Simulate a full disk: neither the log nor the tables can grow, or with `tables` only the larger one."""
         segments = [size for p in sorted(member.data.glob('wal/*.wal')) if (size := _size(p))]
         member.limit_files(max([*segments[-1:], _size(member.data / 'state' / 'data.mdb') * tables]))
-        await asyncio.sleep(pause_s)
+        await self._last(pause_s)
         member.limit_files(resource.RLIM_INFINITY)
 
     async def _jump(self, member: Member, _: float) -> None:
@@ -203,6 +256,15 @@ class Torment:
                         await self._record.compare(client)
                     return True
         return False
+
+
+@contextlib.contextmanager
+def _slow_disks(members: Sequence[Member]) -> Iterator[None]:
+    for member in members:
+        member.delay_syncs(SYNC_S)
+    yield
+    for member in members:
+        member.delay_syncs(0.0)
 
 
 def _size(file: Path) -> int:

@@ -16,20 +16,26 @@ from collections import Counter
 from pathlib import Path
 
 from kclient.api import Client
+from kclient.errors import AlreadyExists, NotFound
 from kclient.kubeconfig import load
 from kcore import tasks
 from kcore.env import Env
+from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NAMESPACES, PODS
 from kstore.client import StoreClient
 from kstore.model import prefix_end
+from kubeling.chaos.churn import Change, Churn, deployment, judge_watches
+from kubeling.chaos.report import Report
 from scripts.chaos_runs import clock
-from scripts.chaos_runs.churn import NAMESPACE, Change, Churn
 from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.record import Record
-from scripts.chaos_runs.report import Report
 from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster
 from scripts.lab import waiting
 from scripts.lab.upstream import Side, start_api_server, start_manager
 
+NAMESPACE = 'chaos'
+PAUSE_S = 0.3
+"""The pause between two requests of one client."""
+REPLICAS = 3
 PREFIX = f'/registry/configmaps/{NAMESPACE}/'.encode()
 ETCD_WOULD = re.compile(
     'context (canceled|deadline exceeded)|connection (refused|reset|error)|error reading from server|transport is clos'
@@ -60,20 +66,44 @@ def judge(churn: Churn, truth: list[Change], states: list[dict[str, int]]) -> di
     happened = set(truth)
     final = {change.name: change for change in truth}
     live = {name: change.revision for name, change in final.items() if not change.deleted}
-    missed = invented = disordered = 0
-    for watch in churn.watches:
-        due = [change for change in truth if watch.after < change.revision <= watch.through]
-        missed += len(set(due) - set(watch.seen))
-        invented += len(set(watch.seen) - set(due))
-        disordered += set(due) == set(watch.seen) and due != watch.seen
     return {
         'lost': len(churn.written - happened) + sum(name in live or name not in final for name in churn.deleted),
         'served wrong': sum(state != live for state in states),
         'stale reads': churn.stale_reads,
-        'watch missed': missed,
-        'watch invented': invented,
-        'watch out of order': disordered,
+        **judge_watches(churn.watches, truth),
     }
+
+
+async def _keep_deploying(churn: Churn, until: asyncio.Event) -> int:
+    """Keep the controllers busy, and return the number of rollouts."""
+    rollouts = 0
+    while not (rollouts and until.is_set()):
+        await _deploy(churn, f'{NAMESPACE}-{rollouts}')
+        rollouts += 1
+    return rollouts
+
+
+async def _deploy(churn: Churn, namespace: str) -> None:
+    """Create a Deployment in a new namespace, wait for its pods, and delete the namespace."""
+    client = churn.client
+
+    async def step() -> bool:
+        with contextlib.suppress(AlreadyExists):
+            await client.create(NAMESPACES, {'metadata': {'name': namespace}})
+        with contextlib.suppress(AlreadyExists):
+            await client.create(DEPLOYMENTS, deployment(namespace, REPLICAS))
+        await asyncio.sleep(3 * PAUSE_S)
+        return len((await client.list(PODS, namespace)).items) == REPLICAS
+
+    async def gone() -> bool:
+        with contextlib.suppress(NotFound):
+            await client.delete(NAMESPACES, namespace)
+            await asyncio.sleep(3 * PAUSE_S)
+            return False
+        return True
+
+    await churn.insist(step)
+    await churn.insist(gone)
 
 
 async def _follow(client: StoreClient, start: int, truth: list[Change]) -> None:
@@ -100,12 +130,12 @@ async def _states(cluster: Cluster, churn: Churn, truth: list[Change]) -> list[d
     last = await churn.finish()
     with contextlib.suppress(TimeoutError):  # the judge counts what is missing
         await waiting.until(
-            lambda: truth and min(truth[-1].revision, churn.watches[-1].through) >= last,
+            lambda: truth and truth[-1].revision >= last,
             within_s=HEAL_S,
             every_s=POLL_S,
             failure=TimeoutError,
         )
-    churn.watches[-1].through = max(churn.watches[-1].through, last)
+    await churn.watch_through(last, HEAL_S)
     states = [await churn.listed()]
     for member in cluster.members:
         async with cluster.client_of(member, HEAL_S) as client:
@@ -120,7 +150,7 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
     record = Record()
     until = asyncio.Event()
     truth = list[Change]()
-    torment = Torment(cluster, record, random.Random(args.seed), args.only)
+    torment = Torment(cluster, record, random.Random(args.seed), args.only, args.max_pause)
     async with contextlib.AsyncExitStack() as stack:
         stack.push_async_callback(cluster.close)
         side = Side('kubernetes', directory, stack.enter_context(contextlib.ExitStack()), args.bin)
@@ -132,18 +162,20 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
         followers = [tasks.start(group, 'truth', _follow(store, start, truth))]
         await _start_kubernetes(side, cluster)
         client = await stack.enter_async_context(Client(load(side.kubeconfig, env), env, user_agent='chaos'))
-        churn = Churn(client, record, until)
-        await churn.prepare()
+        churn = Churn(client, NAMESPACE, record.note, PAUSE_S)
+        await churn.insist(lambda: client.create(NAMESPACES, {'metadata': {'name': NAMESPACE}}))
+        await churn.insist(lambda: client.get(CONFIGMAPS, 'kube-root-ca.crt', NAMESPACE))  # the controllers work
         followers.append(tasks.start(group, 'watch', churn.watch()))
         record.started = record.last_ack = asyncio.get_running_loop().time()
         stack.enter_context(clock.breaking_until(until, args.seconds))
         record.say(f'Kubernetes runs on {args.stores} members; breaking things for {args.seconds:g} s')
-        work = [churn.write(f'w{n}') for n in range(args.writers)]
-        work += [churn.deploy(), torment.run(lambda member: member.address == store.endpoint, until)]
-        workers = [tasks.start(group, 'chaos', job) for job in work]
+        writers = [tasks.start(group, 'writer', churn.write(f'w{n}')) for n in range(args.writers)]
+        rollouts = tasks.start(group, 'rollouts', _keep_deploying(churn, until))
+        faults = tasks.start(group, 'faults', torment.run(lambda member: member.address == store.endpoint, until))
         await until.wait()
         clock.judging()
-        await asyncio.wait(workers)
+        await asyncio.wait([rollouts, faults])
+        await tasks.stop(*writers)
         record.say('comparing the API server and all members')
         figures = judge(churn, truth, await _states(cluster, churn, truth))
         await tasks.stop(*followers)
@@ -153,7 +185,7 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
     figures |= {'errors that etcd would not cause': len(others), 'died by itself': len(cluster.deaths)}
     done = {
         'acknowledged': len(churn.written) + len(churn.deleted),
-        'rollouts': churn.rollouts,
+        'rollouts': rollouts.result(),
         'watch events': f'{sum(len(watch.seen) for watch in churn.watches)}, in {len(churn.watches)} watches',
     }
     notes = {
@@ -161,4 +193,5 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
         'members replaced': cluster.replaced,
         'longest write unavailability': f'{record.longest_gap_s:.2f} s',
     }
-    return Report(done, figures, torment.struck, notes, [*others[:10], *cluster.deaths])
+    problems = [*others[:10], *cluster.deaths, *record.timeline.long_pauses(args.max_pause)]
+    return Report(done, figures, torment.struck, notes, problems)

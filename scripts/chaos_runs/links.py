@@ -1,115 +1,111 @@
-"""The wires between members under test: one proxy a direction, which can be cut and healed without root.
+"""The links between members under test. They are proxies, so that etcd can suffer the same faults as our store.
 
-What arrives while a wire is cut waits, as TCP's bytes would; new connections across it are accepted and stay silent,
-which is what a lost packet looks like to the client.
+A proxy dials its target over the wires of `kcore.env.faulty`. A new connection across a cut wire is accepted and stays
+silent, which is what a lost packet looks like to the client.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 
 from kcore import tasks
-from kcore.env import Env
+from kcore.env.faulty import FaultyNetwork, Link, Wire
+from kubeling.cluster.directory.faults import Fault
+from kubeling.cluster.supervisor.faults import quality_of
 
+HOST = '127.0.0.1'
 PIECE_BYTES = 64 * 1024
-UNKNOWN = 0
-Dialer = Callable[[bytes], int]
-"""Finds the member that has opened a connection by the head of its first HTTP request, or gives UNKNOWN."""
-
-
-class Link:
-    """A proxy for the connections from one member to another."""
-
-    def __init__(self, target: int) -> None:
-        self._target = target
-        self._open = {True: asyncio.Event(), False: asyncio.Event()}
-        """Whether bytes pass, by direction: towards the target, and back."""
-        self.heal()
-        self._flows: set[asyncio.Task[None]] = set()
-
-    def cut(self, *, towards: bool = True, back: bool = True) -> None:
-        for direction, cut in ((True, towards), (False, back)):
-            if cut:
-                self._open[direction].clear()
-
-    def heal(self) -> None:
-        for event in self._open.values():
-            event.set()
-
-    async def close(self) -> None:
-        await tasks.stop(*self._flows)
-
-    async def carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, head: bytes = b'') -> None:
-        """Pass a connection on until it ends. head: what has been read from it already."""
-        with contextlib.suppress(OSError, asyncio.CancelledError):
-            await self._open[True].wait()
-            far_reader, far_writer = await asyncio.open_connection('127.0.0.1', self._target)
-            far_writer.write(head)
-            flows = [
-                tasks.start_detached('link', self._flow(reader, far_writer, True)),
-                tasks.start_detached('link', self._flow(far_reader, writer, False)),
-            ]
-            self._flows.update(flows)
-            await asyncio.wait(flows, return_when=asyncio.FIRST_COMPLETED)
-            await tasks.stop(*flows)
-            self._flows.difference_update(flows)
-            far_writer.close()
-        writer.close()
-
-    async def _flow(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, towards: bool) -> None:
-        with contextlib.suppress(OSError):
-            while data := await reader.read(PIECE_BYTES):
-                await self._open[towards].wait()
-                writer.write(data)
-                await writer.drain()
+UNKNOWN = ''
+Dialer = Callable[[bytes], str]
+"""Names the member that has opened a connection by the head of its first HTTP request, or gives UNKNOWN."""
 
 
 class Links:
-    """All wires of a cluster, by (from, to)."""
+    """All proxies and wires of a store."""
 
-    def __init__(self, env: Env) -> None:
-        self._env = env
-        self._links: dict[tuple[int, int], Link] = {}
+    def __init__(self) -> None:
+        self._wires: dict[tuple[str, str], Wire] = defaultdict(Wire)
+        """By the names of the sender and the receiver."""
+        self._faults: list[Fault] = []
         self._servers: list[asyncio.Server] = []
+        self._carriers: set[asyncio.Task[None]] = set()
 
-    async def lay(self, source: int, target: int, port: int) -> int:
+    async def lay(self, source: str, target: str, port: int) -> int:
         """Start a proxy from member `source` to member `target` at `port`, and return the proxy's port."""
-        link = self._links[source, target] = Link(port)
-        return await self._listen(link.carry)
+        return await self._listen(partial(self._carry, source, target, port))
 
-    async def lay_shared(self, members: Sequence[int], target: int, port: int, dialer: Dialer) -> int:
+    async def lay_shared(self, target: str, port: int, dialer: Dialer) -> int:
         """Start one proxy from all other members to `target` at `port`, and return the proxy's port."""
-        self._links |= {(source, target): Link(port) for source in (UNKNOWN, *members) if source != target}
 
         async def accepted(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with contextlib.suppress(OSError, EOFError, asyncio.CancelledError), contextlib.closing(writer):
-                head = await reader.readuntil(b'\r\n\r\n')
-                await self._links[dialer(head), target].carry(reader, writer, head)
+            head = await reader.readuntil(b'\r\n\r\n')
+            await self._carry(dialer(head), target, port, reader, writer, head=head)
 
         return await self._listen(accepted)
 
-    async def _listen(self, accepted: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]) -> int:
-        server = await asyncio.start_server(accepted, '127.0.0.1', 0)
-        self._servers.append(server)
-        return int(server.sockets[0].getsockname()[1])
-
-    def cut(self, member: int, *, both: bool) -> None:
-        """Cut all that `member` sends, and with `both` also all that it would receive."""
-        for (source, target), link in self._links.items():
-            if source == member:
-                link.cut(back=both)
-            elif target == member:
-                link.cut(towards=both)
-
-    def heal(self, member: int | None = None) -> None:
-        for ends, link in self._links.items():
-            if member is None or member in ends:
-                link.heal()
+    @contextlib.contextmanager
+    def suffering(self, *faults: Fault) -> Iterator[None]:
+        """Give the wires these faults during the block."""
+        self._faults += faults
+        self._apply()
+        try:
+            yield
+        finally:
+            for fault in faults:
+                self._faults.remove(fault)
+            self._apply()
 
     async def close(self) -> None:
         for server in self._servers:
             server.close()
-        for link in self._links.values():
-            await link.close()
+        await tasks.stop(*self._carriers)
+
+    def _apply(self) -> None:
+        for (sender, receiver), wire in self._wires.items():
+            wire.set(quality_of(sender, receiver, self._faults))
+
+    async def _listen(self, carry: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]) -> int:
+        async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            with contextlib.suppress(OSError, EOFError):
+                await carry(reader, writer)
+
+        def accepted(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            carrier = tasks.start_detached('link', serve(reader, writer))
+            self._carriers.add(carrier)
+            carrier.add_done_callback(self._carriers.discard)
+            carrier.add_done_callback(lambda _: writer.close())
+
+        server = await asyncio.start_server(accepted, HOST, 0)
+        self._servers.append(server)
+        return int(server.sockets[0].getsockname()[1])
+
+    async def _carry(
+        self,
+        source: str,
+        target: str,
+        port: int,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        *,
+        head: bytes = b'',
+    ) -> None:
+        """Pass a connection on until it ends. head: what has been read from it already."""
+        network = FaultyNetwork({(HOST, port): Link(self._wires[source, target], self._wires[target, source])})
+        self._apply()  # the wires may be new
+        far_reader = asyncio.StreamReader()
+        transport, protocol = await network.connect(lambda: asyncio.StreamReaderProtocol(far_reader), HOST, port)
+        far_writer = asyncio.StreamWriter(transport, protocol, far_reader, asyncio.get_running_loop())
+        with contextlib.closing(far_writer):
+            far_writer.write(head)
+            await tasks.first(_copy(reader, far_writer), _copy(far_reader, writer))
+
+
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.suppress(OSError):
+        while data := await reader.read(PIECE_BYTES):
+            writer.write(data)
+            await writer.drain()

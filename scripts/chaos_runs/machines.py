@@ -18,8 +18,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kclient.blocking.errors import Refused, Unreachable
+from kubeling.chaos.report import Report
 from scripts.chaos_runs import clock
-from scripts.chaos_runs.report import Report
 from scripts.lab import guard
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab, LabError, Machine, unavailable
@@ -104,7 +104,7 @@ def failed(cluster: LabCluster, server: Machine, fault: str) -> Iterator[None]:
     until(f'the return of {server}', whole)
 
 
-def run(directory: Path, servers: int, seconds: float, seed: int) -> Report:
+def run(directory: Path, servers: int, seconds: float, seed: int, max_pause_s: float | None) -> Report:
     """Form a cluster of several machines, and inflict faults on its servers. Raises LabError."""
     if unavailable():
         raise LabError(unavailable())
@@ -112,12 +112,15 @@ def run(directory: Path, servers: int, seconds: float, seed: int) -> Report:
         cluster = LabCluster(lab)
         machines = cluster.form(servers, 1)
         with clock.breaking(seconds):
-            return _torment(cluster, machines, seconds, random.Random(seed))
+            return _torment(cluster, machines, seconds, random.Random(seed), max_pause_s)
 
 
-def _torment(cluster: LabCluster, machines: list[Machine], seconds: float, rng: random.Random) -> Report:
+def _torment(
+    cluster: LabCluster, machines: list[Machine], seconds: float, rng: random.Random, max_pause_s: float | None
+) -> Report:
     *servers, agent = machines
     struck = Counter[str]()
+    long_pauses = []
     writer = Writer(cluster, agent, servers[0])
     began = time.monotonic()
     with meanwhile(writer.run):
@@ -133,8 +136,12 @@ def _torment(cluster: LabCluster, machines: list[Machine], seconds: float, rng: 
             whom = f'{victim} (leader)' if victim is leader else str(victim)
             print(f'{fault}, {whom}: write gap {gap_s:.2f} s, at its return {writer.longest_gap_s:.2f} s', flush=True)
             struck[fault] += 1
+            pause_s = max(gap_s, writer.longest_gap_s)
+            if max_pause_s and pause_s > max_pause_s:
+                long_pauses.append(f'writes paused for {pause_s:.2f} s during "{fault}, {whom}"')
             if guard.stopped() or time.monotonic() - began > seconds:
                 break
     clock.judging()
     lost = sum(len(writer.lost(server)) for server in servers)
-    return Report({'acknowledged': len(writer.acknowledged), 'retried': writer.retries}, {'lost': lost}, struck)
+    done = {'acknowledged': len(writer.acknowledged), 'retried': writer.retries}
+    return Report(done, {'lost': lost}, struck, problems=long_pauses)

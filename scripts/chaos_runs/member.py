@@ -23,6 +23,7 @@ from pathlib import Path
 
 from kcore import imports
 from kcore.env import Env, ProtocolFactory, RealAppendFile, RealClock, RealDisk, RealNetwork
+from kcore.env.faulty import SlowDisk, SlowFile
 
 SECTOR = 512
 POWER_FAILS = signal.SIGUSR1
@@ -30,8 +31,8 @@ POWER_FAILS = signal.SIGUSR1
 
 After it no sync returns: the process stands between a write and its sync until it is killed.
 """
-FILE_LIMIT_CHANGED = signal.SIGWINCH
-"""The signal at which a member takes the limit of its files' size. Only on Linux can another process set that.
+DISK_CHANGED = signal.SIGWINCH
+"""The signal at which a member reads the limit of its files' size, and the delay of its syncs.
 
 It is one that a member ignores while it still starts.
 """
@@ -44,6 +45,7 @@ class Controls:
         self.directory = directory
         self._clock = directory / 'clock'
         self._file_limit = directory / 'file-limit'
+        self._sync_delay = directory / 'sync-delay'
         self._synced = directory / 'synced'
         self._synced.mkdir(parents=True, exist_ok=True)
 
@@ -56,8 +58,13 @@ class Controls:
     def set_file_limit(self, size: int) -> None:
         RealDisk().replace(self._file_limit, str(size).encode(), sync=False)
 
-    def obey_file_limit(self) -> None:
-        """In the member: let its writes beyond the size that was set last fail."""
+    def set_sync_delay(self, delay_s: float) -> None:
+        RealDisk().replace(self._sync_delay, str(delay_s).encode(), sync=False)
+
+    def apply_to(self, disk: SlowDisk) -> None:
+        """In the member: delay its syncs, and let its writes beyond the size that was set last fail."""
+        if self._sync_delay.exists():
+            disk.sync_delay_s = float(self._sync_delay.read_text())
         if self._file_limit.exists():
             _, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
             resource.setrlimit(resource.RLIMIT_FSIZE, (int(self._file_limit.read_text()), hard))
@@ -91,10 +98,9 @@ def _tear(path: Path, synced: int, rng: random.Random) -> int:
     return end - synced
 
 
-class _NotedFile(RealAppendFile):
+class _NotedFile(SlowFile):
     def __init__(self, path: Path, preallocate: int, mode: int, disk: _Disk) -> None:
-        super().__init__(path, preallocate, mode)
-        self._disk = disk
+        super().__init__(path, preallocate, mode, disk)
         self._path = path
         note = disk.controls.note_of(path)
         known = note.exists() and note.stat().st_size > 0  # then kill -9 may have left unsynced bytes in the cache
@@ -120,15 +126,14 @@ class _NotedFile(RealAppendFile):
         os.close(self._note)
 
 
-class _Disk(RealDisk):
+class _Disk(SlowDisk):
     def __init__(self, controls: Controls) -> None:
         super().__init__()
         self.controls = controls
         self.failing = False
         signal.signal(POWER_FAILS, lambda *_: setattr(self, 'failing', True))
 
-    def open_append(self, path: Path, *, preallocate: int = 0, mode: int = 0o600) -> RealAppendFile:
-        super().open_append(path, mode=mode).close()  # creates it, and syncs its directory
+    def _open(self, path: Path, preallocate: int, mode: int) -> RealAppendFile:
         return _NotedFile(path, preallocate, mode, self)
 
 
@@ -159,8 +164,8 @@ def main(directory: str, routes: str, *flags: str) -> int:
 
     controls = Controls(Path(directory))
     disk = _Disk(controls)
-    signal.signal(FILE_LIMIT_CHANGED, lambda *_: controls.obey_file_limit())
-    controls.obey_file_limit()
+    signal.signal(DISK_CHANGED, lambda *_: controls.apply_to(disk))
+    controls.apply_to(disk)
 
     async def serve(config: StoreConfig, env: Env, ready: process.Ready) -> None:
         await run(config, replace(env, disk=disk, clock=_Clock(controls), net=_Network(json.loads(routes))), ready)

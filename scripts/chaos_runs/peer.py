@@ -43,20 +43,19 @@ class EtcdCluster(ComparedCluster):
 
     async def prepare(self) -> None:
         """Put one proxy in front of each member, because etcd tells all its members the same address of it."""
-        places = [member.place for member in self.members]
         self._etcd.advertised_ports = [
-            await self.links.lay_shared(places, target, port, self._dialer)
-            for target, port in zip(places, self._etcd.peer_ports, strict=True)
+            await self.links.lay_shared(member.name, port, self._dialer)
+            for member, port in zip(self.members, self._etcd.peer_ports, strict=True)
         ]
 
     def argv(self, member: Member) -> list[str]:
         return self._etcd.argv(member.place - 1)
 
-    def _dialer(self, head: bytes) -> int:
-        """The place of the member that has sent an HTTP request.
+    def _dialer(self, head: bytes) -> str:
+        """The name of the member that has sent an HTTP request.
 
         All of Raft's messages name their sender. Probes and forwarded renewals of leases do not, so a member that is
         cut off can still send those. Source: etcd's server/etcdserver/api/rafthttp/util.go.
         """
         found = _SENDER.search(head)
-        return self._etcd.advertised_ports.index(int(found[1])) + 1 if found else UNKNOWN
+        return self.members[self._etcd.advertised_ports.index(int(found[1]))].name if found else UNKNOWN

@@ -13,7 +13,7 @@ from kcore import tasks
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kstore.model import prefix_end
-from scripts.chaos_runs.timeline import Timeline, Write
+from kubeling.chaos.timeline import Timeline, Write
 
 PREFIX = b'/chaos/'
 COUNTER = b'/chaos-counter'
@@ -45,10 +45,12 @@ class Record:
     """Keys that a damaged member served with another value, left out or invented."""
     timeline: Timeline = field(default_factory=Timeline)
 
-    def ack(self, now: float) -> None:
-        self.longest_gap_s = max(self.longest_gap_s, now - self.last_ack)
-        self.last_ack = now
-        self.acks += 1
+    def note(self, write: Write) -> None:
+        self.timeline.writes.append(write)
+        if write.is_acknowledged:
+            self.longest_gap_s = max(self.longest_gap_s, write.ended - self.last_ack)
+            self.last_ack = write.ended
+            self.acks += 1
 
     def say(self, text: str) -> None:
         passed = asyncio.get_running_loop().time() - self.started
@@ -98,8 +100,7 @@ async def _put(client: StoreClient, key: bytes, record: Record) -> None:
         record.uncertain.add(key)
     else:
         record.acknowledged[key] = (value, reply.revision)
-        record.ack(loop.time())
-    record.timeline.writes.append(Write(began, loop.time(), key in record.acknowledged))
+    record.note(Write(began, loop.time(), key in record.acknowledged))
 
 
 async def count(client: StoreClient, record: Record, until: asyncio.Event) -> None:

@@ -16,7 +16,7 @@ from kcore.env import Env, Process
 from kstore.client import StoreClient
 from kstore.errors import NoSpace, Refused, StoreError
 from scripts.chaos_runs.links import Links
-from scripts.chaos_runs.member import FILE_LIMIT_CHANGED, Controls
+from scripts.chaos_runs.member import DISK_CHANGED, Controls
 from tests.support.ports import free_ports
 
 POLL_S = 0.05
@@ -43,6 +43,10 @@ class Member:
     process: Process | None = None
     damaged: bool = False
     """Whether one of the member's bits was flipped, so that it may exit by itself."""
+
+    @property
+    def name(self) -> str:
+        return f'member {self.place}'
 
     @property
     def data(self) -> Path:
@@ -74,7 +78,11 @@ class Member:
     def limit_files(self, size: int) -> None:
         """Limit the member's files to `size` bytes, so that writes beyond it fail as on a full disk."""
         self.controls.set_file_limit(size)
-        self.signal(FILE_LIMIT_CHANGED)
+        self.signal(DISK_CHANGED)
+
+    def delay_syncs(self, delay_s: float) -> None:
+        self.controls.set_sync_delay(delay_s)
+        self.signal(DISK_CHANGED)
 
 
 class Cluster:
@@ -88,7 +96,7 @@ class Cluster:
     def __init__(self, env: Env, directory: Path, stores: int, flags: Sequence[str]) -> None:
         self.env = env
         self._flags = flags
-        self.links = Links(env)
+        self.links = Links()
         self.members = [Member(n, n, ('127.0.0.1', port), directory) for n, port in enumerate(free_ports(stores), 1)]
         self.deaths: list[str] = []
         """Sound members that ended without being killed: a sentence each."""
@@ -101,7 +109,7 @@ class Cluster:
             for other in self.members:
                 if other is not member:
                     port = other.address[1]
-                    member.routes[port] = await self.links.lay(member.place, other.place, port)
+                    member.routes[port] = await self.links.lay(member.name, other.name, port)
 
     @property
     def endpoints(self) -> list[tuple[str, int]]:

@@ -9,13 +9,13 @@ import random
 from functools import partial
 
 from kcore import tasks
+from kubeling.chaos.report import Report
+from kubeling.chaos.timeline import SILENT_S, Role
 from scripts.chaos_runs import clock
 from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.history import Witness
 from scripts.chaos_runs.record import COUNTER, Record, State, count, follow, judge, write
-from scripts.chaos_runs.report import Report
 from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster
-from scripts.chaos_runs.timeline import Role
 from scripts.lab import waiting
 
 DEADLINE_S = 20.0
@@ -39,13 +39,11 @@ async def calm_down(cluster: Cluster, record: Record) -> None:
     """Wait until all members have kept one leader for a while, and writes succeed. Raises Died, TimeoutError."""
     timeline = record.timeline
     began = asyncio.get_running_loop().time()
-    whole = sorted([Role.LEADER] + [Role.FOLLOWER] * (len(cluster.members) - 1))
 
     def is_calm() -> bool:
         cluster.raise_deaths()
         last_change = max(moment for *_, (moment, _) in timeline.roles.values())
-        is_whole = sorted(map(timeline.role_of, cluster.members)) == whole
-        return is_whole and record.last_ack > max(began, last_change) + CALM_S
+        return timeline.is_whole() and record.last_ack > max(began, last_change) + CALM_S
 
     await waiting.until(is_calm, within_s=HEAL_S, every_s=POLL_S, what='a steady leader', failure=TimeoutError)
 
@@ -60,17 +58,17 @@ async def drive(args: argparse.Namespace, cluster: Cluster) -> Report:
     watching = cluster.client(DEADLINE_S)
     clients = [*writers, counting, watching]
     witness = Witness(cluster.client, random.Random(args.seed + 1))
-    torment = Torment(cluster, record, random.Random(args.seed), args.only)
+    torment = Torment(cluster, record, random.Random(args.seed), args.only, args.max_pause)
     workers: list[asyncio.Task[None]] = []
     observers: list[asyncio.Task[None]] = []
     stack = contextlib.ExitStack()
 
     async def inflict() -> None:
         await torment.run(
-            lambda member: record.timeline.role_of(member) is Role.LEADER,
+            lambda member: record.timeline.role_at(member.place) is Role.LEADER,
             until,
-            # In a comparison each pause must be the effect of one fault.
-            between=partial(calm_down, cluster, record) if cluster.is_compared else None,
+            # A pause that is compared or judged must be the effect of one fault.
+            between=partial(calm_down, cluster, record) if cluster.is_compared or args.max_pause else None,
         )
         repaired.set()
 
@@ -80,7 +78,8 @@ async def drive(args: argparse.Namespace, cluster: Cluster) -> Report:
             await cluster.start(member)
         for member in cluster.members:
             await cluster.serves(member)
-            observers.append(tasks.start_detached('role', record.timeline.follow_role(cluster, member)))
+            connect = partial(cluster.client_of, member, SILENT_S)
+            observers.append(tasks.start_detached('role', record.timeline.follow_role(member.place, connect)))
         for client in clients:
             await client.start()
         await counting.put(b'/chaos-start', b'')
@@ -125,5 +124,6 @@ async def drive(args: argparse.Namespace, cluster: Cluster) -> Report:
         'longest write unavailability': f'{record.longest_gap_s:.2f} s',
     }
     problems = [violation, *cluster.deaths, '' if acknowledged else 'no write was acknowledged']
+    problems += record.timeline.long_pauses(args.max_pause)
     done = {'acknowledged': acknowledged}
     return Report(done, figures, torment.struck, notes, list(filter(None, problems)), record.timeline)

@@ -10,9 +10,10 @@ from rich import box
 from rich.table import Column, Table
 from rich.text import Text
 
+from kubeling.text import terminal
 from scripts.everyday_run.sequences import Sequence
 from scripts.everyday_run.shell import BrokenExpectation, Clients, Shell
-from scripts.lab import progress, terminal
+from scripts.lab import progress
 
 
 @dataclass

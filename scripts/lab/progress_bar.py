@@ -15,7 +15,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from kcore import output
-from scripts.lab import terminal
+from kubeling.text import terminal
 from scripts.lab.progress import MARK, Step
 
 BAR_WIDTH = 20

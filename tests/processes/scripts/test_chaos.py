@@ -12,9 +12,10 @@ import pytest
 
 from kcore.env import Env
 from kstore.errors import NoSpace
+from kubeling.chaos.timeline import Election, Role, Timeline, Write
+from kubeling.cluster.directory.faults import Fault
 from scripts.chaos_runs.peer import EtcdCluster
 from scripts.chaos_runs.store import HEAL_S, Cluster
-from scripts.chaos_runs.timeline import Election, Role, Timeline, Write
 from scripts.lab.localcluster import ROOT
 from scripts.lab.waiting import until
 from tests.support.commands import started
@@ -37,7 +38,7 @@ def test_a_store_under_faults_loses_no_acknowledged_write():
 def test_etcd_gets_the_same_faults_and_both_runs_are_drawn(tmp_path):
     flags = ['--seed', '3', '--seconds', '6', '--only', 'cut', '--vs', 'etcd', '--plot', tmp_path / 'run.svg']
     out = subprocess.check_output([sys.executable, '-m', 'scripts.chaos_runs', *flags], cwd=ROOT, text=True)
-    for row in (r'lost +0 +0', r'watch missed +0 +0', r'cut( one way)?, leader +[1-9]'):
+    for row in (r'lost +0 +0', r'watch missed +0 +0', r'cut[a-z ]*, leader +[1-9]'):
         assert re.search(f'^{row}', out, re.MULTILINE), out
     texts = re.findall(r'>([^<]+)</text>', (tmp_path / 'run.svg').read_text())
     assert texts.count('member 3') == 2
@@ -45,7 +46,7 @@ def test_etcd_gets_the_same_faults_and_both_runs_are_drawn(tmp_path):
 
 
 def test_the_picture_names_each_term_that_was_won_during_the_run(tmp_path):
-    from scripts.chaos_runs import plot  # matplotlib would slow the collection of all tests
+    from kubeling.chaos import plot  # matplotlib would slow the collection of all tests
 
     course = Timeline(
         writes=[Write(0, 1, True), Write(9, 10, True)],
@@ -66,15 +67,15 @@ async def test_a_leader_of_etcd_that_is_cut_off_is_replaced(tmp_path):
             async with cluster.client_of(member, HEAL_S) as client:
                 status = await client.status()
             if status['leader'] == status['member']:
-                found.add(member.place)
+                found.add(member.name)
         return found
 
     try:
         await cluster.prepare()
         await cluster.recover()
         [first] = await until(leaders, lambda found: len(found) == 1)
-        cluster.links.cut(first, both=False)
-        assert await until(leaders, lambda found: found and first not in found)
+        with cluster.links.suffering(Fault('cut', first, direction='out')):
+            assert await until(leaders, lambda found: found and first not in found)
     finally:
         await cluster.close()
 

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from kubeling.chaos.churn import Change, Watch
+from kubeling.chaos.timeline import Strike, Timeline, Write
 from scripts.chaos_runs import bits, kubernetes
-from scripts.chaos_runs.churn import Change, Watch
 from scripts.chaos_runs.comparison import common_pauses
 from scripts.chaos_runs.member import Controls
-from scripts.chaos_runs.timeline import Strike, Timeline, Write
 
 CREATED, UPDATED, DELETED = TRUTH = [Change(2, 'a'), Change(3, 'b'), Change(4, 'a', deleted=True)]
 

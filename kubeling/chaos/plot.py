@@ -1,4 +1,4 @@
-"""The picture of `scripts/chaos --plot`: the latency of each write, the faults, the roles and the elections."""
+"""The picture of a run: the latency of each write, the faults, the roles and the elections."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.patches import Patch
 
-from scripts.chaos_runs.timeline import Election, Role, Timeline, Write
+from kubeling.chaos.timeline import Election, Role, Timeline, Write
 
 ROW_S = 70.0
 """The most seconds in one row. A longer run is wrapped, so that an election stays wide enough to see."""
@@ -137,7 +137,7 @@ def _faults(above: Axes, below: Axes, timeline: Timeline) -> None:
         ended = strike.ended - zero
         above.axvspan(began, ended, color=BAND, alpha=0.14 if strike.hit_leader else 0.05, linewidth=0)
         above.axvline(began, color=BAND, linewidth=0.5)
-        for place in [strike.place] if strike.place else timeline.roles:
+        for place in timeline.roles.keys() if strike.place is None else timeline.roles.keys() & {strike.place}:
             below.broken_barh([(began, ended - began)], (place - 0.45, 0.9), facecolors='none', edgecolors=BAND)
         if len(visible) <= NAMES_MAX:
             name_at = max(began, name_at + name_width)  # the name of a short fault pushes the next one aside

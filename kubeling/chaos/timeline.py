@@ -1,4 +1,4 @@
-"""The course of a run of `scripts/chaos`: its writes, its faults, and the role that each member claimed.
+"""The course of a run: its writes, its faults, and the role that each member claimed.
 
 All times are those of the event loop.
 """
@@ -7,14 +7,17 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from itertools import pairwise
 from typing import NamedTuple, NoReturn
 
+from kstore.client import StoreClient
 from kstore.errors import StoreError
-from scripts.chaos_runs.store import POLL_S, Cluster, Member
 
+POLL_S = 0.05
+NO_MEMBER = 0
 SILENT_S = 0.3
 """The time after which a member counts as not answering."""
 
@@ -45,7 +48,7 @@ class Strike:
 
     kind: str
     place: int | None
-    """The place of the member that it hit; None if it hit all."""
+    """The place of the member that it hit; None if it hit all, and NO_MEMBER if it hit another component."""
     hit_leader: bool
     began: float
     ended: float
@@ -76,41 +79,61 @@ class Timeline:
         """The end of the last write that was begun. An earlier one may wait for its timeout much longer."""
         return max(self.writes).ended
 
-    async def follow_role(self, cluster: Cluster, member: Member) -> NoReturn:
-        """Keep asking a member for its role."""
+    async def follow_role(self, place: int, connect: Callable[[], StoreClient]) -> NoReturn:
+        """Keep asking a member for its role. connect: makes a client of it alone, with the deadline SILENT_S."""
         loop = asyncio.get_running_loop()
-        changes = self.roles[member.place] = [(loop.time(), Role.SILENT)]
+        changes = self.roles[place] = [(loop.time(), Role.SILENT)]
 
         def note(moment: float, role: Role) -> None:
-            if role is not self.role_of(member):
+            if role is not self.role_at(place):
                 changes.append((moment, role))
 
         while True:
             asked = loop.time()
             try:
-                async with cluster.client_of(member, SILENT_S) as client:
+                async with connect() as client:
                     while True:
                         status = await client.status()
                         by_leader = {status['member']: Role.LEADER, 0: Role.LEADERLESS}
                         note(loop.time(), by_leader.get(status['leader'] or 0, Role.FOLLOWER))
-                        if self.role_of(member) is Role.LEADER:
-                            self.elections.setdefault(status['term'], Election(loop.time(), member.place))
+                        if self.role_at(place) is Role.LEADER:
+                            self.elections.setdefault(status['term'], Election(loop.time(), place))
                         await asyncio.sleep(POLL_S)
                         asked = loop.time()
             except StoreError:
                 note(asked, Role.SILENT)
                 await asyncio.sleep(POLL_S)
 
-    def role_of(self, member: Member) -> Role:
-        _, role = self.roles[member.place][-1]
+    def role_at(self, place: int) -> Role:
+        _, role = self.roles[place][-1]
         return role
+
+    def is_whole(self) -> bool:
+        """Whether one member leads and all others follow, or there are no members."""
+        others = [role for role in map(self.role_at, self.roles) if role is not Role.FOLLOWER]
+        return others == [Role.LEADER] or not self.roles
 
     def pauses(self) -> list[float]:
         """For each fault, the longest time without an acknowledged write that ended before the next fault began."""
         starts = [strike.began for strike in self.strikes]
         longest = [0.0] * len(starts)
-        for before, after in pairwise(write.ended for write in self.writes if write.is_acknowledged):
+        acknowledged = [write.ended for write in self.writes if write.is_acknowledged]
+        # A pause that no write has ended lasts at least as long as the last fault.
+        for before, after in pairwise([*acknowledged, *(strike.ended for strike in self.strikes[-1:])]):
             latest = bisect_left(starts, after) - 1
             if latest >= 0:
                 longest[latest] = max(longest[latest], after - before)
         return longest
+
+    def long_pauses(self, limit_s: float | None) -> list[str]:
+        """A sentence for each fault whose pause was over the limit, if there is one."""
+        return [
+            f'writes paused for {pause_s:.2f} s during "{strike.case}"'
+            for strike, pause_s in zip(self.strikes, self.pauses(), strict=True)
+            if limit_s is not None and pause_s > limit_s
+        ]
+
+
+def longest_gap(moments: Sequence[float], began: float, now: float) -> float:
+    """The longest time since `began` without one of the sorted moments."""
+    return max(after - before for before, after in pairwise([began, *moments[bisect_left(moments, began) :], now]))

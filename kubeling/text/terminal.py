@@ -1,4 +1,4 @@
-"""The console on which scripts and benchmarks draw their tables and bars."""
+"""The console on which chaos runs, scripts and benchmarks draw their tables and bars."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The order in which `scripts/chaos` inflicts its faults."""
+"""The order in which a run inflicts its faults."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ import itertools
 import random
 from collections.abc import Iterable, Iterator
 
+from kubeling.cluster.errors import ClusterError
 
-class NoSuchFault(Exception):
+
+class NoSuchFault(ClusterError):
     """`--only` selects nothing."""
 
 

@@ -1,18 +1,21 @@
-"""What a run of `scripts/chaos` has found: a table at a terminal, and a line for each figure elsewhere."""
+"""What a run has found: a table at a terminal, and a line for each figure elsewhere."""
 
 from __future__ import annotations
 
+import importlib.util
+import os
 import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from rich import box
 from rich.table import Column, Table
 from rich.text import Text
 
-from scripts.chaos_runs.timeline import Timeline
-from scripts.lab import terminal
+from kubeling.chaos.timeline import Timeline
+from kubeling.text import terminal
 
 MEANINGS = {
     'lost': 'acknowledged writes that are gone',
@@ -27,6 +30,8 @@ MEANINGS = {
     'watch out of order': 'events that came after a later one',
     'unexplained': 'histories that break linearizability, or a rule of watches or leases',
     'errors that etcd would not cause': 'in the logs and answers of Kubernetes',
+    'long pauses': 'faults that caused a pause over --max-pause',
+    'did not converge': 'faults under which the cluster did not finish its work',
     'died by itself': 'sound members that ended without a kill',
 }
 
@@ -47,6 +52,10 @@ class Report:
     @property
     def is_clean(self) -> bool:
         return not (any(self.violations.values()) or self.problems)
+
+    def verdict(self, seed: int, *, is_partial: bool) -> str:
+        verdict = f'clean (seed {seed})' if self.is_clean else f'FAILED; again with --seed {seed}'
+        return f'partial: {verdict}' if is_partial else verdict
 
     def show(self) -> None:
         if sys.stdout.isatty():
@@ -74,3 +83,27 @@ class Report:
         for name, count in self.violations.items():
             table.add_row(name, Text(f'{count:,}', 'bold red' if count else 'green'), MEANINGS[name])
         return table
+
+
+def draw(reports: Mapping[str, Report], path: Path, seed: int) -> None:
+    """Draw the runs of the named stores in one picture."""
+    from kubeling.chaos import plot  # noqa: PLC0415 — needs matplotlib
+
+    results = (
+        f'{name}: {report.struck.total()} faults, {report.violations.get("lost", 0):,} '
+        f'of {report.work["acknowledged"]:,} writes lost'
+        for name, report in reports.items()
+    )
+    plot.draw({name: report.timeline for name, report in reports.items()}, path, f'{"; ".join(results)} (seed {seed})')
+    print(f'chaos: wrote {path.absolute()}', file=sys.stderr)
+
+
+def mistake_of_picture(path: Path) -> str:
+    """Why `draw` would fail; empty if nothing is wrong."""
+    if path.suffix not in {'.svg', '.png'}:
+        return '--plot takes a file that ends in .svg or .png'
+    if path.is_dir() or not os.access(path.parent, os.W_OK):
+        return f'--plot: cannot write {path}'
+    if importlib.util.find_spec('matplotlib') is None:
+        return '--plot needs matplotlib: `pip install matplotlib`'
+    return ''

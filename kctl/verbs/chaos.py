@@ -1,0 +1,220 @@
+"""`kctl chaos …`: faults for a running cluster of this machine."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from kcore import imports, log
+from kcore.env import Env
+from kcore.meta.times import format_duration
+from kcore.terminal import SIGNALLED
+from kctl.verbs.lib import flags, forwarding
+from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, OUTER_DATA_DIR, loaded, one_line_errors
+from kctl.verbs.lib.suggestions import Commands
+from kubeling.cluster.directory.faults import Direction, Fault
+from kubeling.cluster.errors import ClusterError
+from kubeling.text import durations
+from kubeling.text.rates import parse_rate
+
+if TYPE_CHECKING:
+    from kubeling.chaos.injector import Injector
+
+SLOWNESS_MAX_S = 10.0
+"""The longest --sync and --delay. A sync that has begun cannot be healed."""
+BITS_PER_S_MIN = 8e3
+RUN_S = 60.0
+
+
+def _duration(text: str) -> float:
+    seconds = durations.seconds(text)
+    if seconds < 0.001:
+        raise ValueError('it must be at least 1ms')
+    return seconds
+
+
+def _slowness(text: str) -> float:
+    seconds = _duration(text)
+    if seconds > SLOWNESS_MAX_S:
+        raise ValueError(f'it can be at most {SLOWNESS_MAX_S:g}s')
+    return seconds
+
+
+def _bandwidth(text: str) -> float:
+    bits_per_s = parse_rate(text)
+    if bits_per_s < BITS_PER_S_MIN:
+        raise ValueError('it must be at least 8kbit')
+    return bits_per_s
+
+
+FAULT_OPTIONS: Callable[[Any], Any] = flags.together(
+    click.argument('who', type=NOT_EMPTY),
+    click.option('--for', 'seconds', type=_duration, metavar='DURATION', help='Such as 20s. Default: until `heal`.'),
+    DATA_DIR,
+)
+LINK_OPTIONS: Callable[[Any], Any] = flags.together(
+    click.option('--peer', type=NOT_EMPTY, metavar='MEMBER', help='Only the link to this member.'),
+    click.option(
+        '--direction',
+        type=click.Choice(['both', 'in', 'out']),
+        default='both',
+        help='Only what WHO receives (in) or sends (out).',
+    ),
+)
+
+
+@click.group('chaos', cls=Commands)
+def command() -> None:
+    """Cut, slow down, freeze and kill parts of a running cluster.
+
+    WHO is a component of `kctl cluster status`, or store-leader, manager-leader or scheduler-leader.
+    No fault damages data, and a restart of the cluster heals all. See `kctl help breaking-a-cluster`.
+    """
+
+
+def _injector(data_dir: Path) -> Injector:
+    with imports.quickly():
+        from kubeling.chaos.injector import Injector  # noqa: PLC0415
+
+    env = Env.real()
+    return Injector(loaded(data_dir, env), env)
+
+
+def _inject(fault: Fault, seconds: float | None, data_dir: Path) -> None:
+    injected = asyncio.run(_injector(data_dir).inject(fault, seconds))
+    end = f'for {format_duration(seconds)}' if seconds else 'until `kctl chaos heal`'
+    print(f'{injected.fault}, {end}')
+
+
+@command.command()
+@LINK_OPTIONS
+@FAULT_OPTIONS
+@one_line_errors
+def cut(who: str, *, peer: str | None, direction: Direction, seconds: float | None, data_dir: Path) -> None:
+    """Cut a store member off from its peers. Its clients still reach it."""
+    _inject(Fault('cut', who, peer or '', direction), seconds, data_dir)
+
+
+@command.command()
+@click.option('--sync', type=_slowness, metavar='DURATION', help='Add this to each sync of its log, such as 300ms.')
+@click.option('--delay', type=_slowness, metavar='DURATION', help='Delay its links by this each way, such as 100ms.')
+@click.option('--bandwidth', type=_bandwidth, metavar='RATE', help='Limit each of its links, such as to 10mbit.')
+@LINK_OPTIONS
+@FAULT_OPTIONS
+@one_line_errors
+def slow(
+    who: str,
+    *,
+    sync: float | None,
+    delay: float | None,
+    bandwidth: float | None,
+    peer: str | None,
+    direction: Direction,
+    seconds: float | None,
+    data_dir: Path,
+) -> None:
+    """Slow down a store member's disk, or the links to its peers."""
+    fault = Fault('slow', who, peer or '', direction, sync or 0.0, delay or 0.0, bandwidth or 0.0)
+    if not (sync or fault.is_of_links):
+        raise click.UsageError('say what is slow, with --sync, --delay or --bandwidth.')
+    if (peer or direction != 'both') and not fault.is_of_links:
+        raise click.UsageError('--peer and --direction need --delay or --bandwidth.')
+    _inject(fault, seconds, data_dir)
+
+
+@command.command()
+@FAULT_OPTIONS
+@one_line_errors
+def freeze(who: str, seconds: float | None, data_dir: Path) -> None:
+    """Make a component hang. Its connections stay open."""
+    _inject(Fault('freeze', who), seconds, data_dir)
+
+
+@command.command()
+@FAULT_OPTIONS
+@one_line_errors
+def kill(who: str, seconds: float | None, data_dir: Path) -> None:
+    """Kill a component, and keep it down."""
+    _inject(Fault('kill', who), seconds, data_dir)
+
+
+@command.command()
+@DATA_DIR
+@one_line_errors
+def heal(data_dir: Path) -> None:
+    """End all faults."""
+    injector = _injector(data_dir)
+    faults = injector.files.in_force()
+    asyncio.run(injector.heal(faults))
+    print('\n'.join(f'healed: {injected.fault}' for injected in faults) or 'no fault was in force')
+
+
+@command.command(context_settings={'allow_interspersed_args': False})
+@click.option(
+    '--for',
+    'seconds',
+    type=_duration,
+    metavar='DURATION',
+    help=f'Begin no fault after this time. Default: while COMMAND runs, or {RUN_S:g}s.',
+)
+@click.option('--seed', type=int, help='Repeat the faults of a run.')
+@click.option(
+    '--max-pause',
+    type=_duration,
+    default='10s',
+    show_default=True,
+    metavar='DURATION',
+    help='Fail if the writes or the watch at a healthy API server pause for longer.',
+)
+@click.option('--only', default='', metavar='WORD', help='Draw only the faults whose name contains this.')
+@click.option('--plot', is_flag=True, help='Draw the run in chaos.svg. It needs matplotlib.')
+@click.option('--plot-file', type=NEW_FILE, metavar='FILE', help='Draw the run in this .svg or .png file.')
+@OUTER_DATA_DIR
+@click.argument('words', metavar='[-- COMMAND]', nargs=-1)
+@one_line_errors
+def run(
+    words: tuple[str, ...],
+    *,
+    seconds: float | None,
+    seed: int | None,
+    max_pause: float,
+    only: str,
+    plot: bool,
+    plot_file: Path | None,
+    data_dir: Path,
+) -> None:
+    """Draw one fault after another, and check that the cluster goes on.
+
+    It fails for a lost write, a skipped event, a Deployment that does not converge, or a long pause.
+    COMMAND gets the cluster's KUBECONFIG, and keeps its exit code if it fails.
+    """
+    from kubeling.chaos import report as reports  # noqa: PLC0415 — it needs rich, which `imports.quickly` hides
+    from kubeling.chaos.run import Run, RunOptions  # noqa: PLC0415
+
+    picture = plot_file or (Path('chaos.svg') if plot else None)
+    if picture and (mistake := reports.mistake_of_picture(picture)):
+        raise ClusterError(f'{mistake}.')
+    if words and shutil.which(words[0]) is None:
+        raise ClusterError(f'{words[0]}: command not found.')
+    if forwarding.has_container(data_dir):
+        raise ClusterError('this cluster runs in a container, where only the single faults work.')
+    log.setup('kctl', level='error', final=False)  # the clients would warn of each fault
+    injector = _injector(data_dir)
+    if seed is None:
+        seed = injector.env.rng.randrange(1_000_000)
+    if not words:
+        seconds = seconds or RUN_S
+    trial = Run(injector, RunOptions(seed=seed, seconds=seconds, max_pause_s=max_pause, only=only, command=words))
+    report = asyncio.run(trial.judged())
+    report.show()
+    if picture and report.struck:
+        reports.draw({'Kubeling': report}, picture, seed)
+    print(report.verdict(seed, is_partial=bool(trial.signal)))
+    if trial.signal:
+        raise SystemExit(SIGNALLED + trial.signal)
+    raise SystemExit(trial.command_code or int(not report.is_clean))

@@ -1,0 +1,85 @@
+"""Which wires a fault hits, what ends it, and where none can be injected."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import random
+
+import pytest
+
+from kcore.env import Env
+from kctl.main import main
+from kubeling.chaos.cases import draw_cases
+from kubeling.chaos.injector import Injector
+from kubeling.chaos.timeline import Strike, Timeline, Write, longest_gap
+from kubeling.cluster.directory.faults import Fault, FaultFiles, Injected
+from kubeling.cluster.directory.processes import identity
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.overrides import override
+from kubeling.cluster.supervisor.faults import quality_of
+
+
+@pytest.mark.parametrize(
+    ('options', 'wires'),
+    [
+        ({}, 'ab ac ba ca'),
+        ({'direction': 'in'}, 'ba ca'),
+        ({'peer': 'b'}, 'ab ba'),
+        ({'peer': 'b', 'direction': 'out'}, 'ab'),
+    ],
+)
+def test_a_cut_hits_only_its_wires(options, wires):
+    faults = [Fault('cut', 'a', **options), Fault('freeze', 'b')]
+    assert [a + b for a, b in itertools.permutations('abc', 2) if quality_of(a, b, faults).is_cut] == wires.split()
+
+
+def test_a_fault_ends_with_its_time_or_with_one_of_its_processes(tmp_path):
+    env = Env.real()
+    files = FaultFiles(Layout(tmp_path), env)
+    files.folder.mkdir(parents=True)
+    alive = identity(os.getpid()).decode()
+    earlier = f'{{"pid": {os.getpid()}, "created": 1, "ticks": 1}}'
+    fault = Fault('freeze', 'api-1')
+    files.add(Injected('lasting', fault, None, [alive]))
+    files.add(Injected('over', fault, env.clock.monotonic(), [alive]))
+    files.add(Injected('orphaned', fault, None, [alive, earlier]))
+    (files.folder / 'torn.json').write_text('{"ui')
+    assert files.in_force() == [Injected('lasting', fault, None, [alive])]
+
+
+def test_a_run_stops_no_part_that_has_no_spare(tmp_path):
+    layout = Layout(tmp_path).changed(override(stores=1, managers=1))
+    assert list(draw_cases(layout, ['store-1'], random.Random(1))) == ['slow disk']
+
+
+def test_a_pause_that_has_not_ended_counts():
+    assert longest_gap([1, 11, 12], began=10, now=20) == 8
+    course = Timeline([Write(9, 10, True)], [Strike('cut', 1, True, 10, 16)])
+    assert course.long_pauses(5) == ['writes paused for 6.00 s during "cut, leader"']
+    assert course.long_pauses(7) == []
+
+
+def test_a_single_process_and_another_user_are_refused(tmp_path, monkeypatch):
+    with pytest.raises(ClusterError, match='single process'):
+        Injector(Layout(tmp_path).changed(override(single_process=True)), Env.real())
+    monkeypatch.setattr(os, 'geteuid', lambda: tmp_path.stat().st_uid + 1)
+    with pytest.raises(ClusterError, match='only the owner'):
+        Injector(Layout(tmp_path), Env.real())
+
+
+@pytest.mark.parametrize(
+    ('flags', 'message'),
+    [
+        ('', 'say what is slow'),
+        ('--sync 300', 'at most 10s'),
+        ('--sync 1s --for 0', 'at least 1ms'),
+        ('--sync 1s --peer store-2', 'need --delay or --bandwidth'),
+        ('--bandwidth 10MB', 'such as 500kbit'),
+        ('--bandwidth 0mbit', 'at least 8kbit'),
+    ],
+)
+def test_a_mistake_in_the_flags_is_named(flags, message, tmp_path, capsys):
+    assert main(['chaos', 'slow', 'store-1', f'--data-dir={tmp_path}', *flags.split()]) == 1
+    assert message in capsys.readouterr().err
