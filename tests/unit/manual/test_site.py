@@ -40,5 +40,5 @@ def test_a_file_from_another_host_is_found_and_a_link_to_one_is_not(tmp_path: Pa
 def test_the_workflow_runs_the_scripts_of_continuous_integration() -> None:
     jobs = yaml.safe_load((ROOT / '.github/workflows/ci.yaml').read_text())['jobs']
     in_workflow = [*jobs['quick']['strategy']['matrix']['script'], jobs['rest']['steps'][-1]['run']]
-    in_script = re.findall(r'^(?:nice )?(\.\S*/\S*)', (ROOT / '.ci/run').read_text(), re.MULTILINE)
+    in_script = re.findall(r'^(?:nice |CI= )?(\.\S*/\S*)', (ROOT / '.ci/run').read_text(), re.MULTILINE)
     assert sorted(in_workflow) == sorted(in_script)
