@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections import deque
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -11,6 +12,8 @@ from kcore.network.tls import lost
 from kstore.errors import ProtocolError, from_wire
 from kstore.wire import FrameReader, Hello, Op, Role, Stream, frame, pack, unpack
 
+ROUND_TRIP_S_MAX = 0.5
+"""The longest round trip that is put down to the link, and not to a busy member."""
 _FIRST_QUESTION = 1 << 60
 """The request id of a link's own first question. The client's calls count from 1."""
 _FIRST_NOTE = int(Stream.RECEIVING)
@@ -33,8 +36,8 @@ class ClientLink(asyncio.Protocol):
         self.lost: asyncio.Future[None] = self._loop.create_future()
         self.error = ''
         """Why the connection was given up, if we did it."""
-        self.round_trip_s = 0.0
-        """The shortest time in which the member has answered the hello or a question."""
+        self._round_trips_s: deque[float] = deque(maxlen=2)
+        """How long the member took for the last answers to the hello or to a question."""
         self.transfer_at = -math.inf
         """Loop time at which a large frame was last on its way, in either direction."""
         self.hindrance = ''
@@ -47,6 +50,10 @@ class ClientLink(asyncio.Protocol):
     @property
     def up(self) -> bool:
         return self._transport is not None and not self._transport.is_closing() and self.ready.done()
+
+    @property
+    def round_trip_s(self) -> float:
+        return min([ROUND_TRIP_S_MAX, *self._round_trips_s])
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -63,7 +70,7 @@ class ClientLink(asyncio.Protocol):
                 self.transfer_at = self.received_at
             for payload in payloads:
                 if not self.ready.done():
-                    self.round_trip_s = self.received_at - self._greeted_at
+                    self._round_trips_s.append(self.received_at - self._greeted_at)
                     self.ready.set_result(Hello.decode(payload))
                     continue
                 message = unpack(payload)
@@ -105,7 +112,7 @@ class ClientLink(asyncio.Protocol):
             del self._questions[number]
         if reply is None:
             raise ConnectionError('the connection was closed before the answer')
-        self.round_trip_s = min(self.round_trip_s, self._loop.time() - asked_at)
+        self._round_trips_s.append(self._loop.time() - asked_at)
         _, code, body = reply
         if code:
             raise from_wire(code, body)

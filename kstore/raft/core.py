@@ -435,8 +435,11 @@ class RaftCore:
 
     @property
     def _stretch(self) -> int:
-        """The ticks that the link to the last leader adds to the election timeout."""
-        return self.config.timeout_ticks(self.contact.round_trip) - self.config.election_ticks
+        """The ticks that the hardware adds to the election timeout."""
+        for_link = self.config.timeout_ticks(self.contact.round_trip) - self.config.election_ticks
+        if self.term == self.ballot.decided_term:
+            return for_link
+        return for_link + 2 * self.sync_ticks()  # other voters, with disks like ours, end a sync and write their vote
 
     def post(self, m: Message) -> None:
         """Queue a message to be sent as soon as possible."""
@@ -469,6 +472,7 @@ class RaftCore:
         self._enter(Role.FOLLOWER, term, leader)
 
     def become_pre_candidate(self) -> None:
+        self.ballot.yielded[self.leader] = self.term + 1  # a leader that has just failed us is unlikely to win
         votes = self.ballot.votes
         self._enter(Role.PRE_CANDIDATE, self.term, NO_ONE)
         self.ballot.votes = votes  # a candidacy stays open, because its voters may be waiting for slow disks

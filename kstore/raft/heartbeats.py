@@ -66,6 +66,9 @@ class Heartbeats:
             self.ticks_left = config.election_ticks // 3
         else:
             self.ticks_left = config.heartbeat_ticks
+        for pr in followers:
+            if pr.heard_at >= self._sent_at:
+                pr.round_trip = min(pr.last_round_trip, pr.round_trip + 1)
         self._sent_at = self.now
 
     def _may_quiesce(self) -> bool:

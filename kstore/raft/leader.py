@@ -299,7 +299,7 @@ class Leading:
         if m.reject and not pr.standby:
             self._head_start.extend(self.heartbeats.now)
         if m.index:
-            pr.round_trip = max(0, self.heartbeats.now - m.index)
+            pr.last_round_trip = max(0, self.heartbeats.now - m.index)
         self._maybe_hand_over(m.frm)  # it may have been lost, or have come before the target could campaign
         if m.seq > pr.acked_round:
             pr.acked_round = m.seq

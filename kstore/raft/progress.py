@@ -65,6 +65,7 @@ class Progress:
         'has_watches',
         'heard_at',
         'inflights',
+        'last_round_trip',
         'match',
         'next',
         'round_trip',
@@ -84,8 +85,10 @@ class Progress:
         self.state = State.PROBE
         self.heard_at = now
         """When the follower was last heard. A new one counts as alive, or adding it could depose the leader."""
-        self.round_trip = round_trip
+        self.last_round_trip = round_trip
         """The ticks that the last heartbeat and its answer took."""
+        self.round_trip = round_trip
+        """The estimate for the link. It falls at once but rises slowly, so that a hiccup delays no failover."""
         self.sync_ticks = 0
         """How long the follower says that its syncs take."""
         self.snapshot = 0

@@ -43,7 +43,7 @@ class Ballot:
     pre_votes: dict[int, bool] = field(default_factory=dict)
     """The same for its pre-vote about the next term."""
     yielded: dict[int, int] = field(default_factory=dict)
-    """For each rival, the last term that this member has left to it."""
+    """For each rival, the last term that this member will not leave to it again."""
 
 
 VOTES = frozenset({MessageType.PRE_VOTE, MessageType.VOTE})
