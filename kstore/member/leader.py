@@ -71,7 +71,7 @@ class Leader:
 
     def write(self, ticket: Ticket) -> None:
         """Check for space, queue a compare-and-swap behind others of its key, and propose. Raises StoreError."""
-        if self._fsm.level > 1:
+        if self._fsm.alarms or self._fsm.auth.accounts.enabled:
             self._admit(ticket)
         self._space.admit(ticket.body)
         if self._leases.holds_back(ticket):

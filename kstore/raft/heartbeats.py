@@ -82,6 +82,8 @@ class Heartbeats:
         return all_answered and all(pr.state is State.REPLICATE and not pr.inflights for pr in followers)
 
     def wrote(self) -> None:
+        if self._busy == self._busy_max:
+            return  # so busy a leader is not quiescent
         self._busy = min(self._busy + self._config.entry_ticks, self._busy_max)
         self.interrupt()
 

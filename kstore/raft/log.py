@@ -93,7 +93,7 @@ class RaftLog:
     def add(self, term: int, kind: int, data: bytes) -> int:
         """Add a leader's new entry, and return its index."""
         self.last += 1
-        self._entries.append(Entry(term, self.last, kind, data))
+        self._entries.append(tuple.__new__(Entry, (term, self.last, kind, data)))  # half the work of `Entry(…)`
         self.bytes += len(data)
         return self.last
 
