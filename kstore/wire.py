@@ -93,7 +93,7 @@ class Stream(IntEnum):
     CANCELLED = 5  # [0, 5, watch, code, body]
     # Notes about the connection. They name watch 0, so that clients up to 0.4.0 ignore them.
     RECEIVING = 6  # [0, 6, 0]: a large request is arriving, and the client's pings wait behind it
-    HINDRANCE = 7  # [0, 7, 0, why]: the member cannot follow the store, or with an empty text, can again
+    HINDRANCE = 7  # [0, 7, 0, why]: the member cannot follow the store, or with an empty text, follows anew
 
 
 class Peer(IntEnum):

@@ -333,7 +333,7 @@ class Calls:
         if elsewhere or error.retriable or (isinstance(error, Timeout) and call.op in _REPEATABLE):
             call.error = error
             asyncio.get_running_loop().call_later(RETRY_S, self._again, call)
-            if isinstance(error, NoLeader | Stopped | Corrupt):
+            if isinstance(error, NoLeader | Stopped | Corrupt) and not self._connector.is_searching:
                 self._connector.leave(avoid=elsewhere)  # another member may have a leader, or intact contents
         else:
             self._fail(call, error)

@@ -56,9 +56,9 @@ class Hooks:
     """Whether a call is unanswered that should not be sent twice: a large write, or a change of members."""
 
 
-def _is_hindered(status: dict[str, Any]) -> bool:
-    """Whether a member cannot follow the store. Those of 0.4.0 tell only whether they know a leader."""
-    return bool(status.get('hindrance')) or not status['leader']
+def _hindrance(status: dict[str, Any]) -> str:
+    """Why a member cannot follow the store; empty if it can. Those of 0.4.0 tell only whether they know a leader."""
+    return status.get('hindrance') or ('' if status['leader'] else 'it knows no leader')
 
 
 class Connector:
@@ -105,6 +105,11 @@ class Connector:
         why = f': {self._dialer.problem}' if self._dialer.problem else ''
         return Unreachable(f'no member of the store answers at {names}{why}')
 
+    @property
+    def is_searching(self) -> bool:
+        """Whether the member cannot follow the store, and a better one is being looked for."""
+        return self._chooses and self.link is not None and bool(self.link.hindrance)
+
     def leave(self, *, avoid: bool) -> None:
         """Close the connection. avoid: try the other endpoints before this one."""
         if self.link is not None:
@@ -116,8 +121,9 @@ class Connector:
         """Keep a connection up until cancelled."""
         try:
             while True:
-                reached = self._next = self._next or await self._dialer.first(self._in_turn())
-                await self._reach_leader(reached, HEAD_START_S + ROUND_TRIPS * reached.link.round_trip_s)
+                if self._next is None:
+                    first = self._next = await self._dialer.first(self._in_turn())
+                    await self._reach_leader(first, HEAD_START_S + ROUND_TRIPS * first.link.round_trip_s)
                 reached, self._next = self._next, None
                 await self._use(reached)
         finally:
@@ -133,11 +139,12 @@ class Connector:
         """Serve the client over a connection until that ends."""
         link = self.link = reached.link
         self.endpoint = reached.endpoint
-        link.on_hindrance = lambda why: self._doubted.set() if why else self._reassured.set()
+        link.on_hindrance = self._noted
         self._doubted.clear()
         searches = []
         if self._chooses:
-            if link.hindrance or _is_hindered(reached.status):
+            link.hindrance = link.hindrance or _hindrance(reached.status)
+            if link.hindrance:
                 self._doubted.set()
             searches.append(tasks.start_detached('store leader check', self._follow_leader(reached)))
             searches.append(tasks.start_detached('store escape', self._escape(reached)))
@@ -151,6 +158,13 @@ class Connector:
             await tasks.stop(*searches)
 
     # -- better members ------------------------------------------------------------------------------------------
+
+    def _noted(self, hindrance: str) -> None:
+        if hindrance:
+            self._doubted.set()
+        else:
+            self._reassured.set()
+            self._leader_check_at = 0.0  # the member may have a new leader
 
     def _move_to(self, better: Reached) -> None:
         if self._next is not None:
@@ -172,7 +186,7 @@ class Connector:
         if there is None:
             return
         is_costly = self.link is not None and self._hooks.bound()
-        if is_costly or _is_hindered(there.status):
+        if is_costly or _hindrance(there.status):
             there.link.close()
         else:
             self._move_to(there)
@@ -183,7 +197,7 @@ class Connector:
             self._leader_check_due.clear()
             self._avoided = None
             status = await _status_of(here.link)
-            if status is not None and _is_hindered(status):
+            if here.link.hindrance:
                 self._doubted.set()
             elif status is not None:
                 await self._reach_leader(here._replace(status=status), None)
@@ -193,18 +207,21 @@ class Connector:
         while True:
             await self._doubted.wait()
             self._doubted.clear()
-            await tasks.first(self._find_serving(here.endpoint), self._recovery(here.link))
-            self._leader_check_at = 0.0  # there has probably been an election
+            await tasks.first(self._find_serving(here), self._recovery(here.link))
 
-    async def _find_serving(self, ours: Endpoint) -> None:
-        others = [endpoint for endpoint in self.endpoints if endpoint != ours]
+    async def _find_serving(self, here: Reached) -> None:
+        others = [endpoint for endpoint in self.endpoints if endpoint != here.endpoint]
         while True:
             found = await self._dialer.first(others, serving=True)
-            if found.leader != ours:
-                log.info('connection given up', endpoint=join_address(*ours), err='it does not follow the store')
+            # A silent member that has just served this read as the leader is only busy.
+            is_lost = not here.link.answered and found.leader != here.endpoint and not self._hooks.bound()
+            if here.link.hindrance or is_lost:
+                why = here.link.hindrance or 'no answer'
+                log.info('connection given up', endpoint=join_address(*here.endpoint), err=why)
+                self._leader_check_at = 0.0
                 self._move_to(found)
                 return
-            found.link.close()  # our member has just served that read as the leader, so it is only busy
+            found.link.close()
             await asyncio.sleep(PING_S)
 
     async def _recovery(self, link: ClientLink) -> None:
@@ -212,7 +229,7 @@ class Connector:
         self._reassured.clear()
         while True:
             status = await _status_of(link)
-            if status is not None and not _is_hindered(status):
+            if status is not None and not link.hindrance:
                 return
             if await tasks.set_within(self._reassured, PING_S):
                 return
@@ -273,10 +290,11 @@ class Connector:
 
 
 async def _status_of(link: ClientLink) -> dict[str, Any] | None:
-    """The member's status, or None without one. `Connector.monitor` sees to a connection that stays silent."""
+    """Ask for the member's status, and note its hindrance. `Connector.monitor` sees to one that stays silent."""
     try:
         status: dict[str, Any] = await link.ask(Op.STATUS, STEP_TIMEOUT_S)
     except (OSError, StoreError) as e:
         log.debug('status was not read', err=str(e))
         return None
+    link.hindrance = _hindrance(status)
     return status

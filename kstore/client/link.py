@@ -41,7 +41,7 @@ class ClientLink(asyncio.Protocol):
         self.transfer_at = -math.inf
         """Loop time at which a large frame was last on its way, in either direction."""
         self.hindrance = ''
-        """The member's last note of why it cannot follow the store; empty once it can."""
+        """Why the member cannot follow the store, as it said last; empty if it can."""
         self.on_hindrance: Callable[[str], None] = lambda why: None
         self._greeted_at = 0.0
         self._question = _FIRST_QUESTION

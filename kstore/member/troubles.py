@@ -53,12 +53,12 @@ class Troubles:
         self._now = clock.monotonic
         self._checked_at = 0.0
         self._known: dict[str, _Trouble] = {}
-        self._term = 0
+        self._term = self._leader = 0
         self._terms_began: deque[float] = deque(maxlen=ELECTIONS)
         self.hindrance = NO_LEADER
         """Why this member cannot follow the store; empty while it can."""
         self.listeners: list[Callable[[str], None]] = []
-        """Each is called with the new `hindrance`."""
+        """Each is called with `hindrance`, when that or the leader has changed."""
 
     @property
     def texts(self) -> list[str]:
@@ -72,7 +72,8 @@ class Troubles:
     def check(self) -> None:
         now = self._checked_at = self._now()
         status = self._node.status()
-        if status.hindrance != self.hindrance:
+        if status.hindrance != self.hindrance or status.leader != self._leader:
+            self._leader = status.leader
             self.hindrance = status.hindrance
             for listener in self.listeners:
                 listener(status.hindrance)
