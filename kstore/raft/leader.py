@@ -299,7 +299,7 @@ class Leading:
         if m.reject and not pr.standby:
             self._head_start.extend(self.heartbeats.now)
         if m.index:
-            pr.last_round_trip = max(0, self.heartbeats.now - m.index)
+            pr.measured(max(0, self.heartbeats.now - m.index))
         self._maybe_hand_over(m.frm)  # it may have been lost, or have come before the target could campaign
         if m.seq > pr.acked_round:
             pr.acked_round = m.seq
@@ -387,7 +387,8 @@ class Leading:
 
     def oldest_needed(self) -> int:
         """The index after which the followers that answer still need entries, once their snapshots are in."""
-        return min((pr.position for i, pr in self.progress.items() if self._counts(i)), default=self._core.log.last)
+        followers = [pr for i, pr in self.progress.items() if pr.state is State.SNAPSHOT or self._counts(i)]
+        return min((pr.position for pr in followers), default=self._core.log.last)
 
     def peers(self) -> Iterable[tuple[int, Progress]]:
         """The other members, for status and tests."""

@@ -101,6 +101,7 @@ class MessageType(IntEnum):
     """The types of Raft messages. Their numbers are part of the wire format."""
 
     PRE_VOTE = 1
+    """`hint` = the number of the attempt, which a grant repeats."""
     PRE_VOTE_RESP = 2
     VOTE = 3
     VOTE_RESP = 4

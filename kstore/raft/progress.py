@@ -14,6 +14,9 @@ from __future__ import annotations
 from collections import deque
 from enum import Enum
 
+TRANSFER_BYTES = 64 << 10
+"""The bytes in flight that delay a heartbeat by 0.1 s on a link of 5 Mbit/s."""
+
 
 class State(Enum):
     """How the leader feeds a follower."""
@@ -26,13 +29,13 @@ class State(Enum):
 class Inflights:
     """Appends on their way to one follower, oldest first, bounded by count and by bytes."""
 
-    __slots__ = ('_bytes', '_sent', 'bytes_max', 'count_max')
+    __slots__ = ('_sent', 'bytes', 'bytes_max', 'count_max')
 
     def __init__(self, count_max: int, bytes_max: int) -> None:
         self.count_max = count_max
         self.bytes_max = bytes_max
         self._sent: deque[tuple[int, int]] = deque()
-        self._bytes = 0
+        self.bytes = 0
 
     def __len__(self) -> int:
         return len(self._sent)
@@ -40,21 +43,21 @@ class Inflights:
     @property
     def full(self) -> bool:
         """Whether a further append must wait. One append may exceed the byte limit."""
-        return len(self._sent) >= self.count_max or self._bytes >= self.bytes_max
+        return len(self._sent) >= self.count_max or self.bytes >= self.bytes_max
 
     def add(self, last: int, size: int) -> None:
         """Record that an append ending at index `last` with `size` bytes of payload was sent."""
         self._sent.append((last, size))
-        self._bytes += size
+        self.bytes += size
 
     def free_up_to(self, index: int) -> None:
         """Forget the appends up to `index`, which have arrived."""
         while self._sent and self._sent[0][0] <= index:
-            self._bytes -= self._sent.popleft()[1]
+            self.bytes -= self._sent.popleft()[1]
 
     def clear(self) -> None:
         self._sent.clear()
-        self._bytes = 0
+        self.bytes = 0
 
 
 class Progress:
@@ -117,6 +120,12 @@ class Progress:
         """The index from which the follower is expected to go on."""
         return self.next - 1 if self.state is State.PROBE else max(self.match, self.snapshot)
 
+    def measured(self, round_trip: int) -> None:
+        """Record a heartbeat's round trip, unless it has grown only because the heartbeat waited behind a transfer."""
+        in_transfer = self.state is State.SNAPSHOT or self.inflights.bytes > TRANSFER_BYTES
+        if round_trip < self.last_round_trip or not in_transfer:
+            self.last_round_trip = round_trip
+
     def become_probe(self) -> None:
         # After a snapshot the follower holds at least what the snapshot held, if it was accepted at all.
         self.next = max(self.match, self.snapshot if self.state is State.SNAPSHOT else 0) + 1
@@ -139,15 +148,15 @@ class Progress:
     def sent(self, last: int, size: int) -> None:
         """Record an append with `size` bytes of payload and the last entry `last` (`next - 1` if it was empty)."""
         if self.state is State.PROBE:
-            self.await_probe()
+            self.await_probe(size)
         elif last >= self.next:
             self.next = last + 1
             self.inflights.add(last, size)
 
-    def await_probe(self) -> None:
+    def await_probe(self, size: int = 0) -> None:
         """Send no entries until the follower has answered a probe."""
         if not self.inflights:
-            self.inflights.add(self.next - 1, 0)
+            self.inflights.add(self.next - 1, size)
 
     def acknowledged(self, index: int) -> bool:
         """Record that the follower's log agrees up to `index`. Returns whether `match` advanced."""

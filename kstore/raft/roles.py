@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 TRANSFER = b'transfer'
 """Context of vote requests during a leadership transfer: they are granted although the old leader is alive."""
+ATTEMPTS_OPEN = 3
+"""How many of a member's latest pre-votes can still be granted. On a long link an answer comes after the next began."""
 
 
 class Role(Enum):
@@ -42,6 +44,8 @@ class Ballot:
     """The answers to its candidacy in this term, with its own; empty without a candidacy."""
     pre_votes: dict[int, bool] = field(default_factory=dict)
     """The same for its pre-vote about the next term."""
+    attempt: int = 0
+    """The number of its latest pre-vote."""
     yielded: dict[int, int] = field(default_factory=dict)
     """For each rival, the last term that this member will not leave to it again."""
 
@@ -89,7 +93,7 @@ def consider_vote(core: RaftCore, m: Message) -> None:
     free = core.vote == m.frm or (core.vote == NO_ONE and core.leader == NO_ONE) or (not real and m.term > core.term)
     granted = free and core.log.is_up_to_date(m.index, m.log_term)
     kind = MessageType.VOTE_RESP if real else MessageType.PRE_VOTE_RESP
-    answer = Message(kind, m.frm, core.id, m.term) if granted else _refusal(core, kind, m.frm)
+    answer = Message(kind, m.frm, core.id, m.term, hint=m.hint) if granted else _refusal(core, kind, m.frm)
     if not real:
         core.post(answer)
         if granted:
@@ -141,6 +145,7 @@ def campaign(core: RaftCore, *, transfer: bool = False) -> None:
         return
     if core.config.pre_vote and not transfer:
         core.become_pre_candidate()
+        core.ballot.attempt += 1
         _ask(core, MessageType.PRE_VOTE, core.term + 1, b'')
         _tally(core)  # the only voter needs no answer
     else:
@@ -156,7 +161,7 @@ def _campaign_for_real(core: RaftCore, context: bytes) -> None:
 def _ask(core: RaftCore, kind: MessageType, term: int, context: bytes) -> None:
     log = core.log
     for voter in sorted({*core.conf.voters, *core.conf.outgoing} - {core.id}):
-        m = Message(kind, voter, core.id, term, index=log.last, log_term=log.last_term, context=context)
+        m = Message(kind, voter, core.id, term, log.last, log.last_term, hint=core.ballot.attempt, context=context)
         (core.post_durable if kind == MessageType.VOTE else core.post)(m)
 
 
@@ -191,13 +196,18 @@ def _learn_membership(core: RaftCore, m: Message) -> bool:
     return True
 
 
+def _is_recent_grant(core: RaftCore, m: Message) -> bool:
+    """Whether a granted pre-vote still says that the voter has no leader. One that waited behind a cut does not."""
+    attempt = m.hint or core.ballot.attempt  # releases up to 0.4.0 do not name it
+    return m.term > core.term and attempt > core.ballot.attempt - ATTEMPTS_OPEN
+
+
 def _count_vote(core: RaftCore, m: Message) -> None:
     if _learn_membership(core, m):
         return
     real = m.type == MessageType.VOTE_RESP
     answers = core.ballot.votes if real else core.ballot.pre_votes
-    is_outdated = not real and not m.reject and m.term <= core.term  # it was granted for a term that has begun since
-    if answers and not is_outdated:
+    if answers and (real or m.reject or _is_recent_grant(core, m)):
         answers.setdefault(m.frm, not m.reject)
         _tally(core)
 

@@ -20,8 +20,7 @@ import structlog
 from kcore.buckets import Buckets
 from kcore.env import Env
 from kstore.raft.core import RaftCore, Ready
-from kstore.raft.errors import LogFull, ProposalDropped, RaftError
-from kstore.raft.leader import Leading
+from kstore.raft.errors import LogFull, ProposalDropped
 from kstore.raft.messages import NO_ONE, SnapshotMeta
 from kstore.replication.applier import Applier
 from kstore.replication.ports import FULL_RETRY_S, Fsm, NodeConfig
@@ -189,12 +188,16 @@ class LogWriter:
             log.info('leadership is handed to a member whose disk keeps up', to=target)
             core.transfer_leader(target)
 
-    def refusal(self, leading: Leading) -> RaftError:
-        """Why a leader with a full disk takes no proposal. It is final only if no other member is about to lead."""
+    def check_proposal(self, core: RaftCore) -> None:
+        """Refuse a proposal at a full disk. Raises ProposalDropped while another member may take over, else LogFull."""
+        leading = core.leading
+        if leading is None or (leading.progress and core.log.stable == core.log.last):
+            self._full_since = self._now()
+            return  # a follower needs one entry to show that its disk has room
         may_find_successor = leading.progress and self._now() < self._full_since + SUCCESSOR_S
         if leading.transferee != NO_ONE or may_find_successor:
-            return ProposalDropped("the log's disk is full, and another member may take over")
-        return LogFull("the log's disk is full")
+            raise ProposalDropped("the log's disk is full, and another member may take over")
+        raise LogFull("the log's disk is full")
 
     def cut(self, core: RaftCore, index: int) -> None:
         """Drop the entries up to `index`, unless an earlier cut is still being written."""

@@ -181,8 +181,8 @@ class Node:
             self._applier.term = core.term
         for data, done, trace in proposals:
             try:
-                if disk_full and core.leading is not None:
-                    raise self.writer.refusal(core.leading)
+                if disk_full:
+                    self.writer.check_proposal(core)
                 index, _ = core.propose(data)
             except RaftError as e:
                 done(e)

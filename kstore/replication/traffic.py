@@ -106,13 +106,14 @@ class Traffic:
             if disk_full and m.type in (MessageType.APPEND, MessageType.SNAPSHOT):
                 continue  # it cannot be stored; the leader sends it again
             if m.type == MessageType.SNAPSHOT:
-                if m.snapshot is not None and m.term == core.term and m.frm == core.leader:
+                if m.snapshot is not None and m.term == core.term:
                     core.hear(m.frm)
                     with contextlib.suppress(asyncio.QueueFull):
                         self._chunks.put_nowait(m)
             elif m.type == MessageType.SNAPSHOT_RESP:
                 sender = self._senders.get(m.frm)
                 if sender is not None:
+                    core.hear(m.frm)
                     sender.answer(m)
             else:
                 core.step(m)
