@@ -5,8 +5,7 @@ a store with etcd's clients too, and two to a store whose members come and go.
 Prints each failing seed with its reason, and exits non-zero if there was one. A seed replays by itself:
 `python -m tests.sim --only node --start 77 --seeds 1`.
 
-The store has five worlds. Of ten seeds, four go to `raft`, two each to `store` and `members`, and one to each other
-world.
+The store has seven worlds. The last two run only with `--only`.
 
 - `raft`. Runs: bare `RaftCore`s and model disks, stepped by plain calls. Faults: loss, duplicates, reordering,
   partitions (also one way), crashes that lose unconfirmed writes, membership churn, compaction. Checkers: one leader
@@ -29,6 +28,12 @@ world.
 - `members`. Runs: `store`, and an operator who adds, promotes and removes members through the client. A new member
   has a new id and an empty disk. Faults: the same; removed members run on. Checkers: the same; every change is
   confirmed in the end, and a seed without one fails.
+- `liveness`. Runs: `store` without tuning, on links with a bandwidth and a latency, with values of 900 kB. Faults: slow
+  disks and links for all, and a minority that stays dead, frozen, cut in some way, or with a full or hung disk.
+  Checkers: writes, reads, watches, renewals and catching up within times that follow from the hardware; the number of
+  terms; the bytes sent.
+- `amnesia`. Runs: `store`. Faults: one directory is emptied or replaced by an old copy; starts in any order. Checkers:
+  no write is lost if a peer knew that member's past; otherwise never two histories, and no loss in silence.
 
 Odd `store` seeds add split brains, paused leaders, full tables, small history slices and quick disks. Three in ten of
 them use long leases, and three in ten make all clients swap one key. Even `raft` seeds add late duplicates and small
@@ -62,7 +67,15 @@ from typing import Any
 import structlog
 
 from tests.support.sim.cluster import world as cluster_world
-from tests.support.sim.kstore import etcdapi_world, members_world, node_world, raft_world, store_world
+from tests.support.sim.kstore import (
+    amnesia_world,
+    etcdapi_world,
+    liveness_world,
+    members_world,
+    node_world,
+    raft_world,
+    store_world,
+)
 
 WORLDS: dict[str, Callable[[int], Any]] = {
     'raft': raft_world.simulate,
@@ -70,6 +83,8 @@ WORLDS: dict[str, Callable[[int], Any]] = {
     'store': store_world.simulate,
     'etcdapi': etcdapi_world.simulate,
     'members': members_world.simulate,
+    'liveness': liveness_world.simulate,
+    'amnesia': amnesia_world.simulate,
     'cluster': cluster_world.simulate,
 }
 SHARES = ('raft', 'store', 'raft', 'node', 'members', 'raft', 'store', 'members', 'etcdapi', 'raft')

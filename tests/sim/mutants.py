@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.sim.cluster_mutants import CLUSTER_MUTANTS
+from tests.sim.lasting_mutants import LASTING_MUTANTS
 from tests.sim.mutant import Mutant
 from tests.support.paths import ROOT
 
@@ -182,6 +183,7 @@ MUTANTS = (
            "        self.leases = LeaseBook()\n        for raw, ttl", '        for raw, ttl'),
     Mutant('a detached key goes with its old lease', 'store', 5, 'kstore/mvcc/store.py',
            'if old_lease and old_lease != lease:', 'if False:'),
+    *LASTING_MUTANTS,
     *CLUSTER_MUTANTS,
 )  # fmt: skip
 

@@ -35,6 +35,8 @@ FAILOVER_S = 1.5
 """The time to leave a failed member and to elect another, on quick hardware."""
 HUNG_DISK_S = 3.5
 """What a disk that hangs adds to that, because for so long it may be merely slow."""
+CHATTER_BYTES_PER_S = 40_000
+"""More than heartbeats and small writes take."""
 NEVER_S = 1e6
 USERS = 3
 
@@ -163,7 +165,7 @@ class LivenessWorld(StoreWorld):
             await asyncio.sleep(1)  # the log is cut after the next flush
         # What waited behind a cut arrives first, and a snapshot may repeat it.
         size = 2 * len(self.broken) * self.written_bytes
-        before = self.term
+        before = max(self.ledger.leaders)
         for machine in self.machines:
             if self.broken.get(machine.id) == 'hung disk':
                 await self.kill(machine)
@@ -174,7 +176,8 @@ class LivenessWorld(StoreWorld):
             async with self._demand('a restart', 1 + self.hardware.time_s(syncs=5), terms=2):
                 await self._until(lambda member: member.node.running)
             # Raft needs an election if a member returns with a later term, which it began before its fault.
-            async with self._demand('catching up', limit_s, terms=int(self.term > before)):
+            async with self._demand('catching up', limit_s, terms=int(self.term > before), size=size):
+                await self._until(lambda member: all(map(member.peers.up, member.peers.addresses)))
                 await self._caught_up()
                 await self._caught_up()
             async with self._demand('keeping up', self.hardware.request_s, terms=0):
@@ -243,12 +246,13 @@ class LivenessWorld(StoreWorld):
     @contextlib.asynccontextmanager
     async def _demand(self, what: str, limit_s: float, *, terms: int, size: int | None = None) -> AsyncIterator[None]:
         """Demand that the block ends in time, within so many new terms, and sends little more than `size` bytes."""
-        if self.hardware.mixed and self._leads_on_slow_disk():
+        if self.hardware.mixed and self._may_lead_on_slow_disk():
             # It may hand over to a member with a quick disk, and requests are then sent again.
             terms += 1
             limit_s = 2 * limit_s + self.hardware.election_s
             size = None
         term = self.term
+        began = self.world.clock.monotonic()
         sent = self._sent_bytes()
         try:
             async with asyncio.timeout(limit_s):
@@ -259,12 +263,12 @@ class LivenessWorld(StoreWorld):
         if self.term > term + terms:
             raise Violation(f'liveness: {what} took {self.term - term} terms: {self._describe()}')
         sent = self._sent_bytes() - sent
-        if size is not None and sent > 1.1 * size:
+        if size is not None and sent > 1.1 * size + CHATTER_BYTES_PER_S * (self.world.clock.monotonic() - began):
             raise Violation(f'liveness: {what} took {sent} bytes, and needs {size}: {self._describe()}')
 
-    def _leads_on_slow_disk(self) -> bool:
+    def _may_lead_on_slow_disk(self) -> bool:
         leader = self.leader()
-        return leader is None or leader.host.disk.latency_s > LATENCY_S
+        return leader is None or leader.id in self.broken or leader.host.disk.latency_s > LATENCY_S
 
     def _sent_bytes(self) -> int:
         return sum(uplink.sent_bytes for uplink in self.world.net.uplinks.values())
