@@ -4,8 +4,8 @@ TLS passes through. A machine without power closes no connection, so the balance
 when a request stays unanswered. The kernel of a busy server still accepts that. If the test fails, the server's
 connections are closed, and their clients reconnect to another server.
 
-The kernel of a frozen server accepts connections too. Such a server gets no new ones once it has left a handshake
-unanswered, and loses the others when the coordinator reports it as unhealthy.
+The kernel of a frozen server accepts connections too. A handshake that it leaves unanswered is repeated at another
+server, where new connections then go. It loses its other connections when the coordinator reports it as unhealthy.
 """
 
 from __future__ import annotations
@@ -40,10 +40,11 @@ class _ServerEnd(End):
         super().__init__()
         self._balancer = balancer
         self.address = address
-        self.has_answered = False
+        self.hello: bytes | None = b''
+        """What the client has sent of its TLS handshake; None once the server has answered."""
 
     def data_received(self, data: bytes) -> None:
-        self.has_answered = True
+        self.hello = None
         self._balancer.unanswered.pop(self, None)
         super().data_received(data)
 
@@ -66,7 +67,18 @@ class _ClientEnd(End):
         if isinstance(self.peer, _ServerEnd):
             self._balancer.unanswered.setdefault(self.peer, 0)
             self._balancer.asked.set()
+            if self.peer.hello is not None:
+                self.peer.hello += data
         super().data_received(data)
+
+    def start_over(self, hello: bytes) -> None:
+        """Drop the server, and send the same bytes to another. Before its answer, TLS carries no request."""
+        assert self.peer is not None
+        self.peer.peer = None
+        self.peer.transport.abort()
+        self.peer = None
+        self._early = [hello]
+        self._balancer.arrivals.put_nowait(self)
 
 
 class Balancer:
@@ -132,10 +144,16 @@ class Balancer:
                 await self.asked.wait()
             self.unanswered = {end: waited + 1 for end, waited in self.unanswered.items() if waited < TESTS_MAX}
             await asyncio.sleep(SILENCE_S)
-            for end, waited in self.unanswered.items():
-                if waited >= HANDSHAKE_PERIODS and not end.has_answered:
-                    self._doubted.add(end.address)
+            self._move_handshakes()
             await asyncio.gather(*map(self._test, {end.address for end, waited in self.unanswered.items() if waited}))
+
+    def _move_handshakes(self) -> None:
+        """Doubt each server with an overdue handshake, and move that if there is a better server."""
+        for end, waited in self.unanswered.items():
+            if waited >= HANDSHAKE_PERIODS and end.hello and isinstance(end.peer, _ClientEnd):
+                self._doubted.add(end.address)
+                if set(self._servers) - self._down - self._doubted:
+                    end.peer.start_over(end.hello)
 
     async def _test(self, address: Address) -> None:
         """Test whether a server accepts connections. It gets two attempts, because one packet may be lost."""

@@ -92,12 +92,12 @@ def test_a_slow_answer_arrives_and_an_idle_connection_causes_no_traffic():
     simulate(scenario)
 
 
-def test_a_server_that_leaves_a_handshake_unanswered_gets_no_new_connections_but_keeps_its_own():
+def test_a_server_that_leaves_a_handshake_unanswered_loses_it_and_new_ones_but_keeps_its_connections():
     async def scenario(site):
         old = site.reader, site.transport
         await site.connect()
-        site.transport.write(b'600\n')
-        await asyncio.sleep(1.5)
+        assert await site.ask(3) == b'b'  # which is as slow, but there is no better one
+        site.balancer.update(SERVERS, doubted=SERVERS[:1])
         await site.connect()
         assert await site.ask() == b'b'
         site.reader, site.transport = old
