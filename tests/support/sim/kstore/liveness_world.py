@@ -152,11 +152,14 @@ class LivenessWorld(StoreWorld):
     async def _take_large_values(self) -> None:
         # The bytes go to a member, perhaps on to the leader, and from there to each follower.
         size = (len(self.machines) + 1) * LARGE_BYTES
-        for user in self.rng.sample(self.users, self.rng.choice([1, 3])):
-            limit_s = 2 * self.hardware.request_s + self.hardware.time_s(size=size)
-            async with self._demand('a large value', limit_s, terms=0, size=size):
-                await self._put(user.client, b'/large' + user.key, LARGE_BYTES)
-                await self._caught_up()
+        limit_s = 2 * self.hardware.request_s + self.hardware.time_s(size=size)
+        users = self.rng.sample(self.users, self.rng.choice([1, 3]))
+        # The bytes count together, because a broken standby may get its copy while the next value is written.
+        async with self._demand('the large values', NEVER_S, terms=0, size=len(users) * size):
+            for user in users:
+                async with self._demand('a large value', limit_s, terms=0):
+                    await self._put(user.client, b'/large' + user.key, LARGE_BYTES)
+                    await self._caught_up()
 
     async def _let_the_minority_catch_up(self) -> None:
         """Bring the minority back under writes. A member that lags behind the leader's log needs a snapshot."""
