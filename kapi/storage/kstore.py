@@ -84,14 +84,10 @@ class KstoreStorage:
         deadline_s = float(query.get('deadline_s', '5'))
         discover = query.get('discover') == 'true'
         self.client = StoreClient(
-            endpoints,
-            env,
-            tls=tls,
-            deadline_s=deadline_s,
-            discover=discover,
-            cluster=query.get('cluster', ''),
-            transfer_s=TRANSFER_S,
+            endpoints, env, tls=tls, deadline_s=deadline_s, discover=discover, cluster=query.get('cluster', '')
         )
+        # It is no argument, because after `pip install -U` a supervisor up to 0.4.0 gives this module its old client.
+        self.client.transfer_s = TRANSFER_S
         self._leases = Leases(self.client.lease_grant, env)
         self._streams: list[WatchStream] = []
         self._started = False

@@ -80,19 +80,18 @@ class Calls:
         follow_leader: bool = True,
         discover: bool = False,
         cluster: str = '',
-        transfer_s: float = 0.0,
     ) -> None:
         """`deadline_s`: longest time of one call. `follow_leader` False stays with the first endpoint that answers.
 
         `discover`: replace the endpoints by the members' own addresses, and follow changes of membership.
         `cluster`: a member whose `--cluster` is another counts as unreachable; by default any is accepted.
-        `transfer_s`: how much longer a call may take on a slow link, because large messages are on their way.
         """
         if not endpoints:
             raise ValueError('endpoints must not be empty')
         self._env = env
         self.deadline_s = deadline_s
-        self._transfer_s = transfer_s
+        self.transfer_s = 0.0
+        """How much longer a call may take on a slow link, because large messages are on their way."""
         self._calls: dict[int, _Call] = {}
         self._number = 0
         self._session = 0
@@ -306,7 +305,7 @@ class Calls:
         link = self._connector.link
         if link is None:
             return call.deadline
-        return min(max(call.deadline, link.transfer_at + self.deadline_s), call.deadline + self._transfer_s)
+        return min(max(call.deadline, link.transfer_at + self.deadline_s), call.deadline + self.transfer_s)
 
     def _fail(self, call: _Call, error: StoreError) -> None:
         self._calls.pop(call.number, None)

@@ -52,6 +52,8 @@ class Warm:
                 importlib.import_module(
                     'kubeling.cluster.supervisor.pod_ends'
                 )  # stops the pods, even if the files have changed by then
+            if any(c.role == 'api' for c in components):
+                importlib.import_module('kapi.storage.kstore')  # a fork would import it from newer files
             if any('--pod-network' in c.flags and c.flag('pod-network') == PRIVATE for c in components):
                 for name in PRIVATE_NODES:
                     importlib.import_module(name)

@@ -126,7 +126,8 @@ def test_a_call_outlasts_its_deadline_only_by_the_time_allowed_for_transfers(tra
     async def body(world, client, machines):
         env = world.world.host('far client').env
         world.world.net.uplinks['far client'].bits_per_s = 2e6
-        async with StoreClient([(machines[0].host.name, PORT)], env, deadline_s=1, transfer_s=transfer_s) as far:
+        async with StoreClient([(machines[0].host.name, PORT)], env, deadline_s=1) as far:
+            far.transfer_s = transfer_s
             with outcome:
                 assert (await far.put(b'/large', bytes(900_000))).revision
 
