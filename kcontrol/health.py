@@ -18,7 +18,7 @@ from kclient.election import LeaderElector
 from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner
 from kcore.env import Env
-from kcore.metrics import CONTENT_TYPE, render
+from kcore.metrics import CONTENT_TYPE, scrape
 from kcore.network.serving import serving
 from kcore.tasks import start_essential
 
@@ -60,7 +60,7 @@ async def serve_health(group: asyncio.TaskGroup, address: str, env: Env, manager
         return _health({name: stuck[name]}, verbose=False)
 
     async def metrics(_: web.Request) -> web.Response:
-        return web.Response(body=render(manager.metrics.registry), headers={'Content-Type': CONTENT_TYPE})
+        return web.Response(body=await scrape(manager.metrics.registry), headers={'Content-Type': CONTENT_TYPE})
 
     async def queues(_: web.Request) -> web.Response:
         body = {

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import asyncio
+import copy
+import re
+from collections.abc import Callable, Iterable, Iterator
 
 from prometheus_client import CollectorRegistry, PlatformCollector, ProcessCollector
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -12,22 +15,49 @@ from prometheus_client.registry import Collector
 from kcore.features.gates import DEFAULT, Gates
 from kcore.features.table import GATES
 
-__all__ = ['CONTENT_TYPE', 'CollectorRegistry', 'collected', 'describe_process', 'render']
+__all__ = ['CONTENT_TYPE', 'CollectorRegistry', 'describe_process', 'render', 'scrape']
 
 CONTENT_TYPE = CONTENT_TYPE_LATEST
+SLICE_SAMPLES = 25
+"""How many samples a scrape formats in one iteration of the event loop: less than a millisecond of work."""
+_HEADING = re.compile(rb'^(# HELP .*\n# TYPE .*\n)', re.MULTILINE)
+_Section = tuple[bytes, bytes]
+"""The heading of a metric, and the lines of some of its samples."""
 
 
 def render(registry: Collector) -> bytes:
-    """The text that a scraper reads."""
-    return generate_latest(registry)
+    """The text that a scraper reads. A server uses `scrape`."""
+    return _joined(_sections(registry))
 
 
-def collected(registry: CollectorRegistry) -> Collector:
-    """The present values of a registry, which another thread may render.
+async def scrape(registry: Collector) -> bytes:
+    """Like `render`, but other tasks run in between. A thread would delay them more, by holding the interpreter's lock.
 
-    Collectors read state that only the event loop may touch. Rendering takes far longer than collecting.
+    So a collector must not yield from a loop over something that can change. It may yield a large metric in parts.
     """
-    return _Collected(list(registry.collect()))
+    sections = []
+    for section in _sections(registry):
+        sections.append(section)
+        await asyncio.sleep(0)
+    return _joined(sections)
+
+
+def _sections(registry: Collector) -> Iterator[_Section]:
+    for family in registry.collect():
+        part = copy.copy(family)
+        for start in range(0, len(family.samples) or 1, SLICE_SAMPLES):  # a metric without samples keeps its heading
+            part.samples = family.samples[start : start + SLICE_SAMPLES]
+            # There can be several headings, since the library gives the `_created` samples one of their own.
+            _, *texts = _HEADING.split(generate_latest(_OneFamily(part)))
+            yield from zip(texts[::2], texts[1::2], strict=True)
+
+
+def _joined(sections: Iterable[_Section]) -> bytes:
+    """Join the sections. The format demands that all samples of a metric follow its only heading."""
+    by_heading: dict[bytes, list[bytes]] = {}
+    for heading, lines in sections:
+        by_heading.setdefault(heading, [heading]).append(lines)
+    return b''.join(text for texts in by_heading.values() for text in texts)
 
 
 def describe_process(registry: CollectorRegistry, gates: Callable[[], Gates] = lambda: DEFAULT) -> None:
@@ -37,12 +67,12 @@ def describe_process(registry: CollectorRegistry, gates: Callable[[], Gates] = l
     registry.register(_Release(gates))
 
 
-class _Collected(Collector):
-    def __init__(self, families: list[Metric]) -> None:
-        self._families = families
+class _OneFamily(Collector):
+    def __init__(self, family: Metric) -> None:
+        self._family = family
 
     def collect(self) -> list[Metric]:
-        return self._families
+        return [self._family]
 
 
 class _Release(Collector):

@@ -87,12 +87,12 @@ class Metrics(Collector):
         counts = {(*labels, dry_run, str(code)): s.count for (labels, dry_run, code), s in self._series.items()}
         yield _counter('request', 'Requests by code.', (*LABELS, 'dry_run', 'code'), counts)
         yield _counter('watch_events', 'Watch events sent.', ('group', 'version', 'kind'), self.watch_events)
-        yield _histogram('request_duration', 'Latency of requests.', (*LABELS, 'dry_run'), self._durations)
-        yield _histogram(
+        yield from _histogram('request_duration', 'Latency of requests.', (*LABELS, 'dry_run'), self._durations)
+        yield from _histogram(
             'request_sli_duration', 'Latency of requests without their time in a queue.', LABELS, self._slis
         )
         text = "Time left to each request's client certificate."
-        yield _histogram('client_certificate_expiration', text, (), {(): self.certificate_expiry})
+        yield from _histogram('client_certificate_expiration', text, (), {(): self.certificate_expiry})
 
 
 def _counter(name: str, text: str, labels: Labels, series: Mapping[Labels, int]) -> Metric:
@@ -102,12 +102,13 @@ def _counter(name: str, text: str, labels: Labels, series: Mapping[Labels, int])
     return family
 
 
-def _histogram(name: str, text: str, labels: Labels, series: Mapping[Labels, Buckets]) -> Metric:
-    family = HistogramMetricFamily(f'apiserver_{name}_seconds', text, labels=labels)
-    for values, buckets in series.items():
+def _histogram(name: str, text: str, labels: Labels, series: Mapping[Labels, Buckets]) -> Iterator[Metric]:
+    """A histogram, with one part for each set of labels. Collecting all at once would stall the server's requests."""
+    for values, buckets in list(series.items()):  # requests add series during a scrape
+        family = HistogramMetricFamily(f'apiserver_{name}_seconds', text, labels=labels)
         counts = [(floatToGoString(bound), count) for bound, count in buckets.form()]  # type: ignore[no-untyped-call]
         family.add_metric(values, counts, buckets.total)
-    return family
+        yield family
 
 
 class StateCollector(Collector):

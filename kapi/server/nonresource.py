@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+from collections.abc import AsyncIterator
 from datetime import timedelta
 
 import orjson
@@ -12,16 +13,17 @@ from kapi.errors import MethodNotAllowed, NotAcceptable, UnknownPath
 from kapi.flow import dump
 from kapi.registry.options import text
 from kapi.server import members, openapiv2, openid
-from kapi.server.context import Context, Reply
+from kapi.server.context import Context, Parts, Reply
 from kapi.server.discovery import asked_version, unknown_path
 from kapi.server.health import health
+from kapi.server.lists import CHUNK_BYTES
 from kapi.server.negotiation import JSON, PLAIN, negotiate
 from kapi.server.zpages import zpage
 from kcore.features import zpages
 from kcore.features.gates import HEADER, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
-from kcore.metrics import CONTENT_TYPE, collected, render
+from kcore.metrics import CONTENT_TYPE, scrape
 
 _ARCHITECTURE = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
 HEALTH = ('/healthz', '/livez', '/readyz')
@@ -46,9 +48,7 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     if path in {members.PATH, members.WATCH_PATH}:
         return await members.members(ctx)
     if path == '/metrics':
-        # A server with many kinds has tens of thousands of series, whose text would stall all requests for a second.
-        text = await ctx.server.env.disk.offload(render, collected(ctx.server.metrics.registry))
-        return Reply(text, content_type=CONTENT_TYPE)
+        return await _metrics(ctx)
     if path in openid.PATHS:
         return openid.document(path, ctx.server.tokens)
     if path == '/openapi/v3' or path.startswith('/openapi/v3/'):
@@ -83,6 +83,19 @@ def _version(gates: Gates) -> Obj:
         'compiler': platform.python_implementation().lower(),
         'platform': f'{platform.system().lower()}/{_ARCHITECTURE}',
     }
+
+
+async def _metrics(ctx: Context) -> Reply:
+    """The metrics, in chunks: they can have megabytes, and encrypting those at once would stall other requests."""
+    body = await scrape(ctx.server.metrics.registry)
+    if len(body) <= CHUNK_BYTES:
+        return Reply(body, content_type=CONTENT_TYPE)
+
+    async def chunks() -> AsyncIterator[bytes]:
+        for start in range(0, len(body), CHUNK_BYTES):
+            yield body[start : start + CHUNK_BYTES]
+
+    return Reply(Parts(len(body), chunks()), content_type=CONTENT_TYPE)
 
 
 def _dump(ctx: Context, what: str) -> Reply:

@@ -12,7 +12,7 @@ from prometheus_client.registry import Collector as Exposed
 from kcore.env import Env
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
-from kcore.metrics import CONTENT_TYPE, CollectorRegistry, collected, describe_process, render
+from kcore.metrics import CONTENT_TYPE, CollectorRegistry, describe_process, scrape
 from knode.node.config import NodeConfig, shutdown_phases
 from knode.pods.host import Host
 from knode.pods.state import PodState
@@ -30,7 +30,6 @@ CADVISOR = '/metrics/cadvisor'
 class StatsHandlers:
     def __init__(self, config: NodeConfig, env: Env, workers: Workers, collector: Collector, host: Host) -> None:
         self._config = config
-        self._env = env
         self._workers = workers
         self._collector = collector
         cores = float(quantity.parse(config.cpu)) if config.cpu else float(os.cpu_count() or 1)
@@ -62,7 +61,7 @@ class StatsHandlers:
         await self._collector.sampled.wait()
         if request.path in {AGENT, CADVISOR}:
             await self._disks.look()
-        text = await self._env.disk.offload(render, collected(self._registries[request.path]))
+        text = await scrape(self._registries[request.path])
         return web.Response(body=text, headers={'Content-Type': CONTENT_TYPE})
 
     async def _summary(self, request: web.Request) -> web.Response:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import threading
+import asyncio
 from typing import Any
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from kcore import metrics
+from kcore.buckets import Buckets
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 
@@ -56,20 +56,23 @@ async def test_rejections_open_watches_objects_and_certificates_are_counted(worl
     assert (left['43200.0',], left['86400.0',]) == (0, 6), 'the certificate of these six requests ends in a day'
 
 
-async def test_a_scrape_reads_the_servers_state_on_the_event_loop_and_is_formatted_off_it(world, api, monkeypatch):
-    threads = {}
+async def test_requests_go_on_and_add_series_while_a_scrape_collects(world, api, monkeypatch):
+    def observe(resource):
+        labels = ('GET', 'example.com', 'v1', resource, '', 'resource', 'apiserver')
+        world.server.metrics.observe(labels, 200, dry_run='', seconds=0.1, queued_s=0)
 
-    def note_thread(owner, name):
-        function = getattr(owner, name)
+    def form_beside_a_request(buckets):
+        events.append('histogram')
+        loop.call_soon(events.append, 'turn')
+        loop.call_soon(observe, 'late')
+        return form(buckets)
 
-        def noted(*arguments):
-            threads[name] = threading.current_thread()
-            return function(*arguments)
-
-        monkeypatch.setattr(owner, name, noted)
-
-    note_thread(world.server.metrics, 'collect')
-    note_thread(metrics, 'generate_latest')
-    assert 'apiserver_storage_objects' in (await api.get('/metrics')).text
-    assert threads['collect'] is threading.current_thread()
-    assert threads['generate_latest'] is not threading.current_thread()
+    for number in range(50):
+        observe(f'r{number}')
+    events = []
+    loop = asyncio.get_running_loop()
+    form = Buckets.form
+    monkeypatch.setattr(Buckets, 'form', form_beside_a_request)
+    counts = await series(api, 'apiserver_request_sli_duration_seconds_count', 'resource')
+    assert events[:200] == ['histogram', 'turn'] * 100
+    assert counts.keys() == {('late',), *((f'r{number}',) for number in range(50))}

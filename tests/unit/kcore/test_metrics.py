@@ -1,0 +1,33 @@
+"""A scrape gives the text of Prometheus' own library, and shares the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+
+from prometheus_client import Counter, Gauge, Histogram, generate_latest
+
+from kcore.metrics import SLICE_SAMPLES, CollectorRegistry, render, scrape
+
+
+async def test_a_scrape_has_the_text_that_the_library_gives_at_once():
+    registry = CollectorRegistry()
+    Gauge('unused', '', ['name'], registry=registry)
+    counter = Counter('calls', 'Two\nlines.', ['name'], registry=registry)
+    histogram = Histogram('seconds', 'Time.', ['name'], registry=registry)
+    for name in (*range(SLICE_SAMPLES), 'ü"\r\n# HELP a b\n# TYPE a gauge\n'):
+        counter.labels(name).inc()
+        histogram.labels(name).observe(1)
+    assert await scrape(registry) == render(registry) == generate_latest(registry)
+
+
+async def test_other_tasks_run_while_one_large_metric_is_formatted():
+    registry = CollectorRegistry()
+    gauge = Gauge('size', 'Size.', ['name'], registry=registry)
+    for name in range(20 * SLICE_SAMPLES):
+        gauge.labels(name).set(1)
+    scraping = asyncio.create_task(scrape(registry))
+    turns = 0
+    while not scraping.done():
+        await asyncio.sleep(0)
+        turns += 1
+    assert turns >= 20
