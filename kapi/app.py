@@ -53,8 +53,7 @@ def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
         (config.tls_cert, config.tls_key),
         (config.client_ca, *((proxies,) if proxies is not None else ())),
         client_certificates=ssl.CERT_OPTIONAL,
-        # aiohttp has no public way to make the request object for an HTTP/2 stream.
-        protocols=('h2', 'http/1.1') if aiohttp_internals.ALLOWED else ('http/1.1',),
+        protocols=('h2', 'http/1.1'),
     ).server()
 
 
@@ -157,7 +156,9 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Choice
     config = server.config
     low_level = Listener(server.handle, turns=server.fairness.turns)
     if not aiohttp_internals.ALLOWED:
-        log.info('http/2 was turned off, since it needs a tested aiohttp', tested=aiohttp_internals.TESTED_RELEASES)
+        log.info(
+            'shortcuts were turned off, since they need a tested aiohttp', tested=aiohttp_internals.TESTED_RELEASES
+        )
     runner = web.ServerRunner(low_level, access_log=None, shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
     host, port = split_address(config.listen)

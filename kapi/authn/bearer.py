@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from typing import Protocol
 
 import structlog
-from aiohttp import web
 
 from kapi.authn.tokens import BadToken
 from kapi.authn.user import User
 from kapi.errors import Unauthorized
+from kcore.network.served_request import HttpRequest
 
 log = structlog.get_logger('kapi.authn')
 WEBSOCKET_PREFIX = 'base64url.bearer.authorization.k8s.io.'
@@ -47,7 +47,7 @@ class Bearer:
         self.authenticators = tuple(authenticators)
         self.audiences = tuple(audiences)
 
-    async def authenticate(self, request: web.BaseRequest) -> User | None:
+    async def authenticate(self, request: HttpRequest) -> User | None:
         token = token_of(request)
         if not token:
             return None
@@ -79,7 +79,7 @@ class Bearer:
         return None
 
 
-def token_of(request: web.BaseRequest) -> str:
+def token_of(request: HttpRequest) -> str:
     """The bearer token of a request.
 
     Browsers cannot set the Authorization header on WebSockets, and put the token in a protocol name instead.

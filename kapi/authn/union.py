@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from aiohttp import web
-
 from kapi.authn.user import ANONYMOUS, User
 from kapi.errors import Unauthorized
+from kcore.network.served_request import HttpRequest
 
 ANONYMOUS_PATHS = ('/healthz', '/livez', '/readyz', '/version')
 """Paths that need no credentials even when anonymous requests are refused, because probes have none."""
@@ -17,7 +16,7 @@ ANONYMOUS_PATHS = ('/healthz', '/livez', '/readyz', '/version')
 class Authenticator(Protocol):
     name: str
 
-    async def authenticate(self, request: web.BaseRequest) -> User | None:
+    async def authenticate(self, request: HttpRequest) -> User | None:
         """The request's user; None if it has no credentials of this type. Raises Unauthorized for invalid ones."""
 
 
@@ -26,7 +25,7 @@ class Authenticators:
         self.authenticators = tuple(authenticators)
         self._anonymous = anonymous
 
-    async def authenticate(self, request: web.BaseRequest) -> User:
+    async def authenticate(self, request: HttpRequest) -> User:
         for authenticator in self.authenticators:
             user = await authenticator.authenticate(request)
             if user is not None:

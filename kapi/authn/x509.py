@@ -17,7 +17,6 @@ from typing import Literal
 from urllib.parse import unquote
 from weakref import WeakKeyDictionary
 
-from aiohttp import web
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
@@ -28,6 +27,7 @@ from kapi.errors import Unauthorized
 from kapi.storage.cache import Cache
 from kcore.contracts import revocation
 from kcore.env import Env
+from kcore.network.served_request import HttpRequest
 
 PEERS_MAX = 1_024
 """The most cached certificates, each of which is parsed once; the oldest is evicted first."""
@@ -59,7 +59,7 @@ class Peers:
         self._connected: WeakKeyDictionary[ssl.SSLObject, Peer | None] = WeakKeyDictionary()
         """The peer of each connection. It is cached because OpenSSL encodes the certificate anew at each call."""
 
-    def of(self, request: web.BaseRequest) -> Peer | None:
+    def of(self, request: HttpRequest) -> Peer | None:
         """The request's peer; None without a certificate.
 
         Raises Unauthorized if the certificate has expired since the connection was made.
@@ -123,7 +123,7 @@ class ClientCertificate:
         self._peers = peers
         self._configmaps = cache.resource(CONFIGMAPS)
 
-    async def authenticate(self, request: web.BaseRequest) -> User | None:
+    async def authenticate(self, request: HttpRequest) -> User | None:
         peer = self._peers.of(request)
         if peer is None or peer.user is None or peer.speaks != 'for itself':
             return None
@@ -142,7 +142,7 @@ class FrontProxy:
         self._peers = peers
         self._allowed = frozenset(allowed_names)
 
-    async def authenticate(self, request: web.BaseRequest) -> User | None:
+    async def authenticate(self, request: HttpRequest) -> User | None:
         name = request.headers.get('X-Remote-User', '')
         if not name:
             return None

@@ -14,6 +14,7 @@ from kapi.server import yamlbody
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, YAML
 from kcore.meta.objects import Obj
+from kcore.network.served_request import HttpRequest
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
 """Upstream's limit on a resource request body; beyond it is 413."""
@@ -29,7 +30,7 @@ async def read_body(ctx: Context) -> bytes:
     return data
 
 
-async def _read(request: web.BaseRequest) -> bytes:
+async def _read(request: HttpRequest) -> bytes:
     content = request.content
     if content.is_eof() and content.exception() is None and content.total_bytes <= BODY_BYTES_MAX:
         return content.read_nowait()  # the usual body, which came with its head

@@ -7,15 +7,15 @@ Source: the Fetch standard ("CORS-safelisted request-header", "Origin header"), 
 
 from __future__ import annotations
 
-from aiohttp import web
 from multidict import CIMultiDict
 
 from kapi.errors import Forbidden
+from kcore.network.served_request import HttpRequest
 
 SANDBOX = 'sandbox allow-scripts allow-forms allow-downloads'
 
 
-def _is_browser(request: web.BaseRequest) -> bool:
+def _is_browser(request: HttpRequest) -> bool:
     """Whether a browser is the direct client. A proxy such as `kubectl proxy` has its own origin and its own checks.
 
     A page of another origin cannot change these two headers without a preflight, which this server never grants.
@@ -23,7 +23,7 @@ def _is_browser(request: web.BaseRequest) -> bool:
     return request.headers.get('User-Agent', '').startswith('Mozilla/') and 'X-Forwarded-For' not in request.headers
 
 
-def check_origin(request: web.BaseRequest) -> None:
+def check_origin(request: HttpRequest) -> None:
     """Raises Forbidden for a request that a page of another origin caused."""
     if not _is_browser(request):
         return
@@ -34,7 +34,7 @@ def check_origin(request: web.BaseRequest) -> None:
         raise Forbidden('forbidden: a page of another origin cannot use the client certificate', details={})
 
 
-def confine(request: web.BaseRequest, headers: CIMultiDict[str]) -> CIMultiDict[str]:
+def confine(request: HttpRequest, headers: CIMultiDict[str]) -> CIMultiDict[str]:
     """Give a response of a pod or another server an origin of its own, so that it cannot act as the dashboard."""
     if _is_browser(request):
         headers.add('Content-Security-Policy', SANDBOX)

@@ -11,6 +11,7 @@ from aiohttp import web
 
 from kapi.flow.turns import Reads
 from kcore.network.request_heads import BoundedConnection
+from kcore.network.served_request import HttpRequest
 
 log = structlog.get_logger('kapi.listener')
 
@@ -20,7 +21,7 @@ Answer = web.StreamResponse | bytes
 Bytes are a whole response for a `QuickConnection`, which then stays open. On HTTP/2 they are empty, because the
 response has been sent.
 """
-Serve = Callable[[web.BaseRequest], Awaitable[Answer]]
+Serve = Callable[[HttpRequest], Awaitable[Answer]]
 
 HELD_BYTES_MAX = 64 * 1024
 """The most unparsed bytes that are held for a request. Beyond this, the socket is not read."""

@@ -21,6 +21,7 @@ from kapi.requestinfo import RequestInfo
 from kapi.server.negotiation import PLAIN, Form
 from kapi.server.services import Services
 from kcore.meta.objects import Obj
+from kcore.network.served_request import HttpRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +47,7 @@ class Reply:
 @dataclass(slots=True)
 class Context:
     server: Services
-    raw: web.BaseRequest
+    raw: HttpRequest
     info: RequestInfo
     audit_id: str
     user: User = ANONYMOUS

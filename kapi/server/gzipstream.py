@@ -10,8 +10,7 @@ import struct
 import zlib
 from collections.abc import Mapping
 
-from aiohttp import web
-
+from kapi.server.streamed import Streamed
 from kcore.env import Env
 
 STORED_BYTES_MAX = 16 * 1024
@@ -23,7 +22,7 @@ _LAST = b'\x01\0\0\xff\xff'
 """An empty deflate block that ends the stream."""
 
 
-class GzipStream(web.StreamResponse):
+class GzipStream(Streamed):
     def __init__(self, env: Env, headers: Mapping[str, str]) -> None:
         super().__init__(headers={**headers, 'Content-Encoding': 'gzip', 'Vary': 'Accept-Encoding'})
         self._disk = env.disk

@@ -14,6 +14,7 @@ from aiohttp import web
 
 from kapi.server import audit, websockets
 from kapi.server.context import Context, Reply
+from kapi.server.streamed import Streamed
 
 PATH = '/debug/store'
 WATCH_PATH = '/debug/store/watch'
@@ -38,7 +39,7 @@ async def members(ctx: Context) -> Reply | web.StreamResponse:
         sink: websockets.Sink = (
             websockets.Lines(ctx.raw, None)
             if websockets.wanted(ctx.raw)
-            else web.StreamResponse(headers={'Content-Type': 'application/json'})
+            else Streamed(headers={'Content-Type': 'application/json'})
         )
         audit.started(ctx, sink.status)
         await sink.prepare(ctx.raw)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import aiohttp
@@ -16,6 +17,8 @@ from aiohttp import web
 from kapi.server.connection import Answer, Connection, Serve
 
 log = structlog.get_logger('kapi.listener')
+
+_ServeHttp1 = Callable[[web.BaseRequest], Awaitable[Answer]]
 
 
 class QuickConnection(Connection):
@@ -74,7 +77,7 @@ class QuickConnection(Connection):
             self._parser.message_consumed()
         if self._buffer_paused and len(self._messages) <= self._msg_queue_resume_size:
             self._resume_reading_if_drained()
-        serve: Serve = self.serve
+        serve: _ServeHttp1 = self.serve
         if not isinstance(message, aiohttp.http.RawRequestMessage):
             serve = self._make_error_handler(message)
             message = aiohttp.web_protocol.ERROR
@@ -99,7 +102,7 @@ class QuickConnection(Connection):
             if self._handler_waiter is not None and not self._handler_waiter.done():
                 self._handler_waiter.set_result(None)
 
-    async def _answer(self, serve: Serve, request: web.BaseRequest) -> Answer:
+    async def _answer(self, serve: _ServeHttp1, request: web.BaseRequest) -> Answer:
         try:
             return await serve(request)
         except web.HTTPException as e:

@@ -11,7 +11,9 @@ from multidict import CIMultiDict, MultiMapping
 
 from kapi.server import audit, browsers
 from kapi.server.context import Context
+from kapi.server.streamed import Streamed
 from kapi.server.websockets import Sink
+from kcore.network.served_request import HttpRequest
 
 CLIENT_CHECK_S = 1.0
 """How often a silent stream checks that its client is still connected."""
@@ -34,7 +36,7 @@ async def pass_back(
     ctx: Context, answer: aiohttp.ClientResponse, more: Mapping[str, str] | None = None, *, begun: bytes = b''
 ) -> web.StreamResponse:
     """Stream another server's answer to our client, with `more` headers. `begun`: what was read of its body."""
-    response = web.StreamResponse(status=answer.status, reason=answer.reason, headers=end_to_end(answer.headers))
+    response = Streamed(status=answer.status, reason=answer.reason, headers=end_to_end(answer.headers))
     browsers.confine(ctx.raw, response.headers).update(more or {})
     if answer.content_length is not None and ctx.raw.method != 'HEAD':
         response.content_length = answer.content_length
@@ -64,7 +66,7 @@ async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink, *, begu
             ctx.raw.transport.close()
 
 
-async def _next_chunk(request: web.BaseRequest, answer: aiohttp.ClientResponse) -> bytes:
+async def _next_chunk(request: HttpRequest, answer: aiohttp.ClientResponse) -> bytes:
     """The next chunk of the other server's answer; empty at its end.
 
     Raises ConnectionResetError when our client has left.

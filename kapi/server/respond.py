@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import zlib
 from collections.abc import Iterable
+from email.utils import formatdate
 from http import HTTPStatus
 from typing import Any
 
@@ -22,15 +23,15 @@ from kapi.schemas import protoencode
 from kapi.server import websockets
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Parts, Reply
-from kapi.server.http2 import Exchange
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
 from kapi.server.quick_connection import QuickConnection
+from kapi.server.streamed import Streamed
 from kapi.storage.base import FutureRevision
 from kapi.storage.entries import Entry
 from kcore import goyaml
-from kcore.env import aiohttp_internals
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
+from kcore.network.served_request import StreamRequest
 
 INTERACTIVE_AGENTS = ('curl', 'Wget', 'Mozilla/5.0')
 """The User-Agents that get indented JSON, as upstream."""
@@ -188,7 +189,7 @@ def _warning(message: str) -> str:
 
 async def finish(ctx: Context, reply: Reply) -> Answer:
     """The HTTP response, compressed off the loop when it is large and the client takes gzip."""
-    if reply.rv > ctx.server.cache.revision and _may_be_client_go(ctx.raw):
+    if reply.rv > ctx.server.cache.revision and isinstance(ctx.raw, StreamRequest):  # client-go chooses HTTP/2
         await _after_watchers(ctx, reply.rv)
     if isinstance(reply.body, Parts):
         return await _send(ctx, reply, reply.body, zipped=takes_gzip(ctx))
@@ -205,14 +206,6 @@ async def finish(ctx: Context, reply: Reply) -> Answer:
     _head(ctx, reply, response, zipped=zipped)
     response.body = await ctx.server.env.disk.offload(_gzip, body) if zipped else body
     return response
-
-
-def _may_be_client_go(request: web.BaseRequest) -> bool:
-    """Whether the client has chosen HTTP/2 or, where that is not offered, has the default User-Agent of client-go."""
-    if not aiohttp_internals.ALLOWED:
-        return ' kubernetes/' in request.headers.get('User-Agent', '')
-    protocol: object = request.protocol
-    return type(protocol) is Exchange
 
 
 async def _after_watchers(ctx: Context, rv: int) -> None:
@@ -251,10 +244,11 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
     start = _USUAL_STARTS.get((reply.status, reply.content_type))
     if start is None or reply.headers or ctx.warnings or not ctx.audit_id.isprintable():
         return None
-    if raw.method in {'HEAD', 'CONNECT'} or raw.version != HttpVersion11 or 'Upgrade' in raw.headers:
+    if raw.method in {'HEAD', 'CONNECT'} or raw.version < HttpVersion11 or 'Upgrade' in raw.headers:
         return None
-    protocol: object = raw.protocol
-    if isinstance(protocol, QuickConnection) and raw.keep_alive:
+    if not isinstance(raw, StreamRequest):
+        if not (isinstance(raw.protocol, QuickConnection) and raw.keep_alive):
+            return None
         more = ''
         for name, value in ctx.answer_headers.items():
             more += f'{name}: {value}\r\n'
@@ -262,9 +256,7 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
             f'{start}Audit-Id: {ctx.audit_id}\r\nCache-Control: no-cache, private\r\n{more}Content-Length: {len(body)}'
             f'\r\nDate: {aiohttp.helpers.rfc822_formatted_time()}\r\nServer: {aiohttp.http.SERVER_SOFTWARE}\r\n\r\n'
         ).encode() + body
-    if not isinstance(protocol, Exchange):
-        return None
-    protocol.stream.begin(
+    raw.stream.begin(
         [
             (b':status', b'%d' % reply.status),
             (b'content-type', reply.content_type.encode()),
@@ -272,16 +264,16 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
             (b'cache-control', b'no-cache, private'),
             *[(name.lower().encode(), value.encode()) for name, value in ctx.answer_headers.items()],
             (b'content-length', b'%d' % len(body)),
-            (b'date', aiohttp.helpers.rfc822_formatted_time().encode()),
+            (b'date', formatdate(usegmt=True).encode()),
         ]
     )
-    protocol.stream.end(body)
+    raw.stream.end(body)
     return b''
 
 
 async def _send(ctx: Context, reply: Reply, body: Parts, *, zipped: bool) -> web.StreamResponse:
     """Stream a long body. A client that stops reading is disconnected: its response pins old versions of objects."""
-    response = web.StreamResponse(status=reply.status)
+    response = Streamed(status=reply.status)
     _head(ctx, reply, response, zipped=zipped)
     response.content_length = None if zipped else body.size
     if ctx.raw.version < HttpVersion11:

@@ -70,6 +70,7 @@ from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.features.choice import Choice
 from kcore.network.deadlines import Deadlines
+from kcore.network.served_request import HttpRequest
 
 
 class ApiServer(Services):
@@ -175,7 +176,7 @@ class ApiServer(Services):
             await self._addons.install()
         self._bootstrapped = True
 
-    async def handle(self, request: web.BaseRequest) -> Answer:
+    async def handle(self, request: HttpRequest) -> Answer:
         try:
             info = requestinfo.of(request.method, request.raw_path)
         except ValueError as e:
@@ -240,7 +241,7 @@ class ApiServer(Services):
         return '' if self._bootstrapped else 'the first objects are not there yet'
 
 
-def _not_utf8(request: web.BaseRequest) -> Reply | None:
+def _not_utf8(request: HttpRequest) -> Reply | None:
     """A refusal if a header is not UTF-8. User names and managers from headers are stored and shown as JSON."""
     for name, value in request.raw_headers:
         if not value.isascii():

@@ -17,6 +17,7 @@ from kapi.server.relay import HOP_BY_HOP
 from kcore.env.net import Network
 from kcore.ip import join_address
 from kcore.network import upgrade
+from kcore.network.served_request import HttpRequest
 
 ANSWER_TIMEOUT_S = 30.0
 """How long the other server may take to accept the upgrade, and again to send the text of a refusal."""
@@ -32,7 +33,7 @@ class Unreached(Exception):
     """The server to which an upgrade is relayed did not answer."""
 
 
-def wanted(raw: web.BaseRequest) -> bool:
+def wanted(raw: HttpRequest) -> bool:
     return raw.headers.get('Upgrade', '').lower() in UPGRADES
 
 
@@ -61,6 +62,7 @@ async def through(
 async def _pass_on(
     ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]], net: Network
 ) -> web.StreamResponse:
+    assert isinstance(ctx.raw, web.BaseRequest), 'HTTP/2 refuses the header Upgrade'
     host = join_address(address.host, address.port)
     sent = [('Host', host), *headers]
     if ctx.raw.method == 'POST':

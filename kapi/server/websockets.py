@@ -15,7 +15,9 @@ from aiohttp import web
 
 from kapi.authn.bearer import WEBSOCKET_PREFIX
 from kapi.errors import BadRequest
+from kapi.server.streamed import Streamed
 from kcore import tasks
+from kcore.network.served_request import HttpRequest
 
 BASE64 = 'base64.binary.k8s.io'
 STREAM_PROTOCOLS = ('', 'binary.k8s.io', BASE64)
@@ -25,17 +27,17 @@ CLIENT_MESSAGE_BYTES_MAX = 4096
 """Clients send no data here; a longer message ends the connection."""
 
 
-def wanted(raw: web.BaseRequest) -> bool:
+def wanted(raw: HttpRequest) -> bool:
     return raw.headers.get('Upgrade', '').lower() == 'websocket'
 
 
-def offered(raw: web.BaseRequest) -> list[str]:
+def offered(raw: HttpRequest) -> list[str]:
     """The subprotocols the client names, without the one that carries its token."""
     names = (p.strip() for p in raw.headers.get('Sec-WebSocket-Protocol', '').split(','))
     return [n for n in names if n and not n.startswith(WEBSOCKET_PREFIX)]
 
 
-def accept(raw: web.BaseRequest) -> str:
+def accept(raw: HttpRequest) -> str:
     """The Accept header, or what the subprotocol asks for in its place."""
     if wanted(raw) and TABLE in offered(raw):
         return 'application/json;as=Table;g=meta.k8s.io;v=v1'
@@ -45,7 +47,7 @@ def accept(raw: web.BaseRequest) -> str:
 class Messages:
     """The sending side of a WebSocket; `prepare`, `write` and `write_eof` as a StreamResponse has them."""
 
-    def __init__(self, raw: web.BaseRequest, protocol: str = '', on_left: Callable[[], None] | None = None) -> None:
+    def __init__(self, raw: HttpRequest, protocol: str = '', on_left: Callable[[], None] | None = None) -> None:
         self.socket = web.WebSocketResponse(
             protocols=(protocol,) if protocol else (), compress=False, max_msg_size=CLIENT_MESSAGE_BYTES_MAX
         )
@@ -55,8 +57,9 @@ class Messages:
         self._on_left = on_left
         self._reader: asyncio.Task[None] | None = None
 
-    async def prepare(self, raw: web.BaseRequest) -> None:
+    async def prepare(self, raw: HttpRequest) -> None:
         """Complete the WebSocket handshake. Raises BadRequest if the client's is invalid."""
+        assert isinstance(raw, web.BaseRequest), 'HTTP/2 refuses the header Upgrade'
         try:
             await self.socket.prepare(raw)
         except web.HTTPException as e:
@@ -84,7 +87,7 @@ class Messages:
 class Chunks(Messages):
     """Sends bytes as they come, binary or in base64 by the client's choice of subprotocol. Raises BadRequest."""
 
-    def __init__(self, raw: web.BaseRequest) -> None:
+    def __init__(self, raw: HttpRequest) -> None:
         names = offered(raw) or ['']
         self.protocol = next((n for n in names if n in STREAM_PROTOCOLS), None)
         if self.protocol is None:
@@ -106,7 +109,7 @@ class Lines(Messages):
     It accepts any single subprotocol that the client names.
     """
 
-    def __init__(self, raw: web.BaseRequest, on_left: Callable[[], None] | None) -> None:
+    def __init__(self, raw: HttpRequest, on_left: Callable[[], None] | None) -> None:
         super().__init__(raw, (offered(raw) or [''])[0], on_left)
 
     async def write(self, data: bytes) -> None:
@@ -114,4 +117,4 @@ class Lines(Messages):
             await self.socket.send_str(line.decode())
 
 
-Sink = web.StreamResponse | Messages
+Sink = Streamed | Messages

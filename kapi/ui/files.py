@@ -19,6 +19,7 @@ import orjson
 from aiohttp import web
 
 from kcore.logql.fields import RULE
+from kcore.network.served_request import HttpRequest
 
 ROOT = Path(__file__).with_name('static')
 LEVELS = ROOT / 'levels.js'
@@ -52,7 +53,7 @@ def serves(path: str) -> bool:
     return path.startswith('/ui/') or path in {'/ui', '/swagger-ui', '/swagger-ui/'}
 
 
-def respond(request: web.BaseRequest, path: str) -> web.Response:
+def respond(request: HttpRequest, path: str) -> web.Response:
     if request.method not in {'GET', 'HEAD'}:
         return web.Response(status=405, headers={'Allow': 'GET, HEAD'})
     if f'{path}/' in PAGES:
@@ -72,7 +73,7 @@ def respond(request: web.BaseRequest, path: str) -> web.Response:
     return web.Response(body=body, headers=headers, content_type=TYPES[Path(path).suffix], charset='utf-8')
 
 
-def _page(request: web.BaseRequest, path: str) -> web.Response:
+def _page(request: HttpRequest, path: str) -> web.Response:
     nonce = secrets.token_urlsafe(16)
     policy = POLICY.format(nonce=nonce) + (NO_MARKUP_FROM_STRINGS if path == '/ui/' else '')
     text = _content(ROOT / PAGES[path], zipped=False)[0].decode().replace('{nonce}', nonce)

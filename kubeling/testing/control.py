@@ -6,8 +6,6 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import closing
 
-from aiohttp import web
-
 from kapi.app import tls_context
 from kapi.loops import endpoints
 from kapi.server.connection import Answer
@@ -26,6 +24,7 @@ from kcore.env.net import BACKLOG
 from kcore.env.openfiles import raise_open_files
 from kcore.env.simulated.net import NEVER_S
 from kcore.meta.gvk import PODS
+from kcore.network.served_request import HttpRequest
 from kubeling.testing.errors import as_usage
 from kubeling.testing.machine import Machine, cancel
 from kubeling.testing.site import API, MANAGER, SCHEDULER
@@ -87,7 +86,7 @@ class Api(Machine):
             await cancel(*self._handlers)
             await listener.shutdown(0)
 
-    async def _handle(self, request: web.BaseRequest) -> Answer:
+    async def _handle(self, request: HttpRequest) -> Answer:
         self._handlers[request.task] = None
         try:
             address = self.agents.get(request.headers.get('User-Agent', ''))
@@ -97,7 +96,7 @@ class Api(Machine):
         finally:
             del self._handlers[request.task]
 
-    async def _handle_agent(self, request: web.BaseRequest, address: str) -> Answer:
+    async def _handle_agent(self, request: HttpRequest, address: str) -> Answer:
         """Applies the faults of the simulated network to a real connection."""
         switch = self._world.switch
         timer: asyncio.TimerHandle

@@ -14,6 +14,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.kubelet import url_of
 from kapi.server.relay import pour
 from kapi.server.respond import choose_form
+from kapi.server.streamed import Streamed
 from kapi.server.websockets import Chunks, Messages, Sink
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network import http
@@ -124,6 +125,6 @@ async def _refuse(upstream: aiohttp.ClientResponse) -> None:
 def _opened(ctx: Context) -> Sink:
     if websockets.wanted(ctx.raw):
         return Chunks(ctx.raw)
-    response = web.StreamResponse(headers={'Content-Type': 'text/plain', 'Audit-Id': ctx.audit_id})
+    response = Streamed(headers={'Content-Type': 'text/plain', 'Audit-Id': ctx.audit_id})
     response.enable_chunked_encoding()
     return response

@@ -39,6 +39,7 @@ from kcore.env.net import Network
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network.http import VERBATIM, failure_text, session
+from kcore.network.served_request import HttpRequest
 from kcore.network.trust import foreign_client
 
 
@@ -218,7 +219,7 @@ def _split_path(ctx: Context) -> tuple[str, str]:
     return prefix, '/'.join(('', *below))
 
 
-def _forwarded_headers(raw: web.BaseRequest, path: str) -> CIMultiDict[str]:
+def _forwarded_headers(raw: HttpRequest, path: str) -> CIMultiDict[str]:
     headers = end_to_end(raw.headers)
     headers['X-Forwarded-Host'] = raw.headers.get('Host', '')
     headers['X-Forwarded-Proto'] = raw.scheme

@@ -33,6 +33,7 @@ from kapi.server.http2 import outlet_of, when_left
 from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
 from kapi.server.negotiation import JSON, PROTOBUF
 from kapi.server.respond import in_form, takes_gzip, warning_headers
+from kapi.server.streamed import Streamed
 from kapi.server.watchviews import View, notice, view_of
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
@@ -101,7 +102,7 @@ def _opened(ctx: Context, options: ListOptions, watcher: Watcher | None) -> Sink
     headers |= ctx.answer_headers
     is_list = options.initial_events and options.bookmarks
     zipped = is_list and takes_gzip(ctx) and ctx.server.gates.is_open('WatchListCompression')
-    response = GzipStream(ctx.server.env, headers) if zipped else web.StreamResponse(headers=headers)
+    response = GzipStream(ctx.server.env, headers) if zipped else Streamed(headers=headers)
     response.headers[RELEASE_HEADER] = ctx.server.gates.text
     for value in warning_headers(ctx.warnings):
         response.headers.add('Warning', value)
@@ -188,7 +189,7 @@ class _Stream:
             with self._seated():
                 await self._write_initial(initial)
             initial.clear()  # else the watch would keep these versions in memory
-            if type(self.response) is web.StreamResponse and not self._webhook:
+            if type(self.response) is Streamed and not self._webhook:
                 outlet = outlet_of(self.ctx.raw)
                 if outlet:
                     self.watcher.push = partial(self._push, outlet)

@@ -22,6 +22,7 @@ from kapi.errors import Forbidden
 from kapi.server import audit, websockets
 from kapi.server.context import Context
 from kapi.server.loki.nodes import Nodes, as_streams, with_warnings
+from kapi.server.streamed import Streamed
 from kcore.logql.model import SECOND, TIME_MAX, Entry, QueryError, Search, nanoseconds
 from kcore.logql.parser import parse_logs
 from kcore.tasks import start
@@ -39,7 +40,7 @@ class Tail:
         self._nodes = Nodes(ctx, [parse_logs(search.query)], set())
         self._search = replace(search, kind='tail', end=TIME_MAX, forward=False)
         self._began = nanoseconds(ctx.server.env.clock.wall())
-        self._sink: websockets.Sink = web.StreamResponse(headers={'Content-Type': 'application/x-ndjson'})
+        self._sink: websockets.Sink = Streamed(headers={'Content-Type': 'application/x-ndjson'})
         if websockets.wanted(ctx.raw):
             self._sink = websockets.Lines(ctx.raw, None)
 

@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 
 import pytest
-from aiohttp import web
 
 from kapi.app import tls_context
 from kapi.server.listener import Listener
+from kapi.server.streamed import Streamed
 from kclient.api import Client
 from kclient.errors import BadRequest, Unavailable
 from kclient.kubeconfig import ClientConfig
@@ -44,7 +44,7 @@ class Watched:
         self.peers.append(request.transport.get_extra_info('peername'))
         self.transports.append(request.transport)
         if not self.is_silent:
-            response = web.StreamResponse()
+            response = Streamed()
             await response.prepare(request)
             await response.write(EVENT)
         await asyncio.Event().wait()

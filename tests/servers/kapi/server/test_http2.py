@@ -8,6 +8,7 @@ import ssl
 from collections.abc import AsyncIterator
 from typing import Any
 
+import aiohttp
 import httpx
 import orjson
 import pytest
@@ -18,11 +19,12 @@ from kapi.flow.turns import READS_OF_FLOW, LoopBudget
 from kapi.server.http2 import HANDLERS_MAX
 from kapi.server.listener import Listener
 from kapi.server.negotiation import JSON, PROTOBUF
+from kapi.server.streamed import Streamed
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.frames import Code, frame
+from kcore.network.served_request import UNREAD_BYTES_MAX, HttpRequest
 from scripts.lab.waiting import until
 
-pytestmark = pytest.mark.needs('tested-aiohttp')
 CM = '/api/v1/namespaces/default/configmaps'
 
 
@@ -74,7 +76,9 @@ async def listening(world: Any, answer: Any, **options: Any) -> AsyncIterator[tu
     await listener.shutdown(0)
 
 
-async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it(world: Any, authority: Any) -> None:
+async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it(
+    aiohttp_way: str, world: Any, authority: Any
+) -> None:
     async with (
         httpx.AsyncClient(base_url=world.base, verify=client_tls(authority), http2=True, timeout=20) as client,
         client.stream('GET', f'{CM}?watch=1&fieldSelector=metadata.name=big') as watch,
@@ -109,7 +113,7 @@ async def test_a_user_with_a_thousand_groups_is_served_on_each_protocol(
         url = f'https://127.0.0.1:{port}/apis/authentication.k8s.io/v1/selfsubjectreviews'
         review = await client.post(url, json={}, headers=headers)
     assert review.json()['status']['userInfo']['groups'] == [*groups, 'system:authenticated']
-    assert review.http_version == ('HTTP/2' if offers_http2 and aiohttp_way == 'internals' else 'HTTP/1.1')
+    assert review.http_version == ('HTTP/2' if offers_http2 else 'HTTP/1.1')
 
 
 @pytest.mark.parametrize(('small_group', 'names'), [(16, 'abc'), (0, 'abcdefg')], ids=['alone', 'in rounds'])
@@ -165,7 +169,7 @@ async def test_http2_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(wo
     go = asyncio.Event()
     began = []
 
-    async def answer(request: web.BaseRequest) -> web.Response:
+    async def answer(request: HttpRequest) -> web.Response:
         began.append(turns.backlog())
         await go.wait()
         return web.Response(text='late')
@@ -188,7 +192,7 @@ async def test_http2_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(wo
 
 
 async def test_an_unread_response_and_then_the_idle_connection_time_out(world: Any, authority: Any) -> None:
-    async def answer(request: web.BaseRequest) -> web.Response:
+    async def answer(request: HttpRequest) -> web.Response:
         listener._http2.idle_s = 0  # only now, or the connection could be idle before its request
         return web.Response(text='unread')
 
@@ -201,8 +205,8 @@ async def test_an_unread_response_and_then_the_idle_connection_time_out(world: A
 
 
 async def test_a_full_server_gives_each_connection_an_even_share(world: Any, authority: Any) -> None:
-    async def answer(request: web.BaseRequest) -> web.StreamResponse:
-        await web.StreamResponse().prepare(request)
+    async def answer(request: HttpRequest) -> web.StreamResponse:
+        await Streamed().prepare(request)
         await asyncio.Event().wait()
         raise AssertionError
 
@@ -225,3 +229,75 @@ async def test_the_event_of_a_write_is_sent_before_its_answer(world: Any, api: A
         client.write(frames.header_frames(3, fields.encode(head), end=False))
         client.write(frame(frames.DATA, frames.END_STREAM, 3, b'{"metadata":{"name":"a"},"data":{"a":"b"}}'))
         assert [(await client.next(frames.DATA))[0] for _ in range(2)] == [1, 3]
+
+
+@pytest.mark.parametrize('method', ['GET', 'HEAD', 'POST'])
+async def test_a_handler_sees_and_answers_on_http2_as_aiohttp_does_on_http1(world, authority, method):
+    seen = []
+
+    async def answer(request):
+        names = ('method', 'scheme', 'host', 'remote', 'path', 'raw_path', 'rel_url', 'content_length', 'can_read_body')
+        seen.append({name: getattr(request, name) for name in names})
+        seen[-1]['body'] = b''.join([chunk async for chunk in request.content.iter_any()])
+        query = request.rel_url.query
+        head = {'status': int(query['status']), 'headers': [('Warning', 'a'), ('Warning', 'b')]}
+        if query['body'] != 'streamed':
+            return web.Response(body=query['body'].encode(), **head)
+        response = Streamed(**head)
+        await response.prepare(request)
+        if method != 'HEAD':
+            await response.write(b'a')
+            await response.write_eof(b'b')
+        return response
+
+    async def ask(client, url):
+        reply = await client.request(method, url, content=b'abc' if method == 'POST' else None)
+        headers = {name: reply.headers.get(name) for name in ('content-type', 'content-length', 'warning')}
+        assert 'date' in reply.headers
+        return seen.pop(), reply.status_code, headers, reply.content
+
+    async with (
+        listening(world, answer) as (_, port),
+        httpx.AsyncClient(verify=client_tls(authority), timeout=20) as http1,
+        httpx.AsyncClient(verify=client_tls(authority), timeout=20, http1=False, http2=True) as http2,
+    ):
+        for status, body in [(200, 'whole'), (200, 'streamed'), (301, ''), (204, ''), (304, 'whole')]:
+            url = f'https://127.0.0.1:{port}/a%2Fb?status={status}&body={body}'
+            assert await ask(http2, url) == await ask(http1, url)
+
+
+async def test_a_body_larger_than_the_window_is_relayed_by_aiohttps_client(world, authority):
+    async def answer(request):
+        if request.raw_path == '/echo':
+            return web.Response(body=await request.content.read())
+        await until(lambda: request.content.total_bytes > UNREAD_BYTES_MAX)
+        tls = client_tls(authority)
+        tls.set_alpn_protocols(['http/1.1'])
+        async with aiohttp.request('POST', f'https://{request.host}/echo', data=request.content, ssl=tls) as echo:
+            return web.Response(body=await echo.read())
+
+    body = bytes(range(251)) * 10_000
+    async with (
+        listening(world, answer) as (_, port),
+        httpx.AsyncClient(verify=client_tls(authority), timeout=20, http1=False, http2=True) as client,
+    ):
+        assert (await client.post(f'https://127.0.0.1:{port}/', content=body)).content == body
+
+
+async def test_a_reset_in_the_middle_of_a_body_is_an_error_for_its_reader(world, authority):
+    read = asyncio.Queue()
+
+    async def answer(request):
+        try:
+            async for chunk in request.content.iter_any():
+                read.put_nowait(chunk)
+        except ConnectionResetError:
+            read.put_nowait('reset')
+        return web.Response()
+
+    async with listening(world, answer) as (_, port), raw(authority, port) as client:
+        head = [(b':method', b'PUT'), (b':scheme', b'https'), (b':path', b'/')]
+        client.write(frames.header_frames(1, fields.encode(head), end=False) + frame(frames.DATA, 0, 1, b'half'))
+        assert await read.get() == b'half'
+        client.reset(1)
+        assert await read.get() == 'reset'
