@@ -7,7 +7,13 @@ import sys
 
 from scripts.comparison.sides import SetupError
 
-MODES = {'scenarios': 'scenarios.command', 'churn': 'churn', 'pods': 'pods.command', 'planted': 'pods.planted'}
+MODES = {
+    'scenarios': 'scenarios.command',
+    'controllers': 'generated.command',
+    'churn': 'churn',
+    'pods': 'pods.command',
+    'planted': 'pods.planted',
+}
 
 
 def main(arguments: list[str]) -> int:

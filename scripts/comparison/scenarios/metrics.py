@@ -29,7 +29,8 @@ async def serving(client: Client, certificate: Path, key: Path) -> AsyncIterator
 
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(certificate, key)
-    runner = web.ServerRunner(web.Server(handle), shutdown_timeout=0.1)
+    server = web.Server(handle)
+    runner = web.ServerRunner(server, shutdown_timeout=0.1)
     await runner.setup()
     try:
         await web.TCPSite(runner, '127.0.0.1', 0, ssl_context=tls).start()
@@ -49,6 +50,9 @@ async def serving(client: Client, certificate: Path, key: Path) -> AsyncIterator
             await client.create(APISERVICES, {'metadata': {'name': f'{version}.{group}'}, 'spec': spec})
         yield
     finally:
+        for connection in server.connections:
+            if connection.transport:  # an orderly end of TLS would outlast the event loop
+                connection.transport.abort()
         await runner.cleanup()
 
 

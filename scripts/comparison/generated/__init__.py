@@ -1,0 +1,1 @@
+"""The twin of the controllers on generated cases. docs/evidence/twin.md has the method."""

@@ -1,0 +1,85 @@
+"""`scripts/twin controllers`: compares our controllers with the real ones, or their recorded answers, on many cases."""
+
+from __future__ import annotations
+
+import argparse
+import textwrap
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+from kubeling.cluster.upstream.programs import version_of
+from scripts.comparison.arguments import as_pattern, as_seeds
+from scripts.comparison.generated.answers import RECORDED, RECORDED_SEEDS, Answers
+from scripts.comparison.generated.generator import case_of
+from scripts.comparison.generated.planes import on_ours, on_real
+from scripts.comparison.generated.steps import Case
+from scripts.comparison.generated.verdict import Difference, judge
+from scripts.comparison.generated.written import WRITTEN
+from scripts.lab import guard
+from scripts.lab.upstream import SetupError, program
+
+REPEATS = 5
+"""Further real runs of a case that differs. Upstream chooses at random among nodes, pods and claims."""
+
+
+def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser('scripts/twin controllers', description=__doc__)
+    add = parser.add_argument
+    add('only', nargs='?', type=as_pattern, default='', metavar='REGEX', help='play only cases whose name matches')
+    add('--seeds', type=as_seeds, metavar='A-B', help='default: the recorded seeds and the written cases')
+    add('--bin', type=Path, metavar='DIR', help="upstream's programs, which add the missing answers")
+    add('--answers', type=Path, default=RECORDED, metavar='FILE', help='default: those in the repository')
+    args = parser.parse_args(arguments)
+    guard.begin('twin')
+    cases = [*map(case_of, args.seeds)] if args.seeds else [*WRITTEN, *map(case_of, RECORDED_SEEDS)]
+    cases = [case for case in cases if args.only.search(case.name)]
+    if not cases:
+        raise SetupError('no case matches')
+    answers = _opened(args.answers, args.bin)
+
+    def record(wanted: Sequence[Case]) -> None:
+        if wanted and args.bin:
+            for case, run in zip(wanted, on_real(wanted, args.bin), strict=True):
+                answers.add(case, run)
+            answers.save(args.answers)
+
+    missing = [case for case in cases if not answers.runs(case)]
+    if missing and not args.bin:
+        raise SetupError(f'answers are missing, as for "{missing[0].name}"; pass --bin DIR')
+    record(missing)
+    ours = [*zip(cases, on_ours(cases, answers.release), strict=True)]
+
+    def differences() -> list[Difference]:
+        return [*filter(None, (judge(case, answers.runs(case), run) for case, run in ours))]
+
+    record([one.case for one in differences() if not one.row and len(answers.runs(one.case)) == 1] * REPEATS)
+    _report(len(cases), differences(), answers.version)
+    return int(not all(one.row for one in differences()))
+
+
+def _opened(file: Path, programs: Path | None) -> Answers:
+    if programs is None:
+        return Answers.load(file)
+    version = version_of(program('kube-apiserver', programs))
+    answers = Answers.load(file) if file.exists() else Answers(version)
+    if answers.version != version:
+        raise SetupError(f'{file} has the answers of {answers.version}; name another with --answers')
+    return answers
+
+
+def _report(cases: int, differences: Sequence[Difference], version: str) -> None:
+    for one in differences:
+        if not one.row:
+            print(f'{one.case.name} differs:\n{textwrap.indent(one.text, "    ")}')
+        if one.losses:
+            print(f'{one.case.name}: only our side has lost {" and ".join(one.losses)}')
+    listed = Counter(one.row for one in differences if one.row)
+    for row, number in listed.most_common():
+        print(f'{number} x as listed: {row}')
+    equal = cases - len(differences)
+    admitted = equal + listed.total()
+    print(
+        f'Of {cases} cases beside {version}, {equal} agree wholly ({equal / cases:.1%}), '
+        f'and {admitted} with those that differ as listed ({admitted / cases:.1%}).'
+    )

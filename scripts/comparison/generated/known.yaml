@@ -1,0 +1,19 @@
+# The differences that docs/reference/divergences.md lists. `row` has words of the row.
+# `text` is a regular expression for a difference as the report prints it: the steps, then the lines of both sides,
+# then those of the real one, then ours.
+
+- row: A create that fails is not charged to a quota
+  text: '^both: Refused 409\nreal: ResourceQuota .*\nours: ResourceQuota .*\Z'
+- row: A budget follows the size of its workload at once
+  text: '^step: .*patch.*replicas.*\n(both: .*\n)*real: PodDisruptionBudget .*\nours: PodDisruptionBudget .*\Z'
+- row: A StatefulSet's claim loses an owner at once
+  text: '^both: StatefulSet .*\n(real: PersistentVolumeClaim .* owners=.*\n)+(ours: PersistentVolumeClaim .*=Pending\n?)+\Z'
+- row: A bound claim keeps its volume
+  text: '^step: .*patch.*claimRef.*None.*\n((both|real): .*\n)*real: (PersistentVolumeClaim \w) .*=Lost.*\n(.*\n)*ours: \3 .*=Bound'
+- row: A Deployment with `Recreate` goes on
+  text: '^step: .*Recreate.*\n(.*\n)*(real: ReplicaSet .* spec.replicas=.*\n){2}(ours: (?!ReplicaSet .* spec.replicas=).*\n?)+\Z'
+- row: A `Recreate` rollout goes on beside a finished pod
+  text: '^step: .*Recreate.*\n(step: .*\n)*(both: Pod .*=(Failed|Succeeded) .*\n)+(both: ReplicaSet .*\n)+real: Deployment .*\nours: Deployment .* updatedReplicas'
+# Two pods fail in one step, and ours replaces the first before it sees the second.
+- row: The Job controller reacts at once
+  text: '^step: .*advance.*\n(both: .*\n)*real: Job .*BackoffLimit.*\nours: Job .*BackoffLimit.*(\nours: Pod .*=Pending .*deleting=true)+\Z'
