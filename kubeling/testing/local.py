@@ -18,7 +18,6 @@ from kcore.env import RealDisk
 from kcore.features.gates import DEFAULT
 from knode.images.door.directories import remove_tree, temporary_directory
 from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, LOOPBACK, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
-from kubeling.cluster.settings.overrides import override
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import CommandFailed
@@ -50,9 +49,7 @@ class LocalCluster:
     @property
     def environment(self) -> Mapping[str, str]:
         """The environment for programs that find their cluster by KUBECONFIG."""
-        # The agents inherit this variable from `kctl cluster up`, and from a `restart` that a test runs.
-        strict = {'KNODE_REFUSE_STAND_INS': 'true'} if TEST_CLUSTERS.policy.refuses_stand_ins else {}
-        return {**os.environ, **strict, 'KUBECONFIG': str(self.kubeconfig)}
+        return {**os.environ, **TEST_CLUSTERS.policy.variables(), 'KUBECONFIG': str(self.kubeconfig)}
 
     def kctl(self, *args: str, stdin: str | None = None) -> str:
         """Run `kctl` against this cluster and return its output. Raises CommandFailed."""
@@ -117,15 +114,6 @@ def _flag_of(duration: Duration | None) -> str:
     return '' if duration is None else f'{seconds(duration):f}s'
 
 
-def _for_file_permissions(ip_family: str | None) -> list[str]:
-    """The option that gives a strict run a sandbox with file permissions, if it needs one. A test's flags follow it."""
-    from kubeling.cluster.settings.sandbox import with_file_permissions  # noqa: PLC0415 — Linux only
-
-    given = override(ip_family=ip_family or '', sandbox=os.environ.get('KNODE_SANDBOX') or 'auto')
-    chosen = with_file_permissions(given)
-    return [] if chosen == given else [f'--sandbox={chosen.values.sandbox}']
-
-
 @contextlib.contextmanager
 def local_cluster(
     *,
@@ -171,8 +159,6 @@ def local_cluster(
         usual = {name: value for name, value in usual.items() if name not in {'pod-network', 'kubernetes-version'}}
     options = {**usual, **{name: value for name, value in given.items() if value is not None}}
     shape = [*(f'--{name}={value}' for name, value in options.items()), '--with-parent']
-    if TEST_CLUSTERS.policy.needs_file_permissions and sys.platform == 'linux':
-        shape += _for_file_permissions(ip_family)
     if trust:
         shape.append('--trust')
     limit_s = _UPSTREAM_UP_TIMEOUT_S if control_plane == UPSTREAM else COMMAND_TIMEOUT_S
