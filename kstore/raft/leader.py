@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import dropwhile
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -389,10 +389,6 @@ class Leading:
         """The index after which the followers that answer still need entries, once their snapshots are in."""
         followers = [pr for i, pr in self.progress.items() if pr.state is State.SNAPSHOT or self._counts(i)]
         return min((pr.position for pr in followers), default=self._core.log.last)
-
-    def peers(self) -> Iterable[tuple[int, Progress]]:
-        """The other members, for status and tests."""
-        return self.progress.items()
 
 
 def _append_refused(core: RaftCore, m: Message, pr: Progress) -> None:

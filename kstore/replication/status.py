@@ -15,7 +15,7 @@ NO_LEADER = 'it hears no leader'
 def describe(core: RaftCore, applied: int, writer: LogWriter, traffic: Traffic) -> NodeStatus:
     peers = {}
     if core.leading is not None:
-        for i, pr in core.leading.peers():
+        for i, pr in core.leading.progress.items():
             peers[i] = PeerStatus(pr.match, pr.next, pr.state.value, core.leading.is_active(pr))
     return NodeStatus(
         id=core.id,

@@ -251,7 +251,7 @@ class Scenario:
                 f'applied={c.log.applied} last={c.log.last_term}/{c.log.last}'
             )
             if c.leading is not None:
-                for j, pr in sorted(c.leading.peers()):
+                for j, pr in sorted(c.leading.progress.items()):
                     waits = ' paused' if pr.paused else ''
                     self.out.append(f'   {j}: {pr.state.value} match={pr.match} next={pr.next}{waits}')
 
