@@ -171,10 +171,17 @@ class _Search:
         self._remarks += [*project.remarks, *scenario.remarks]
         if scenario.steps:
             self._remarks.append('Only the steps of the scenario were made. Without them, the samples are also varied.')
+        installation = project.installation
+        if not project.has_own_samples and scenario.steps:
+            installation = replace(installation, objects=installation.objects + project.samples)
+        elif not project.has_own_samples:
+            self._remarks.append(
+                "The chart's custom resources were the samples. To have them installed first, add a sample with -f."
+            )
         pods = scenario.pods | {'*': {**scenario.pods.get('*', {}), **options.pods}}
         setup = Setup(
             command=tuple(options.command),
-            installation=project.installation,
+            installation=installation,
             namespace=project.namespace,
             pods={image: {k.replace('_', '-'): str(v) for k, v in script.items()} for image, script in pods.items()},
             nodes=scenario.nodes,
@@ -194,7 +201,7 @@ class _Search:
         is_held_back = obstacle is not None and obstacle.verdict is not Verdict.NO_PROGRESS
         if first.refusals and (steps or not first.steps) and not (is_held_back or has_cause):
             output = f'\nThe operator ran.{last_output(first.start)}' if 'webhook' in first.refusals[0] else ''
-            raise UsageError(first.refusals[0] + output)
+            raise UsageError('\n'.join([first.refusals[0] + output, *self._remarks]))
         self._obstacle = obstacle
         if obstacle and is_stuck and not any('ready' in script for script in setup.pods.values()):
             unready = replace(setup, pods=setup.pods | {'*': setup.pods['*'] | {'ready': 'false'}})

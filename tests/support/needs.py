@@ -142,6 +142,7 @@ NEEDS: dict[str, Need] = {
     'git': debian('git', 'git'),
     'gosu': debian('gosu', 'gosu'),
     'h2load': debian('nghttp2-client', 'h2load'),
+    'helm': Need(lambda: which('helm'), 'put helm on the PATH: https://helm.sh/docs/intro/install/', program=True),
     'ip': debian('iproute2', 'ip'),
     'java': debian('default-jre-headless', '/usr/bin/java'),
     'kube-apiserver': Need(

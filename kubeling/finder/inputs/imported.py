@@ -5,6 +5,7 @@ Their assertions and scripts are left out, because they usually need the real ap
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -79,9 +80,15 @@ def _kuttl_actions(file: Path, namespace: str, remarks: list[str]) -> Iterator[A
             continue
         yield from (_delete(_referred(reference)) for reference in obj.get('delete') or ())
         for name in obj.get('apply') or ():
-            yield from map(_merge, objects_in(file.parent, name))
+            yield from map(_merge, objects_in(file.parent, _expanded(name)))
         if obj.get('commands'):
             remarks.append(f'Left out the commands of {file}.')
+
+
+def _expanded(path: str) -> str:
+    """A path with the values of its environment variables. As in kuttl, an unset one is empty, and `$$` is `$`."""
+    values = {**os.environ, '$': '$'}
+    return re.sub(r'\$(?:\{(\w+)\}|(\w+|\$))', lambda found: values.get(found[1] or found[2], ''), path)
 
 
 def chainsaw_steps(test: Obj, file: Path, namespace: str, remarks: list[str]) -> list[Step]:

@@ -13,7 +13,7 @@ from kclient.blocking.manifests import SUFFIXES, Manifest
 from kcore import goyaml
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of
 from kubeling import files
-from kubeling.finder.inputs import certificates, charts
+from kubeling.finder.inputs import certificates, charts, unserved
 from kubeling.finder.model import Installation, group_of
 from kubeling.finder.options import Options
 from kubeling.testing.errors import UsageError, as_usage
@@ -36,6 +36,8 @@ class Project:
     namespace: str
     """The namespace of samples that name none."""
     remarks: tuple[str, ...]
+    has_own_samples: bool
+    """False if the samples are objects that a chart installs, because the user gave no others."""
 
 
 def read_project(options: Options) -> Project:
@@ -43,7 +45,8 @@ def read_project(options: Options) -> Project:
     remarks: list[str] = []
     with as_usage():
         found = _distinct([m for source in options.manifests for m in _read(Path(source), options, remarks)])
-    samples = _samples(found)
+    own_samples = _samples([manifest for manifest in found if not charts.is_rendered(manifest)], found)
+    samples = own_samples or _samples(found, found)
     others = [manifest for manifest in found if manifest.obj not in samples]
     workload = _workload([m.obj for m in others if not _lies_with_samples(m)], options.deployment)
     objects = [manifest.obj for manifest in others]
@@ -57,8 +60,10 @@ def read_project(options: Options) -> Project:
     if workload is None:
         remarks.append("The manifests have no Deployment, so the operator ran with an administrator's rights.")
     else:
+        remarks += unserved.leave_out(objects, workload)
         remarks += certificates.add_missing(objects, workload, home)
-    return Project(Installation(tuple(objects), home, workload), tuple(samples), namespace, tuple(remarks))
+    installation = Installation(tuple(objects), home, workload)
+    return Project(installation, tuple(samples), namespace, tuple(remarks), has_own_samples=bool(own_samples))
 
 
 def read_documents(path: Path) -> list[Any]:
@@ -75,7 +80,7 @@ def containers_of(workload: Obj | None) -> list[Obj]:
 
 def _read(path: Path, options: Options, remarks: list[str]) -> Iterator[Manifest]:
     if charts.is_chart(path):
-        yield from charts.render(path, options)
+        yield from charts.render(path, options, remarks)
         return
     if not path.is_dir():
         yield from read_source(str(path))
@@ -84,7 +89,13 @@ def _read(path: Path, options: Options, remarks: list[str]) -> Iterator[Manifest
     for root in roots:
         yield from read_source(str(root))
     plain = [path / name for name in SAMPLE_FOLDERS] if roots else [path]
+    # Beside kustomizations, a chart is a second way to install the same operator.
+    inner_charts = charts.below(path)
+    for chart in () if roots else inner_charts:
+        yield from charts.render(chart, options, remarks)
     for file in sorted(file for folder in plain for file in folder.rglob('*')):
+        if any(map(file.is_relative_to, inner_charts)):
+            continue
         if file.suffix in SUFFIXES and file.name not in KUSTOMIZATIONS and file.is_file():
             read_documents(file)  # broken YAML is an error, while a file of another purpose is not
             try:
@@ -96,6 +107,8 @@ def _read(path: Path, options: Options, remarks: list[str]) -> Iterator[Manifest
 def _kustomize_roots(path: Path) -> list[Path]:
     """The kustomizations to build: the folder's own, kubebuilder's `default`, or those that no other one uses."""
     found = {file.parent: file for name in KUSTOMIZATIONS for file in path.rglob(name)}
+    for chart in charts.below(path):
+        found = {folder: file for folder, file in found.items() if not folder.is_relative_to(chart)}
     for folder in (path, path / 'default'):
         if folder in found:
             return [folder]
@@ -126,15 +139,15 @@ def _lies_with_samples(manifest: Manifest) -> bool:
     return Path(manifest.source).parent.name in SAMPLE_FOLDERS
 
 
-def _samples(found: Sequence[Manifest]) -> list[Obj]:
-    """The objects of the project's own kinds. An operator may also install its CRDs itself, or have none."""
-    objects = [manifest.obj for manifest in found]
-    crds = [obj for obj in objects if obj['kind'] == 'CustomResourceDefinition']
+def _samples(candidates: Sequence[Manifest], found: Sequence[Manifest]) -> list[Obj]:
+    """The candidates of the project's own kinds. An operator may also install its CRDs itself, or have none."""
+    objects = [manifest.obj for manifest in candidates]
+    crds = [manifest.obj for manifest in found if manifest.obj['kind'] == 'CustomResourceDefinition']
     defined = [(get_path(crd, 'spec.group'), get_path(crd, 'spec.names.kind')) for crd in crds]
     return (
         [obj for obj in objects if (group_of(obj), obj['kind']) in defined]
         or [obj for obj in objects if '.' in group_of(obj) and not group_of(obj).endswith(('.k8s.io', *ADD_ONS))]
-        or [manifest.obj for manifest in found if _lies_with_samples(manifest)]
+        or [manifest.obj for manifest in candidates if _lies_with_samples(manifest)]
         or _named_as_samples(found)
     )
 

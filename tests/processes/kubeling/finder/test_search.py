@@ -187,6 +187,7 @@ def test_a_worker_that_is_killed_costs_only_its_job() -> None:
     assert results == {1: -1, 2: Failure('the process of the run was killed'), 3: -3}
 
 
+@pytest.mark.needs('kubectl')
 def test_of_kubebuilders_tree_the_default_overlay_and_the_samples_are_read(tmp_path: Path) -> None:
     patch = {'path': 'patch.yaml', 'target': {'kind': 'Deployment'}}
     default = {'namespace': 'sites', 'namePrefix': 'my-', 'resources': ['../manager'], 'patches': [patch]}
@@ -208,14 +209,3 @@ def test_of_kubebuilders_tree_the_default_overlay_and_the_samples_are_read(tmp_p
         2,
     )
     assert project.samples == (SITE,)
-
-
-def test_a_chart_is_rendered_by_helm_without_the_hooks_of_its_tests(tmp_path: Path, monkeypatch) -> None:
-    hook = deployment('check') | {'metadata': {'name': 'check', 'annotations': {'helm.sh/hook': 'test'}}}
-    helm = '#!/bin/sh\n[ "$1 $4" = "template --include-crds" ] && cat "$3"/templates/*'
-    templates = {f'chart/templates/{name_of(obj)}.yaml': obj for obj in (hook, deployment('sites'))}
-    write_tree(tmp_path, {'helm': helm, 'chart/Chart.yaml': '', **templates})
-    (tmp_path / 'helm').chmod(0o755)
-    monkeypatch.setenv('PATH', str(tmp_path), prepend=os.pathsep)
-    project = read_project(Options(command=['true'], manifests=[tmp_path / 'chart']))
-    assert project.installation.objects == (deployment('sites'),)

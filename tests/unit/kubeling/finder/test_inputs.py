@@ -184,3 +184,25 @@ def test_a_kuttl_template_gets_the_namespace_and_is_refused_for_a_variable(tmp_p
     assert [name_of(action.body) for action in step.actions] == ['shop-a']
     with pytest.raises(UsageError, match=r'1-b.gotmpl.yaml: .*size.*no .Vars'):
         read_scenario(write_tree(tmp_path, {'1-b.gotmpl.yaml': text + '{{ .Vars.size }}'}))
+
+
+@pytest.mark.parametrize('path', ['$SAMPLES/a$$.yaml', '${SAMPLES}$UNSET/a$$.yaml'])
+def test_the_paths_of_a_kuttl_step_have_variables(tmp_path: Path, monkeypatch, path: str) -> None:
+    monkeypatch.setenv('SAMPLES', str(write_tree(tmp_path / 'samples', {'a$.yaml': SITE})))
+    step = {'apiVersion': 'kuttl.dev/v1beta1', 'kind': 'TestStep', 'apply': [path]}
+    [read] = read_scenario(write_tree(tmp_path / 'test', {'0-a.yaml': step})).steps
+    assert read.actions == (Action('merge', TARGET, body=SITE),)
+
+
+def test_only_the_webhooks_and_apis_of_another_deployment_are_left_out(tmp_path: Path) -> None:
+    def obj(kind: str, name: str, **fields: object) -> Obj:
+        return {'apiVersion': 'v1', 'kind': kind, 'metadata': {'name': name}, **fields}
+
+    names = 'operator', 'other'
+    webhooks = [{'clientConfig': {'service': {'name': name}}} for name in names]
+    objects = [obj('ValidatingWebhookConfiguration', 'checks', webhooks=webhooks), *map(deployment, names)]
+    objects += [obj('Service', name, spec={'selector': {'app': name}}) for name in names]
+    objects += [obj('APIService', name, spec={'service': {'name': name}}) for name in names]
+    found = project(tmp_path, {f'{number}.yaml': one for number, one in enumerate(objects)})
+    assert list(found.installation.objects) == [objects[0] | {'webhooks': webhooks[:1]}, *objects[1:-1]]
+    assert ' '.join(found.remarks).count('deployment/other runs no program') == 2

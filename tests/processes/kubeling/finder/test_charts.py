@@ -1,0 +1,55 @@
+"""The finder installs of a chart what `helm install` leaves."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+
+import pytest
+
+from kcore.meta.objects import name_of
+from kubeling.finder import Options
+from kubeling.finder.inputs.manifests import read_project
+from kubeling.testing import Cluster
+from tests.support.finder import CRD, SITE, deployment, write_tree
+
+pytestmark = pytest.mark.needs('helm')
+
+
+def secret(name, *, hook='', policy='', if_served='v1'):
+    annotations = {'helm.sh/hook': hook, 'helm.sh/hook-delete-policy': policy} if hook else {}
+    obj = {'apiVersion': 'v1', 'kind': 'Secret', 'metadata': {'name': name, 'annotations': annotations}}
+    return f'{{{{ if .Capabilities.APIVersions.Has "{if_served}" }}}}\n{json.dumps(obj)}\n{{{{ end }}}}'
+
+
+def chart(folder, *templates):
+    tree = {'Chart.yaml': {'apiVersion': 'v2', 'name': 'op', 'version': '1.0.0'}, 'crds/site.yaml': CRD}
+    return write_tree(folder / 'charts/op', tree | {f'templates/{n}.yaml': one for n, one in enumerate(templates)})
+
+
+def test_a_chart_below_a_folder_gives_the_objects_of_helm_install(tmp_path):
+    path = chart(
+        tmp_path,
+        deployment('sites'),
+        SITE | {'metadata': {'name': 'settings'}},
+        secret('of-a-test', hook='test'),
+        secret('passing', hook='pre-install', policy='hook-succeeded'),
+        secret('lasting', hook='post-install', policy='before-hook-creation'),
+        secret('for-a-kind', if_served='policy/v1/PodDisruptionBudget'),
+        secret('for-a-removed-version', if_served='policy/v1beta1'),
+    )
+    with Cluster(nodes=0, controllers=[]) as cluster:
+        subprocess.run(['helm', 'install', 'test', path, '--kubeconfig', cluster.kubeconfig], check=True)
+        left = [obj for kind in ('deployments', 'sites', 'secrets') for obj in cluster.list(kind, selector='!owner')]
+    project = read_project(Options(command=['true'], manifests=[write_tree(tmp_path, {'site.yaml': SITE})]))
+    assert sorted(map(name_of, project.installation.objects)) == sorted(map(name_of, [CRD, *left]))
+    assert project.samples == (SITE,)
+
+
+def test_a_chart_may_need_cert_manager_and_may_have_the_only_sample(tmp_path):
+    issuer = {'apiVersion': 'cert-manager.io/v1', 'kind': 'Issuer', 'metadata': {'name': 'own'}}
+    path = chart(tmp_path, issuer, SITE, secret('for-a-kind', if_served='policy/v1/PodDisruptionBudget'))
+    project = read_project(Options(command=['true'], manifests=[path]))
+    assert sorted(map(name_of, project.installation.objects)) == ['for-a-kind', 'own', name_of(CRD)]
+    assert project.samples == (SITE,)
+    assert 'no matches for kind "Issuer"' in project.remarks[0]
