@@ -43,6 +43,8 @@ class _View:
         self.created: Counter[Key] = Counter()
         self.ended: Counter[Key] = Counter()
         """The deletions of objects that existed when the run began."""
+        self.taken: Counter[Key] = Counter()
+        """Those of the deletions that the scenario made."""
         self.collected: Counter[Key] = Counter()
         """The objects that were created within the run, and that the garbage collector took again."""
         for event in record.events:
@@ -56,6 +58,8 @@ class _View:
                 self.created[key] += 1
             elif event.change == 'delete' and event.uid in record.before:
                 self.ended[key] += 1
+                if event.actor == 'scenario':
+                    self.taken[key] += 1
             elif event.change == 'delete' and event.is_collection:
                 self.collected[key] += 1
 
@@ -148,8 +152,10 @@ def _existence(key: Key, run: _View, controls: Sequence[_View]) -> Iterator[Effe
 
 def _lifecycle(key: Key, run: _View, controls: Sequence[_View], kind: FaultKind | None) -> Iterator[Effect]:
     severity = Severity.CHURN if key in run.written else Severity.NOTE  # Mask.BUILT_IN
-    most = max(control.created[key] for control in controls)
-    if run.ended[key] > max(control.ended[key] for control in controls):
+    # A step that deletes "one of the pods" may take another one after a fault, which the operator then has to replace.
+    by_the_step = max(run.taken[key] - max(control.taken[key] for control in controls), 0)
+    most = max(control.created[key] for control in controls) + by_the_step
+    if run.ended[key] > max(control.ended[key] for control in controls) + by_the_step:
         text = f'{key} is deleted while it is still wanted'
         yield Effect(Severity.LOST_DATA if key.resource in DATA else severity, 'deleted', text, key)
     elif run.created[key] > most and run.count(key) <= max(control.count(key) for control in controls):

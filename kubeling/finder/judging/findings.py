@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -16,6 +17,13 @@ EFFECTS_MAX = 12
 LOG_LINES_MAX = 40
 LOG_LINES_AFTER = 4
 TIMELINE_MAX = 400
+_STAMP = re.compile(
+    r'\d\d:\d\d:\d\d[.,\d]*( +\d+ )?'  # a time, and the process that klog names after it
+    r'|\b\d{10,}(\.\d+)?|\d\.\d+e\+?0?9'  # a time since the epoch
+    r'|\b[\d.]+[nµm]?s\b'  # a duration
+    r'|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}'  # the id of a reconcile
+)
+"""What differs between the repetitions of one line of a log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +69,7 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
     if len(further) > EFFECTS_MAX:
         further[EFFECTS_MAX:] = [f'and {len(further) - EFFECTS_MAX} more']
     around_s = events[place].time_s if alarm.controls and place is not None else None
+    since_s = next((event.time_s for event in events if event.actor == 'scenario'), 0.0)
     return Finding(
         id=worst.id,
         severity=worst.severity,
@@ -69,7 +78,7 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
         trials=tuple(replace(member.trial, finding=worst.id) for member in group),
         first_difference=sentence,
         causes=tuple(faulted[index] for index in causes),
-        log=worst.log or _log(_without_frames(alarm.run.log), around_s),
+        log=worst.log or _log(_without_frames(alarm.run.log), since_s, around_s),
         undisturbed=_timeline(control, lacking)[:TIMELINE_MAX],
         faulted=faulted[:TIMELINE_MAX],
         aliases=tuple(sorted({member.effects[0].id for member in group} - {worst.id})),
@@ -161,10 +170,13 @@ def _without_frames(log: Sequence[tuple[float, str]]) -> list[tuple[float, str]]
     return [line for index, line in enumerate(log) if not files & {index, index + 1}]
 
 
-def _log(log: Sequence[tuple[float, str]], around_s: float | None) -> tuple[str, ...]:
-    """The operator's output until shortly after a time, or its end. A line that repeats is shown once."""
-    lines = [text for _, text in log]
+def _log(log: Sequence[tuple[float, str]], since_s: float, around_s: float | None) -> tuple[str, ...]:
+    """The operator's output from one time until shortly after another, or to its end. A repeated line is shown once."""
+    lines = [text for time_s, text in log if time_s >= since_s]
     if around_s is not None:
-        earlier = len([time_s for time_s, _ in log if time_s <= around_s])
+        earlier = len([time_s for time_s, _ in log if since_s <= time_s <= around_s])
         del lines[earlier + LOG_LINES_AFTER :]
-    return tuple(dict.fromkeys(lines))[-LOG_LINES_MAX:]
+    distinct: dict[str, str] = {}
+    for line in lines:
+        distinct.setdefault(_STAMP.sub('', line), line)
+    return tuple(distinct.values())[-LOG_LINES_MAX:]

@@ -12,7 +12,7 @@ from kubeling.finder.judging.records import Effect, Key, Record
 
 RANDOM_CHARS_MIN = 4
 """A shorter part that differs is an ordinal."""
-_HASH = re.compile(r'(?<=[-.])(?:[0-9a-f]{6,}|[0-9bcdfghjklmnpqrstvwxz]{5,})\b')
+_HASH = re.compile(r'(?<=[-.])(?:[0-9a-f]{4,}|[0-9bcdfghjklmnpqrstvwxz]{5,})\b')
 """A part of a name that is hexadecimal, or that has no vowels, as Kubernetes' own hashes."""
 
 

@@ -189,10 +189,11 @@ def test_a_search_that_tested_little_does_not_pass() -> None:
         assert verdict_of((), trials, interrupted=False)[0] == Verdict.INCOMPLETE
 
 
-def test_one_effect_on_two_samples_is_one_finding_that_keeps_both_ids() -> None:
+@pytest.mark.parametrize('hashes', [('6d4b8f7c9', '57fd96bcc'), ('d62c', 'fed5')])
+def test_one_effect_on_two_samples_is_one_finding_that_keeps_both_ids(hashes) -> None:
     names = Names(samples=(Key('sites', 'default', 'shop'), Key('sites', 'default', 'web')))
     alarms = []
-    for leaked in ('configmaps/web-6d4b8f7c9', 'configmaps/shop-57fd96bcc', 'configmaps/shop-settings'):
+    for leaked in (f'configmaps/web-{hashes[0]}', f'configmaps/shop-{hashes[1]}', 'configmaps/shop-settings'):
         found = tuple(compare(run(leaked), [EMPTY], names))
         alarms.append(Alarm(RunPlan(0, ()), Trial(None, '', '', 'alarm'), run(leaked), (EMPTY,), found))
     both, other = (finding_of(group, names) for group in grouped(alarms, names))
@@ -288,3 +289,32 @@ def test_a_finding_of_the_first_format_is_read(tmp_path: Path) -> None:
     }
     (tmp_path / 'a.json').write_bytes(orjson.dumps(stored))
     assert effects(EMPTY, *load(tmp_path, 'a').controls) == ['stuck: services/a is missing']
+
+
+def begun_by_the_scenario(record: Record) -> Record:
+    first, *rest = record.events
+    return replace(record, events=(replace(first, actor='scenario', request=None), *rest))
+
+
+def test_a_step_may_delete_another_pod_than_in_the_controls_but_the_operator_may_not() -> None:
+    pods = run('pods/db-0', 'pods/db-1')
+    control = begun_by_the_scenario(run('-pods/db-0', 'pods/db-0', after=pods))
+    other = run('-pods/db-1', 'pods/db-1', after=pods)
+    assert effects(begun_by_the_scenario(other), control) == []
+    assert effects(other, control) == ['churn: pods/db-1 is deleted while it is still wanted']
+    assert effects(begun_by_the_scenario(run('-pods/db-1', after=pods)), control) == ['stuck: pods/db-1 is missing']
+
+
+@pytest.mark.parametrize(
+    'stamp',
+    [
+        'E0101 00:0N:19.43N   1399N set.go:438]',
+        '"ts":176722560N.5',
+        'in N.5ms, 738f727N-937f-49d4-9b05-2d04253749f2',
+    ],
+)
+def test_the_log_of_a_finding_has_the_distinct_lines_of_its_step(stamp: str) -> None:
+    lines = [f'{stamp.replace("N", str(number))} cannot create db-{number // 3}' for number in range(4)]
+    record = replace(begun_by_the_scenario(run(site(), 'pods/a')), log=((-3, 'starting'), *enumerate(lines)))
+    alarm = Alarm(RunPlan(0, ()), Trial(None, '', '', 'alarm'), record, (), (behind(Key('sites', 'default', 'web')),))
+    assert finding_of([alarm], Names()).log == (lines[0], lines[3])
