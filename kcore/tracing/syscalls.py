@@ -129,6 +129,7 @@ TABLE: dict[str, tuple[int, int | None]] = {
     'readlinkat': (267, 78),
     'reboot': (169, 142),
     'recvfrom': (45, 207),
+    'recvmsg': (47, 212),
     'rename': (82, None),
     'renameat': (264, 38),
     'renameat2': (316, 276),

@@ -48,7 +48,8 @@ _IF_SERVED_OPTION = if_among({1: [socket.IPPROTO_IPV6], 2: list(ipv6_headers.OPT
 _REFUSED = 'It is refused.'
 _MISSING = 'It is missing.'
 _OPEN = (
-    'When a file of the image is first written, its readers follow, but lose their locks and no longer share an offset.'
+    'When a file of the image is first written, its readers follow with their locks of `flock`, but lose those of '
+    '`fcntl` and may no longer share an offset. Until then, all pods of that image share its locks.'
 )
 _WATCH = "In a stand-in, the first change of a machine's file shows as its creation, and its removal does not show."
 _DEVICE = 'A device file is refused.'

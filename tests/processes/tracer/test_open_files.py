@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import fcntl
 import os
 import struct
 import threading
@@ -44,6 +45,35 @@ def test_a_reader_that_waits_in_another_call_sees_what_is_appended(inside):
         read _ </ready; chmod 600 /etc/passwd; echo new >>/etc/passwd; echo >/written; wait
     """
     assert inside(lambda: shell(script)) == 'new\n'
+
+
+@pytest.mark.parametrize('flags', [os.O_CREAT, os.O_WRONLY, os.O_RDONLY], ids=['create', 'write', 'read'])
+def test_a_lock_has_one_holder_until_all_who_share_it_have_closed_it(inside, flags):
+    def is_free():
+        with open(os.open('/etc/passwd', flags)) as other:
+            try:
+                fcntl.flock(other, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return False
+            return True
+
+    def run():
+        locked = os.open('/etc/passwd', os.O_RDONLY)
+        fcntl.flock(locked, fcntl.LOCK_EX)
+        reader, writer = os.pipe()
+        child = os.fork()
+        if not child:
+            os.read(reader, 1)
+            os._exit(0)
+        os.chmod('/etc/passwd', 0o600)
+        seen = [is_free()]
+        os.close(locked)
+        seen.append(is_free())
+        os.write(writer, b'.')
+        os.waitpid(child, 0)
+        return [*seen, is_free()]
+
+    assert inside(run) == [False, False, True]
 
 
 def test_a_descriptor_keeps_its_number_offset_and_flags(inside):

@@ -101,6 +101,8 @@ def _open(t: PodThread, at: int, flags: int, mode: int, resolve: int = 0) -> Ans
         if node.shared:
             t.view.read_in_image[node] = node.host
             t.last_opened = node
+        elif node in t.view.read_in_image:  # a call such as chmod has copied it, and its locks are still the original's
+            readers.follow_copy(t, node)
         elif (content := node.tree.content(t, node)) is not None:
             return _open_text(t, content, flags)
     # A pipe of the image is copied even for reading, or it would connect all pods of that image.

@@ -15,7 +15,9 @@ from stat import S_IFREG
 from kcore.tracing.answers import Injected, Steps
 from kcore.tracing.system import AT_FDCWD, failure
 from kcore.tracing.thread import Errand
+from knode.runtime.tracer.files import locks
 from knode.runtime.tracer.filesystem.nodes import Node
+from knode.runtime.tracer.lending import Held
 from knode.runtime.tracer.threads import PodThread
 
 
@@ -26,13 +28,39 @@ def follow_copy(t: PodThread, node: Node) -> None:
         return
     processes = defaultdict(list)
     for other in t.container.pod.threads.values():
-        if other.container is t.container and not other.errand:  # an errand that is due moves all descriptors
+        if other.container is t.container:
             processes[other.process].append(other)
+    locked: dict[locks.Lock, Held] = {}
     for threads in processes.values():
-        if any(other.last_opened is node for other in threads) or original in _descriptors(threads[-1]).values():
-            errand = Errand(_move_all)
-            for other in threads:
-                errand.add(other)
+        descriptors = [fd for fd, path in _descriptors(threads[-1]).items() if path == original]
+        if not (descriptors or any(other.last_opened is node for other in threads)):
+            continue
+        mover = _mover_of(threads)
+        for lock in filter(None, (locks.held_by(threads[-1], fd) for fd in descriptors)):
+            if lock not in locked:
+                locked[lock] = locks.open_locked(node.host, lock)
+            mover.locked[lock] = locked[lock]
+
+
+class _Mover:
+    """The steps of an errand that moves all outdated descriptors of a process."""
+
+    def __init__(self) -> None:
+        self.locked: dict[locks.Lock, Held] = {}
+        """The open copy for each lock of the process. The tracer closes it when the last such errand has ended."""
+
+    def __call__(self, t: PodThread) -> Steps:
+        return _move_all(t, self.locked)
+
+
+def _mover_of(threads: list[PodThread]) -> _Mover:
+    """The steps of the errand that is due for the threads of a process, or of a new one."""
+    errand = next((t.errand for t in threads if t.errand), None) or Errand(_Mover())
+    for t in threads:
+        if not t.errand:
+            errand.add(t)
+    assert isinstance(errand.steps_of, _Mover)
+    return errand.steps_of
 
 
 def _descriptors(t: PodThread) -> dict[int, bytes]:
@@ -50,31 +78,35 @@ def _outdated(t: PodThread) -> set[int]:
     return {fd for fd, path in _descriptors(t).items() if copied.get(path)}
 
 
-def _move_all(t: PodThread) -> Steps:
+def _move_all(t: PodThread, locked: dict[locks.Lock, Held]) -> Steps:
     seen: set[int] = set()
     while due := _outdated(t) - seen:  # other processes may copy more files between two steps
         seen |= due
         for fd in due:
             try:
-                yield from _move(t, fd)
+                yield from _move(t, fd, locked)
             except OSError as e:
                 t.container.report(f'read of a changed file of the image ({e.strerror})')
         yield Injected('close', -1)  # gVisor repeats the call that was interrupted only if the latest one has failed
     return 0
 
 
-def _move(t: PodThread, fd: int) -> Steps:
+def _move(t: PodThread, fd: int, locked: dict[locks.Lock, Held]) -> Steps:
     node = t.view.opened(t, fd)
     if node.kind != S_IFREG or not node.tree.remembers:
         return 0
     copy = t.container.pod.lender.lend(os.open(node.host, os.O_RDONLY))  # the writer may rename or remove it
-    flags = yield from _call('fcntl', fd, fcntl.F_GETFL)
+    flags = yield from locks.call('fcntl', fd, fcntl.F_GETFL)
     if flags & (os.O_ACCMODE | os.O_PATH):
         return 0
-    closes_at_exec = yield from _call('fcntl', fd, fcntl.F_GETFD)
-    offset = yield from _call('lseek', fd, 0, os.SEEK_CUR)
+    closes_at_exec = yield from locks.call('fcntl', fd, fcntl.F_GETFD)
+    offset = yield from locks.call('lseek', fd, 0, os.SEEK_CUR)
     t.used = 0  # the path of the previous descriptor is no longer needed
-    new = yield from _call('openat', AT_FDCWD, t.put(copy.path + b'\0'), flags & ~os.O_NOFOLLOW)
+    lock = locks.held_by(t, fd) if locked else None
+    if lock and lock in locked:
+        new = yield from locks.hand_over(t, locked[lock])
+    else:
+        new = yield from locks.call('openat', AT_FDCWD, t.put(copy.path + b'\0'), flags & ~os.O_NOFOLLOW)
     result = yield Injected('lseek', new, offset, os.SEEK_SET)
     if result >= 0:
         result = yield Injected('dup3', new, fd, os.O_CLOEXEC if closes_at_exec else 0)
@@ -82,10 +114,3 @@ def _move(t: PodThread, fd: int) -> Steps:
     if result < 0:
         raise failure(-result)
     return 0
-
-
-def _call(name: str, *arguments: int) -> Steps:
-    result = yield Injected(name, *arguments)
-    if result < 0:
-        raise failure(-result)
-    return result
