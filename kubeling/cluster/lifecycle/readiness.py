@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import sys
 from collections import Counter
 
 from kclient.api import Client
@@ -31,6 +32,8 @@ from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, PRO
 from kubeling.text.counts import counted
 
 LOOK_S = 0.25
+TRIED_UPSTREAM = ('1.33', '1.34')
+"""The releases of upstream's control plane that have run with our store and nodes; see docs/test/upstream.md."""
 """The time between two looks at the logs."""
 PROGRAM_DEATHS_MAX = 4
 """How often one of upstream's programs may end before the start is given up. Their last lines have no fixed form."""
@@ -169,12 +172,21 @@ async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> Non
         progress.say(f'Only pods that tolerate the taint {SIMULATED} go to the simulated nodes.')
 
 
+def _warn_if_untried(version: str) -> None:
+    """Say that nobody has tried this release. A quiet start says so too, since it may explain a failure."""
+    release = version.rpartition('.')[0]
+    if release not in TRIED_UPSTREAM:
+        tried = ' and '.join(TRIED_UPSTREAM)
+        print(f"! Kubeling was never tested with upstream's programs of {release}, only of {tried}.", file=sys.stderr)
+
+
 async def _components(layout: Layout, reports: Reports, progress: Progress) -> None:
     majority = layout.settings.stores // 2 + 1
     simulated = layout.settings.simulated_nodes
     managers = f'manager without {" and ".join(layout.settings.without)}' if layout.settings.without else ''
     if layout.settings.is_upstream:
         managers = "Kubeling's controllers for volumes and networks"
+        _warn_if_untried(layout.settings.upstream_version)
     url = layout.api_urls()[0]
     parts: tuple[tuple[Role, int, str], ...] = (
         ('store', majority, f'store with {counted(layout.settings.stores, "member")}'),

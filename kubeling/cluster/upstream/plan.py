@@ -9,10 +9,13 @@ from urllib.parse import urlsplit
 
 import orjson
 
+from kcore import goyaml
 from kcore.contracts.private import api_address
 from kcore.ip import ip_ranges
 from kcore.meta.objects import Obj
+from kcore.meta.patch.merge import merge_patch
 from kubeling.cluster import plan
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.settings.layout import LOCALHOST, Role, join
 from kubeling.cluster.upstream.bridge import EGRESS_SOCKET
@@ -33,6 +36,7 @@ OWN_CONTROLLERS = (
 """Our controllers that still run. They do what a cluster's CSI driver, cloud provider and network plugin would do."""
 EGRESS_FILE = 'egress.json'
 ENCRYPTION_FILE = 'encryption.json'
+SCHEDULER_FILE = 'scheduler.json'
 
 
 class UpstreamPlan(plan.Plan):
@@ -47,8 +51,22 @@ class UpstreamPlan(plan.Plan):
         }
         for user in (plan.MANAGER, plan.SCHEDULER):
             files[self._kubeconfig(user)] = self._kubeconfig_with_paths(user)
+        configuration = self._layout.settings.flags_of('kube-scheduler', 1).get('config')
+        if configuration:
+            files[self._pki / SCHEDULER_FILE] = self._scheduler_configuration(Path(configuration))
         for path, content in files.items():
             self._env.disk.replace(path, orjson.dumps(content, default=str))
+
+    def _scheduler_configuration(self, file: Path) -> Obj:
+        """The user's file with our kubeconfig in the place of kubeadm's. Beside it, `--kubeconfig` has no effect."""
+        try:
+            document = goyaml.load(self._env.disk.read(file))
+        except OSError as e:
+            raise ClusterError(f"the scheduler's --config: cannot read {file}: {e.strerror}.") from None
+        except goyaml.ERRORS as e:
+            raise ClusterError(f"the scheduler's --config: {goyaml.complaint(e, file)}") from None
+        own: Obj = merge_patch(document, {'clientConnection': {'kubeconfig': str(self._kubeconfig(plan.SCHEDULER))}})
+        return own
 
     def _clients(self) -> tuple[Leaf, ...]:
         return ADD_ONS, *super()._clients()
@@ -89,9 +107,16 @@ class UpstreamPlan(plan.Plan):
                 return super()._flags(role, n)
         if settings.upstream_gates:
             flags['feature-gates'] = ','.join(settings.upstream_gates)
-        for name in settings.flags_of(role, n):  # as in kubeadm, the user's flag replaces ours, and may be repeated
+        given = settings.flags_of(role, n)
+        for name in given:  # as in kubeadm, the user's flag replaces ours, and may be repeated
             flags.pop(name, None)
-        return *arguments(flags), *(f'--{text}' for text in settings.flag_texts(role, n))
+        if 'authorization-config' in given:  # the server refuses it beside a mode, which kubeadm drops too
+            flags.pop('authorization-mode', None)
+        texts = settings.flag_texts(role, n)
+        if role == 'kube-scheduler' and given.get('config'):
+            flags['config'] = self._pki / SCHEDULER_FILE
+            texts = [text for text in texts if not text.startswith('config=')]
+        return *arguments(flags), *(f'--{text}' for text in texts)
 
     def _api_server_flags(self, common: ControlPlaneFlags) -> Flags:
         lay = self._layout

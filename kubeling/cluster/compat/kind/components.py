@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, get_args
@@ -12,6 +13,7 @@ from pydantic import ValidationError
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
 from kcore.config import Config, explain
+from kcore.env import Env
 from kcore.tasks import BadSetting
 from knode.node.config import NodeConfig
 from kubeling.cluster.compat import apiserver
@@ -32,6 +34,11 @@ OWN_API_FLAGS = (
 """The flags for the certificates by which the components know each other."""
 OWN_ADDRESS_FLAGS = ('advertise-address', 'bind-address', 'secure-port', 'etcd-servers', 'egress-selector-config-file')
 """The flags that would open upstream's programs to other machines, or cut them off from the other components."""
+_INNER_PATH = re.compile(
+    r"""^[^#\n]*(?:path|File|certificate-authority|client-certificate|client-key)["']?: *["']?(/[^\s"',}]+)""",
+    re.MULTILINE,
+)
+"""A field that names another file, in a configuration of upstream's programs or in a kubeconfig."""
 MANAGER_FLAGS = {
     'controllers': 'controllers',
     'cluster-signing-duration': 'cluster_signing_duration_s',
@@ -115,7 +122,10 @@ def of_scheduler(flags: Flags, locate: Locate, warn: Warn) -> list[str]:
 
 
 def for_upstream(flags: Flags, locate: Locate, audit_log: str, warn: Warn) -> list[str]:
-    """The flags of a program that runs itself, with the files of this machine in the place of a node's."""
+    """The flags of a program that runs itself, with the files of this machine in the place of a node's.
+
+    Raises BadSetting.
+    """
     for name in (*OWN_API_FLAGS, *OWN_ADDRESS_FLAGS):
         if flags.each(name):
             warn(f'--{name} is ignored: the cluster chooses its own addresses and certificates')
@@ -129,9 +139,23 @@ def for_upstream(flags: Flags, locate: Locate, audit_log: str, warn: Warn) -> li
                 located = audit_log
             if located is None:
                 warn(f'{value} is ignored: no extraMounts lead to it')
-            else:
-                found.append(f'{name}={located}')
+                continue
+            if is_file and 'config' in name:
+                _refuse_inner_paths(name, Path(located), locate)
+            found.append(f'{name}={located}')
     return found
+
+
+def _refuse_inner_paths(flag: str, file: Path, locate: Locate) -> None:
+    """Raise BadSetting if a configuration is missing, or names a mounted file. The program does not see the mounts."""
+    try:
+        text = Env.real().disk.read(file).decode(errors='replace')
+    except OSError as e:
+        raise BadSetting(f'--{flag}: cannot read {file}: {e.strerror}') from None
+    for path in _INNER_PATH.findall(text):
+        located = locate(path)
+        if located not in {None, path}:
+            raise BadSetting(f"--{flag}: {file} names {path}, but upstream's programs see no mounts; write {located}")
 
 
 def of_kubelet(fields: Fields, flags: Flags, locate: Locate, warn: Warn) -> list[str]:

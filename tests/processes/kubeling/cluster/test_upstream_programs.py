@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 from pathlib import Path
@@ -15,7 +16,7 @@ from kubeling.cluster.directory.logs import LOG_BYTES_MAX
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import layout_for
 from kubeling.cluster.settings import stored
-from kubeling.cluster.settings.layout import API_SERVER, PROGRAMS
+from kubeling.cluster.settings.layout import API_SERVER, PROGRAMS, SCHEDULER
 from kubeling.cluster.settings.overrides import override
 from kubeling.cluster.supervisor.upstream import rotate_in_place
 from kubeling.cluster.upstream import download
@@ -159,6 +160,37 @@ kubeadmConfigPatches:
     shown = [flag for flag in flags if flag.startswith(('--enable-admission', '--bind'))]
     assert shown == ['--bind-address=127.0.0.1', '--enable-admission-plugins=AlwaysDeny']
     assert '--bind-address is ignored' in warnings[0]
+
+
+def with_a_mounted_file(folder, component, flag, content):
+    """The settings for a configuration of kind in which a flag names a mounted file."""
+    (folder / 'file.yaml').write_text(content)
+    patch = {'kind': 'ClusterConfiguration', component: {'extraArgs': {flag: '/mnt/file.yaml'}}}
+    node = {'extraMounts': [{'hostPath': str(folder), 'containerPath': '/mnt'}]}
+    cluster = {'kind': 'Cluster', 'apiVersion': 'kind.x-k8s.io/v1alpha4', 'nodes': [node]}
+    text = json.dumps(cluster | {'kubeadmConfigPatches': [json.dumps(patch)]}).encode()
+    return plan.plan(config.parse(text, 'file', print), 'kind', '', print, is_upstream=True).settings.by_name
+
+
+@pytest.mark.parametrize('more', ['', ', kubeconfig: /etc/kubernetes/scheduler.conf'])
+def test_the_schedulers_configuration_gets_the_clusters_kubeconfig(layout, tmp_path, more):
+    install(tmp_path / 'path', '1.34.3')
+    made = layout(**with_a_mounted_file(tmp_path, 'scheduler', 'config', f'clientConnection: {{qps: 7{more}}}'))
+    UpstreamPlan(made, Env.real()).prepare()
+    flags = dict(flag.split('=', 1) for flag in flags_of(made, SCHEDULER) if '=' in flag)
+    connection = json.loads(Path(flags['--config']).read_text())['clientConnection']
+    assert connection == {'qps': 7, 'kubeconfig': flags['--kubeconfig']}
+
+
+def test_a_configuration_of_authorizers_replaces_the_mode(layout, tmp_path):
+    install(tmp_path / 'path', '1.34.3')
+    flags = flags_of(layout(**with_a_mounted_file(tmp_path, 'apiServer', 'authorization-config', '{}')), API_SERVER)
+    assert [flag for flag in flags if '--authorization' in flag] == [f'--authorization-config={tmp_path}/file.yaml']
+
+
+def test_a_mounted_path_inside_a_file_is_refused_with_its_flag_and_its_replacement(tmp_path):
+    with pytest.raises(ClusterError, match=f'apiServer.extraArgs: --admission-control-.*write {tmp_path}/limits'):
+        with_a_mounted_file(tmp_path, 'apiServer', 'admission-control-config-file', 'plugins: [{path: /mnt/limits}]')
 
 
 def test_a_full_log_is_rotated_under_its_writer(tmp_path):
