@@ -37,7 +37,7 @@ _CONTROL_GROUPS = 'Run real images as root or under systemd, outside a container
 EXPLANATIONS: Mapping[Gap, Explanation] = {
     Gap.SIMULATED_PODS: Explanation(
         'pods became ready without running their images',
-        'Use `--pods process` or the fixture `local_cluster`; on a Mac, `--in docker`.',
+        'Use `kctl cluster run --pods process` or the fixture `local_cluster`; on a Mac, inside a Linux container.',
     ),
     Gap.STAND_INS: Explanation(
         'a stand-in ran in place of the image', 'Let the nodes reach the registry, or use `kctl image load`.'

@@ -19,6 +19,7 @@ def engine_for(data: Path, given: Overrides, env: Env) -> Engine | None:
 
     Raises ClusterError.
     """
+    with_implied(given).values.require_linux_for_upstream()
     asked = given.values.runs_in
     present = _present(data, env)
     if asked and present and asked != present:

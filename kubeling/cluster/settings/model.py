@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass
 from typing import Final, Literal
 
@@ -377,8 +378,13 @@ class ClusterSettings(_KindSettings):
     def is_upstream(self) -> bool:
         return self.control_plane == UPSTREAM
 
+    def require_linux_for_upstream(self) -> None:
+        if self.is_upstream and sys.platform != 'linux':
+            raise ClusterError('--control-plane upstream needs Linux; leave it out, or run kctl in a Linux container.')
+
     def require_own_control_plane(self, feature: str) -> None:
         """Raise ClusterError if the cluster has upstream's control plane, which lacks this feature."""
+        self.require_linux_for_upstream()  # elsewhere the feature may be a default, which the user has not asked for
         if self.is_upstream:
             raise ClusterError(f"{feature} needs Kubeling's own API server, not --control-plane upstream.")
 

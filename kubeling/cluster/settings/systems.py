@@ -14,9 +14,7 @@ from kubeling.cluster.settings.overrides import Overrides, override
 IS_LINUX = sys.platform == 'linux'
 AGENTS_MAX = 20
 """The most node agents on such a system. They share 127.0.0.1, so each takes one of the cluster's hundred ports."""
-SIMULATED = (
-    '! Pods are simulated and run no program: real ones need Linux, or a running Docker or Podman (--in docker).'
-)
+SIMULATED = '! Pods are simulated and run no program: real ones need Linux, or `kctl cluster up --in docker`.'
 
 
 def require_linux(what: str) -> None:

@@ -15,7 +15,6 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override
-from kubeling.cluster.settings.systems import require_linux
 from kubeling.cluster.upstream import programs
 from kubeling.files import user_folder
 
@@ -42,8 +41,8 @@ def completed(layout: Layout, given: Overrides, env: Env) -> Layout:
 
 
 def _refuse_misfits(layout: Layout) -> None:
-    require_linux('--control-plane upstream')
     settings = layout.settings
+    settings.require_linux_for_upstream()
     features = {
         '`kctl cluster server`': layout.in_terminals,
         '--api-processes': settings.shared_api_port,

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.manual import shell
+from tests.support.manual import advice, shell
 from tests.support.manual.pages import PAGES, name, sources, spans, text_of
 from tests.support.manual.programs import Refused, check
 
@@ -30,23 +30,22 @@ def refusals(texts: dict[str, str], *, kubectl: bool) -> list[str]:
             if (words[0] == 'kubectl') == kubectl:
                 check(list(words), complete=complete)
         except Refused as e:
+            if advice.VARIABLE in str(e):
+                continue  # the message fills in the verb or the option
             found.append(f'{place}: `{" ".join(words)}`: {e}')
     return found
 
 
-def advice() -> dict[str, str]:
-    """The commands that the product's messages and docstrings recommend, each up to its first variable part."""
-    return {
-        name(file): ' '.join(f'`{c}`' for c in re.findall(r'`(k(?:ube)?ctl [\w -]*\w)[ `]', text))
-        for file, text in sources()
-    }
+def advised() -> dict[str, str]:
+    """The commands that each file of the product recommends."""
+    return {name(file): advice.commands(file.read_text()) for file, text in sources() if 'ctl ' in text}
 
 
 @pytest.mark.parametrize(
     'kubectl', [False, pytest.param(True, marks=pytest.mark.needs('kubectl'))], ids=['others', 'kubectl']
 )
 def test_every_command_parses(kubectl: bool) -> None:
-    found = refusals({name(page): text_of(page) for page in PAGES} | advice(), kubectl=kubectl)
+    found = refusals({name(page): text_of(page) for page in PAGES} | advised(), kubectl=kubectl)
     assert not found, '\n'.join(found)
 
 
@@ -70,3 +69,11 @@ def test_every_command_parses(kubectl: bool) -> None:
 @pytest.mark.needs('kubectl')
 def test_a_wrong_command_is_found(text: str) -> None:
     assert len(refusals({'page': text}, kubectl='kubectl' in text)) == 1
+
+
+@pytest.mark.parametrize(
+    'source', ["f'use `kctl cluster run --nodes {n} ' '--in docker`'", "'Run kctl cluster up --strict, and wait.'"]
+)
+def test_a_message_with_an_option_of_another_command_is_found(source: str) -> None:
+    [refusal] = refusals({'module': advice.commands(source)}, kubectl=False)
+    assert 'there is no option' in refusal

@@ -58,3 +58,10 @@ def test_a_command_that_needs_linux_names_the_way_out(tmp_path):
     assert said.count('`kctl cluster up --in docker`') == len(commands), said
     assert 'podman is not on the PATH' in said
     assert list(mac.project.iterdir()) == []
+
+
+def test_upstreams_control_plane_is_refused_for_the_lack_of_linux(tmp_path):
+    commands = [f'{verb} --control-plane upstream' for verb in ('cluster up', 'kind create cluster')]
+    said = Mac(tmp_path).python('-c', EACH, *commands, 'cluster run --control-plane upstream -- /bin/true')
+    assert said.count('--control-plane upstream needs Linux; leave it out') == 3, said
+    assert '--in docker' not in said
