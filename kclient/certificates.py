@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
+from datetime import datetime
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -99,3 +100,9 @@ def issued(csr: Obj) -> bytes | None:
         if condition.get('type') in {'Denied', 'Failed'}:
             raise NotIssued(f'{condition["type"]}: {condition.get("message") or condition.get("reason") or ""}')
     return None
+
+
+def validity(pem: bytes) -> tuple[datetime, datetime]:
+    """When the first of these certificates begins and ends. Raises ValueError."""
+    certificate = x509.load_pem_x509_certificate(pem)
+    return certificate.not_valid_before_utc, certificate.not_valid_after_utc

@@ -30,6 +30,7 @@ from kclient.servers import extensions
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
+from kcore.meta.times import format_time
 from knode.agent.discovery import Discovery, Invitation, JoinError, authority_of, discover
 
 log = structlog.get_logger('knode.join')
@@ -120,6 +121,7 @@ class Credentials:
             raise JoinError(f'request {name} was not approved and signed in {ISSUED_WITHIN_S:.0f} s; {hint}') from e
         except certificates.NotIssued as e:
             raise JoinError(f'the {what} certificate was not issued: {e}') from e
+        self._require_valid(f'new {what} certificate', pem)
         self._env.disk.replace(self.pair(what)[0], certificates.key_pem(key) + pem)
         log.info('certificate obtained', what=what, node=self._name)
 
@@ -187,10 +189,22 @@ class Credentials:
         """Adopt a rotated authority. It is fetched over a connection that the current authority has verified."""
         async with Client(ClientConfig(config.servers, config.ca_data), self._env, user_agent='knode/join') as client:
             info = await client.get(CONFIGMAPS, 'cluster-info', 'kube-public')
-        authority = authority_of(str((info.get('data') or {}).get('kubeconfig') or ''))
+        self.trust(authority_of(str((info.get('data') or {}).get('kubeconfig') or '')))
+
+    def trust(self, authority: bytes) -> None:
+        """Install the cluster's current authority. Raises JoinError."""
         if authority != self._env.disk.read(self.authority):
+            self._require_valid("cluster's authority", authority)
             self._env.disk.replace(self.authority, authority, mode=0o644)
             log.info('the cluster has another authority now', node=self._name)
+
+    def _require_valid(self, what: str, pem: bytes) -> None:
+        """Raise JoinError for a certificate that a wrong clock has dated. It would lock this node out."""
+        begins, ends = certificates.validity(pem)
+        now = self._env.clock.wall()
+        if not begins <= now < ends:
+            dates = f'from {format_time(begins)} to {format_time(ends)}, and it is {format_time(now)} here'
+            raise JoinError(f'the {what} is valid {dates}; check the clocks of this machine and of the servers')
 
 
 async def _issued(client: Client, name: str) -> bytes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 
@@ -19,7 +19,7 @@ _FOLDER = Path('/')
 class _Timeless(Authority):
     """An authority whose certificates are valid both in real time and at any time that a test may choose."""
 
-    def _validity(self, lifetime: timedelta) -> tuple[datetime, datetime]:
+    def _validity(self, days: int) -> tuple[datetime, datetime]:
         return datetime(1970, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC)
 
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-from datetime import datetime
 
 import structlog
-from cryptography import x509
 
 from kclient.api import Client
 from kclient.blocking.grants import ROSTER_READERS
+from kclient.certificates import validity
 from kclient.errors import AlreadyExists, ClientError
 from kcore.meta.gvk import SECRETS
 from kubeling.cluster.errors import ClusterError
@@ -19,6 +18,7 @@ from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.plan import ServerPlan, credentials, entry
 from kubeling.cluster.machines.roster import Roster, change
 from kubeling.cluster.machines.sealing import Unreadable
+from kubeling.cluster.pki.certificates import Authority, span
 from kubeling.cluster.reports.status import kill_component
 from kubeling.cluster.settings.layout import MachineLayout
 
@@ -38,8 +38,7 @@ class AgentDuties:
     async def perform(self, roster: Roster, *, published: bool) -> bool:
         """Follow the roster's authority and keys. Returns whether nothing is left to do."""
         own = self._credentials
-        if self._disk.read(own.authority) != roster.authority.encode():
-            self._disk.replace(own.authority, roster.authority.encode(), 0o644)
+        own.trust(roster.authority.encode())
         if self.generation == roster.keys:
             await own.replace(own.due())
             return True
@@ -113,10 +112,22 @@ class ServerDuties:
             roster.servers[lay.machine] = listed.model_copy(update=own.model_dump())
         if programs.is_pending(lay, self._env):
             roster.machine_programs = lay.settings.machine_programs
-        authority = self._env.disk.read(lay.pki / 'ca.crt').decode()
-        if roster.keys == self.generation and _end(authority) > _end(roster.authority):
-            roster.authority = authority
+        if roster.keys == self.generation:
+            roster.authority = self._widest(roster.authority)
         return roster
+
+    def _widest(self, published: str) -> str:
+        """An authority that is valid whenever the published one or this server's is.
+
+        The choice does not depend on the time, so servers with different clocks agree on it.
+        """
+        period = validity(published.encode())
+        own = validity(self._env.disk.read(self._layout.pki / 'ca.crt'))
+        if span(period, own) == period:
+            return published
+        authority = Authority(self._layout.pki, self._env)
+        authority.extend(period)
+        return authority.certificate_pem.decode()
 
     async def _install(self, generation: str) -> None:
         secret = await self._client.get(SECRETS, keys.secret_name(generation), keys.NAMESPACE)
@@ -143,7 +154,3 @@ class ServerDuties:
             for member in members.promotions(status):  # only the leader knows of active members
                 await store.member_promote(member)
                 log.info('learner promoted', member=member)
-
-
-def _end(authority: str) -> datetime:
-    return x509.load_pem_x509_certificate(authority.encode()).not_valid_after_utc

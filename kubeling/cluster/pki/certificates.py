@@ -22,15 +22,17 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kclient.certificates import alternative_names, key_pem, new_key, subject
+from kclient.certificates import alternative_names, key_pem, new_key, subject, validity
 from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf
 
-AUTHORITY_YEARS = 10
+AUTHORITY_DAYS = 10 * 365
 LEAF_DAYS = 365
 BACKDATE = timedelta(days=365)
 """How far certificates are backdated, in case the clock was ahead when they were made and is corrected later."""
+
+Period = tuple[datetime, datetime]
 
 SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
@@ -71,7 +73,9 @@ class Authority:
         own = self._about_us(certificates)
         if own is None:
             raise ClusterError(f'{self._key_file} does not belong to {self.file}; restore both.')
-        self._certificate = own if self._lasting(own, LEAF_DAYS + RENEW_BEFORE_DAYS) else self._extend(certificates)
+        self._certificate = own
+        if not self._lasting(own, LEAF_DAYS + RENEW_BEFORE_DAYS):
+            self.extend(self._validity(AUTHORITY_DAYS))
         bridge = env.disk.read(self._bridge_file) if env.disk.exists(self._bridge_file) else b''
         # A rotation that was cut short may have left a bridge to an authority that never came to be.
         self._bridge = bridge if bridge and self._about_us(x509.load_pem_x509_certificates(bridge)) else b''
@@ -84,14 +88,20 @@ class Authority:
         now = self._env.clock.wall()
         return certificate.not_valid_before_utc <= now < certificate.not_valid_after_utc - timedelta(days=days)
 
-    def _extend(self, certificates: Sequence[x509.Certificate]) -> x509.Certificate:
-        """Renew the authority's certificate with the same key, so that all that it has signed stays valid."""
-        subject = next(c.subject for c in certificates if c.public_key() == self._key.public_key())
-        root = self._authority(self._key, subject, self._key)
+    def extend(self, period: Period) -> None:
+        """Renew the authority's certificate with the same key, so that it is also valid in this period.
+
+        Its validity never shrinks. So a renewal by a wrong clock is still good for those with the right time.
+        """
+        before = validity(_pem(self._certificate))
+        wanted = span(before, period)
+        if wanted == before:
+            return
+        self._certificate = self._authority(self._key, self._certificate.subject, self._key, wanted)
+        certificates = x509.load_pem_x509_certificates(self.certificate_pem)
         others = b''.join(_pem(c) for c in certificates if c.public_key() != self._key.public_key())
-        self.certificate_pem = _pem(root) + others
+        self.certificate_pem = _pem(self._certificate) + others
         self._env.disk.replace(self.file, self.certificate_pem, mode=0o644)
-        return root
 
     def rotate(self) -> Authority:
         """Give the authority a new key under the same name. What the old one has signed stays good until `forget`.
@@ -122,7 +132,11 @@ class Authority:
         self._env.disk.replace(self.file, _pem(self._authority(key, name, key)), mode=0o644)
 
     def _authority(
-        self, key: ec.EllipticCurvePrivateKey, name: x509.Name, signer: ec.EllipticCurvePrivateKey
+        self,
+        key: ec.EllipticCurvePrivateKey,
+        name: x509.Name,
+        signer: ec.EllipticCurvePrivateKey,
+        period: Period | None = None,
     ) -> x509.Certificate:
         """Create an authority's certificate, signed by itself or by the previous authority."""
         usage = x509.KeyUsage(
@@ -137,7 +151,7 @@ class Authority:
             decipher_only=False,
         )
         builder = (
-            self._builder(name, name, key, timedelta(days=365 * AUTHORITY_YEARS))
+            self._builder(name, name, key, period or self._validity(AUTHORITY_DAYS))
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
             .add_extension(usage, critical=True)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -145,14 +159,14 @@ class Authority:
         )
         return builder.sign(signer, hashes.SHA256())
 
-    def _validity(self, lifetime: timedelta) -> tuple[datetime, datetime]:
+    def _validity(self, days: int) -> Period:
         now = self._env.clock.wall()
-        return now - BACKDATE, now + lifetime
+        return now - BACKDATE, now + timedelta(days=days)
 
     def _builder(
-        self, subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, lifetime: timedelta
+        self, subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, period: Period
     ) -> x509.CertificateBuilder:
-        start, end = self._validity(lifetime)
+        start, end = period
         return (
             x509.CertificateBuilder()
             .subject_name(subject)
@@ -191,17 +205,16 @@ class Authority:
             return False
         return self._lasting(have, RENEW_BEFORE_DAYS) and have.subject == _subject(leaf) and _serves(have, leaf)
 
-    def period(self, leaf: Leaf) -> tuple[datetime, datetime]:
+    def period(self, leaf: Leaf) -> Period:
         """When the certificate of `leaf` begins and ends. Raises FileNotFoundError, ValueError."""
-        have = x509.load_pem_x509_certificate(self._env.disk.read(self._folder / f'{leaf.name}.crt'))
-        return have.not_valid_before_utc, have.not_valid_after_utc
+        return validity(self._env.disk.read(self._folder / f'{leaf.name}.crt'))
 
     def issue(self, leaf: Leaf) -> tuple[bytes, bytes]:
         """A new certificate with its chain, and its key."""
         key = new_key()
         issuer = self._certificate.subject
         builder = (
-            self._builder(_subject(leaf), issuer, key, timedelta(days=LEAF_DAYS))
+            self._builder(_subject(leaf), issuer, key, self._validity(LEAF_DAYS))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(x509.ExtendedKeyUsage([SERVER, CLIENT] if leaf.serves else [CLIENT]), critical=False)
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False)
@@ -278,6 +291,11 @@ class Authority:
         lines = self._env.disk.read(file)
         numbers = [int(n) for n in re.findall(rb'^key-(\d+) ', lines, re.MULTILINE)]
         self._env.disk.replace(file, _secret_key(max(numbers, default=0) + 1) + lines)
+
+
+def span(one: Period, other: Period) -> Period:
+    """The shortest period that contains both."""
+    return min(one[0], other[0]), max(one[1], other[1])
 
 
 def signed_by(authorities: bytes, data: bytes, signature: bytes) -> bool:
