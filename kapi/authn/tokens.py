@@ -15,6 +15,7 @@ import jwt
 
 from kapi.authn.keys import KeySet, KeySource
 from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
+from kcore.ages import SKEW_S
 from kcore.env import Env
 from kcore.meta.objects import Obj
 
@@ -26,8 +27,6 @@ TOKEN_BYTES_MAX = 16 * 1024
 """A longer token is refused unread."""
 VERIFIED_MAX = 4_096
 """The most tokens whose verified claims are cached; the oldest is evicted first."""
-LEEWAY_S = 10
-"""Tolerated difference between two API servers' clocks."""
 
 
 class BadToken(Exception):
@@ -151,7 +150,7 @@ class Tokens:
         now = self.env.clock.wall().timestamp()
         if now >= claims.expires:
             raise BadToken('service account token has expired')
-        if now + LEEWAY_S < claims.begins:
+        if now + SKEW_S < claims.begins:  # the clock of the issuing server may be ahead
             raise BadToken('service account token is not valid yet')
         shared = tuple(filter(listed.__contains__, audiences))
         if not shared:

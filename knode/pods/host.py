@@ -64,8 +64,8 @@ class Objects(Protocol):
     def is_watching(self, refs: Iterable[Ref]) -> bool:
         """Whether all these objects are watched, so that polling is unnecessary."""
 
-    async def token(self, pod: Obj, audience: str, expires_s: int) -> str:
-        """A token of the pod's service account, bound to the pod."""
+    async def token(self, pod: Obj, audience: str, expires_s: int) -> tuple[str, float]:
+        """A token of the pod's service account, bound to the pod, and the seconds that its issuer's clock is ahead."""
 
     def services(self, namespace: str, *, own_network: bool) -> Iterable[Obj]: ...
 

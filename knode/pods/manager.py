@@ -17,6 +17,7 @@ from typing import NoReturn
 import structlog
 
 from kclient.informer import Informer
+from kcore.clock_steps import next_step_s
 from kcore.contracts.components import package_behind
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of
 from kcore.tasks import start
@@ -87,6 +88,7 @@ class PodManager:
         async with asyncio.TaskGroup() as group:
             self._group = group
             self._host.release.on_change(self._wake_all)
+            start(group, 'clock', self._follow_clock())
             for checkpoint in await self._salvage.load():
                 self._host.addresses.adopt(checkpoint.uid, checkpoint.address)
                 self._old.append(self._begin(checkpoint))
@@ -103,6 +105,13 @@ class PodManager:
             await self._salvage.remove_unclaimed()
             await asyncio.Event().wait()
         raise AssertionError('workers never end the manager')
+
+    async def _follow_clock(self) -> NoReturn:
+        while True:
+            step_s = await next_step_s(self._host.env.clock)
+            log.warning('the clock has stepped', by_s=round(step_s))
+            for worker in self._workers.values():
+                worker.after_clock_step()
 
     def _wake_all(self) -> None:
         for worker in self._workers.values():

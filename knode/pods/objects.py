@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from urllib.parse import urlsplit
 
@@ -10,6 +11,7 @@ from kclient.errors import NotFound
 from kclient.informer import Informer, by_namespace
 from kcore.meta.gvk import CONFIGMAPS, SERVICEACCOUNTS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of
+from kcore.meta.times import parse_time
 from knode.pods.watches import ObjectWatches, OnChange, Ref
 
 MASTER_SERVICE = 'default/kubernetes'
@@ -64,7 +66,7 @@ class ApiObjects:
     def is_watching(self, refs: Iterable[Ref]) -> bool:
         return all(self.watches.is_watching(ref) for ref in refs)
 
-    async def token(self, pod: Obj, audience: str, expires_s: int) -> str:
+    async def token(self, pod: Obj, audience: str, expires_s: int) -> tuple[str, float]:
         meta = pod['metadata']
         request = {
             'apiVersion': 'authentication.k8s.io/v1',
@@ -78,7 +80,8 @@ class ApiObjects:
         }
         account = pod['spec'].get('serviceAccountName') or 'default'
         answer = await self._client.create(SERVICEACCOUNTS, request, subresource='token', name=account)
-        return str(answer['status']['token'])
+        ahead = parse_time(answer['metadata']['creationTimestamp']) - self._client.env.clock.wall()
+        return str(answer['status']['token']), math.ceil(ahead.total_seconds())  # the stamp was rounded down
 
     def services(self, namespace: str, *, own_network: bool) -> Iterable[Obj]:
         """The Services of a namespace, and the Service `kubernetes`.

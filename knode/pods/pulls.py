@@ -194,6 +194,9 @@ class Pulls:
             allowed = ' and can be accessed by the pod' if self._host.gates.is_open(OWN_LOGINS) else ''
             say('Normal', 'Pulled', f'Container image "{reference}" already present on machine{allowed}')
 
+    def end_back_offs(self) -> None:
+        self._failed.clear()
+
     def _back_off(self, key: tuple[str, str], now: float, say: Say) -> Wait | None:
         _, until, why = self._failed.get(key, (None, 0.0, ''))
         if until <= now:

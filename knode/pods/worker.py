@@ -81,6 +81,14 @@ class PodWorker:
     def wake(self) -> None:
         self._wake.set()
 
+    def after_clock_step(self) -> None:
+        """Look again at all that waits for a date: tokens, deadlines, and the retries of starts and pulls."""
+        self._volumes.stale.set()
+        self._pulls.end_back_offs()
+        for name, wait in self.state.waits.items():
+            self.state.waits[name] = replace(wait, retry_at=0.0)
+        self.wake()
+
     def update(self, pod: Obj) -> None:
         """Take a new version of the pod from the API."""
         if any(pod['metadata'].get(k) != self.state.pod['metadata'].get(k) for k in ('labels', 'annotations')):

@@ -8,12 +8,15 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from kcore.ages import SKEW_S
 from kcore.meta.objects import Obj
 from knode.pods.host import Host
 
 TOKEN_AGE = 0.8
 """The part of its lifetime after which a token is renewed."""
 TOKEN_AGE_MAX_S = 86_400.0
+DOUBTED_S = 60.0
+"""How long a token is used if the clock of its API server disagrees with this node's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +27,14 @@ class _Token:
 
     def due_in_s(self, now: float) -> float:
         return max(0.0, self.renew_at - now) if now >= self.issued_at else 0.0
+
+
+def _renew_in_s(expires_s: int, issuer_ahead_s: float) -> float:
+    """The time until a new token is renewed. Other API servers may refuse one that a wrong clock has dated."""
+    if abs(issuer_ahead_s) > SKEW_S:
+        return DOUBTED_S
+    age_s = max(0.0, -issuer_ahead_s)  # by this node's clock, the token of a server that is behind is not new
+    return min(TOKEN_AGE * expires_s, TOKEN_AGE_MAX_S) - age_s
 
 
 class Tokens:
@@ -38,8 +49,8 @@ class Tokens:
         now = self._now()
         token = self._tokens.get((audience, expires_s))
         if token is None or not token.due_in_s(now):
-            text = await self._host.objects.token(pod, audience, expires_s)
-            token = _Token(text, now, now + min(TOKEN_AGE * expires_s, TOKEN_AGE_MAX_S))
+            text, issuer_ahead_s = await self._host.objects.token(pod, audience, expires_s)
+            token = _Token(text, now, now + _renew_in_s(expires_s, issuer_ahead_s))
             self._tokens[audience, expires_s] = token
         return token.text
 

@@ -164,6 +164,9 @@ async def test_a_remembered_token_still_expires_and_keeps_its_audiences(world: A
     assert tokens.check(token, ['c', 'b'])[1] == ('b',)
     with pytest.raises(BadToken, match='is invalid for the target audiences'):
         tokens.check(token, ['c'])
+    with monkeypatch.context() as moved:  # as on a server whose clock is behind that of the issuer
+        moved.setattr(clock, 'wall', lambda: now - datetime.timedelta(minutes=4))
+        assert tokens.check(token, ['a'])[1] == ('a',)
     for hours, why in ((2, 'has expired'), (-1, 'is not valid yet')):
         with monkeypatch.context() as moved, pytest.raises(BadToken, match=why):  # noqa: PT012
             moved.setattr(clock, 'wall', lambda hours=hours: now + datetime.timedelta(hours=hours))

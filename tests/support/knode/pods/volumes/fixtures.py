@@ -33,7 +33,7 @@ class Objects:
         return self.watched >= {name for _, _, name in refs}
 
     async def token(self, pod, audience, expires_s):
-        return f'token for {audience}'
+        return f'token for {audience}', 0
 
 
 @pytest.fixture

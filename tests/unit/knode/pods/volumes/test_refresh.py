@@ -36,17 +36,19 @@ async def test_a_changed_object_reaches_its_files_without_waiting_for_the_next_r
     await stop(fresh)
 
 
-def requests_of(node, volume, script):
+def requests_of(node, volume, script, issuers_ahead_s=()):
     """The seconds at which a pod with this volume asks the API for a token or an object, while `script` runs."""
     times = []
+    offsets = iter(issuers_ahead_s)
 
     async def token(*args):
         times.append(round(node.now))
         await asyncio.sleep(0.01)  # the refresher starts before the first answer
-        return 'token'
+        return 'token', next(offsets, 0)
 
     async def read(*args):
-        return {'metadata': {}, 'data': {'k': await token()}}
+        text, _ = await token()
+        return {'metadata': {}, 'data': {'k': text}}
 
     async def run():
         node.create('p', volumes=[{'name': 'v', **volume}])
@@ -76,16 +78,21 @@ def test_a_token_is_renewed_at_80_percent_of_its_lifetime(tmp_path, lifetime, ag
 
 
 @pytest.mark.parametrize('jump', [36_000, -36_000], ids=['suspended', 'set back'])
-def test_a_token_is_renewed_within_a_minute_of_a_jump_of_the_clock(tmp_path, monkeypatch, jump):
+def test_a_token_is_renewed_within_seconds_of_a_jump_of_the_clock(tmp_path, monkeypatch, jump):
     node = VirtualNode(tmp_path)
     clock = type(node.env.clock)
 
     async def script():
-        await asyncio.sleep(10)
+        await asyncio.sleep(11)
         monkeypatch.setattr(clock, 'wall', lambda self, wall=clock.wall: wall(self) + timedelta(seconds=jump))
         await asyncio.sleep(200)
 
-    assert requests_of(node, token_volume(3600), script) == [0, jump + 60]
+    assert requests_of(node, token_volume(3600), script) == [0, jump + 12]
+
+
+@pytest.mark.parametrize(('ahead_s', 'age'), [(36_000, 60), (-36_000, 60), (-240, 240), (240, 480)])
+def test_a_token_from_a_server_with_another_time_is_renewed_early(tmp_path, ahead_s, age):
+    assert requests_of(VirtualNode(tmp_path), token_volume(600), lambda: asyncio.sleep(485), [ahead_s]) == [0, age]
 
 
 async def test_immutable_objects_and_released_volumes_are_not_watched(volumes, make_pod):
