@@ -23,6 +23,7 @@ from kapi.registry.catalog import key_prefix
 from kapi.storage.base import KeyMissing, Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import decode, encode
+from kcore.ages import SKEW_S
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.devices import DEVICECLASSES, RESOURCECLAIMS
@@ -163,7 +164,8 @@ class Ledger:
         key = str(entry[0])
         since = int(entry[1])
         deadline = float(entry[2])
-        if deadline <= self._env.clock.wall().timestamp():
+        left_s = deadline - self._env.clock.wall().timestamp()
+        if not 0 < left_s <= UNDER_WAY_S + SKEW_S:  # a later deadline is from a wrong clock
             return True
         resource = self._cache.resource(_prefix(key))
         found = resource.entries.get(key)

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 
 from kcontrol.controllers.cronjob.schedule import BadSchedule, BadZone, Schedule
 from kcontrol.kinds import CRONJOBS, JOBS
+from kcore.ages import SKEW_S
 from kcore.meta.objects import Obj, condition_is, deleting, name_of, namespace_of, owner_ref, spec_of, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
 
@@ -64,6 +65,9 @@ def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> CronJobPlan:
     if due is not None and any(_made_at(j) == due for j in jobs):  # the pass that made the Job was cut off
         status = status | {'lastScheduleTime': format_time(due)}
         due = None
+    if (_counted_from(cron) - now).total_seconds() > SKEW_S:
+        # A wrong clock has written that time. Upstream would start nothing until then, which may be years away.
+        status = status | {'lastScheduleTime': format_time(now)}
     if due is None:
         return CronJobPlan(status, delete=old, recheck_s=wait, notes=notes)
     running = [j for j in jobs if not outcome(j) and _scheduled(cron, j)]
@@ -83,10 +87,14 @@ def _start(cron: Obj, running: Sequence[Obj], due: datetime, base: CronJobPlan) 
     return CronJobPlan(status, job_for(cron, due), stop, base.delete, base.recheck_s, base.notes)
 
 
+def _counted_from(cron: Obj) -> datetime:
+    """The time after which the next run is looked for."""
+    return parse_time(status_of(cron).get('lastScheduleTime') or cron['metadata']['creationTimestamp'])
+
+
 def _due(cron: Obj, schedule: Schedule, now: datetime) -> tuple[datetime | None, int]:
     """The latest scheduled time that is due and has no Job yet, and the number of missed times."""
-    last = status_of(cron).get('lastScheduleTime')
-    start = parse_time(last or cron['metadata']['creationTimestamp'])
+    start = _counted_from(cron)
     deadline = cron['spec'].get('startingDeadlineSeconds')
     if deadline is not None:
         start = max(start, now - timedelta(seconds=int(deadline)))

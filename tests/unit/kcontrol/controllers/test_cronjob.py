@@ -171,3 +171,9 @@ def test_the_last_and_missed_times_agree_with_listing_all_times(text, zone, star
     assert times == sorted(set(times))
     assert schedule.last(begin, end) == (times[-1] if times else None)
     assert schedule.missed(begin, end, MISSED_MAX) == min(MISSED_MAX, len(times))
+
+
+def test_the_schedule_goes_on_after_a_run_by_a_clock_that_was_years_ahead():
+    world = World(cron() | {'status': {'lastScheduleTime': '2038-01-01T00:00:00Z'}}, lasts=timedelta(seconds=1))
+    world.run(world.now + timedelta(minutes=11))
+    assert [started.minute for started in world.started] == [5, 10]
