@@ -92,11 +92,16 @@ def _rejection(token: JoinToken, where: str, authority: bytes, now: datetime) ->
 
 async def cluster_info(servers: tuple[str, ...], env: Env) -> tuple[dict[str, str], datetime]:
     """Fetch cluster-info's data and the server's time. No credential is sent to the unauthenticated server."""
-    where = ', '.join(servers)
+    async with Client(ClientConfig(servers, insecure=True), env, user_agent='knode/join') as client:
+        return await read_cluster_info(client)
+
+
+async def read_cluster_info(client: Client) -> tuple[dict[str, str], datetime]:
+    """Fetch cluster-info's data and the server's time with this client. Raises JoinError."""
+    where = ', '.join(client.config.servers)
     try:
         async with (
             asyncio.timeout(ANSWER_S),
-            Client(ClientConfig(servers, insecure=True), env, user_agent='knode/join') as client,
             await client.request('GET', CONFIGMAPS.path('kube-public', 'cluster-info')) as answer,
         ):
             body = orjson.loads(await http.read_all(answer, ANSWER_BYTES_MAX))
@@ -104,7 +109,7 @@ async def cluster_info(servers: tuple[str, ...], env: Env) -> tuple[dict[str, st
             raise JoinError(f'{where} does not describe its cluster: {body["message"]}')
         date = answer.headers.get('Date')
         data = {key: str(value) for key, value in body['data'].items()}
-        return data, parsedate_to_datetime(date).astimezone(UTC) if date else env.clock.wall()
+        return data, parsedate_to_datetime(date).astimezone(UTC) if date else client.env.clock.wall()
     except (ClientError, aiohttp.ClientError, TimeoutError) as e:
         raise JoinError(unreachable(where, e.__cause__ or e)) from e
     except (ValueError, KeyError, TypeError, AttributeError) as e:

@@ -31,11 +31,20 @@ from kcore.tasks import start_essential, start_restarting
 from knode.agent.discovery import JoinError
 from kstore.errors import StoreError
 from kubeling.cluster.errors import ClusterError
-from kubeling.cluster.machines import programs, registry, retirement, split
+from kubeling.cluster.machines import clocks, programs, registry, retirement, split
 from kubeling.cluster.machines.balancer import Balancer
 from kubeling.cluster.machines.duties import AgentDuties, ServerDuties
 from kubeling.cluster.machines.plan import api_client, load_machine
-from kubeling.cluster.machines.roster import KEYS_ANNOTATION, NAME, NAMESPACE, Roster, Survey, newest, verified
+from kubeling.cluster.machines.roster import (
+    KEYS_ANNOTATION,
+    NAME,
+    NAMESPACE,
+    Roster,
+    Survey,
+    newest,
+    usable_authority,
+    verified,
+)
 from kubeling.cluster.settings.layout import MachineLayout
 
 log = structlog.get_logger('kctl.coordinator')
@@ -139,16 +148,20 @@ class Coordinator:
     async def _survey(self) -> NoReturn:
         """Poll all servers for their roster.
 
-        This finds what a watch cannot: servers that hang, and a cluster that has gone on without this machine.
+        This finds what a watch cannot: servers that hang or have another time, and a cluster that has gone on without
+        this machine.
         """
         async with contextlib.aclosing(Survey(self._env)) as survey:
             while True:
+                authority = await usable_authority(self._roster, self._env)
                 urls = self._roster.urls()
-                answers = await survey.ask({*urls, *self._named}, self._roster.authority)
+                answers = await survey.ask({*urls, *self._named}, authority)
                 before = self._silent
                 self._silent = set(urls) - answers.keys()
                 self._unhealthy = before & self._silent  # twice in a row
+                self._unhealthy |= clocks.skewed(survey.clock_offsets)
                 self._judge(answers)
+                clocks.record(self._layout, self._env, wrong=clocks.is_outvoted(survey.clock_offsets, len(urls)))
                 await asyncio.sleep(RETRY_S if self._silent - before else PERIOD_S)
 
     def _judge(self, answers: split.Answers) -> None:

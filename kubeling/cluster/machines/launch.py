@@ -40,7 +40,7 @@ from kubeling.cluster.machines.decision import (
 from kubeling.cluster.machines.greeting import say
 from kubeling.cluster.machines.plan import credentials, load_machine, plan_of
 from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
-from kubeling.cluster.machines.roster import Roster, survey
+from kubeling.cluster.machines.roster import Roster, survey, usable_authority
 from kubeling.cluster.machines.settings import (
     applied,
     check_addresses,
@@ -203,7 +203,8 @@ def _updated(saved: MachineLayout, given: Overrides, heard: Heard) -> MachineLay
 async def _refresh(layout: MachineLayout, urls: tuple[str, ...], env: Env) -> Heard:
     """Learn what has happened while the machine was off."""
     known = Roster.load(layout, env)
-    answers = await survey({*urls, *known.urls(without=layout.machine)}, known.authority, env)
+    authority = await usable_authority(known, env)
+    answers = await survey({*urls, *known.urls(without=layout.machine)}, authority, env)
     if urls and layout.is_server and not answers and list(known.servers) == [layout.machine]:
         raise ClusterError(
             f'{layout.data} holds a cluster of its own; start it without --join, or name another --data-dir.'

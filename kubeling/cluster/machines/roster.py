@@ -11,13 +11,13 @@ import asyncio
 import base64
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
 
 from pydantic import BaseModel
 
 from kclient.api import Client
 from kclient.blocking.jointokens import ROSTER_ENTRY, description
-from kclient.errors import ClientError, NotFound
+from kclient.certificates import validity
+from kclient.errors import NotFound
 from kclient.kubeconfig import ClientConfig
 from kclient.retry import retry_on_conflict
 from kcore.contracts.jointoken import SIGNATURE, detached_signature
@@ -25,6 +25,7 @@ from kcore.env import Env
 from kcore.ip import join_address
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.statefile import seal, unseal
+from knode.agent.discovery import JoinError, cluster_info, read_cluster_info
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority, signed_by
 from kubeling.cluster.settings.layout import PORTS, Layout
@@ -186,6 +187,8 @@ class Survey:
     def __init__(self, env: Env) -> None:
         self._env = env
         self._clients: dict[tuple[str, str], Client] = {}
+        self.clock_offsets: dict[str, float] = {}
+        """For each server that answered last time, how many seconds its clock is ahead of this machine's."""
 
     async def ask(self, urls: Iterable[str], authority: str) -> dict[str, Roster | None]:
         """The roster of each server that answered; None for one that has no valid roster."""
@@ -195,12 +198,14 @@ class Survey:
         for key in wanted - self._clients.keys():
             self._clients[key] = Client(ClientConfig(key[:1], authority.encode()), self._env, user_agent='kctl')
         answers: dict[str, Roster | None] = {}
+        self.clock_offsets = {}
 
         async def one(url: str) -> None:
-            with contextlib.suppress(ClientError, TimeoutError):
+            with contextlib.suppress(JoinError, TimeoutError):
                 async with asyncio.timeout(ANSWER_S):
-                    info: dict[str, Any] = await self._clients[url, authority].get(CONFIGMAPS, NAME, NAMESPACE)
-                answers[url] = verified(info.get('data') or {}, authority)
+                    data, their_time = await read_cluster_info(self._clients[url, authority])
+                answers[url] = verified(data, authority)
+                self.clock_offsets[url] = (their_time - self._env.clock.wall()).total_seconds()
 
         await asyncio.gather(*(one(url) for url, _ in wanted))
         return answers
@@ -212,3 +217,19 @@ class Survey:
 async def survey(urls: Iterable[str], authority: str, env: Env) -> dict[str, Roster | None]:
     async with contextlib.aclosing(Survey(env)) as asking:
         return await asking.ask(urls, authority)
+
+
+async def usable_authority(known: Roster, env: Env) -> str:
+    """The authority by which to verify the servers: the known one, unless that is not valid yet.
+
+    Release 0.4.0 published such a one when a clock was years ahead. Its repaired form is then taken from a newer
+    roster. No server can be verified for that request, but the roster's signature can.
+    """
+    begins, _ = validity(known.authority.encode())
+    if begins > env.clock.wall():
+        for url in known.urls():
+            with contextlib.suppress(JoinError, TimeoutError):  # the next server may answer
+                async with asyncio.timeout(ANSWER_S):
+                    data, _ = await cluster_info((url,), env)
+                return newest(known, verified(data, known.authority)).authority
+    return known.authority

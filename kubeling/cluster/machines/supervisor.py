@@ -17,6 +17,7 @@ import psutil
 
 from kubeling.cluster.directory.processes import running
 from kubeling.cluster.directory.stopping import STOP_GRACE_S
+from kubeling.cluster.machines import clocks
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor.child import STOP_SIGNALS
 from kubeling.cluster.supervisor.core import Child, Supervisor
@@ -51,6 +52,8 @@ class MachineSupervisor(Supervisor):
     """Children of the previous release. The first one is being replaced."""
     _deadline: tuple[int, float] = 0, 0.0
     """The process that was asked to stop, and when it is killed."""
+    _is_outvoted: bool = False
+    """Whether the manager was stopped for a wrong clock."""
 
     def _start_all(self) -> None:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, HELD_SIGNALS)
@@ -121,11 +124,25 @@ class MachineSupervisor(Supervisor):
 
     def _restart_due(self) -> None:
         super()._restart_due()
+        if not self._outdated and not self._stopping and not self._paused:
+            self._follow_clock()
         pid, deadline = self._deadline
         if self.env.clock.monotonic() > deadline:
             self._signal([child for child in self._outdated if child.pid == pid], signal.SIGKILL)
         if not self._stopping and self.env.disk.exists(request_file(self.layout)):
             self._execute()
+
+    def _follow_clock(self) -> None:
+        """Keep the manager stopped while this server's clock is wrong."""
+        is_wrong = clocks.is_wrong(self.layout, self.env)
+        for manager in (component for component in self.components if component.role == 'manager'):
+            if is_wrong and manager.name in self._children:
+                self.report('pauses', manager.name, "this clock is over five minutes from the other servers' clocks")
+                self._dismiss('manager')
+                self._is_outvoted = True
+            elif self._is_outvoted and not is_wrong and manager.name not in self._children:
+                self._add(manager)
+                self._is_outvoted = False
 
     def _execute(self) -> None:
         request = orjson.loads(self.env.disk.read(request_file(self.layout)))
