@@ -21,6 +21,8 @@ class ConfigError(ClientError):
 class Deposed(ClientError):
     """A write was refused because the writer's lease is no longer certain."""
 
+    is_transient = True
+
 
 class ApiError(ClientError):
     """The server answered with a failure."""
@@ -92,6 +94,8 @@ class Replaced(Invalid, Conflict):
 class TooManyRequests(ApiError):
     """429 after all retries that the deadline allowed."""
 
+    is_transient = True
+
 
 class ServerFailed(ApiError):
     """500, and any 5xx without a class of its own."""
@@ -100,9 +104,13 @@ class ServerFailed(ApiError):
 class Unavailable(ApiError):
     """503, or no server could be reached, or the connection broke before an answer came."""
 
+    is_transient = True
+
 
 class Timeout(ApiError):
     """504, or the request's deadline passed; a write may or may not have happened."""
+
+    is_transient = True
 
 
 _BY_CODE: dict[int, type[ApiError]] = {

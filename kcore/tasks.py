@@ -71,14 +71,19 @@ async def essential(name: str, coro: Coroutine[Any, Any, object]) -> NoReturn:
 
 
 async def restarting(name: str, start: Callable[[], Awaitable[object]], backoff: Backoff) -> NoReturn:
-    """Run `start` again each time it raises or returns, after a growing pause; cancellation passes through."""
+    """Run `start` again each time it raises or returns, after a growing pause; cancellation passes through.
+
+    An error with a true `is_transient` means that a server is overloaded or away. It is logged without a traceback.
+    """
 
     async def attempt() -> None:
         try:
             await start()
             log.warning('task returned', task=name)
         except Exception as e:
-            log.warning('task failed', task=name, err=f'{type(e).__name__}: {e}', exc_info=backoff.attempts == 0)
+            may_be_bug = not all(getattr(cause, 'is_transient', False) for cause in causes(e))
+            err = '; '.join(f'{type(leaf).__name__}: {leaf}' for leaf in leaves(e))
+            log.warning('task failed', task=name, err=err, exc_info=may_be_bug and backoff.attempts == 0)
 
     while True:
         await _supervised(name, attempt())

@@ -51,6 +51,8 @@ class FutureRevision(StorageError):
 class StorageUnavailable(StorageError):
     """The store has no quorum, cannot be reached or has timed out. Nothing is known to have been written."""
 
+    is_transient = True
+
 
 class StorageFull(StorageError):
     """The store refuses to grow."""

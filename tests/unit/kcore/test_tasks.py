@@ -9,7 +9,9 @@ import random
 import signal
 
 import pytest
+from structlog.testing import capture_logs
 
+from kclient.errors import Timeout, failure
 from kcore import tasks
 from kcore.backoff import Backoff
 from kcore.tasks import Died, causes, essential, leaves, restarting, stop, until_signalled
@@ -49,6 +51,24 @@ async def test_a_restarting_task_runs_again_after_returning_and_after_raising() 
     await thrice.wait()
     await stop(task)
     assert task.cancelled()
+
+
+@pytest.mark.parametrize(
+    ('error', 'traceback'), [(Timeout(failure(504, 'Timeout', 'late')), False), (KeyError('late'), True)]
+)
+async def test_a_restarting_task_logs_a_traceback_for_a_bug_and_none_for_an_overloaded_server(error, traceback):
+    failed = asyncio.Event()
+
+    async def fail() -> None:
+        failed.set()
+        raise ExceptionGroup('of its tasks', [error])
+
+    with capture_logs() as logs:
+        task = asyncio.ensure_future(restarting('failing', fail, Backoff(60.0, 60.0, random.Random(1))))
+        await failed.wait()
+        await stop(task)
+    assert logs[0]['exc_info'] is traceback
+    assert 'late' in logs[0]['err']
 
 
 async def test_a_signal_cancels_the_main_task_and_is_a_clean_exit() -> None:
