@@ -18,7 +18,7 @@ from kclient.api import Client
 from kclient.catchup import answer_questions
 from kclient.causes import caused_by
 from kclient.discovery import Discovery
-from kclient.errors import ApiError, Conflict, Deposed, NotFound
+from kclient.errors import ApiError, Conflict, Deposed, Forbidden, NotFound
 from kclient.events import EventRecorder
 from kclient.informer import InformerSet, strip_managed_fields
 from kclient.queue import WorkQueue
@@ -249,7 +249,10 @@ async def work_once(declared: Controller, ctx: Ctx, key: str) -> str:
         ctx.queue.add_rate_limited(key, shared=False)
         return 'conflict'
     except (ApiError, Deposed) as e:
-        log.warning('reconcile failed', err=f'{type(e).__name__}: {e}')
+        # A terminating namespace refuses new objects. Their owner is about to be deleted too.
+        is_expected = isinstance(e, Forbidden) and e.has_cause('NamespaceTerminating')
+        report = log.debug if is_expected else log.warning
+        report('reconcile failed', err=f'{type(e).__name__}: {e}')
         ctx.queue.add_rate_limited(key)
         return 'error'
     except Exception as e:

@@ -9,13 +9,15 @@ from itertools import pairwise
 from zoneinfo import ZoneInfo
 
 import pytest
+from structlog.testing import capture_logs
 
 from kcontrol.controllers.cronjob.plan import SCHEDULED_AT
 from kcontrol.controllers.horizontalpodautoscaler import metrics
-from kcontrol.kinds import CRONJOBS, HORIZONTALPODAUTOSCALERS, JOBS
+from kcontrol.kinds import CRONJOBS, HORIZONTALPODAUTOSCALERS, JOBS, STATEFULSETS
 from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, LAST_USED, TYPE
 from kcore.meta.gvk import (
     DEPLOYMENTS,
+    NAMESPACES,
     NODES,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
@@ -492,5 +494,25 @@ def test_a_weekly_night_job_in_berlin_follows_daylight_saving_changes_for_a_year
         status = (await plane.admin.get(CRONJOBS, 'night', 'default'))['status']
         assert status['lastSuccessfulTime'] > status['lastScheduleTime']
         assert not status.get('active')
+
+    virtually(scenario)
+
+
+@pytest.mark.parametrize('has_revision', [False, True])
+def test_a_stateful_set_in_a_terminating_namespace_causes_no_warning(virtually, has_revision):
+    async def scenario(plane: Plane) -> None:
+        claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
+        made = deployment(0, serviceName='web', volumeClaimTemplates=[{'metadata': {'name': 'data'}, 'spec': claim}])
+        made['metadata']['namespace'] = 'going'
+        await plane.admin.create(NAMESPACES, {'metadata': {'name': 'going'}})
+        await plane.admin.create(STATEFULSETS, made)
+        await plane.controllers('statefulset')
+        await asyncio.sleep(1)
+        await plane.admin.delete(NAMESPACES, 'going')
+        change = {'replicas': 1} if has_revision else {'template': {'metadata': {'labels': {'new': 'yes'}}}}
+        with capture_logs() as logs:
+            await plane.admin.patch(STATEFULSETS, 'web', {'spec': change}, 'going')
+            await asyncio.sleep(5)
+        assert [line for line in logs if line['log_level'] == 'warning'] == []
 
     virtually(scenario)
