@@ -24,6 +24,9 @@ from knode.runtime.shim import identity, mounts
 from knode.runtime.shim.client import RECEIVE_BYTES
 from knode.runtime.shim.sandbox import ShimSandbox, Spec, StartError
 
+INIT_KILLED = 'container init was killed (memory limit too low?)'
+EXEC_KILLED = 'the container is ending, or the command was killed'
+"""Why an exec command has vanished before its start. The kernel kills it when the container's first process exits."""
 NOT_STARTED = 128
 """The exit code of a container whose process could not be started, as containerd reports it."""
 EXEC_FAILED = 1
@@ -52,12 +55,15 @@ def spawn(spec: Spec, stdio: Sequence[int], sandbox: ShimSandbox, *, tty: bool, 
     """
     report, child_report = socket.socketpair()
     parent = os.getpid()
+    is_exec = beside >= 0
     with report:
         try:
             pid = os.fork()
             if pid == 0:
                 _become(spec, stdio, sandbox, report=child_report, parent=parent, tty=tty, beside=beside)
         except OSError as e:
+            if is_exec and e.errno == errno.ENOMEM:  # the error of a PID namespace whose first process has ended
+                raise StartError(f'unable to start container process: {EXEC_KILLED}') from e
             raise StartError(f'unable to start container process: fork: {e.strerror}') from e
         finally:
             child_report.close()
@@ -71,7 +77,7 @@ def spawn(spec: Spec, stdio: Sequence[int], sandbox: ShimSandbox, *, tty: bool, 
         for fd in fds:
             os.close(fd)
         os.waitpid(pid, 0)
-        why = problem.decode(errors='replace') or 'container init was killed (memory limit too low?)'
+        why = problem.decode(errors='replace') or (EXEC_KILLED if is_exec else INIT_KILLED)
         raise StartError(f'unable to start container process: {why}')
     host_pid, resolved, names = json.loads(ready)
     descriptors = dict(zip(names, fds, strict=False))
