@@ -16,7 +16,7 @@ from kcore import gitignore
 from kcore.env import Env
 from kcore.ip import ip_ranges
 from kcore.process import Ready, Run
-from kcore.tasks import start_restarting
+from kcore.tasks import start_detached, start_restarting
 from knode.agent.core import Agent
 from knode.agent.handover import Handover
 from knode.agent.platform import Platform, address_pool
@@ -45,6 +45,9 @@ from knode.runtime.registry import make_drivers
 if TYPE_CHECKING:
     from knode.agent.join import Credentials  # takes `cryptography` in, which an agent with credentials has no use for
 
+TRIAL_END_S = 3.0
+"""How long an interrupted agent waits for its trial of the sandbox."""
+
 
 async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled or replaced by a new agent."""
@@ -52,7 +55,7 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     gitignore.make_directory(env.disk, config.data_dir)
     if config.expects_images and not config.cgroup_root:
         await delegation.take(env, config.data_dir.absolute())
-    choice = await env.disk.offload(_choose_sandbox, config)
+    choice = await _choose_sandbox(config, env)
     config = config.model_copy(update={'sandbox': choice.kind.value})
     metrics = KubeletMetrics()
     access = kubeconfig.load(config.kubeconfig, env)
@@ -65,10 +68,16 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
             await serve(config, env, client, ready, metrics=metrics, handover=handover, why_traced=choice.refusal)
 
 
-def _choose_sandbox(config: NodeConfig) -> Choice:
-    """The sandbox of an agent with these settings. Blocks. Raises BadSetting."""
+async def _choose_sandbox(config: NodeConfig, env: Env) -> Choice:
+    """The sandbox of an agent with these settings. Raises BadSetting."""
     store = config.layer_store if 'registry' in config.image_sources else None
-    return choose_for_node(config.sandbox, store, config.machine_programs)
+    trial = start_detached('trial', env.disk.offload(choose_for_node, config.sandbox, store, config.machine_programs))
+    try:
+        return await asyncio.shield(trial)
+    except asyncio.CancelledError:
+        # The trial needs a moment to remove its files and processes. If it hangs, it is killed when the agent exits.
+        await asyncio.wait([trial], timeout=TRIAL_END_S)
+        raise
 
 
 def joined(credentials: Credentials) -> Run[NodeConfig]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import sys
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -128,4 +129,5 @@ def _refusal(sandbox: str, *arguments: str) -> str:
 
 
 if __name__ == '__main__':
+    host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)
     sys.stdout.write(_refusal(*sys.argv[1:]))

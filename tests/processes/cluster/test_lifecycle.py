@@ -82,10 +82,6 @@ def test_an_interrupted_up_ends_all_that_it_has_started(
     with begin(cluster) as starting:
         starting.send_signal(number)
         assert starting.wait(60) == (130 if number == signal.SIGINT else -number)
-    if number != signal.SIGINT:
-        # A killed `up` cannot wait for its supervisor, which may still start an agent. That agent's trial of its
-        # sandbox ends a moment after the supervisor, so `gone` must not list the processes before then.
-        assert psutil.wait_procs(cluster.processes(), timeout=60)[1] == []
     assert gone(cluster)
 
 
