@@ -105,7 +105,7 @@ class Policies:
 
     def _params(self, a: Attributes, kind: Obj | None, ref: Obj | None) -> Iterator[Obj | None]:
         """The parameter objects of a binding. Raises CelError if there are none and the binding does not allow that."""
-        if not kind:
+        if not kind:  # without a paramKind or a paramRef, the policy runs once, and `params` is null
             yield None
             return
         group, _, version = str(kind.get('apiVersion')).rpartition('/')
@@ -118,7 +118,7 @@ class Policies:
             return
         prefix = key_prefix(found.storage or found.resource)
         if found.resource.namespaced:
-            namespace = ref.get('namespace') or a.namespace
+            namespace = ref.get('namespace') or a.namespace  # by default each namespace has its own parameters
             if not namespace:
                 raise _misbound(
                     'cannot use namespaced paramRef in policy binding that matches cluster-scoped resources'

@@ -149,34 +149,33 @@ class NodeAuthorizer:
         self._graph = NodeGraph(cache)
 
     async def decide(self, a: AccessRequest) -> Decision:
+        """Allow a node what its pods need, the objects that describe the node, and the verbs of RULES."""
         node = node_of(a.user.groups, a.user.name)
         if not node or a.path:
             return NO_OPINION
-        is_setting = (a.group, a.full_resource, a.namespace) == ('', 'configmaps', clusterdns.NAMESPACE)
-        if is_setting and a.name in clusterdns.CONFIGMAPS and a.verb in READ:
+        resource = a.group, a.resource
+        if _reads_dns_settings(a):
             return ALLOW
-        if a.group == '' and (a.resource in GRAPH or (a.resource == 'pods' and a.verb in READ)):
-            return await self._related(a, node)
-        if (a.group, a.resource, a.verb) == ('resource.k8s.io', 'resourceclaims', 'get'):
+        if _needs_a_pod(a):
             return await self._related(a, node)
         if a.verb in OWN.get((a.group, a.full_resource), ()):
             return await self._own(a, node)
-        if (a.group, a.resource) == ('coordination.k8s.io', 'leases'):
-            own = a.namespace == LEASE_NAMESPACE and (a.name == node or (a.verb == 'create' and not a.name))
-            return ALLOW if own and a.verb in {'get', *WRITE} else _no(f'can only access node lease "{node}"')
-        if (a.group, a.resource) == ('storage.k8s.io', 'csinodes'):
-            own = a.name == node or (a.verb == 'create' and not a.name)
-            return ALLOW if own and a.verb in {'get', *WRITE} else _no(f'can only access CSINode "{node}"')
-        if (a.group, a.resource) == (LOCALVOLUMES.group, LOCALVOLUMES.plural):
+        if resource == ('coordination.k8s.io', 'leases'):  # its heartbeat; upstream's authorizeLease
+            is_own = a.namespace == LEASE_NAMESPACE and _is_named_after(a, node)
+            return ALLOW if is_own else _no(f'can only access node lease "{node}"')
+        if resource == ('storage.k8s.io', 'csinodes'):  # the list of its CSI drivers; upstream's authorizeCSINode
+            return ALLOW if _is_named_after(a, node) else _no(f'can only access CSINode "{node}"')
+        if resource == (LOCALVOLUMES.group, LOCALVOLUMES.plural):  # our own kind, for the directories that it keeps
             return ALLOW if await self._serves(a, node) else _no(f'can only access LocalVolumes of node "{node}"')
         if (a.group, a.full_resource, a.verb) == ('storage.k8s.io', 'volumeattachments', 'get'):
-            return (
-                ALLOW if await self._is_assigned(a, node) else _no(f'can only get VolumeAttachments of node "{node}"')
-            )
+            # It waits for a volume's attachment before it mounts the volume.
+            is_own = await self._is_assigned(a, node)
+            return ALLOW if is_own else _no(f'can only get VolumeAttachments of node "{node}"')
         verbs = RULES.get((a.group, a.full_resource), frozenset())
         return ALLOW if a.verb in verbs else NO_OPINION
 
     async def _own(self, a: AccessRequest, node: str) -> Decision:
+        """Allow a node the objects whose `spec.nodeName` it is. A request for many must select by that field."""
         if a.verb in {'list', 'watch', 'deletecollection'}:
             is_scoped = _chosen_node(a.field_selector) == node
             return ALLOW if is_scoped else _no(f'can only {a.verb} {a.resource} with nodeName field selector')
@@ -195,16 +194,18 @@ class NodeAuthorizer:
         return entry is not None and spec_of(entry.obj).get('nodeName') == node
 
     async def _related(self, a: AccessRequest, node: str) -> Decision:
+        """Allow a node to read its pods and each object that they refer to, and to request their tokens."""
         if a.resource == 'serviceaccounts':
-            wanted = a.full_resource == 'serviceaccounts/token' and a.verb == 'create'
-            if not wanted and not (a.verb == 'get' and not a.subresource):
+            requests_token = a.full_resource == 'serviceaccounts/token' and a.verb == 'create'
+            gets_account = a.verb == 'get' and not a.subresource
+            if not (requests_token or gets_account):
                 return _no('can only create tokens for individual service accounts')
         elif a.subresource or a.verb not in READ:
             return NO_OPINION
         if a.resource == 'pods' and not a.name:
             chosen = _chosen_node(a.field_selector)
             return ALLOW if chosen == node else _no('can only list/watch pods with spec.nodeName field selector')
-        if not a.name:
+        if not a.name:  # a list would also show the objects of other nodes' pods
             return _no('No Object name found')
         if await self._reaches(node, a.resource, a.namespace, a.name):
             return ALLOW
@@ -219,6 +220,7 @@ class NodeAuthorizer:
         return False
 
     def _has(self, node: str, resource: str, namespace: str, name: str) -> bool:
+        """Whether a chain of references leads from a pod of the node to the object: pod, claim, volume, Secret."""
         if resource != 'persistentvolumes':
             direct = self._graph.refers((node, resource, namespace, name))
             return direct or (resource == 'secrets' and {'namespace': namespace, 'name': name} in self._secrets(node))
@@ -236,6 +238,28 @@ class NodeAuthorizer:
             bound = spec.get('claimRef') or {}
             if (bound.get('namespace'), bound.get('name')) == (namespace, name):
                 yield from filter(None, map((spec.get('csi') or {}).get, CSI_SECRETS))
+
+
+def _reads_dns_settings(a: AccessRequest) -> bool:
+    """Whether this reads a ConfigMap of the cluster's DNS. Unlike a kubelet, each of our agents is a name server."""
+    is_there = (a.group, a.full_resource, a.namespace) == ('', 'configmaps', clusterdns.NAMESPACE)
+    return is_there and a.name in clusterdns.CONFIGMAPS and a.verb in READ
+
+
+def _needs_a_pod(a: AccessRequest) -> bool:
+    """Whether a node has this access only through a pod that is bound to it. Writes of pods are in RULES."""
+    if a.group == '':
+        return a.resource in GRAPH or (a.resource == 'pods' and a.verb in READ)
+    return (a.group, a.resource, a.verb) == ('resource.k8s.io', 'resourceclaims', 'get')
+
+
+def _is_named_after(a: AccessRequest, node: str) -> bool:
+    """Whether this gets or writes the object with the node's name.
+
+    The URL of a create has no name. NodeRestriction checks the one in its body.
+    """
+    is_unnamed_create = a.verb == 'create' and not a.name
+    return a.verb in {'get', *WRITE} and (a.name == node or is_unnamed_create)
 
 
 def _no(why: str) -> Decision:

@@ -229,7 +229,11 @@ class Rbac:
 
 
 def uncovered(wanted: Sequence[PolicyRule], held: Sequence[PolicyRule]) -> Iterator[PolicyRule]:
-    """The parts of `wanted` that `held` does not grant, each with one verb and one target."""
+    """The parts of `wanted` that `held` does not grant, each with one verb and one target.
+
+    A rule is taken apart because several held rules may cover it together. A wanted `*` is compared like any other
+    word, so only a held `*` covers it. Source: component-helpers auth/rbac/validation, Covers.
+    """
     by_resource: dict[str, list[PolicyRule]] = {}
     for rule in held:
         for resource in rule.resources:
@@ -240,16 +244,23 @@ def uncovered(wanted: Sequence[PolicyRule], held: Sequence[PolicyRule]) -> Itera
     def names_held(verb: str, group: str, resource: str) -> frozenset[str] | None:
         """The object names for which `held` grants this verb on this resource; None means all names."""
         subresource = resource.partition('/')[2]
+        # `*/scale` grants that subresource of every resource.
         patterns = (resource, '*', f'*/{subresource}') if subresource else (resource, '*')
         rules = [r for p in patterns for r in by_resource.get(p, ()) if _has(r.verbs, verb) and _has(r.groups, group)]
-        return frozenset(name for r in rules for name in r.names) if all(r.names for r in rules) else None
+        grants_all_names = any(not r.names for r in rules)  # as a rule without resourceNames does
+        return None if grants_all_names else frozenset(name for r in rules for name in r.names)
 
     for rule in wanted:
         for verb, path in product(rule.verbs, rule.paths):
-            if not any(_has(r.verbs, verb) and _path_matches(r.paths, path) for r in of_paths):
+            is_held = any(_has(r.verbs, verb) and _path_matches(r.paths, path) for r in of_paths)
+            if not is_held:
                 yield PolicyRule((verb,), paths=(path,))
         for verb, group, resource in product(rule.verbs, rule.groups, rule.resources):
             names = names_held(verb, group, resource)
-            if names is not None:
-                missing = [(name,) for name in rule.names if name not in names] if rule.names else [()]
-                yield from (PolicyRule((verb,), (group,), (resource,), name) for name in missing)
+            if names is None:
+                continue
+            if not rule.names:  # it wants all objects, which no list of names covers
+                yield PolicyRule((verb,), (group,), (resource,))
+            for name in rule.names:
+                if name not in names:
+                    yield PolicyRule((verb,), (group,), (resource,), (name,))

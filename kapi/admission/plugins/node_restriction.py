@@ -126,6 +126,21 @@ class NodeRestriction(Plugin):
         meta = (a.obj or {}).get('metadata', {})
         if 'kubernetes.io/config.mirror' not in (meta.get('annotations') or {}) or spec.get('nodeName') != node:
             raise self._refusal(a, f'node "{node}" can only create mirror pods bound to itself')
+        await self._check_mirror_owner(a, meta, node)
+        # A node may read what its pods refer to, so a reference would let it choose its own rights.
+        named = sorted({resource for resource, _ in named_in(spec, a.name)})
+        if spec.get('serviceAccountName'):
+            named.insert(0, 'a service account')
+        if self._gates.is_open('mirror pods may refer to no object of any kind'):
+            named = [*filter(None, [api_reference(spec)])]
+        if named:
+            raise self._refusal(a, f'node "{node}" can not create pods that reference {named[0]}')
+
+    async def _check_mirror_owner(self, a: Attributes, meta: Obj, node: str) -> None:
+        """Check that a mirror pod's only owner is its Node, as its controller. Source: noderestriction, admitPodCreate.
+
+        So no workload counts or adopts the pod, and it goes with its Node without holding up that deletion.
+        """
         owners = meta.get('ownerReferences') or ()
         only = f'node "{node}" can only create pods with'
         if len(owners) > 1:
@@ -144,13 +159,6 @@ class NodeRestriction(Plugin):
         uid = entry.obj['metadata']['uid'] if entry is not None else ''
         if owner.get('uid') != uid:
             raise self._refusal(a, f'node {node} UID mismatch: expected {uid} got {owner.get("uid")}')
-        named = sorted({resource for resource, _ in named_in(spec, a.name)})
-        if spec.get('serviceAccountName'):
-            named.insert(0, 'a service account')
-        if self._gates.is_open('mirror pods may refer to no object of any kind'):
-            named = [*filter(None, [api_reference(spec)])]
-        if named:
-            raise self._refusal(a, f'node "{node}" can not create pods that reference {named[0]}')
 
     def _check_eviction(self, a: Attributes, node: str) -> None:
         entry = self._cache.peek(f'/registry/pods/{a.namespace}/{a.name}')

@@ -35,15 +35,17 @@ class RbacEscalation(Plugin):
         self._rbac = rbac
 
     async def validate(self, a: Attributes) -> None:
+        """Require the author to hold all that a role or a bound role grants, or else `escalate` or `bind`."""
         r = a.kind.resource
         if r.group != GROUP or MASTERS in a.user.groups or a.obj is None:
             return
-        if a.old is not None and collected_only(a.obj, a.old):
+        if a.old is not None and collected_only(a.obj, a.old):  # the garbage collector lacks the roles' rights
             return
         if r.plural in ROLES:
             # Labels and selectors too decide what a role gives, so an update is judged even if the rules stay.
             wanted = [rule_of(rule) for rule in a.obj.get('rules') or ()]
-            if a.obj.get('aggregationRule') or (a.old or {}).get('aggregationRule'):
+            aggregates = a.obj.get('aggregationRule') or (a.old or {}).get('aggregationRule')
+            if aggregates:  # its selectors can gather the rules of any other role
                 wanted += EVERYTHING
             if not await self._may(a, 'escalate', r, a.name):
                 self._check(a, wanted)

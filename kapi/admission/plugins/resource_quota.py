@@ -30,6 +30,7 @@ class ResourceQuota(Plugin):
         self.configuration = cache.resource(QUOTAS)
 
     async def validate(self, a: Attributes) -> None:
+        """Charge what the write adds to each quota whose scopes select the object. One full quota refuses it."""
         if not a.namespace or a.obj is None:
             return
         quotas = self._ledger.quotas(a.namespace)
@@ -41,12 +42,15 @@ class ResourceQuota(Plugin):
             hard = spec_of(quota).get('hard') or {}
             if not in_scope(quota, name, a.obj):
                 continue
+            # An update pays the difference. One that moves the object into the quota's scopes pays for all of it.
             counted = a.old if a.old is not None and in_scope(quota, name, a.old) else None
             added = _added(name, a.obj, counted, self._ledger.extended(quota) if name == DEVICE_CLAIMS else None)
             change = QuotaCharge(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', added)
-            if name == 'pods' and (a.old is None or a.subresource or _ends(a.old) != _ends(a.obj)):
+            if name == 'pods' and _may_change_usage(a.old, a.obj, a.subresource):
+                # Under a quota of CPU or memory each container must state its amount, or it would run for free.
                 _insist(a, quota['metadata']['name'], _missing(hard, spec_of(a.obj)))
-            if not any(what in hard and amount > 0 for what, amount in change.amounts.items()):
+            adds_usage = any(what in hard and amount > 0 for what, amount in change.amounts.items())
+            if not adds_usage:  # it passes even if the namespace is already over its quota
                 continue
             key = f'{QUOTAS}{a.namespace}/{quota["metadata"]["name"]}'
             try:
@@ -57,7 +61,13 @@ class ResourceQuota(Plugin):
                 a.undo.append(partial(self._ledger.give_back, key, change.key))
 
 
-def _ends(pod: Obj) -> bool:
+def _may_change_usage(old: Obj | None, pod: Obj, subresource: str) -> bool:
+    """Whether a write creates a pod, resizes it, or changes its scope. Source: evaluator/core/pods.go, Handles."""
+    return old is None or bool(subresource) or _is_terminating(old) != _is_terminating(pod)
+
+
+def _is_terminating(pod: Obj) -> bool:
+    """Whether a pod is in the scope Terminating, which means that it has a deadline."""
     return 'activeDeadlineSeconds' in spec_of(pod)
 
 
