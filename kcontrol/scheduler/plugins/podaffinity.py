@@ -21,9 +21,9 @@ from kcontrol.scheduler.terms import (
     PodTerm,
 )
 
-NO_COMPANY = Rejection(("node(s) didn't match pod affinity rules",), helpless=True)
-BAD_COMPANY = Rejection(("node(s) didn't match pod anti-affinity rules",))
-UNWANTED = Rejection(("node(s) didn't satisfy existing pods anti-affinity rules",))
+AFFINITY = Rejection(("node(s) didn't match pod affinity rules",), helpless=True)
+ANTI_AFFINITY = Rejection(("node(s) didn't match pod anti-affinity rules",))
+EXISTING_ANTI_AFFINITY = Rejection(("node(s) didn't satisfy existing pods anti-affinity rules",))
 
 
 class _Presence:
@@ -48,42 +48,82 @@ class _Presence:
         return on_other_nodes or any(map(self._counts, node.pods.values()))
 
     def anywhere(self, node: NodeInfo) -> bool:
-        occupied = self._domains.counts
-        return len(occupied) > (node.labels.get(self.key) in occupied) or self.near(node)
+        """Whether a counted pod is in any domain, given the pods of `node`."""
+        own = node.labels.get(self.key)
+        return any(domain != own for domain in self._domains.counts) or self.near(node)
 
 
 def check_pods(pod: PodInfo, cache: Cache) -> Filter | None:
+    """The filter for the required terms; None if none concerns the pod. Source: interpodaffinity/filtering.go.
+
+    A node must satisfy three rules, and the first that it breaks is reported: the pod's affinity, the pod's
+    anti-affinity, and the anti-affinity of existing pods.
+    """
     selecting = cache.tallies.selecting(pod)
     if not (pod.terms or selecting or cache.nominated):
         return None
     required = [term for term in pod.terms if not term.weight]
-    held = [(term, tally) for term, tally in selecting if term.repels and not term.weight]
-    if cache.nominated:
-        coming = (other for pods in cache.nominated.values() for other in pods.values() if other.terms)
-        held += [(term, Tally(cache.table)) for term in {t for other in coming for t in _repelling(other, pod, cache)}]
-    if not required and not held:
+    existing = _existing_anti_affinity(pod, selecting, cache)
+    if not required and not existing:
         return None
-    table = cache.table
-    wanted = [term for term in required if not term.repels]
-    together = [_selected(wanted, key, cache) for key in dict.fromkeys(term.topology_key for term in wanted)]
-    apart = [(BAD_COMPANY, _selected([term], term.topology_key, cache)) for term in required if term.repels]
-    apart += [(UNWANTED, _Presence(tally, partial(_holds, term), term.topology_key, cache)) for term, tally in held]
-    own_kind = all(_selects(term, pod, cache) for term in wanted)
-    first = own_kind and not any(one.nodes for one in together)
-    rejected = dict.fromkeys((NO_COMPANY, BAD_COMPANY, UNWANTED), 0)
-    for one in together:
-        rejected[NO_COMPANY] |= table.all ^ (table.labels.having(one.key) if first else one.nodes)
-    for rejection, one in apart:
-        rejected[rejection] |= one.nodes
+    affinity = _Affinity(pod, [term for term in required if not term.repels], cache)
+    anti_affinity = [(ANTI_AFFINITY, _selected([term], term.topology_key, cache)) for term in required if term.repels]
+    for term, tally in existing:
+        holders = _Presence(tally, partial(_holds, term), term.topology_key, cache)
+        anti_affinity.append((EXISTING_ANTI_AFFINITY, holders))
+    rejected = {AFFINITY: affinity.rejected(), ANTI_AFFINITY: 0, EXISTING_ANTI_AFFINITY: 0}
+    for rejection, presence in anti_affinity:
+        rejected[rejection] |= presence.nodes
 
     def check(node: NodeInfo) -> Rejection | None:
-        if not all(one.near(node) for one in together) and (
-            not own_kind or any(one.key not in node.labels or one.anywhere(node) for one in together)
-        ):
-            return NO_COMPANY
-        return next((rejection for rejection, one in apart if one.near(node)), None)
+        if not affinity.admits(node):
+            return AFFINITY
+        return next((rejection for rejection, presence in anti_affinity if presence.near(node)), None)
 
     return Filter(rejected, check)
+
+
+class _Affinity:
+    """A pod's required affinity: for each topology key, the node's domain must hold a pod that matches all terms.
+
+    A group whose pods require each other could never begin. So a pod that matches its own terms may go to any node
+    that has the keys, as long as no matching pod is placed. Source: satisfyPodAffinity.
+    """
+
+    def __init__(self, pod: PodInfo, terms: list[PodTerm], cache: Cache) -> None:
+        self._table = cache.table
+        keys = dict.fromkeys(term.topology_key for term in terms)
+        self._presences = [_selected(terms, key, cache) for key in keys]
+        self._matches_itself = all(_selects(term, pod, cache) for term in terms)
+
+    def rejected(self) -> NodeSet:
+        """The nodes that break the rule, with the pods that they have now."""
+        is_first = self._matches_itself and not any(presence.nodes for presence in self._presences)
+        rejected = 0
+        for presence in self._presences:
+            admitted = self._table.labels.having(presence.key) if is_first else presence.nodes
+            rejected |= self._table.all ^ admitted
+        return rejected
+
+    def admits(self, node: NodeInfo) -> bool:
+        """The same rule for one node, whose pods preemption may have changed."""
+        if all(presence.near(node) for presence in self._presences):
+            return True
+        is_first = self._matches_itself and not any(presence.anywhere(node) for presence in self._presences)
+        return is_first and all(presence.key in node.labels for presence in self._presences)
+
+
+def _existing_anti_affinity(
+    pod: PodInfo, selecting: Iterable[tuple[PodTerm, Tally]], cache: Cache
+) -> list[tuple[PodTerm, Tally]]:
+    """The required anti-affinity terms of other pods that select this one, each with the placed pods that have it."""
+    found = [(term, tally) for term, tally in selecting if term.repels and not term.weight]
+    if cache.nominated:
+        # A nominated pod is not placed, so its tally is empty. It counts when a node is checked with it added.
+        nominated = (other for pods in cache.nominated.values() for other in pods.values() if other.terms)
+        terms = {term for other in nominated for term in _repelling(other, pod, cache)}
+        found += [(term, Tally(cache.table)) for term in terms]
+    return found
 
 
 def _selected(terms: Iterable[PodTerm], key: str, cache: Cache) -> _Presence:
@@ -103,7 +143,7 @@ def _repelling(holder: PodInfo, pod: PodInfo, cache: Cache) -> list[PodTerm]:
     return [term for term in holder.terms if term.repels and not term.weight and _selects(term, pod, cache)]
 
 
-def _is_company(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
+def _meets_affinity(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
     wanted = [term for term in pod.terms if not term.repels and not term.weight]
     return bool(wanted) and all(_selects(term, other, cache) for term in wanted)
 
@@ -113,11 +153,11 @@ def _was_in_the_way(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
 
     When the last pod of a self-affine group leaves, the next one may go anywhere.
     """
-    return bool(_repelling(pod, other, cache) or _repelling(other, pod, cache)) or _is_company(pod, other, cache)
+    return bool(_repelling(pod, other, cache) or _repelling(other, pod, cache)) or _meets_affinity(pod, other, cache)
 
 
 _HINTS: dict[Happening, Hint] = {
-    Happening.POD_ADD: _is_company,
+    Happening.POD_ADD: _meets_affinity,
     Happening.POD_DELETE: _was_in_the_way,
     Happening.NODE_ADD: always,
     Happening.NODE_LABELS: always,

@@ -6,6 +6,7 @@ Source: pkg/scheduler/framework/plugins/nodevolumelimits/csi.go. Volumes that ar
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from kcontrol.scheduler.cache import Cache
@@ -22,6 +23,7 @@ Handle = tuple[str, str]
 
 
 def check_limits(pod: PodInfo, cache: Cache) -> Filter | None:
+    """The filter for a pod with CSI volumes; None if no driver or limit can stand in its way."""
     known = cache.volumes
     if not pod.claims:
         return None
@@ -42,8 +44,10 @@ def check_limits(pod: PodInfo, cache: Cache) -> Filter | None:
         if not limits:
             return None
         used = {*_of_pods(node.pods.values(), known), *_attached(node, known)}
+        # A volume counts once, however many pods use it. A pod that adds none fits even a node that is over its limit.
         growing = {driver for driver, _ in wanted - used} & limits.keys()
-        return REJECTED if any(sum(d == name for d, _ in used | wanted) > limits[name] for name in growing) else None
+        counts = Counter(driver for driver, _ in used | wanted)
+        return REJECTED if any(counts[driver] > limits[driver] for driver in growing) else None
 
     return Filter(check=check, undecided=cache.table.all)
 
@@ -64,7 +68,7 @@ def _of_pods(pods: Iterable[PodInfo], known: Volumes) -> Iterator[Handle]:
         volume = known.volume_of(claim)
         if volume:
             yield from _of_volume(volume)
-        else:
+        else:  # an unbound claim counts as the volume that will be provisioned for it
             storage = known.classes.get(class_of(claim))
             if storage:
                 yield storage['provisioner'], f'claim {key_of(claim)}'

@@ -34,6 +34,10 @@ DISKS = {
 
 
 def check_restrictions(pod: PodInfo, cache: Cache) -> Filter | None:
+    """The filter for a pod with inline disks or ReadWriteOncePod claims; None for any other.
+
+    A disk in use rules out its node. A claim in use rules out every node, until preemption removes its pod.
+    """
     disks = list(_disks(pod)) if 'volumes' in pod.obj['spec'] else []
     if not disks and not pod.claims:
         return None
@@ -48,13 +52,18 @@ def check_restrictions(pod: PodInfo, cache: Cache) -> Filter | None:
     taken = CLAIM_IN_USE if cache.gates.is_open('the scheduler calls a ReadWriteOncePod claim in use') else CLAIM_TAKEN
 
     def check(node: NodeInfo) -> Rejection | None:
-        for disk, shared in disks:
-            if any(other == disk and not (shared and too) for p in node.pods.values() for other, too in _disks(p)):
-                return DISK_TAKEN
+        if any(_conflicts(disk, node, shareable=shareable) for disk, shareable in disks):
+            return DISK_TAKEN
         # Preemption passes the node without its victims, so `holders` counts only for the other nodes.
         return taken if holders - {node.name} or holds_claim(node) else None
 
     return Filter(check=check, undecided=cache.table.all)
+
+
+def _conflicts(disk: tuple[str, ...], node: NodeInfo, *, shareable: bool) -> bool:
+    """Whether a pod of the node uses the disk, and not both uses can be shared. Source: isVolumeConflict."""
+    uses = (use for pod in node.pods.values() for use in _disks(pod))
+    return any(used == disk and not (shareable and is_shared) for used, is_shared in uses)
 
 
 def _disks(pod: PodInfo) -> Iterator[tuple[tuple[str, ...], bool]]:
