@@ -22,7 +22,6 @@ from __future__ import annotations
 
 from knode.pods.model import View, containers_of
 from knode.pods.restarts import has_failed_init, restarts
-from knode.runtime.driver import Record
 
 
 def phase(view: View) -> str:
@@ -41,27 +40,21 @@ def phase_of_containers(view: View) -> str:
 
 
 def _by_containers(view: View) -> str:
-    if view.verdict is not None and not view.running():
+    """The phase by the table above, whose first matching row counts."""
+    was_ended_by_node = view.verdict is not None and not view.running()
+    if was_ended_by_node or has_failed_init(view):
         return 'Failed'
-    inits = [(view.latest(c['name']), kind) for c, kind in containers_of(view.spec) if kind in {'init', 'sidecar'}]
-    mains = [view.latest(c['name']) for c in view.spec['containers']]
-    begun = any(r is not None for r in mains)
-    if has_failed_init(view):
-        return 'Failed'
-    if not begun and not all(_done(view, r, kind) for r, kind in inits):
+    started = [(c, r) for c in view.spec['containers'] if (r := view.latest(c['name']))]
+    # No main container starts before the init containers are done, so this also covers a pod that initializes.
+    if len(started) < len(view.spec['containers']) or _initializes_again(view):
         return 'Pending'
-    if not all(mains) or (view.round and any(r and r.running for r, kind in inits if kind == 'init')):
-        return 'Pending'
-    records = [(c, r) for c, r in zip(view.spec['containers'], mains, strict=True) if r is not None]
-    ending = view.grace_s is not None  # a deleted pod is terminal whatever its restart policy
-    if any(r.running or (not ending and restarts(view, c, 'main', r)) for c, r in records):
+    may_restart = view.grace_s is None  # a deleted pod is terminal whatever its restart policy
+    if any(r.running or (may_restart and restarts(view, c, 'main', r)) for c, r in started):
         return 'Running'
-    return 'Failed' if any(r.exit_code for _, r in records) else 'Succeeded'
+    return 'Failed' if any(r.exit_code for _, r in started) else 'Succeeded'
 
 
-def _done(view: View, record: Record | None, kind: str) -> bool:
-    if record is None:
-        return False
-    if kind == 'sidecar':
-        return record.running and view.check(record).started
-    return bool(record.finished_ns) and record.exit_code == 0
+def _initializes_again(view: View) -> bool:
+    """Whether an init container runs after a rule with RestartAllContainers has begun a new round."""
+    inits = (view.latest(c['name']) for c, kind in containers_of(view.spec) if kind == 'init')
+    return view.round > 0 and any(r and r.running for r in inits)

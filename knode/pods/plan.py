@@ -55,24 +55,30 @@ def decide(view: View) -> Decision:
 
 def _end(view: View) -> Decision:
     """Plan a pod's end. Sidecars stop last, in reverse order, then the sandbox is closed. All hooks run at once."""
-    grace = view.grace_s
-    if grace is None and view.verdict is not None:
-        grace = view.verdict.grace_s
-    if grace is None:
-        grace = float(view.spec.get('terminationGracePeriodSeconds', 30))
     kinds = containers_of(view.spec)
     running = {r.name: r for r in view.running()}
-    first = [r for c, k in kinds if k != 'sidecar' and (r := running.get(c['name']))]
-    last = [r for c, k in reversed(kinds) if k == 'sidecar' and (r := running.get(c['name']))]
-    known = {c['name'] for c, _ in kinds}
-    first += [r for name, r in running.items() if name not in known]
-    targets = first or last[:1]
-    if targets:
-        order = [(r, False) for r in targets] + [(r, True) for r in last if r not in targets]
-        return Decision(tuple(Stop(r, grace, f'Stopping container {r.name}', held=held) for r, held in order))
+    sidecars = [r for c, kind in reversed(kinds) if kind == 'sidecar' and (r := running.get(c['name']))]
+    others = [r for c, kind in kinds if kind != 'sidecar' and (r := running.get(c['name']))]
+    in_spec = {c['name'] for c, _ in kinds}
+    others += [r for name, r in running.items() if name not in in_spec]
+    # A sidecar serves all that started after it, so its signal is held back until those have exited.
+    signalled = others or sidecars[:1]
+    if signalled:
+        grace_s = _ending_grace_s(view)
+        stops = (Stop(r, grace_s, f'Stopping container {r.name}', held=r not in signalled) for r in others + sidecars)
+        return Decision(tuple(stops))
     if view.sandbox:
         return Decision((CloseSandbox(),))
-    return Decision(done=view.grace_s is not None)
+    return Decision(done=view.grace_s is not None)  # a pod that has only finished keeps its logs until it is deleted
+
+
+def _ending_grace_s(view: View) -> float:
+    """The grace period of the deletion, else that of the node's verdict, else the pod's own."""
+    if view.grace_s is not None:
+        return view.grace_s
+    if view.verdict is not None and view.verdict.grace_s is not None:
+        return view.verdict.grace_s
+    return float(view.spec.get('terminationGracePeriodSeconds', 30))
 
 
 def resume_at(record: Record) -> float:
@@ -99,34 +105,46 @@ def _wanted(view: View) -> tuple[list[Action], list[float]]:
     """Containers to start now, and the times at which others come due."""
     starts: list[Action] = []
     wakes: list[float] = []
-    needed = _needs_init(view)
     kinds = containers_of(view.spec)
-    for c, kind in kinds:  # they start at once: they may be there to debug what blocks the others
+    # Ephemeral containers wait for nothing, since they may be there to debug what blocks the others. None runs twice.
+    for c in (c for c, kind in kinds if kind == 'ephemeral'):
         r = view.latest(c['name'])
-        if kind == 'ephemeral' and (r is None or (not r.running and not r.finished_ns)):
-            _consider(view, c, kind, starts, wakes)
+        has_run = r is not None and (r.running or r.finished_ns)
+        if not has_run:
+            _consider(view, c, 'ephemeral', starts, wakes)
+    is_initialized = not _needs_init(view)
     for c, kind in kinds:
-        if kind == 'ephemeral':
-            continue
         r = view.latest(c['name'])
-        stale = r is not None and not _is_current(view, r)
-        if kind == 'init':
-            if not needed or (r is not None and r.finished_ns and not r.exit_code and not stale):
-                continue
-            if r is None or not r.running:
-                _consider(view, c, kind, starts, wakes)
-            break  # what follows waits for it
-        if r is not None and (r.running or (r.finished_ns and not restarts(view, c, kind, r))):
-            if r.running and ((kind == 'sidecar' and not view.check(r).started) or r.id in view.hooked):
-                break
+        if kind == 'ephemeral' or (kind == 'init' and is_initialized) or _is_over(view, c, kind, r):
             continue
-        before = len(starts)
-        _consider(view, c, kind, starts, wakes)
-        if kind == 'sidecar' and (len(starts) > before or r is None or not r.running):
+        if r is not None and r.running:
+            blocks_the_rest = _is_awaited(view, kind, r)
+        else:
+            starts_now = _consider(view, c, kind, starts, wakes)
+            # A kubelet runs a postStart hook within the start. A main container that backs off holds up no other.
+            has_hook = bool((c.get('lifecycle') or {}).get('postStart'))
+            blocks_the_rest = kind != 'main' or (starts_now and has_hook)
+        if blocks_the_rest:
             break
-        if len(starts) > before and (c.get('lifecycle') or {}).get('postStart'):
-            break  # the containers after it are started when its hook is done
     return starts, wakes
+
+
+def _is_over(view: View, container: Obj, kind: Kind, record: Record | None) -> bool:
+    """Whether a container needs no further attempt.
+
+    An init container must succeed once in each sandbox and round. For any other, the restart policy decides.
+    """
+    if record is None or not record.finished_ns:
+        return False
+    if kind == 'init':
+        return not record.exit_code and _is_current(view, record)
+    return not restarts(view, container, kind, record)
+
+
+def _is_awaited(view: View, kind: Kind, record: Record) -> bool:
+    """Whether the later containers wait for this running one: for its exit, its startup probe or its postStart hook."""
+    is_starting_sidecar = kind == 'sidecar' and not view.check(record).started
+    return kind == 'init' or is_starting_sidecar or record.id in view.hooked
 
 
 def _needs_init(view: View) -> bool:
@@ -139,7 +157,8 @@ def _is_current(view: View, record: Record) -> bool:
     return record.facts.sandbox == view.sandbox and not is_outdated(view, record)
 
 
-def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wakes: list[float]) -> None:
+def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wakes: list[float]) -> bool:
+    """Add the container's start, or else the time at which its back-off ends. Returns whether it starts now."""
     name = container['name']
     r = view.latest(name)
     if r is None or is_outdated(view, r) or resized(view.spec, container, r):  # it may have failed for its size
@@ -157,8 +176,9 @@ def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wake
         wakes.append(due)
         if r is not None and view.now < r.finished_s + EXIT_SHOWN_S:
             wakes.append(r.finished_s + EXIT_SHOWN_S)
-        return
+        return False
     starts.append(Start(container, kind, r.attempt + 1 if r is not None else 0, backoff_s, view.round))
+    return True
 
 
 def _unwell(view: View) -> list[Action]:

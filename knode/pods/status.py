@@ -54,24 +54,26 @@ def status(view: View, place: Place) -> dict[str, Any]:
         return _refused(view, place, view.verdict)
     view = _bridged(_noticed(view), place.reported or {})
     old: Obj = status_of(view.pod)
-    now = phase(view)
-    if now in TERMINAL:
+    now_phase = phase(view)
+    has_ended = now_phase in TERMINAL
+    if has_ended:  # nothing will start any more, so no container shows an obstacle
         view = replace(view, waits={})
     lists: dict[str, list[dict[str, Any]]] = {'init': [], 'main': [], 'ephemeral': []}
     for c, kind in containers_of(view.spec):
         lists['init' if kind == 'sidecar' else kind].append(_container(view, place, c, kind))
-    if now in TERMINAL:
+    if has_ended:
         _end_unstarted(view, lists)
+    failure = view.verdict if now_phase == 'Failed' else None  # a reason such as Evicted comes only with the phase
     result: dict[str, Any] = {
-        'phase': now,
+        'phase': now_phase,
         'conditions': _conditions(view, place, phase_of_containers(view), lists),
         'hostIP': next(iter(place.host_ips), ''),
         'hostIPs': [{'ip': ip} for ip in place.host_ips],
         'startTime': old.get('startTime') or place.start_time,
         'containerStatuses': _by_name(lists['main']),
         'qosClass': old.get('qosClass') or qos_class(view.spec),
-        'reason': view.verdict.reason if view.verdict and now == 'Failed' else None,
-        'message': view.verdict.message if view.verdict and now == 'Failed' else None,
+        'reason': failure.reason if failure else None,
+        'message': failure.message if failure else None,
     }
     if place.pod_ips:
         result |= {'podIP': place.pod_ips[0], 'podIPs': [{'ip': ip} for ip in place.pod_ips]}
@@ -179,37 +181,52 @@ def _bridged(view: View, reported: Mapping[str, Any]) -> View:
 
 
 def _container(view: View, place: Place, c: Obj, kind: Kind) -> dict[str, Any]:
+    """The status of one container. Source: convertToAPIContainerStatuses."""
     records = view.records.get(c['name'], ())
     latest = records[-1] if records else None
     previous = records[-2] if len(records) > 1 else None
     state, last = _states(view, place, c, kind, latest=latest, previous=previous)
-    checks = view.check(latest)
-    running = latest is not None and latest.running
-    ready = running and checks.started and checks.ready
-    if kind == 'init':
-        ready = latest is not None and bool(latest.finished_ns) and latest.exit_code == 0
+    started, ready = _started_and_ready(view, kind, latest)
     result = {
         'name': c['name'],
-        'image': (latest.facts.image if latest else '') or c['image'],
+        'image': (latest.facts.image if latest else '') or c['image'],  # a changed image shows only once it runs
         'imageID': latest.facts.image_id if latest else '',
         'containerID': f'{RUNTIME}://{latest.id}' if latest else '',
         'state': state,
         'lastState': last,
         'ready': ready,
-        'started': running and (kind == 'init' or checks.started),
+        'started': started,
         'restartCount': latest.attempt if latest else 0,
     }
     mounts = c.get('volumeMounts')
     if mounts:
         result['volumeMounts'] = [_mount(m, latest) for m in mounts]
-    if latest is not None and kind != 'ephemeral':
-        given = None if kind == 'init' and not running else latest.facts.resources
-        result['resources'] = (c.get('resources') or {}) if given is None else given
-        requests = (c.get('resources') or {}).get('requests')
-        if requests:
-            result['allocatedResources'] = requests
+    if latest is not None and kind != 'ephemeral':  # an ephemeral container may have no resources
+        result |= _resources(c, kind, latest)
     if latest is not None and latest.facts.user:
         result['user'] = {'linux': latest.facts.user}
+    return result
+
+
+def _started_and_ready(view: View, kind: Kind, latest: Record | None) -> tuple[bool, bool]:
+    """Whether a container has passed its startup probe, and its readiness probe. Source: prober, UpdatePodStatus."""
+    if latest is None:
+        return False, False
+    if kind == 'init':  # it has no probes, and is ready once it has succeeded
+        return latest.running, bool(latest.finished_ns) and latest.exit_code == 0
+    checks = view.check(latest)
+    started = latest.running and checks.started
+    return started, started and checks.ready
+
+
+def _resources(c: Obj, kind: Kind, latest: Record) -> dict[str, Any]:
+    """The resources that a container really has, and the requests that the node has granted. A resize parts them."""
+    allocated = c.get('resources') or {}
+    is_ended_init = kind == 'init' and not latest.running  # no process is left that a resize would have to reach
+    actual = None if is_ended_init else latest.facts.resources
+    result = {'resources': allocated if actual is None else actual}
+    if allocated.get('requests'):
+        result['allocatedResources'] = allocated['requests']
     return result
 
 
@@ -250,9 +267,11 @@ def _mount(m: Obj, latest: Record | None) -> dict[str, Any]:
 def _states(
     view: View, place: Place, c: Obj, kind: Kind, *, latest: Record | None, previous: Record | None
 ) -> tuple[dict[str, Any], dict[str, Any]]:
+    """A container's `state` and `lastState`. While it waits for a restart, its latest exit is the last state."""
     last = {'terminated': _terminated(place, previous)} if previous else {}
     wait = view.waits.get(c['name']) or Wait(CREATING)
-    if latest is None or (wait.reason != CREATING and not latest.running):
+    has_obstacle = wait.reason != CREATING  # such as ImagePullBackOff
+    if latest is None or (has_obstacle and not latest.running):
         return _waiting(view, wait), {'terminated': _terminated(place, latest)} if latest else {}
     if latest.running:
         return {'running': {'startedAt': _time(latest.started_ns)}}, last
@@ -260,7 +279,8 @@ def _states(
     has_completed_retry = kind == 'init' and not latest.exit_code and not view.round
     if view.grace_s is not None or has_completed_retry:
         return ended, {}  # a kubelet has removed the earlier attempt by now
-    if view.verdict is not None or not restarts(view, c, kind, latest):
+    is_final = view.verdict is not None or not restarts(view, c, kind, latest)
+    if is_final:
         return ended, last
     if is_outdated(view, latest):
         return {'waiting': {'reason': RESTARTING, 'message': 'All containers of the pod are restarted in place'}}, ended
@@ -327,9 +347,11 @@ RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 def _conditions(
     view: View, place: Place, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
+    """The pod's conditions: those of other writers, such as readiness gates, and then the node's own."""
     previous = {c['type']: c for c in status_of(view.pod).get('conditions') or ()}
     previous |= {c['type']: c for c in (place.reported or {}).get('conditions') or () if c['type'] in OWN_CONDITIONS}
     stamp = format_time(datetime.fromtimestamp(view.now, UTC))
+    # A pod that the node ends is unready at once, so that Services drop it while its containers stop.
     containers_ready = _containers_ready(view, 'Failed' if view.verdict else now_phase, lists)
     found = {  # in the kubelet's order, because scripts read them by index
         'PodReadyToStartContainers': (bool(view.sandbox) and phase(view) not in TERMINAL, '', ''),
@@ -348,16 +370,17 @@ def _conditions(
     generation = _generation(view, place)
     for kind, (good, reason, message) in found.items():
         value = 'True' if good else 'False'
-        before = previous.pop(kind, None)
-        same = before is not None and before.get('status') == value
+        before = previous.pop(kind, {})
+        is_transition = before.get('status') != value  # a new reason or message alone is none
         condition: dict[str, Any] = {'type': kind, 'status': value, 'lastProbeTime': None}
-        condition['lastTransitionTime'] = before['lastTransitionTime'] if same and before else stamp
+        condition['lastTransitionTime'] = stamp if is_transition else before['lastTransitionTime']
         if generation:
+            # A resize in progress names the generation that asked for it, although the spec may have changed again.
             granted = view.resize_generation if kind == 'PodResizeInProgress' else 0
             condition['observedGeneration'] = granted or generation
         # None takes what the API has: a condition that holds again must not keep the reason for which it did not.
         result.append(condition | {'reason': reason or None, 'message': message or None})
-    of_others = [c for kind, c in previous.items() if kind not in RESIZES]
+    of_others = [c for kind, c in previous.items() if kind not in RESIZES]  # a resize that is over leaves none
     return of_others + result
 
 

@@ -351,18 +351,18 @@ class PodWorker:
                 if attempts[-1].facts.post_start_error:
                     unstarted.add(attempts[-1].id)
         view = View(
-            state.pod,
-            records,
-            self._now(),
-            state.sandbox,
-            state.grace_s,
-            state.checkpoint.verdict,
-            dict(state.waits),
-            self._checks(),
-            frozenset(unstarted),
-            self.resizer.pending,
-            self.resizer.error,
-            self.resizer.generation,
-            self._host.backoff_cap_s,
+            pod=state.pod,
+            records=records,
+            now=self._now(),
+            sandbox=state.sandbox,
+            grace_s=state.grace_s,
+            verdict=state.checkpoint.verdict,
+            waits=dict(state.waits),
+            checks=self._checks(),
+            hooked=frozenset(unstarted),
+            pending=self.resizer.pending,
+            resize_error=self.resizer.error,
+            resize_generation=self.resizer.generation,
+            backoff_cap_s=self._host.backoff_cap_s,
         )
         return with_round(view)

@@ -76,6 +76,7 @@ def _in_memory(volume: Volume, path: Path) -> Path | None:
 
 
 async def _source(volume: Volume, source: Obj, index: int, mode: int) -> dict[str, File]:
+    """The files of one source of a projected volume, by path. Source: pkg/volume/projected, collectData."""
     namespace = volume.pod['metadata']['namespace']
     if 'configMap' in source:
         ref = source['configMap']
@@ -85,7 +86,7 @@ async def _source(volume: Volume, source: Obj, index: int, mode: int) -> dict[st
         return _items(ref, data, found, f'configmap "{ref["name"]}"', mode)
     if 'secret' in source:
         ref = source['secret']
-        name = ref.get('secretName') or ref.get('name')
+        name = ref.get('secretName') or ref.get('name')  # a secret volume has the first, a projection the second
         found = await volume.read(SECRETS, name, namespace)
         data = {k: decode_secret(v) for k, v in ((found or {}).get('data') or {}).items()}
         return _items(ref, data, found, f'secret "{name}"', mode)
