@@ -15,7 +15,7 @@ import structlog
 from kclient.api import Client
 from kclient.discovery import discover
 from kclient.election import LeaderElector
-from kclient.errors import ClientError
+from kclient.errors import ClientError, Deposed
 from kclient.following import following
 from kclient.kubeconfig import load
 from kclient.shared_events import share_events
@@ -30,6 +30,7 @@ from kcontrol.scheduler.cycle import WRITERS, run_scheduler
 from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.backoff import Backoff
+from kcore.clock_steps import ClockMark
 from kcore.contracts import catchup
 from kcore.env import Env
 from kcore.meta.gvk import NODES, PODS
@@ -42,6 +43,7 @@ LEASE_NAMESPACE = 'kube-system'
 MANAGER_LEASE = 'kube-controller-manager'
 ADD_ONS_LEASE = 'kubeling-controllers'
 SCHEDULER_LEASE = 'kube-scheduler'
+CLOCK_STEPPED = 'the clock has stepped'
 BLIND_S_MAX = 20.0
 """A leader steps down when it could not watch pods or nodes for so long, although it renews its Lease.
 
@@ -129,9 +131,22 @@ class Manager:
     async def lead_controllers(self, client: Client, chosen: Sequence[Controller | Loop]) -> None:
         lease = ADD_ONS_LEASE if self._config.beside_upstream else MANAGER_LEASE
         elector = self._elector(client, lease)
-        guarded = client.guarded(elector.check)
+        # The controllers' timers are wrong after a step of the clock, and the clock itself may be. So a step ends the
+        # term. The next leader, which is on another machine if there is one, looks at every object anew.
+        mark = ClockMark(self._env.clock)
+
+        def check() -> float:
+            if mark.step_s():
+                raise Deposed(CLOCK_STEPPED)
+            return elector.check()
+
+        def hindrance() -> str:
+            return CLOCK_STEPPED if mark.step_s() else _blindness(client) or self._stuck_controllers()
+
+        guarded = client.guarded(check)
 
         async def lead() -> None:
+            mark.reset()
             served = await self._served(client, chosen)
             own = guarded.of_component(catchup.CONTROLLERS)
             self.runner = Runner(own, self._env, self._config, served, metrics=self.metrics)
@@ -140,7 +155,7 @@ class Manager:
             finally:
                 self.runner = None
 
-        await self._compete(lease, client, lead, lambda: _blindness(client) or self._stuck_controllers())
+        await self._compete(lease, client, lead, hindrance)
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)

@@ -18,6 +18,9 @@ class ClockMark:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        self.reset()
+
+    def reset(self) -> None:
         self._marked_s = self._offset_s()
 
     def _offset_s(self) -> float:
