@@ -91,6 +91,7 @@ def run(
             paths.append(Path.cwd())
     options += common_options(container, env, own_network=not is_running)
     options += sharing.bind_options(paths, data)
+    sharing.require_shared(container.engine, container.image, paths)
     options += sharing.variable_options(sharing.COMMAND_PREFIXES, variables)
     foreground.exit_on_signals()
     engine = container.engine

@@ -10,6 +10,7 @@ import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
+from typing import IO
 
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
@@ -57,14 +58,14 @@ class Engine:
         path = shutil.which(self.program)
         return path is not None and is_launcher(Path(path), Env.real())
 
-    def run(self, *arguments: str, timeout_s: float | None = None) -> str:
+    def run(self, *arguments: str, timeout_s: float | None = None, stdin: IO[bytes] | None = None) -> str:
         """Run a command of the engine, and return its output."""
         command = f'`{self.program} {arguments[0]}`'
         try:
             done = subprocess.run(  # noqa: S603
                 [self.path, *arguments],
                 env=environment(),
-                stdin=subprocess.DEVNULL,
+                stdin=stdin or subprocess.DEVNULL,
                 capture_output=True,
                 errors='replace',
                 timeout=timeout_s,

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import hashlib
 import importlib.metadata
+import io
 import os
 import re
 import sys
+import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -53,13 +55,21 @@ def ensure(engine: Engine, base: str, env: Env, say: Callable[[str], None]) -> s
         say(f'· building the image {image} from {base}; the first time takes a few minutes')
         # This is no input of the hash: another proxy leads to the same packages. The cluster's start warns.
         files['surroundings.json'] = surroundings.collect(engine, env, lambda _warning: None)
-        with tempfile.TemporaryDirectory(prefix='kubeling-') as folder:
-            for name, content in files.items():
-                path = Path(folder, name)
-                path.parent.mkdir(parents=True, exist_ok=True)
-                env.disk.replace(path, content, sync=False)
-                path.chmod(0o644)
-            engine.run('build', '--force-rm', *engine.build_options(), '--tag', image, folder)
+        # The context goes in by standard input, since Docker from a snap cannot read the temporary directory.
+        with tempfile.TemporaryFile() as stream:
+            with tarfile.open(fileobj=stream, mode='w') as archive:
+                # Each user must be able to enter the folders, whatever the engine's default is.
+                for folder in sorted({str(parent) for name in files for parent in Path(name).parents[:-1]}):
+                    entry = tarfile.TarInfo(folder)
+                    entry.type = tarfile.DIRTYPE
+                    entry.mode = 0o755
+                    archive.addfile(entry)
+                for name, content in files.items():
+                    entry = tarfile.TarInfo(name)
+                    entry.size = len(content)
+                    archive.addfile(entry, io.BytesIO(content))
+            stream.seek(0)
+            engine.run('build', '--force-rm', *engine.build_options(), '--tag', image, '-', stdin=stream)
     return image
 
 

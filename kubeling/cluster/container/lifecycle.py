@@ -72,9 +72,10 @@ def start(engine: Engine, data: Path, request: StartRequest, env: Env, say: Say,
                 raise ClusterError(f'the cluster in {data} already runs with other settings; {how}.')
             return _start_inside(container, request, settings, env)
         ports.require_free(ports.of(layout), but=held)
-        binds = _bind_options(layout, request, env)
-        if held:
-            image.ensure(engine, wanted.base_image, env, say)  # a failed build leaves the cluster running
+        paths = _paths_to_mount(layout, request, env)
+        binds = sharing.bind_options(paths, data)
+        built = image.ensure(engine, wanted.base_image, env, say)  # a failed build leaves the cluster running
+        sharing.require_shared(engine, built, [data, *paths])
         container.stop(say)
         fresh = commands.refreshed(wanted, env, say)
         with contextlib.ExitStack() as cleanup:
@@ -105,14 +106,14 @@ def _planned(data: Path, request: StartRequest, env: Env) -> Layout:
     return layout
 
 
-def _bind_options(layout: Layout, request: StartRequest, env: Env) -> list[str]:
-    """Mount what the settings name. The directories for data are made first, or those would end with the container."""
+def _paths_to_mount(layout: Layout, request: StartRequest, env: Env) -> list[Path]:
+    """What the settings name. The directories for data are made first, or those would end with the container."""
     settings = layout.settings
     backups.check_if_given(layout, request.given, env)
     if not layout.volumes.is_relative_to(layout.data):
         env.disk.mkdir(layout.volumes)
     source = [request.source.resolve()] if request.source else []
-    return sharing.bind_options([*sharing.for_cluster(settings), *source], layout.data)
+    return [*sharing.for_cluster(settings), *source]
 
 
 def _run_container(container: Container, layout: Layout, binds: list[str], env: Env) -> None:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import csv
 import io
 import os
+import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from urllib.parse import parse_qsl
 
 from kcore.contracts import nodemounts
+from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.model import ClusterSettings
 
@@ -25,6 +28,8 @@ SYSTEM = (
     CODE.parent,
 )
 """The container's own paths, which no mount may cover or change."""
+ENTRIES_COMPARED = 100
+"""How many entries of a folder a container must find, for the folder to count as shared."""
 COMPONENT_PREFIXES = ('KAPI_', 'KCONTROL_', 'KINGRESS_', 'KNODE_', 'KREGISTRY_', 'KSIMULATOR_', 'KSTORE_')
 COMMAND_PREFIXES = (*COMPONENT_PREFIXES, 'KCTL_', 'KUBELING_', 'NO_COLOR', 'SOURCE_DATE_EPOCH')
 
@@ -48,6 +53,40 @@ def bind_options(paths: Iterable[Path], data: Path) -> list[str]:
             raise ClusterError(f"the cluster's container has a {path} of its own; use a file in another directory.")
         options.append(mount_option('bind', path.resolve(), path))
     return options
+
+
+def require_shared(engine: Engine, image: str, paths: Iterable[Path]) -> None:
+    """Raise ClusterError if the engine does not see one of these paths of this machine.
+
+    An engine in a virtual machine or a snap lacks the path, or has another folder of that name. All of them share the
+    home directory by default, so a path there is not worth the start of a container.
+    """
+    home = Path.home().resolve()
+    for path in sorted({path.resolve() for path in paths}):
+        if not path.is_relative_to(home) and not _is_seen(engine, image, path):
+            raise ClusterError(
+                f'{engine.program} does not share {path} with its containers; '
+                f"use a place below {home}, or add this one to the engine's shared folders."
+            )
+
+
+def _is_seen(engine: Engine, image: str, path: Path) -> bool:
+    """Whether a container finds a file, or the entries of a folder. Raises ClusterError, OSError."""
+    options = ['--rm', '--pull=never', '--network=none', *engine.run_options(own_network=False)]
+    with contextlib.ExitStack() as stack:
+        # Only an empty folder gets a marker, because a new file would wake the tools that watch a build context.
+        if path.is_dir() and not os.listdir(path) and os.access(path, os.W_OK):
+            stack.enter_context(tempfile.NamedTemporaryFile(dir=path, prefix='.kubeling-'))
+        names = os.listdir(path)[:ENTRIES_COMPARED] if path.is_dir() else []
+        script = 'for name; do [ -e "$0/$name" ] || [ -L "$0/$name" ] || echo "$name"; done'
+        try:
+            mount = mount_option('bind', path, OUTSIDE)
+            missing = engine.run('run', *options, mount, image, 'sh', '-c', script, str(OUTSIDE), *names)
+        except ClusterError as e:
+            if str(path) in str(e):  # each engine refuses a missing source in words of its own
+                return False
+            raise
+        return not any(os.path.lexists(path / name) for name in missing.splitlines())  # others were deleted meanwhile
 
 
 def for_command(names: Iterable[str | Path], data: Path) -> Iterator[Path]:

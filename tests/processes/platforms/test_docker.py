@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
 
 import pytest
 
 from kcore.env import Env
-from kubeling.cluster.container import image
+from kubeling.cluster.container import image, sharing
 from kubeling.cluster.container.engine import Engine
+from kubeling.cluster.errors import ClusterError
 from scripts.lab.waiting import until_sync
 from tests.support.needs import which
 from tests.support.platforms import quickstart
@@ -100,3 +102,19 @@ def test_an_ordinary_user_of_a_default_container_passes_the_quick_start(docker, 
     app = quickstart.write(docker.folder / 'app')
     command = ('sh', '-c', quickstart.SCRIPT, '/app')
     assert quickstart.PAGE in docker.run('run', '--rm', '--user=1000', f'--volume={app}:/app:ro', installed, *command)
+
+
+def test_a_folder_that_the_engine_lacks_or_has_for_itself_is_named(docker, monkeypatch):
+    monkeypatch.setenv('DOCKER_HOST', docker.environment['DOCKER_HOST'])
+    monkeypatch.delenv('DOCKER_CONTEXT', raising=False)
+    shared = docker.folder / 'shared'
+    hidden = docker.folder / 'hidden'
+    for folder in (shared, hidden):
+        (folder / 'inner').mkdir(parents=True)
+    # The engine has its own mounts, as one in a virtual machine has.
+    subprocess.run(['nsenter', f'--mount=/proc/{docker.pid}/ns/mnt', 'mount', '-ttmpfs', 'tmpfs', hidden], check=True)
+    sharing.require_shared(Engine(docker.client), BASE, [shared, shared / 'inner'])
+    assert os.listdir(shared / 'inner') == []
+    for path in (hidden, hidden / 'inner'):
+        with pytest.raises(ClusterError, match=f'does not share {path} with'):
+            sharing.require_shared(Engine(docker.client), BASE, [path])
