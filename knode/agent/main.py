@@ -70,7 +70,7 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
 
 async def _choose_sandbox(config: NodeConfig, env: Env) -> Choice:
     """The sandbox of an agent with these settings. Raises BadSetting."""
-    store = config.layer_store if 'registry' in config.image_sources else None
+    store = config.layer_store  # a node without registries needs it too, for loaded and built images
     trial = start_detached('trial', env.disk.offload(choose_for_node, config.sandbox, store, config.machine_programs))
     try:
         return await asyncio.shield(trial)

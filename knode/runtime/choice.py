@@ -46,7 +46,7 @@ class Choice(NamedTuple):
 def choose(setting: SandboxSetting, directory: Path | None) -> Choice:
     """The sandbox for this setting on this machine. Blocks. Raises BadSetting if tracing is demanded and refused.
 
-    directory:  the store of images, which is created if missing; None if only stand-ins will run.
+    directory:  the store of images, which is created if missing; None to try no image.
     """
     if setting == 'namespaces':
         return Choice(SandboxKind.NAMESPACES)

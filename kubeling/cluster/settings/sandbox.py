@@ -27,8 +27,7 @@ def has_sandbox(settings: ClusterSettings) -> bool:
 def is_traced(layout: Layout) -> bool:
     """Whether the nodes in this data directory trace their containers. Raises BadSetting."""
     settings = layout.settings
-    store = layout.data if 'registry' in settings.image_sources else None
-    choice = choose_for_node(cast('SandboxSetting', settings.sandbox), store, settings.machine_programs)
+    choice = choose_for_node(cast('SandboxSetting', settings.sandbox), layout.data, settings.machine_programs)
     return choice.kind is SandboxKind.TRACING
 
 

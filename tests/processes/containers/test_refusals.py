@@ -14,6 +14,7 @@ from tests.support.conformance.pods import first, open_world
 from tests.support.containers.fixtures import ORDINARY, Pods
 from tests.support.containers.refusals import AS_GVISOR, AS_UBUNTU, WITHOUT_NAMESPACES, WITHOUT_PTRACE
 from tests.support.containers.volumes import mounted
+from tests.support.platforms import quickstart
 
 pytestmark = pytest.mark.needs('userns')
 
@@ -44,6 +45,20 @@ def test_cluster_run_prints_the_table_where_pods_get_no_images():
     done = subprocess.run(argv, capture_output=True, text=True, check=True, timeout=120)
     assert done.stderr.startswith('kubeling: this cluster runs no images of registries.')
     assert 'sysctl -w user.max_user_namespaces=' in done.stderr
+
+
+@pytest.mark.needs('root', 'mount', 'busybox')
+def test_a_node_without_registries_runs_a_built_image_with_its_data_on_overlayfs(tmp_path):
+    script = """
+        mkdir lower upper work data; mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work overlay data
+        TMPDIR=$PWD/data exec kctl cluster run --nodes=1 --image-sources=catalogue -- sh -ec '
+            kctl image build -t app:1 app; kctl apply -f app/app.yaml; kctl rollout status deploy/app --timeout=60s'
+    """
+    quickstart.write(tmp_path / 'app')
+    done = subprocess.run(
+        ['unshare', '--mount', 'sh', '-ec', script], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert 'successfully rolled out' in done.stdout, done.stderr
 
 
 def test_tracing_is_refused_with_its_reason_where_the_machine_denies_it(tmp_path, port_bases):
