@@ -32,9 +32,9 @@ from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, PRO
 from kubeling.text.counts import counted
 
 LOOK_S = 0.25
+"""The time between two looks at the logs."""
 TRIED_UPSTREAM = ('1.33', '1.34')
 """The releases of upstream's control plane that have run with our store and nodes; see docs/test/upstream.md."""
-"""The time between two looks at the logs."""
 PROGRAM_DEATHS_MAX = 4
 """How often one of upstream's programs may end before the start is given up. Their last lines have no fixed form."""
 _REFUSED_FLAG = re.compile(r'--|Error: |E\d{4} .*"command failed"')
