@@ -12,7 +12,7 @@ from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.core import RaftConfig, RaftCore, Stored
 from kstore.raft.errors import LogCorrupt, NotLeader
 from kstore.raft.messages import ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
-from kstore.raft.roles import slack
+from kstore.raft.roles import Role, slack
 
 CONF = ConfState((1, 2, 3))
 
@@ -152,6 +152,36 @@ def test_a_false_alarm_about_the_leader_does_not_shorten_later_timeouts() -> Non
     for _ in range(c.config.election_ticks - 1):
         c.tick()
     assert c.leader == 2
+
+
+def test_the_timeout_of_a_voter_begins_when_its_vote_is_on_disk() -> None:
+    c = core()
+    c.step(Message(MessageType.VOTE, 1, 2, 2, index=10, log_term=1))
+    assert c.ready().must_sync
+    time_out(c)
+    assert c.role is Role.FOLLOWER
+    c.advance()
+    time_out(c)
+    assert c.role is Role.PRE_CANDIDATE
+
+
+def test_a_voter_supports_no_further_election_until_its_timeout() -> None:
+    c = core()
+    c.step(Message(MessageType.VOTE, 1, 2, 2, index=10, log_term=1))
+    settle(c)
+    of_a_rival = Message(MessageType.PRE_VOTE, 1, 3, 3, index=10, log_term=1)
+    c.step(of_a_rival)
+    assert c.ready() is None
+    time_out(c)
+    settle(c)
+    c.step(of_a_rival)
+    [answer] = c.ready().send_now
+    assert (answer.type, answer.reject) == (MessageType.PRE_VOTE_RESP, False)
+
+
+def time_out(c: RaftCore) -> None:
+    for _ in range(2 * c.config.election_ticks):
+        c.tick()
 
 
 def settle(c: RaftCore) -> None:
