@@ -127,13 +127,13 @@ class Http:
     ) -> Iterator[bytes]:
         """Chunks as they arrive, until the server ends the answer. With a body the request is a POST."""
         connection = self._open()
+        sock = connection.sock  # the connection forgets it if the answer says that it will be closed
         method = 'GET' if body is None else 'POST'
         try:
             response = self._send(connection, method, self._url(path, params), body, headers)
             if response.status >= 400:
                 raise refusal(response.status, response.read())
-            if connection.sock is not None:
-                connection.sock.settimeout(silence_s)
+            sock.settimeout(silence_s)
             while chunk := response.read1(65_536):
                 yield chunk
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
