@@ -36,8 +36,8 @@ DURATIONS_S = (2.0, 3.0, 4.0, 6.0, 15.0)
 """How long a fault lasts at least. The last outlasts the timeouts of the store and of its clients."""
 REPLICAS = 4
 """The size to which the Deployment grows from 1 under each fault. Each of three nodes can get a new pod."""
-CONVERGE_S = 45.0
-"""The time that a Deployment has under a fault. Kubernetes' own clients need so long to leave a server that hangs."""
+CONVERGE_S = 30.0
+"""The time that a Deployment has under a fault. It is twice the time after which a lost manager's Lease ends."""
 INTERRUPT_S = 10.0
 """The time that the command has after Ctrl-C, which it gets from the terminal. Then it gets SIGTERM."""
 
