@@ -29,8 +29,8 @@ from kcontrol.runner import Runner, served_only
 from kcontrol.scheduler.cycle import WRITERS, run_scheduler
 from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
+from kcore.ages import ClockMark
 from kcore.backoff import Backoff
-from kcore.clock_steps import ClockMark
 from kcore.contracts import catchup
 from kcore.env import Env
 from kcore.meta.gvk import NODES, PODS

@@ -1,20 +1,27 @@
-"""Ages that decide when something is deleted, on a machine whose clock may be wrong after a start.
+"""Ages and deadlines on a machine whose wall clock may be wrong, or may step.
 
 A time stamp cannot tell whether its own clock or today's is the wrong one. So an age that cannot be believed is not
 used: the thing is taken as new, and its time is counted on the monotonic clock. It is then neither deleted at once nor
 kept for ever.
+
+The wall clock steps when it is set, or when the machine has slept. Timers count monotonic time, which does neither.
+So after a step, each timer that waits for a date is wrong.
 """
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
 
+from kcore import routine
 from kcore.env import Clock
 
 SKEW_S = 300.0
 """The clocks of two machines may differ by this much, and both be right."""
 UNWATCHED_S_MAX = 30 * 86_400.0
 """A deadline that is further past when a component first sees it is taken for an error of the clock."""
+STEP_S_MIN = 30.0
+"""A smaller step is ignored. The clocks of virtual machines are often corrected by some seconds."""
+LOOK_S = 2.0
 
 
 class Deadlines:
@@ -64,3 +71,30 @@ class RunningTime:
         """Convert the wall-clock time stamp of newly arrived data into the component's running time."""
         age_s = self._clock.wall().timestamp() - wall_s
         return self.now_s() - (age_s if 0 <= age_s <= UNWATCHED_S_MAX else 0.0)
+
+
+class ClockMark:
+    """The relation of the wall clock to the monotonic clock at one moment."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self.reset()
+
+    def reset(self) -> None:
+        self._marked_s = self._offset_s()
+
+    def _offset_s(self) -> float:
+        return self._clock.wall().timestamp() - self._clock.monotonic()
+
+    def step_s(self) -> float:
+        """How far the wall clock has stepped since that moment; negative if back, and 0 if by less than STEP_S_MIN."""
+        step_s = self._offset_s() - self._marked_s
+        return step_s if abs(step_s) >= STEP_S_MIN else 0.0
+
+
+async def next_step_s(clock: Clock) -> float:
+    """Wait for the next step of the wall clock, and return its size."""
+    mark = ClockMark(clock)
+    while not (step_s := mark.step_s()):
+        await routine.sleep(LOOK_S)
+    return step_s

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kcore.contracts import gaps
-from kcore.contracts.gaps import PODS_KEPT, Gap
+from kcore.contracts.gaps import PODS_KEPT, REFUSED_VARIABLE, Gap, refused_outside
 from kcore.env import Disk
 from kcore.statefile import Damaged
 
@@ -24,8 +24,6 @@ TRACED = 'The pods were traced, which is no isolation (kctl help containers).'
 UNCHECKED = 123
 """The exit code of a strict run whose command has passed, but whose clusters left something unchecked."""
 COLLECTION_VARIABLE = 'KNODE_GAP_COLLECTION'
-REFUSED_VARIABLE = 'KUBELING_REFUSED_GAPS'
-"""Names the gaps for which a surrounding run fails, so that a new cluster avoids them where it can."""
 
 
 class Explanation(NamedTuple):
@@ -70,12 +68,6 @@ def parse_names(texts: Iterable[str]) -> frozenset[Gap]:
     if unknown:
         raise ValueError(f'no gap is named "{unknown[0]}"; there are {", ".join(Gap)}')
     return frozenset(map(Gap, names))
-
-
-def refused_outside() -> frozenset[Gap]:
-    """The gaps for which a run around this process fails. That may be of a release with more kinds of gap."""
-    names = os.environ.get(REFUSED_VARIABLE, '').split(',')
-    return frozenset(gap for gap in Gap if gap in names)
 
 
 def outer_collection() -> Path | None:

@@ -6,6 +6,7 @@ them. The pods' Events would not do for that, because they are dropped under loa
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
@@ -18,6 +19,8 @@ FILE = 'gaps.json'
 VERSION = 1
 PODS_KEPT = 3
 """How many pods are kept as examples of one gap."""
+REFUSED_VARIABLE = 'KUBELING_REFUSED_GAPS'
+"""Names the gaps for which a surrounding run fails, so that a new cluster avoids them where it can."""
 
 
 class Gap(StrEnum):
@@ -62,3 +65,9 @@ def load(disk: Disk, node: Path) -> dict[Gap, Occurrence]:
         return {Gap(name): Occurrence(**fields) for name, fields in state['gaps'].items()}
     except (AttributeError, KeyError, TypeError, ValueError):
         raise Damaged(f'{node / FILE} is damaged, or of a newer release') from None
+
+
+def refused_outside() -> frozenset[Gap]:
+    """The gaps for which a run around this process fails. That may be of a release with more kinds of gap."""
+    names = os.environ.get(REFUSED_VARIABLE, '').split(',')
+    return frozenset(gap for gap in Gap if gap in names)

@@ -17,10 +17,9 @@ from kcore.terminal import SIGNALLED
 from kctl.verbs.lib import flags, forwarding
 from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, OUTER_DATA_DIR, loaded, one_line_errors
 from kctl.verbs.lib.suggestions import Commands
-from kubeling.cluster.directory.faults import Direction, Fault
+from kubeling.cluster.directory.faults import Direction, Fault, parse_rate
 from kubeling.cluster.errors import ClusterError
 from kubeling.text import durations
-from kubeling.text.rates import parse_rate
 
 if TYPE_CHECKING:
     from kubeling.chaos.injector import Injector

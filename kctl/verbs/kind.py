@@ -17,7 +17,7 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore import __version__, goyaml, imports
-from kcore.contracts.gaps import Gap
+from kcore.contracts.gaps import REFUSED_VARIABLE, Gap, refused_outside
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kctl.verbs import image_nodes
@@ -173,11 +173,11 @@ def environment(*, shadow_docker: bool, strict: bool, accept: tuple[str, ...]) -
 def judge_gaps() -> None:
     """List what the clusters since `kctl kind env --strict` did not check, and exit with 123 if there is any."""
     collection = gaps.outer_collection()
-    if collection is None or gaps.REFUSED_VARIABLE not in os.environ:
+    if collection is None or REFUSED_VARIABLE not in os.environ:
         raise CommandError('no gaps were collected; run `eval "$(kctl kind env --strict)"` before you create a cluster')
     report = gaps.GapReport()
     report.add_collection(Env.real().disk, collection)
-    policy = gaps.GapPolicy(is_strict=True, accepted=frozenset(Gap) - gaps.refused_outside())
+    policy = gaps.GapPolicy(is_strict=True, accepted=frozenset(Gap) - refused_outside())
     if policy.fails(report):
         click.echo('\n'.join(policy.summary(report, 'this to `kctl kind env --strict`: --accept')), err=True)
         sys.exit(gaps.UNCHECKED)

@@ -17,7 +17,7 @@ from typing import NoReturn
 import structlog
 
 from kclient.informer import Informer
-from kcore.clock_steps import next_step_s
+from kcore.ages import next_step_s
 from kcore.contracts.components import package_behind
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of
 from kcore.tasks import start

@@ -15,7 +15,7 @@ from functools import partial
 from kcore import tasks
 from kcore.env.faulty import FaultyNetwork, Link, Wire
 from kubeling.cluster.directory.faults import Fault
-from kubeling.cluster.supervisor.faults import quality_of
+from kubeling.cluster.supervisor.member_faults import quality_of
 
 HOST = '127.0.0.1'
 PIECE_BYTES = 64 * 1024

@@ -2,12 +2,13 @@
 
 A fault ends when its file is removed, when its time is up, or with one of the processes that it names. Those are the
 supervisor of its victim, and the run that has drawn it. So nobody has to stay alive to heal it.
-`kubeling.cluster.supervisor.faults` applies the faults.
+`kubeling.cluster.supervisor.faults` and `member_faults` beside it apply the faults.
 """
 
 from __future__ import annotations
 
 import contextlib
+import re
 import signal
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -20,12 +21,13 @@ from kcore.env import Env
 from kcore.meta.times import format_duration
 from kubeling.cluster.directory.processes import identified
 from kubeling.cluster.settings.layout import Layout
-from kubeling.text.rates import format_rate
 
 WAKE_MEMBER = signal.SIGWINCH
 """The signal at which a store member reads the faults. A member that still starts ignores it."""
 POLL_S = 0.1
 """The interval at which the faults are read while there are any."""
+RATE_UNITS = {'gbit': 1e9, 'mbit': 1e6, 'kbit': 1e3}
+"""The units of a bandwidth, as tc(8) writes them."""
 Kind = Literal['cut', 'slow', 'freeze', 'kill']
 Direction = Literal['both', 'in', 'out']
 
@@ -70,7 +72,7 @@ class Fault:
         if self.delay_s:
             troubles.append(f'a delay of {format_duration(self.delay_s)}')
         if self.bits_per_s:
-            troubles.append(format_rate(self.bits_per_s))
+            troubles.append(_format_rate(self.bits_per_s))
         where = f' {way} {peers}' if self.is_of_links else ''
         return f'{self.victim} has {" and ".join(troubles)}{where}'
 
@@ -137,6 +139,19 @@ class FaultFiles:
 
     def _path(self, injected: Injected) -> Path:
         return self.folder / f'{injected.uid}.json'
+
+
+def parse_rate(text: str) -> float:
+    """Parse a bandwidth into bits per second. Raises ValueError."""
+    found = re.fullmatch(r'([0-9]{1,9}(?:\.[0-9]+)?)([kmg]bit)', text.lower())
+    if not found:
+        raise ValueError(f'invalid bandwidth "{text}": expected a number with a unit, such as 500kbit or 10mbit')
+    return float(found[1]) * RATE_UNITS[found[2]]
+
+
+def _format_rate(bits_per_s: float) -> str:
+    unit = next((unit for unit, size in RATE_UNITS.items() if bits_per_s >= size), 'kbit')
+    return f'{bits_per_s / RATE_UNITS[unit]:g}{unit}'
 
 
 def victims(faults: Iterable[Injected], kind: Kind) -> set[str]:

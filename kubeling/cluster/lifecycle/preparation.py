@@ -11,7 +11,7 @@ from pathlib import Path
 
 import psutil
 
-from kcore.contracts.gaps import Gap
+from kcore.contracts.gaps import Gap, refused_outside
 from kcore.env import Env
 from knode.node.linux import userns
 from kubeling.cluster.directory import claims, hints, intact, supervisors
@@ -25,7 +25,6 @@ from kubeling.cluster.settings.layout import CONTAINER_FILE, DNS_PORT, HEALTHZ_P
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override, with_implied
 from kubeling.cluster.supervisor.upkeep import local_plan
-from kubeling.gaps import refused_outside
 
 TERMINALS = 3
 """The number of terminals in which `kctl cluster server` runs one cluster."""

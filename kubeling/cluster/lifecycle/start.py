@@ -15,7 +15,7 @@ from kubeling.cluster.directory import hints, lock, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import down, launch, preparation
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings import backups, systems
+from kubeling.cluster.settings import systems
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides, with_implied
 
@@ -76,7 +76,10 @@ def start_cluster(
             release.require_served(layout, given.release, env)
             return Started(layout, running.pid)
         new = before is None
-        backups.check_if_given(layout, given, env)
+        if layout.settings.backup_schedule:
+            from kubeling.cluster.settings import backups  # noqa: PLC0415 — each component inherits it
+
+            backups.check_if_given(layout, given, env)
         preparation.check_storage(layout, env, new=new)
         release.leave(layout, given.release, env, new=new)
         movable = new and 'port_base' not in given

@@ -15,7 +15,6 @@ from kubeling.cluster.directory.logs import STDERR, LogFile
 from kubeling.cluster.directory.processes import call_oneself, die_with_parent
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.supervisor.faults import with_faults
 from kubeling.cluster.supervisor.warm import Warm
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
@@ -86,6 +85,8 @@ def serve(component: Component, warm: Warm, ready: int, layout: Layout | None = 
     try:
         run, config = warm.entry(component)
         if component.role == 'store' and layout and not layout.has_peers:
+            from kubeling.cluster.supervisor.member_faults import with_faults  # noqa: PLC0415 — see `Warm.load`
+
             run = with_faults(run, component.name, layout)
         return process.main(component.name, run, config, ready=say)
     except SystemExit as e:

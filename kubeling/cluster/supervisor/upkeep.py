@@ -17,7 +17,6 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import Plan
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.supervisor.backup_schedule import Scheduler
 from kubeling.cluster.supervisor.pods import stop_pods
 
 Report = Callable[[str, str, str], None]
@@ -80,7 +79,11 @@ class LocalUpkeep(Upkeep):
         self._machine = machine
         self._report = report
         self._fresh: tuple[datetime, datetime] | None = None
-        self._backups = Scheduler(layout, env, report)
+        self._backups = None
+        if layout.settings.backup_schedule and machine in (None, 1):
+            from kubeling.cluster.supervisor.backup_schedule import Scheduler  # noqa: PLC0415 — each fork inherits it
+
+            self._backups = Scheduler(layout, env, report)
 
     def _is_fresh(self) -> bool:
         """Whether no certificate needs renewal. They are first read when the store and the agents have been forked."""
@@ -117,7 +120,7 @@ class LocalUpkeep(Upkeep):
         if not self._is_fresh():
             with contextlib.suppress(BlockingIOError, ClusterError), exclusive(self._layout, self._env, wait=False):
                 self._renew()
-        return self._backups.tick() if self._machine in (None, 1) else ''
+        return self._backups.tick() if self._backups else ''
 
     def _renew(self) -> None:
         plan = self._plan()

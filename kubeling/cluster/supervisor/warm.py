@@ -25,6 +25,12 @@ if TYPE_CHECKING:
 
 LIBRARIES = ('aiohttp.web', 'kcore.config', 'kcore.env.loop', 'kcore.metrics')
 """Libraries that several roles use, also if no role is imported before the first fork."""
+LATE_MODULES = {
+    'api': 'kapi.storage.kstore',
+    'node': 'kubeling.cluster.supervisor.pod_ends',
+    'store': 'kubeling.cluster.supervisor.member_faults',
+}
+"""For each role, a module that is first used in a fork. By then the files may be those of a newer release."""
 PRIVATE_NODES = ('knode.runtime.node_root', 'knode.pods.csi.volumes')
 """The modules that each private node would otherwise import for itself."""
 
@@ -48,12 +54,8 @@ class Warm:
         with imports.quickly():
             for name in LIBRARIES:
                 importlib.import_module(name)
-            if any(c.role == 'node' for c in components):
-                importlib.import_module(
-                    'kubeling.cluster.supervisor.pod_ends'
-                )  # stops the pods, even if the files have changed by then
-            if any(c.role == 'api' for c in components):
-                importlib.import_module('kapi.storage.kstore')  # a fork would import it from newer files
+            for role in LATE_MODULES.keys() & {c.role for c in components}:
+                importlib.import_module(LATE_MODULES[role])
             if any('--pod-network' in c.flags and c.flag('pod-network') == PRIVATE for c in components):
                 for name in PRIVATE_NODES:
                     importlib.import_module(name)

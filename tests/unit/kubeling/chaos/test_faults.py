@@ -18,7 +18,7 @@ from kubeling.cluster.directory.processes import identity
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
-from kubeling.cluster.supervisor.faults import quality_of
+from kubeling.cluster.supervisor.member_faults import quality_of
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,77 @@
+"""Applies the faults of `kctl chaos` in a store member, which slows and cuts its own `Env`.
+
+The member is woken by a signal when a fault begins, and polls only while one is in force.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from kcore import process
+from kcore.env import Env
+from kcore.env.faulty import FaultyNetwork, Link, Quality, SlowDisk, Wire
+from kubeling.cluster.directory.faults import POLL_S, WAKE_MEMBER, Fault, FaultFiles, Injected
+from kubeling.cluster.settings.components import everyone
+from kubeling.cluster.settings.layout import Layout
+
+if TYPE_CHECKING:
+    from kcore.config import Config
+
+
+class _MemberFaults:
+    """A store member's part: the faults of its disk, and of the connections that it dials."""
+
+    def __init__(self, name: str, layout: Layout, env: Env) -> None:
+        self._name = name
+        self._files = FaultFiles(layout, env)
+        peers = [c for c in everyone(layout) if c.role == 'store' and c.name != name]
+        self._links = {peer.name: Link(Wire(), Wire()) for peer in peers}
+        self._applied: list[Injected] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self.disk = SlowDisk()
+        self.net = FaultyNetwork({layout.address('store', peer.number): self._links[peer.name] for peer in peers})
+
+    def look(self) -> None:
+        in_force = self._files.in_force()
+        if self._timer:
+            self._timer.cancel()
+        if in_force:
+            self._timer = asyncio.get_running_loop().call_later(POLL_S, self.look)
+        if in_force != self._applied:
+            self._apply([one.fault for one in in_force])
+            with contextlib.suppress(OSError):  # a full disk; the command reports that nothing was confirmed
+                self._files.confirm(self._name, in_force)
+            self._applied = in_force
+
+    def _apply(self, faults: Sequence[Fault]) -> None:
+        self.disk.sync_delay_s = max((fault.sync_s for fault in faults if fault.victim == self._name), default=0.0)
+        for peer, link in self._links.items():
+            link.outgoing.set(quality_of(self._name, peer, faults))
+            link.incoming.set(quality_of(peer, self._name, faults))
+
+
+def quality_of(sender: str, receiver: str, faults: Sequence[Fault]) -> Quality:
+    """The quality of the wire between two members. Where faults overlap, the worst counts."""
+    hits = [fault for fault in faults if fault.hits_wire(sender, receiver)]
+    return Quality(
+        is_cut=any(fault.kind == 'cut' for fault in hits),
+        delay_s=max((fault.delay_s for fault in hits), default=0.0),
+        bits_per_s=min((fault.bits_per_s for fault in hits if fault.bits_per_s), default=math.inf),
+    )
+
+
+def with_faults(run: process.Run[Config], name: str, layout: Layout) -> process.Run[Config]:
+    """Wrap a store member's main function, so that its `Env` follows the cluster's faults."""
+
+    async def run_with_faults(config: Config, env: Env, ready: process.Ready) -> None:
+        faults = _MemberFaults(name, layout, env)
+        asyncio.get_running_loop().add_signal_handler(WAKE_MEMBER, faults.look)
+        faults.look()
+        await run(config, replace(env, disk=faults.disk, net=faults.net), ready)
+
+    return run_with_faults
