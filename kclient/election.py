@@ -24,7 +24,7 @@ from kcore.env import Env
 from kcore.meta.gvk import LEASES
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_micro
-from kcore.tasks import start_detached, stop
+from kcore.tasks import causes, start_detached, stop
 
 log = structlog.get_logger('kclient.election')
 
@@ -158,13 +158,14 @@ class LeaderElector:
     async def run(self, lead: Callable[[], Awaitable[None]], *, hindrance: Callable[[], str] = lambda: '') -> NoReturn:
         """Compete, lead, and on loss compete again. An exception of `lead` ends it; cancellation releases the lease.
 
+        Only Deposed does not end it. After a pause of the process, `lead` may meet that before the loss is noticed.
         hindrance: is called after each renewal. If it returns why `lead` cannot do its work, the leader steps down.
         """
         while True:
             await self._win()
             self.transitions += 1
             log.info('leadership gained', object=f'{self._namespace}/{self._name}', identity=self._identity)
-            task = start_detached(f'leading {self._name}', _as_coroutine(lead))
+            task = start_detached(f'leading {self._name}', self._work(lead))
             try:
                 hindered = await self._hold(task, hindrance)
             finally:
@@ -175,6 +176,16 @@ class LeaderElector:
             if hindered:
                 log.warning('the leader has stepped down', object=f'{self._namespace}/{self._name}', err=hindered)
                 await asyncio.sleep(ABSTAIN_PERIODS * self.timing.retry_period_s)
+
+    async def _work(self, lead: Callable[[], Awaitable[None]]) -> str:
+        """Run `lead` until it is deposed. Returns the reason as a hindrance, or '' if the lease has run out."""
+        try:
+            await lead()
+        except Exception as e:
+            if not all(isinstance(cause, Deposed) for cause in causes(e)):
+                raise
+            return str(causes(e)[0]) if self.leading else ''
+        raise RuntimeError(f'the work under lease {self._name} returned')
 
     async def _win(self) -> None:
         """Try to acquire the lease until that succeeds."""
@@ -188,18 +199,17 @@ class LeaderElector:
             await asyncio.sleep(usual if self._met else meeting.next())
             won = await self._try()
 
-    async def _hold(self, task: asyncio.Task[None], hindrance: Callable[[], str]) -> str:
+    async def _hold(self, task: asyncio.Task[str], hindrance: Callable[[], str]) -> str:
         """Renew until the deadline passes without success, or until there is a hindrance, which is returned.
 
-        Raises what `lead` has raised, if that ends.
+        If the work ends first, its result counts.
         """
         monotonic = self._env.clock.monotonic
         retry_at = monotonic() + self.timing.retry_period_s
         while monotonic() < self._valid_until:
             done, _ = await asyncio.wait({task}, timeout=max(0.0, min(retry_at, self._valid_until) - monotonic()))
             if done:
-                task.result()
-                raise RuntimeError(f'the work under lease {self._name} returned')
+                return task.result()
             retry_at = monotonic() + self.timing.retry_period_s
             try:
                 # A renewal that hangs must not outlive the deadline; one that starts after it must not be tried.
@@ -274,11 +284,7 @@ class LeaderElector:
             log.info('lease could not be released', object=f'{self._namespace}/{self._name}', err=str(e))
 
 
-async def _as_coroutine(lead: Callable[[], Awaitable[None]]) -> None:
-    await lead()
-
-
-async def _stopped(task: asyncio.Task[None]) -> None:
+async def _stopped(task: asyncio.Task[str]) -> None:
     """Cancel a task and wait for it. If it has raised, `_hold` has reported that already."""
     if not task.done():
         await stop(task)

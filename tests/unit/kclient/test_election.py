@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from kclient.election import LeaderElector, Observer, Timing, claim
 from kclient.errors import Deposed, NotFound
+from kcore.tasks import causes, start_essential
 from scripts.lab.waiting import until
 
 QUICK = Timing(0.6, 0.4, 0.05)
@@ -108,6 +109,21 @@ async def test_a_failure_of_the_work_ends_the_election_and_frees_the_lease(api, 
     with pytest.raises(RuntimeError, match='broken'):
         await elector(client, env, 'a').run(lead)
     assert api.one('leases', 'lock', 'kube-system')['spec']['holderIdentity'] == ''
+
+
+async def test_work_that_is_deposed_in_one_of_its_tasks_ends_only_its_term(client, env):
+    errors = iter([Deposed('too late'), RuntimeError('in the second term')])
+
+    async def write() -> None:
+        raise next(errors)
+
+    async def lead() -> None:
+        async with asyncio.TaskGroup() as group:
+            start_essential(group, 'writer', write())
+
+    with pytest.raises(ExceptionGroup) as ended:
+        await elector(client, env, 'a').run(lead)
+    assert list(map(str, causes(ended.value))) == ['in the second term']
 
 
 @given(st.lists(st.tuples(st.floats(0, 30), st.booleans()), max_size=30))
