@@ -41,12 +41,12 @@ LASTING_MUTANTS = (
     Mutant('a read round is replaced before its answer', 'liveness', 5, 'kstore/replication/reads.py',
            'age >= self._timeout_ticks', 'age >= self._retry_ticks'),
     # --- clients --------------------------------------------------------------------------------------------------
-    Mutant('a member does not say that it cannot follow', 'liveness', 12, 'kstore/member/member.py',
+    Mutant('a member does not say that it cannot follow', 'liveness', 26, 'kstore/member/member.py',
            'connection.note(Stream.HINDRANCE, hindrance)', 'pass'),
-    Mutant('a member is silent while a large request arrives', 'liveness', 8, 'kstore/member/connection.py',
-           'self.note(Stream.RECEIVING)', 'pass'),
-    Mutant('a client takes a large write along to the leader', 'liveness', 1, 'kstore/client/connector.py',
-           'if is_costly or', 'if'),
+    Mutant('a member is silent while a large request arrives', 'unit tests/servers/kstore/test_troubles.py', 0,
+           'kstore/member/connection.py', 'self.note(Stream.RECEIVING)', 'pass'),
+    Mutant('a client takes a large write along to the leader', 'unit tests/servers/kstore/test_troubles.py', 0,
+           'kstore/client/connector.py', 'if is_costly or', 'if'),
     # --- lost directories -----------------------------------------------------------------------------------------
     Mutant('a member that has forgotten votes', 'amnesia', 4, 'kstore/member/witness.py',
            'if marks.holds(self._node.log, past):', 'if True:'),

@@ -132,3 +132,18 @@ def test_a_call_outlasts_its_deadline_only_by_the_time_allowed_for_transfers(tra
                 assert (await far.put(b'/large', bytes(900_000))).revision
 
     play(body)
+
+
+def test_a_large_write_is_sent_once_although_another_member_takes_the_lead():
+    async def body(world, client, machines):
+        uplink = world.world.net.uplinks['far client']
+        uplink.bits_per_s = 2e6
+        endpoints = [(machine.host.name, PORT) for machine in machines]
+        async with StoreClient(endpoints, world.world.host('far client').env, deadline_s=30) as far:
+            await far.put(b'/a', b'')
+            await client.move_leader(machines[1].id)
+            for _ in range(5):
+                await far.put(b'/large', bytes(300_000))
+        assert uplink.sent_bytes < 1_520_000
+
+    play(body, latency_s=0.05)
