@@ -31,6 +31,8 @@ FIRST_POD_S = 35.0
 """How soon after the last passing fault a new Deployment must have a scheduled pod."""
 CONVERGENCE_S = 240.0
 """The time for all work. It covers the eviction from a lost node, and a Job's back-off after that."""
+RUN_S_MAX = 900.0
+"""A run that takes longer hangs. The cluster's timers would keep it going for ever."""
 RECOVERY_S = 30.0
 """A node counts as healthy this long after its last fault."""
 
@@ -80,6 +82,8 @@ class ClusterWorld:
         await self.settle(self.workloads.unfinished, CONVERGENCE_S)
 
     async def _stop(self) -> None:
+        self.world.net.heal()  # unlike a real connection, a simulated one cannot finish its close behind a cut
+        self.world.net.kill(USER)
         for client in (self.client, *self.direct):
             await client.close()
         for part in self.parts.values():
@@ -165,7 +169,8 @@ def simulate(seed: int, scenario: Scenario = storm) -> ClusterWorld:
     async def main(cleanup: ExitStack) -> ClusterWorld:
         cluster = ClusterWorld(world, Site(shape, cleanup))
         try:
-            await cluster.run(scenario)
+            async with asyncio.timeout(RUN_S_MAX):
+                await cluster.run(scenario)
         except ExceptionGroup as group:
             first = tasks.leaves(group)[0]
             what = first if isinstance(first, Violation) else repr(first)
