@@ -103,7 +103,7 @@ MUTANTS = (
            '        self.store.save()'),
     Mutant('a retry is not marked as one', 'store', 6, 'kstore/member/tickets.py', 'replace(command, retry=True)',
            'replace(command, sequence=command.sequence + (1 << 20))'),
-    Mutant('a full disk refuses what may have been done', 'store', 486, 'kstore/member/leader.py',
+    Mutant('a full disk refuses what may have been done', 'store', 696, 'kstore/member/leader.py',
            'isinstance(result, LogFull) and not ticket.may_be_applied', 'isinstance(result, LogFull)'),
     Mutant('a swap is refused without asking who leads', 'store', 295, 'kstore/member/contention.py',
            'self._barrier.read(lambda error: self._proved(line, arrived, error))', 'self._proved(line, arrived, None)'),
