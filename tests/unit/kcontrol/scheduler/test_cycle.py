@@ -27,6 +27,7 @@ class Api:
         self.env = Env.real(1)
         self.release = Release()
         self.progress = Progress()
+        self.failing_since = {}
         self.objects: dict[str, dict[str, Obj]] = defaultdict(dict)
         self.revision = 0
         self.watchers: list[tuple[str, asyncio.Queue[WatchEvent]]] = []
