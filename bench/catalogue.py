@@ -33,6 +33,7 @@ BENCHMARKS: Mapping[str, str] = {
     'footprint': 'start time, idle memory and idle CPU of a local cluster',
     'machines': 'pod traffic between machines, and the cost of an agent',
     'outage': 'the pause in writes when one of three servers fails',
+    'slow': "the store's pauses on slow disks and links",
     'move': "the time to move a cluster's data to etcd and back",
     'saved': 'the time to save a cluster with a database and to start a copy',
     'dashboard': "load time, memory and CPU of the dashboard's list of pods",
@@ -42,7 +43,7 @@ BENCHMARKS: Mapping[str, str] = {
 NEEDS_LINUX: Mapping[str, str] = {
     **dict.fromkeys(('pods', 'images', 'growth', 'saved'), 'for real pods'),
     **dict.fromkeys(('control-plane', 'scale', 'footprint', 'dashboard'), "for each process's share of memory (PSS)"),
-    **dict.fromkeys(('machines', 'outage'), 'for network namespaces'),
+    **dict.fromkeys(('machines', 'outage', 'slow'), 'for network namespaces'),
     'api': "for the CPU time of one of the server's threads",
     'instructions': 'for Valgrind',
     'proxy': 'for its further loopback addresses',

@@ -157,6 +157,9 @@ TABLES = {
     ),
     'history': _table(['history'], View('cpu_us cpu_without_us wall_ms bytes_per_write', flat=True)),
     'outage': _table(['outage'], View('leader_s follower_s', flat=True)),
+    'slow': _table(
+        ['slow --vs etcd --runs 1'], View('longest_s large_value_s failover_s catching_up_s needless_terms')
+    ),
     'dashboard': _table(
         ['dashboard --seconds 2'], View('first_rows_ms all_rows_ms frame_cpu_ms server_cpu_ms tab_pss_mb')
     ),

@@ -101,6 +101,7 @@ SCHEDULER_FLOORS = {
 }
 """Pods per second at 5,000 nodes: at least upstream's, which bench/README.md lists."""
 CLUSTER = (
+    Goal('slow', '*', 'longest_s', 1),
     Goal('api', 'kstore/create/100', 'per_core_per_s', least=2_500),
     Goal('api', 'kstore/get*/100', 'per_core_per_s', least=10_000),
     Goal('api', 'kstore/watch-1000/*', 'per_core_per_s', least=300_000),

@@ -169,6 +169,7 @@ NEEDS: dict[str, Need] = {
     'redis': debian('redis-server', 'redis-server'),
     'runsc': debian('runsc', 'runsc'),
     'skopeo': debian('skopeo', 'skopeo'),
+    'strace': debian('strace', 'strace'),
     'systemd': debian('systemd', 'systemd-analyze'),
     'uml': debian(
         'user-mode-linux xfsprogs e2fsprogs gcc libc6-dev',

@@ -109,6 +109,12 @@ def test_the_benchmark_of_a_saved_cluster_queries_the_database_of_a_copy():
     assert 'query_s' in {figure['metric'] for figure in bench('saved') if figure['value']}
 
 
+@pytest.mark.needs('lab', 'strace')
+@pytest.mark.repetition
+def test_the_benchmark_of_slow_hardware_measures_each_event():
+    assert {'large_value_s', 'failover_s', 'catching_up_s'} <= {figure['metric'] for figure in bench('slow')}
+
+
 @pytest.mark.needs('chromium')
 @pytest.mark.repetition
 def test_the_dashboard_benchmark_opens_a_list():
