@@ -25,7 +25,7 @@ SHOP = ROOT / 'tests/processes/ui/shop.yaml'
 """A small application with several faults, so that the dashboard has something to point at."""
 WIDTH = 1200
 PATIENCE_MS = 120_000
-CHAOS_SEED = 434
+CHAOS_SEED = 3904
 """Its first faults hit the leader, so a short run shows elections."""
 
 
