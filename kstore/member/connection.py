@@ -42,7 +42,7 @@ WRITE_BUFFER_BYTES = 1024 * 1024
 EVENT_WRITES = 64
 """Connections that are sent events in one event-loop iteration. Requests and Raft are served in between."""
 RECEIVING_S = 0.1
-"""The interval at which a client is told that its large request is still arriving."""
+"""The interval at which a member sends `Stream.RECEIVING` to a client whose request has only partly arrived."""
 HELLO_TIMEOUT_S = 10.0
 """A connection that has sent no hello by then is closed."""
 

@@ -42,7 +42,7 @@ class Churn:
     """Writers of ConfigMaps, and a watcher of them."""
 
     def __init__(self, client: Client, namespace: str, record: Callable[[Write], None], pause_s: float) -> None:
-        """record: is told of each write. pause_s: the time between two writes of one writer."""
+        """record: is called with each write. pause_s: the time between two writes of one writer."""
         self.client = client
         self.namespace = namespace
         self._record = record

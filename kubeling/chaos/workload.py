@@ -71,7 +71,8 @@ class Workload:
             figures['lost'] += len(set().union(*map(churn.lost_in, states)))
             figures['stale reads'] += churn.stale_reads
         watches = [watch for churn in churns for watch in churn.watches]
-        # Nobody is told the revision of a deletion or of an unanswered write. What one watch saw, all must have seen.
+        # A writer learns no revision for a deletion or an unanswered write.
+        # So each watch must also have every revision that another watch has seen.
         known = set().union(*(churn.written for churn in churns), *(watch.seen for watch in watches))
         return {**figures, **judge_watches(watches, sorted(known))}
 

@@ -71,7 +71,7 @@ class Work:
         self.has_service: Callable[[str], object] = lambda ip: False
         """Whether a Service has this cluster IP, if it lies outside 127.0.0.0/8."""
         self.on_reset: Callable[[Target, Backend], None] = lambda target, backend: None
-        """Is told of a client that was accepted and then reset, with the last backend that did not answer."""
+        """Called when the proxy resets an accepted connection. It gets the last backend that did not answer."""
         self.address = ''
         """The node's address, unless it is a loopback address."""
         self.listeners = listeners or Listeners()

@@ -1,7 +1,7 @@
 """The faults of `kctl chaos` that are in force. Each is a file in `run/faults`, which only its owner can enter.
 
 A fault ends when its file is removed, when its time is up, or with one of the processes that it names. Those are the
-supervisor of its victim, and the run that has drawn it. So nobody has to stay alive to heal it.
+supervisor of its victim, and the run that has drawn it. So a `kctl chaos run` that is killed leaves no fault behind.
 `kubeling.cluster.supervisor.faults` and `member_faults` beside it apply the faults.
 """
 
