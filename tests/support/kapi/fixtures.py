@@ -148,6 +148,8 @@ async def serving(authority: Authority, storage: Any = None, **settings: Any) ->
 
         yield SimpleNamespace(server=server, base=base, user=user, config=config)
     await tasks.stop(accepting)
+    # An orderly close first reads all that the client has sent, which can outlast the test's event loop.
+    listener.abort()
     await runner.cleanup()
     await tasks.stop(follower)
     await server.close()
