@@ -155,7 +155,7 @@ class Statuses:
         interim, item.interim = item.interim, None
         if interim and interim != item.status:
             with _unless_refused(item.pod):
-                await self._patch(item.pod, interim)
+                item.pod = await self._patch(item.pod, interim)
         if item.status:
             with _unless_refused(item.pod):
                 await self._deliver(uid, item)
@@ -188,8 +188,23 @@ class Statuses:
             self._metrics.status_sent(self._env.clock.monotonic() - item.since)
 
     async def _patch(self, pod: Obj, status: Mapping[str, Any]) -> Obj:
+        """Store the status, and return the pod as the API then has it.
+
+        A server that hangs can carry out a request long after the client has left it. With the revision as
+        precondition, such a request cannot replace a newer status.
+        """
+        uid = pod['metadata']['uid']
+        reported = self._reported.get(uid)
+        revision = max(_revision(pod), reported.revision if reported else 0)
+        try:
+            return await self._patch_if(pod, status, {'uid': uid, 'resourceVersion': str(revision)})
+        except Conflict:
+            # A kubelet asks only for the uid, so a client that keeps changing the pod cannot hold its status back.
+            return await self._patch_if(pod, status, {'uid': uid})
+
+    async def _patch_if(self, pod: Obj, status: Mapping[str, Any], preconditions: Mapping[str, str]) -> Obj:
         meta = pod['metadata']
-        patch = {'metadata': {'uid': meta['uid']}, 'status': _as_patch(status, obsolete(pod, status))}
+        patch = {'metadata': preconditions, 'status': _as_patch(status, obsolete(pod, status))}
         return await self._client.patch(
             PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
         )

@@ -1,4 +1,4 @@
-"""Pod statuses on the real API: new addresses, and a refused status."""
+"""Pod statuses on the real API: new addresses, a refused status, and a late one."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kclient.errors import ApiError, Conflict
 from kcore.tasks import start_detached, stop
 from knode.pods.statuses import Statuses
 from kubeling.testing import Cluster
@@ -32,7 +33,7 @@ async def reporting():
             await statuses.sent({made['metadata']['uid']})
             return (await cluster.get('pod/p'))['status']
 
-        yield SimpleNamespace(cluster=cluster, send=send, event=events.event)
+        yield SimpleNamespace(cluster=cluster, client=client, send=send, event=events.event)
         await stop(running)
 
 
@@ -44,6 +45,29 @@ async def test_new_addresses_replace_the_old_ones(reporting):
     await reporting.send(**placed('127.64.2.2', '10.0.0.1'))
     moved = placed('127.64.2.3', '10.0.0.2')
     assert (await reporting.send(**moved)).items() >= moved.items()
+
+
+async def test_a_status_that_a_hanging_server_stores_late_cannot_replace_a_newer_one(reporting, monkeypatch):
+    patch = reporting.client.patch
+    held = []
+
+    async def hang_once(*arguments, **options):
+        if not held:
+            held.append(lambda: patch(*arguments, **options))
+            raise ApiError({'code': 504})
+        return await patch(*arguments, **options)
+
+    await reporting.send(phase='Running')
+    monkeypatch.setattr(reporting.client, 'patch', hang_once)
+    await reporting.send(phase='Succeeded')  # the status before this terminal one is held
+    with pytest.raises(Conflict):
+        await held[0]()
+    assert (await reporting.cluster.get('pod/p'))['status']['phase'] == 'Succeeded'
+
+
+async def test_a_status_is_stored_although_the_watch_has_not_shown_the_latest_pod(reporting):
+    await reporting.cluster.patch('pod/p', {'metadata': {'labels': {'a': 'b'}}})
+    assert (await reporting.send(phase='Running'))['phase'] == 'Running'
 
 
 @pytest.mark.kubeling
