@@ -424,10 +424,10 @@ class RaftCore:
     @property
     def has_live_leader(self) -> bool:
         """Whether the leader's last message is so recent that no other member should be elected."""
-        return self.leader != NO_ONE and self.is_content
+        return self.leader != NO_ONE and self.refuses_pre_votes
 
     @property
-    def is_content(self) -> bool:
+    def refuses_pre_votes(self) -> bool:
         """Whether this member has lately heard its leader, or has lately voted and awaits the outcome."""
         awaits_outcome = self.vote != NO_ONE and self.term > self.ballot.decided_term
         in_time = self.elapsed < self.config.election_ticks + self._stretch

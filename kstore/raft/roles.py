@@ -62,7 +62,7 @@ def adopt_term(core: RaftCore, m: Message) -> bool:
     """Become a follower in a message's later term where Raft demands it. Returns whether to process the message."""
     if m.type == MessageType.VOTE and core.has_live_leader and m.context != TRANSFER:
         return False  # §4.2.3: a live leader is not disturbed, not even by a later term
-    if m.type == MessageType.PRE_VOTE and core.is_content:
+    if m.type == MessageType.PRE_VOTE and core.refuses_pre_votes:
         return False  # nor is an election under way, which a member with a quick disk would cut short again and again
     granted_pre_vote = m.type == MessageType.PRE_VOTE_RESP and not m.reject
     if m.type != MessageType.PRE_VOTE and not granted_pre_vote:  # those two name a term that has not begun
