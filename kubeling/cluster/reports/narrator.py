@@ -22,8 +22,11 @@ from kubeling.cluster.reports.narration import ClusterStory, HealthStory, Say
 from kubeling.cluster.reports.status import LEASE_NAMESPACE, LEASE_OF
 from kubeling.cluster.settings.layout import Layout
 
-CHECK_S = 2.0
-"""The pause between two checks of a part. With the patience of a check, a frozen part is named within 8 s."""
+CHECK_S = 3.0
+"""The pause between two checks of a part, which are much of an idle cluster's work.
+
+With the patience of a check, a frozen part is named within 9 s.
+"""
 MOVES_S = 0.5
 """The interval at which the pods that have moved are reported."""
 
