@@ -16,7 +16,7 @@ import sys
 import tempfile
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, NoReturn
+from typing import NamedTuple, NoReturn
 
 import psutil
 
@@ -147,12 +147,12 @@ class Trial:
         for _ in range(count):
             await self._insist(machine, 'KV/Put', key=b'large', value=bytes(LARGE_BYTES))
 
-    async def _insist(self, machine: Machine, method: str, **fields: Any) -> None:
+    async def _insist(self, machine: Machine, method: str, **fields: bytes) -> None:
         async with asyncio.timeout(EVENT_S_MAX):
             while not await self._try(machine, method, **fields):
                 await asyncio.sleep(RETRY_S)
 
-    async def _try(self, machine: Machine, method: str, **fields: Any) -> bool:
+    async def _try(self, machine: Machine, method: str, **fields: bytes) -> bool:
         try:
             with contextlib.closing(await Client.connect(Env.real(), machine.address, PORT)) as client:
                 response = await client.call(method, **fields)

@@ -36,7 +36,7 @@ def _pod(r: Random, fates: Sequence[str] = _FATES) -> Step:
     return 'pod', r.randrange(12), r.choice(fates)
 
 
-def _rolling(**bounds: Any) -> Obj:
+def _rolling(**bounds: object) -> Obj:
     return {'type': 'RollingUpdate', 'rollingUpdate': bounds}
 
 

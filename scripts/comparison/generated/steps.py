@@ -35,11 +35,11 @@ class Case:
         return hashlib.sha256(repr(self.steps).encode()).hexdigest()[:16]
 
 
-def create(target: str, **spec: Any) -> Step:
+def create(target: str, **spec: object) -> Step:
     return 'create', target, {'spec': spec}
 
 
-def edit(target: str, **spec: Any) -> Step:
+def edit(target: str, **spec: object) -> Step:
     return 'patch', target, {'spec': spec}
 
 
@@ -48,35 +48,35 @@ def with_image(image: str) -> Obj:
     return {'spec': {'containers': [{'name': 'c', 'image': image}]}}
 
 
-def template(**spec: Any) -> Obj:
+def template(**spec: object) -> Obj:
     return {'metadata': {'labels': LABELS}, 'spec': {**with_image('v1')['spec'], 'nodeName': NODE, **spec}}
 
 
-def workload(target: str, **spec: Any) -> Step:
+def workload(target: str, **spec: object) -> Step:
     placement: Obj = {'nodeName': None, 'nodeSelector': {ZONE: 'NS'}} if target == DAEMON_SET else {}
     return create(target, selector=SELECTOR, template=template(**placement), **spec)
 
 
-def stateful_set(**spec: Any) -> Step:
+def stateful_set(**spec: object) -> Step:
     claims = [{'metadata': {'name': 'data'}, 'spec': claim_spec(1, volumeName='none')}]
     return workload(STATEFUL_SET, volumeClaimTemplates=claims, **spec)
 
 
-def job_spec(**spec: Any) -> Obj:
+def job_spec(**spec: object) -> Obj:
     return {'template': template(restartPolicy='Never'), **spec}
 
 
-def bare_pod(name: str, **spec: Any) -> Step:
+def bare_pod(name: str, **spec: object) -> Step:
     """Create a pod without an owner, which the case's workload selects."""
     return 'create', f'Pod/{name}', {'meta': {'labels': LABELS}, 'spec': template(**spec)['spec']}
 
 
-def claim_spec(gib: int, **more: Any) -> Obj:
+def claim_spec(gib: int, **more: object) -> Obj:
     resources = {'requests': {'storage': f'{gib}Gi'}}
     return {'accessModes': ['ReadWriteOnce'], 'storageClassName': 'NS', 'resources': resources, **more}
 
 
-def volume(gib: int, source: str, policy: str, **more: Any) -> Step:
+def volume(gib: int, source: str, policy: str, **more: object) -> Step:
     """Create a volume by hand. It is named after its size, so no two fit a claim equally well."""
     sources = {
         'csi': {'driver': 'example.com', 'volumeHandle': f'NS-{gib}'},
