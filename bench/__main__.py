@@ -1,7 +1,7 @@
 """`python -m bench NAME`: a table at a terminal, and otherwise one JSON object for each figure on standard output.
 
 `store --vs etcd` measures the store's targets and ends with a table. `page` measures the tables of
-docs/evidence/benchmarks.md and rewrites them.
+docs/evidence/benchmarks.md and rewrites them, and prints which of their targets are met.
 """
 
 from __future__ import annotations
@@ -58,6 +58,9 @@ def write_page(args: argparse.Namespace) -> int:
                 written.append(name)
             except CannotRun as error:
                 failures.append(f'bench: the table {name} keeps its figures: {error}')
+    if written:
+        results = page.stored()
+        print(page.targets({name: results[name] for name in written}), file=sys.stderr)
     print(*failures or [f'bench: wrote {page.PAGE}'], sep='\n', file=sys.stderr)
     return int(bool(failures))
 

@@ -99,7 +99,10 @@ SCHEDULER_FLOORS = {
     'unschedulable': 590,
     'mixed churn': 265,
 }
-"""Pods per second at 5,000 nodes: at least upstream's, which bench/README.md lists."""
+"""Pods per second at 5,000 nodes: at least the floors of upstream's `scheduler_perf`, in v1.36.2 or later.
+
+Upstream measures with an API server, and on other hardware.
+"""
 CLUSTER = (
     Goal('slow', '*', 'longest_s', 1),
     Goal('api', 'kstore/create/100', 'per_core_per_s', least=2_500),
@@ -127,6 +130,7 @@ CLUSTER = (
     Goal('images', 'beside PRoot: *', 'wall_ms', 1),
     Goal('images', 'beside PRoot: *', 'requests_per_s', 1),
     Goal('images', 'beside namespaces: *', 'requests_per_s', 0.8),
+    Goal('images', 'beside namespaces: reading *', 'wall_ms', 4),
     Goal('images', 'beside namespaces: start of a pod', 'wall_ms', 1.5),
     Goal('images', 'pod to pod, *', 'requests_per_s', 0.7),
     Goal('ingress', 'post, *', 'requests_per_s', 0.6),

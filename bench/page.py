@@ -1,6 +1,6 @@
 """Measures the tables of docs/evidence/benchmarks.md, and writes them into it. The text around them stays.
 
-The summary of docs/reference/performance.md and the targets of bench/README.md are written from the same measurements.
+The summary of docs/reference/performance.md and the README's table of watches are written from the same measurements.
 
 A table stands between `<!-- bench NAME -->` and `<!-- end -->`. `bench/contents.py` defines it, and
 `bench/results/NAME.jsonl` has its last measurement: a line about the run, then a line for each figure.
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import io
 import json
 import math
 import os
@@ -24,18 +25,19 @@ from pathlib import Path
 from typing import Any
 
 import psutil
+from rich.console import Console
 
-from bench import tables
+from bench import display, shapes, tables
 from bench.common import CannotRun, now
 from bench.contents import SUMMARY, TABLES
-from bench.figures import OUTPUT
+from bench.figures import OUTPUT, Figures, Result
 from bench.goals import Goal, goals_of
 from bench.tables import Record
 from kcore import __version__
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / 'docs' / 'evidence' / 'benchmarks.md'
-PAGES = (PAGE, ROOT / 'docs/reference/performance.md', ROOT / 'bench' / 'README.md')
+PAGES = (PAGE, ROOT / 'docs/reference/performance.md', ROOT / 'README.md')
 RESULTS = ROOT / 'bench' / 'results'
 PICTURES = {'control-plane': 'kubernetes.svg', 'watch': 'watch.svg'}
 BLOCK = re.compile(r'(<!-- bench (?P<name>[\w-]+) -->\n).*?(<!-- end -->)', re.DOTALL)
@@ -116,7 +118,7 @@ def written(text: str, results: Mapping[str, Measurement]) -> str:
 
     def block(found: re.Match[str]) -> str:
         name = found['name']
-        overview = {'summary': _summary, 'targets': _targets}.get(name)
+        overview = {'summary': _summary, 'short-watch': _short_watch}.get(name)
         return found[1] + (overview(results) if overview else _block(name, results[name])) + found[3]
 
     return BLOCK.sub(block, text)
@@ -167,7 +169,22 @@ def _summary(results: Mapping[str, Measurement]) -> str:
     return f'{tables.markdown(lines)}\nMeasured with Kubeling {versions} on: {"; ".join(machines)}. '
 
 
-def _targets(results: Mapping[str, Measurement]) -> str:
+def _short_watch(results: Mapping[str, Measurement]) -> str:
+    """The stored figures of the cases of `watch --short`, as a terminal shows them."""
+    measured = results['watch']
+    cases = []
+    for watchers in shapes.SHORT_WATCHERS:
+        case = shapes.chosen(watchers, shapes.SHORT_WRITERS, shapes.VALUE_BYTES).name
+        records = [r for r in measured.records if r['case'] == case]
+        ours = Figures({r['metric']: [r['value']] for r in records})
+        theirs = Figures({r['metric']: [r['peer_value']] for r in records})
+        cases.append(Result('watch', case, ours, (records[0]['peer'], theirs)))
+    output = io.StringIO()
+    display.show(cases, Console(file=output, width=100, force_terminal=False))
+    return f'```text\n{output.getvalue().strip()}\n```\n\nThese are recorded medians of {caption("watch", measured)}. '
+
+
+def targets(results: Mapping[str, Measurement]) -> str:
     """Every figure that has a target, and whether it meets it."""
     lines = [['table', 'case', 'figure', 'Kubeling (peer)', 'target']]
     met: list[bool] = []
@@ -178,7 +195,7 @@ def _targets(results: Mapping[str, Measurement]) -> str:
                 met += verdicts.values()
                 case = r['case'] if r['bench'] == name else f'{r["bench"]}, {r["case"]}'
                 lines.append([name, case, tables.heading(r['metric']), tables.cell(r), tables.targets(r, _goals(name))])
-    return f'{tables.markdown(lines)}\nThe figures meet {sum(met)} of their {len(met)} targets. '
+    return f'{tables.markdown(lines)}\nThe figures meet {sum(met)} of their {len(met)} targets.'
 
 
 def write(pictures: Sequence[str] = ()) -> None:

@@ -14,12 +14,10 @@ from matplotlib.ticker import LogLocator, NullFormatter
 
 from bench.common import CannotRun
 from bench.contents import ROWS
-from bench.goals import KUBERNETES, matching
 from bench.tables import Record, number
 
 OURS = '#1f6fb2'
 PEER = '#d9730d'
-MISSED = '#a9c7e3'
 ADVANTAGES = {'ops_per_s': 'Rate: times higher', 'cpu_us': 'CPU: times less', 'p99_ms': 'p99: times lower'}
 WATCH_CASE = re.compile(r'(?P<watchers>\d+) watchers(?P<own>, own connections)?, \d+ writers')
 WATCH_PANELS = {
@@ -51,17 +49,15 @@ def _advantages(picture: Figure, records: Sequence[Record]) -> str:
         axes.set_yticks(range(len(ROWS)), ROWS.values())
         axes.spines[['top', 'right']].set_visible(False)
         _plain_numbers(axes.xaxis)
-    return f'Kubeling against {records[0]["peer"]} (orange: the target; pale bars miss it)'
+    return f'Kubeling against {records[0]["peer"]}'
 
 
 def _bar(axes: Axes, y: int, r: Record) -> None:
-    [goal] = matching(KUBERNETES, r['bench'], r['case'], r['metric'])
-    power = -1 if goal.lower_is_better else 1
+    power = 1 if r['metric'] == 'ops_per_s' else -1  # less CPU and a lower p99 are better
     times = (r['value'] / r['peer_value']) ** power
     ends = [(a / b) ** power for a in r.get('range', [r['value']]) for b in r.get('peer_range', [r['peer_value']])]
-    axes.barh(y, times - 1, 0.7, left=1, color=OURS if goal.met(r['value'], r['peer_value']) else MISSED)
+    axes.barh(y, times - 1, 0.7, left=1, color=OURS)
     axes.hlines(y, min(ends), max(ends), color='black', linewidth=0.8)
-    axes.vlines(goal.ratio**power, y - 0.5, y + 0.5, color=PEER, linewidth=1.5)
     axes.annotate(
         f'{number(times, 2)}×',
         (max(*ends, 1), y),
@@ -69,7 +65,6 @@ def _bar(axes: Axes, y: int, r: Record) -> None:
         textcoords='offset points',
         va='center',
         fontsize='small',
-        bbox={'color': 'white', 'pad': 0.5},
     )
 
 

@@ -1,7 +1,7 @@
 """The nodes and pods of each workload.
 
 Source of the first nine: test/integration/scheduler_perf of Kubernetes v1.36.2. The numbers of pods are those of its
-cases with 5,000 nodes, per node. bench/README.md lists upstream's names and floors.
+cases with 5,000 nodes, per node. bench/README.md lists upstream's names.
 """
 
 from __future__ import annotations

@@ -61,10 +61,18 @@ def test_a_missed_target_is_marked_and_a_busy_machine_has_its_own_targets():
     assert shown('--protocol', 'etcd') == ''
 
 
+def test_the_list_of_targets_counts_those_that_a_table_meets():
+    records = [record(1, case='post, 100 connections'), record(9000, case='http2, 10 connections'), record(5)]
+    *_, missed, met, _, total = page.targets({'ingress': page.Measurement({}, records)}).splitlines()
+    assert missed.startswith('| ingress | post, 100 connections | requests/s | 1 (1,000, ×0.001) | **✗')
+    assert met.startswith('| ingress | http2, 10 connections | requests/s | 9,000 (1,000, ×9) | ✓')
+    assert total == 'The figures meet 1 of their 2 targets.'
+
+
 def test_the_page_has_every_table_as_it_was_measured():
     text = ''.join(file.read_text() for file in page.PAGES)
     results = page.stored()
-    assert sorted(block['name'] for block in page.BLOCK.finditer(text)) == sorted(['summary', 'targets', *TABLES])
+    assert sorted(block['name'] for block in page.BLOCK.finditer(text)) == sorted(['summary', 'short-watch', *TABLES])
     assert page.written(text, results) == text, 'run `python -m bench page --redraw`'
     assert [row.label for row in SUMMARY if f'| {row.label} |' not in text] == []
 
