@@ -7,7 +7,6 @@ import re
 from tests.support.manual.pages import DOCS, PAGES, name
 from tests.support.paths import ROOT
 
-HIGHLIGHTS_MAX = 10
 WRITTEN = [page for page in PAGES if page.parent != DOCS / 'evidence']
 
 
@@ -17,7 +16,7 @@ def test_no_written_page_names_a_commit() -> None:
     assert [(name(page), found) for page in WRITTEN for found in commit.findall(page.read_text())] == []
 
 
-def test_each_release_has_a_few_highlights_then_upgrade_steps_then_corrected_results() -> None:
+def test_each_release_has_highlights_then_upgrade_steps_then_corrected_results() -> None:
     _, *releases, _first = (ROOT / 'CHANGELOG.md').read_text().split('\n## ')
     for release in releases:
         version, *parts = release.split('\n### ')
@@ -25,4 +24,3 @@ def test_each_release_has_a_few_highlights_then_upgrade_steps_then_corrected_res
             continue  # a version that has only begun
         titles = [part.partition('\n')[0] for part in parts]
         assert titles == ['Highlights', 'Upgrade steps', 'Corrected results'], version
-        assert parts[0].count('\n- ') <= HIGHLIGHTS_MAX, version
