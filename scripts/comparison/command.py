@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from kcore import __version__
 from scripts.comparison import cases, generator, sides
 from scripts.comparison.corpus import Corpus
 from scripts.comparison.report import Report
@@ -103,7 +104,9 @@ def _publish(options: argparse.Namespace, report: Report, release: str, version:
     lines = [
         release,
         '',
-        f'The real server was kube-apiserver {version}.',
+        '| kube-apiserver | requests with the same status code and object | Kubeling |',
+        '|---|---|---|',
+        f'| {version} | {report.agreement()} | {__version__} |',
         '',
         '```sh',
         f'./scripts/twin {flags} --write',

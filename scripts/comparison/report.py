@@ -71,6 +71,11 @@ class Report:
         categories = self._counted.keys() - {DOCUMENTS}
         return sum(self._agreed[c][column] for c in categories), sum(self._counted[c][column] for c in categories)
 
+    def agreement(self) -> str:
+        """The share of requests that agree in status code and object, such as `99.90 % of 2,000`."""
+        agreed, counted = self.total(BOTH)
+        return f'{_share(agreed, counted)} of {counted:,}'
+
     def one_sided(self, column: str, *, deliberate: bool) -> int:
         return sum(g.count for g in self.groups.values() if g.difference.column == column and bool(g.row) == deliberate)
 
@@ -93,9 +98,8 @@ class Report:
             cells = (f'{self._agreed[category][c]}/{counted[c]}' if counted[c] else '' for c in COLUMNS)
             yield f'| {category} | {" | ".join(cells)} |'
         yield f'| **all but `{DOCUMENTS}`** | {" | ".join(_share(*self.total(column)) for column in COLUMNS)} |'
-        agreed, counted = self.total(BOTH)
         yield ''
-        yield f'- {_share(agreed, counted)} of {counted:,} requests agree in status code and resulting object.'
+        yield f'- {self.agreement()} requests agree in status code and resulting object.'
         for column in (LENIENT, STRICT):
             deliberate, others = (self.one_sided(column, deliberate=flag) for flag in (True, False))
             yield f'- {column.capitalize()}: {deliberate} by a documented divergence, and {others} others.'
