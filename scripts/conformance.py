@@ -35,6 +35,7 @@ REPORT = ROOT / 'docs' / 'evidence' / 'equivalents.md'
 WITH_IMAGES = NAMES.with_name('with_images.tsv')
 ROUTING = NAMES.with_name('routing.tsv')
 """The file of routing tests: suite, name, and why one does not pass. Our tests name them in `@pytest.mark.routing`."""
+MAY_HAVE_MARKS = re.compile(r'conformance|mark\.routing')
 WHY = {
     'API': 'no test of ours carries its name yet',
     'CTRL': 'needs controllers and scheduler; no test of ours carries its name yet',
@@ -133,7 +134,7 @@ def marked() -> dict[str, dict[str, Test]]:
     """Our test by mark and name. Raises RuntimeError when the tests cannot be collected."""
     marks = _Marks()
     output = io.StringIO()
-    files = [str(p) for p in sorted((ROOT / 'tests').rglob('test_*.py')) if 'conformance' in p.read_text()]
+    files = [str(p) for p in sorted((ROOT / 'tests').rglob('test_*.py')) if MAY_HAVE_MARKS.search(p.read_text())]
     options = ['--collect-only', '-q', '-p', 'no:cacheprovider', f'--rootdir={ROOT}']
     with contextlib.redirect_stdout(output):
         code = pytest.main([*options, *files], [marks])
