@@ -37,13 +37,14 @@ from scripts.lab.waiting import WITHIN_S, until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed, leaks
 from tests.support.paths import ROOT
+from tests.support.repetitions import in_ci
 from tests.support.terminals import Window
 
 ALL = (1, 2, 3)
 REPLICAS = 6
 CTRL_C = '\x03'
 TRIES = int(os.environ.get('KUBELING_TEST_CLOSINGS', '0'))
-CLOSINGS = [(ALL[n % len(ALL)],) for n in range(TRIES)] or [ALL]
+CLOSINGS = [(ALL[n % len(ALL)],) for n in range(TRIES)] or in_ci([(1,)], of=[(1,), ALL])
 """For each new cluster, the terminals that are closed in turn."""
 STATIC_POD = {
     'apiVersion': 'v1',
