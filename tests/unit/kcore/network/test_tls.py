@@ -45,6 +45,7 @@ async def handshake(port: int, identity: Identity) -> int:
         return int(serial, 16)
     finally:
         writer.close()
+        await writer.wait_closed()  # the close of TLS takes a round trip, which could outlast the event loop
 
 
 def made(folder: Path, name: str = 'ca') -> Authority:
