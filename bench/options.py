@@ -10,8 +10,7 @@ from pathlib import Path
 from bench import catalogue, shapes, store
 from bench.contents import TABLES
 from bench.drivers import Endpoints
-from kcore.config import split_address
-from kcore.ip import parse_ip
+from kcore.ip import parse_ip, split_address
 from kubeling.cluster.settings.model import API_PROCESSES_MAX
 
 SECONDS_MAX = 3600

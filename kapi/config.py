@@ -3,23 +3,35 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Self
-
-from pydantic import Field, field_validator, model_validator
-from pydantic_settings import SettingsConfigDict
+from typing import Annotated
 
 from kapi import addons as manifests
-from kcore.config import Address, Config, Networks
 from kcore.contracts.programs import MachinePrograms
 from kcore.ip import ip_ranges, join_ranges
+from kcore.settings import Address, Config, Field, Networks, relation
+from kcore.validation import After
 
 OIDC_ALGORITHMS = ('RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512')
+
+
+def _known_addons(names: tuple[str, ...]) -> tuple[str, ...]:
+    for name in names:
+        if name not in manifests.names():
+            raise ValueError(f'there is no add-on {name!r}; known: {", ".join(manifests.names())}')
+    return names
+
+
+def _network(value: str) -> str:
+    networks = ip_ranges(value, strict=False)
+    if any(network.num_addresses < 16 for network in networks):
+        raise ValueError('must hold at least 16 addresses')
+    return join_ranges(networks)
 
 
 class ApiConfig(Config):
     """The Kubernetes API over a replicated store."""
 
-    model_config = SettingsConfigDict(env_prefix='KAPI_')
+    env_prefix = 'KAPI_'
 
     listen: Address = Field('127.0.0.1:6443', description='Address to serve HTTPS on.')
     advertise: Address | None = Field(None, description='Address that clients use for this server; default: --listen.')
@@ -40,7 +52,7 @@ class ApiConfig(Config):
     )
     proxy_client_key_file: Path | None = Field(None, description='Key of --proxy-client-cert-file.')
     kubelet_ca: Path | None = Field(None, description='CA of the node agents; default: --client-ca.')
-    service_cidr: str = Field(
+    service_cidr: Annotated[str, After(_network)] = Field(
         '127.96.0.0/16', description='Addresses for Services; the first is the API itself. Dual stack: two ranges.'
     )
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
@@ -99,7 +111,9 @@ class ApiConfig(Config):
         'allow', description='Whether pods may have host:, py:// and venv: images.'
     )
     addons: bool = Field(False, description='Install the built-in add-ons, such as the default StorageClass.')
-    disable_addons: tuple[str, ...] = Field((), description='Add-ons that --addons leaves out.')
+    disable_addons: Annotated[tuple[str, ...], After(_known_addons)] = Field(
+        (), description='Add-ons that --addons leaves out.'
+    )
     admission_modules: tuple[str, ...] = Field((), description='Python modules with admission plugins.')
     encryption_key_file: Path | None = Field(
         None, description='Keys that encrypt Secrets at rest; default: no encryption.'
@@ -129,22 +143,6 @@ class ApiConfig(Config):
     def chosen_addons(self) -> list[str]:
         return [name for name in manifests.names() if self.addons and name not in self.disable_addons]
 
-    @field_validator('disable_addons')
-    @classmethod
-    def _known_addons(cls, names: tuple[str, ...]) -> tuple[str, ...]:
-        for name in names:
-            if name not in manifests.names():
-                raise ValueError(f'there is no add-on {name!r}; known: {", ".join(manifests.names())}')
-        return names
-
-    @field_validator('service_cidr')
-    @classmethod
-    def _network(cls, value: str) -> str:
-        networks = ip_ranges(value, strict=False)
-        if any(network.num_addresses < 16 for network in networks):
-            raise ValueError('must hold at least 16 addresses')
-        return join_ranges(networks)
-
     @property
     def proxy_client_pair(self) -> tuple[str, str] | None:
         """The certificate and key files that identify this server to aggregated servers."""
@@ -166,8 +164,8 @@ class ApiConfig(Config):
         if bool(self.oidc_issuer_url) != bool(self.oidc_client_id):
             raise ValueError('oidc-issuer-url and oidc-client-id belong together')
 
-    @model_validator(mode='after')
-    def _relations(self) -> Self:
+    @relation
+    def _relations(self) -> None:
         if (self.kubelet_client_cert is None) != (self.kubelet_client_key is None):
             raise ValueError('kubelet-client-cert and kubelet-client-key belong together')
         if (self.proxy_client_cert_file is None) != (self.proxy_client_key_file is None):
@@ -181,4 +179,3 @@ class ApiConfig(Config):
             raise ValueError('audit-policy-file needs audit-log-path')
         if self.node_port_min > self.node_port_max:
             raise ValueError('node-port-min must not exceed node-port-max')
-        return self

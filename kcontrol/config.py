@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Annotated, Self
-
-from pydantic import AfterValidator, Field, model_validator
-from pydantic_settings import SettingsConfigDict
+from typing import Annotated
 
 from kclient.election import Timing
 from kcontrol import aliases
-from kcore.config import Address, Config, IpAddress, Networks
 from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.private import NODE_PREFIX, node_capacity
 from kcore.ip import IPV4, family_of, ip_ranges, join_ranges
+from kcore.settings import Address, Config, Field, IpAddress, Networks, relation
+from kcore.validation import After
 
 
 def _identity(value: str) -> str:
@@ -57,23 +55,23 @@ def _our_controllers(asked: tuple[str, ...]) -> tuple[str, ...]:
 class ControlConfig(Config):
     """Run Kubeling's controllers and scheduler."""
 
-    model_config = SettingsConfigDict(env_prefix='KCONTROL_', frozen=True, extra='forbid')
+    env_prefix = 'KCONTROL_'
 
     kubeconfig: Path = Field(description='Kubeconfig of the controller manager.')
     scheduler_kubeconfig: Path | None = Field(None, description='Kubeconfig of the scheduler; default: --kubeconfig.')
-    identity: Annotated[str, AfterValidator(_identity)] = Field(description='Unique name in leader election.')
+    identity: Annotated[str, After(_identity)] = Field(description='Unique name in leader election.')
     http: Address | None = Field(None, description='HOST:PORT for /healthz, /metrics and /debug.')
-    cluster_cidr: Annotated[str, AfterValidator(_pod_ranges)] = Field(
+    cluster_cidr: Annotated[str, After(_pod_ranges)] = Field(
         '127.64.0.0/16', description='Address range for pods. Dual stack: two ranges.'
     )
     cluster_domain: str = Field(DOMAIN, description='Domain of Services, for backends of the type ExternalName.')
     private_ranges: Networks = Field((), description='Address ranges of pods and Services that only nodes reach.')
     cluster_dns: IpAddress = Field('', description='Address of the Service kube-system/kube-dns; empty: there is none.')
-    load_balancer_cidr: Annotated[str, AfterValidator(_cidr)] = Field(
+    load_balancer_cidr: Annotated[str, After(_cidr)] = Field(
         '127.192.0.0/16', description='Addresses of load balancers, unless ConfigMap kube-system/load-balancer has any.'
     )
     policy_dir: Path | None = Field(None, description="The local nodes' --policy-dir, which the ingress proxy reads.")
-    controllers: Annotated[tuple[str, ...], AfterValidator(_our_controllers)] = Field(
+    controllers: Annotated[tuple[str, ...], After(_our_controllers)] = Field(
         ('*',), description='Controllers to run: * for all, -name to disable one.'
     )
     beside_upstream: bool = Field(
@@ -112,14 +110,13 @@ class ControlConfig(Config):
     cluster_signing_key_file: Path | None = Field(None, description='Key of --cluster-signing-cert-file.')
     cluster_signing_duration_s: float = Field(365 * 86400.0, gt=0, description='Lifetime of signed certificates.')
 
-    @model_validator(mode='after')
-    def _relations(self) -> Self:
+    @relation
+    def _relations(self) -> None:
         self.timing()
         if (self.cluster_signing_cert_file is None) != (self.cluster_signing_key_file is None):
             raise ValueError('cluster_signing_cert_file and cluster_signing_key_file belong together')
         if self.node_monitor_grace_period_s <= self.node_monitor_period_s:
             raise ValueError('node_monitor_grace_period_s must be greater than node_monitor_period_s')
-        return self
 
     def timing(self) -> Timing:
         return Timing(self.lease_duration_s, self.renew_deadline_s, self.retry_period_s)

@@ -4,9 +4,10 @@
 - `network` has HTTP and TLS.
 - `meta` is Kubernetes' API machinery, and `contracts` is what our components agree on.
 - `features` says what holds in each release of Kubernetes.
+- `settings` reads a process's flags and environment.
 - `allocator` finds the devices for ResourceClaims.
 - `cel` is the Common Expression Language, and `logql` is the query language of the log store.
-- Each file beside them is one small tool, such as `tasks`, `config` or `log`.
+- Each file beside them is one small tool, such as `tasks` or `log`.
 """
 
 import sys

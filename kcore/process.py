@@ -21,13 +21,14 @@ from kcore.priority import prefer_latency
 from kcore.tasks import until_signalled
 
 if TYPE_CHECKING:
-    from kcore.config import Config
+    from kcore.config import Config as ReleasedConfig
+    from kcore.settings import Config
 
 GC_THRESHOLDS = (10_000, 20, 100)
 """The collector looks for cycles a good deal less often than Python's default of (700, 10, 10): nearly all of our
 garbage has none, and a full look at the objects of a big cluster takes tenths of a second."""
 
-C = TypeVar('C', bound='Config')
+C = TypeVar('C', bound='Config | ReleasedConfig')
 Ready = Callable[[], None]
 Run = Callable[[C, Env, Ready], Awaitable[None]]
 

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pydantic import Field
-from pydantic_settings import SettingsConfigDict
-
-from kcore.config import Config, Networks
 from kcore.contracts.clusterdns import DOMAIN
+from kcore.settings import Config, Field, Networks
 
 
 class IngressConfig(Config):
     """Serve Ingresses and Gateways. The controller manager starts this when it is needed."""
 
-    model_config = SettingsConfigDict(env_prefix='KINGRESS_', frozen=True, extra='forbid')
+    env_prefix = 'KINGRESS_'
 
     kubeconfig: Path = Field(description='Kubeconfig with the ClusterRole kubeling:ingress.')
     identity: str = Field(min_length=1, description='Unique name in the election of the process that writes statuses.')

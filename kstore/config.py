@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Self
+from typing import Annotated
 
-from pydantic import Field, field_validator, model_validator
-from pydantic_settings import SettingsConfigDict
-
-from kcore.config import Address, Config
+from kcore.settings import Address, Config, Field, relation
+from kcore.validation import After
 
 ADVICE = (
     'If a majority of the members is healthy, remove this member and add it anew with an empty directory '
@@ -17,19 +15,25 @@ ADVICE = (
 )
 
 
+def _ids(peers: dict[int, str]) -> dict[int, str]:
+    if any(not 0 < member < 1 << 31 for member in peers):
+        raise ValueError('member ids must be positive integers')
+    if len(set(peers.values())) < len(peers):
+        raise ValueError('two members have the same address')
+    return peers
+
+
 class StoreConfig(Config):
     """Run one member of the replicated store; `python -m kstore help` lists the verbs that talk to running ones."""
 
-    model_config = SettingsConfigDict(
-        env_prefix='KSTORE_', frozen=True, extra='forbid', nested_model_default_partial_update=False
-    )
+    env_prefix = 'KSTORE_'
     latency_critical = True
 
     id: int = Field(1, gt=0, lt=1 << 31, description='ID of this member; a key of --peers.')
     data_dir: Path = Field(description='Directory for the log and the state; created if missing.')
     listen: Address = Field('127.0.0.1:2390', description='HOST:PORT for both clients and peers.')
-    peers: dict[int, Address] = Field(
-        default_factory=dict, description='All members as ID=HOST:PORT,...; empty for a single member.'
+    peers: Annotated[dict[int, Address], After(_ids)] = Field(
+        {}, description='All members as ID=HOST:PORT,...; empty for a single member.'
     )
     join: bool = Field(False, description='Join a running cluster, after `members add`; --peers names its members.')
     existing: bool = Field(False, description='This member has run before: refuse an empty --data-dir as lost data.')
@@ -89,24 +93,14 @@ class StoreConfig(Config):
         (), description='With auth enabled, certificates with these common names act as root.'
     )
 
-    @field_validator('peers')
-    @classmethod
-    def _ids(cls, peers: dict[int, str]) -> dict[int, str]:
-        if any(not 0 < member < 1 << 31 for member in peers):
-            raise ValueError('member ids must be positive integers')
-        if len(set(peers.values())) < len(peers):
-            raise ValueError('two members have the same address')
-        return peers
-
-    @model_validator(mode='after')
-    def _relations(self) -> Self:
+    @relation
+    def _relations(self) -> None:
         if self.peers and self.id not in self.peers:
             raise ValueError(f'--peers must name this member, id {self.id}')
         if self.election_ticks < 3 * self.heartbeat_ticks:
             raise ValueError('--election-ticks must be at least 3 times --heartbeat-ticks')
         if len({bool(self.tls_cert), bool(self.tls_key), bool(self.tls_ca)}) > 1:
             raise ValueError('--tls-cert, --tls-key and --tls-ca go together')
-        return self
 
     @property
     def advice(self) -> str:

@@ -12,8 +12,8 @@ from bench.api.harness import pod
 from kapi.app import tls_context
 from kapi.config import ApiConfig
 from kcore import process
-from kcore.config import split_address
 from kcore.env import Env
+from kcore.ip import split_address
 
 
 async def run(config: ApiConfig, env: Env, ready: process.Ready) -> None:

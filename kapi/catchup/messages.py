@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import Annotated
 
 import structlog
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic_core import SchemaValidator, ValidationError, to_json
 
 from kapi.storage import codec
 from kapi.storage.base import KeyExists, KeyMissing, Versioned
@@ -22,6 +23,7 @@ from kcore.contracts.catchup import LAGS_MAX, QUESTION
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of
 from kcore.meta.times import format_time
+from kcore.validation import Bounds, schema_of
 
 log = structlog.get_logger('kapi.catchup')
 
@@ -30,22 +32,20 @@ NAME = 'kubeling-catch-up'
 KEY = f'{LEASES}kube-system/{NAME}'
 TTL_S = 60
 
-Name = Annotated[str, Field(max_length=400)]
+Name = Annotated[str, Bounds(max_length=400)]
 
 
-class _Model(BaseModel):
-    model_config = ConfigDict(frozen=True, defer_build=True)
-
-
-class Answer(_Model):
+@dataclass(frozen=True, slots=True)
+class Answer:
     """A component's report on a revision, which lists the parts of the component that have not applied it yet."""
 
     revision: int
-    lags: Annotated[list[Name], Field(max_length=LAGS_MAX)]
-    dependencies: Annotated[list[Name], Field(max_length=64)]
+    lags: Annotated[list[Name], Bounds(max_length=LAGS_MAX)]
+    dependencies: Annotated[list[Name], Bounds(max_length=64)]
 
 
-class Roster(_Model):
+@dataclass(frozen=True, slots=True)
+class Roster:
     """The components that watch through one API server process. Several processes can share an address."""
 
     revision: int
@@ -54,12 +54,17 @@ class Roster(_Model):
     components: list[str]
 
 
-class Message(_Model):
+@dataclass(frozen=True, slots=True)
+class Message:
     """A question about a revision, a server's roster, or answers by the components' names."""
 
     question: int = 0
     roster: Roster | None = None
-    answers: dict[str, Answer] = {}
+    answers: dict[str, Answer] = field(default_factory=dict)
+
+
+ANSWERS = SchemaValidator(schema_of(Answer))
+_MESSAGES = SchemaValidator(schema_of(Message))
 
 
 class Channel:
@@ -95,7 +100,7 @@ class Channel:
                 await self._write(message)
 
     async def _write(self, message: Message) -> None:
-        text = message.model_dump_json(exclude_defaults=True)
+        text = to_json(message).decode()
 
         async def change(stored: Versioned) -> bytes:
             lease = codec.decode(stored.value, stored.rv)
@@ -130,7 +135,7 @@ async def receive(watcher: Watcher) -> dict[int, Message]:
             continue
         text = annotations_of(delivery.entry.obj).get(QUESTION, '')
         try:
-            messages[delivery.event.rv] = Message.model_validate_json(text)
+            messages[delivery.event.rv] = _MESSAGES.validate_json(text)
         except ValidationError:
             log.warning('a change of the lease is no message', object=NAME)
     return messages

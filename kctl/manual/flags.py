@@ -6,8 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Literal, get_args, get_origin
 
-from pydantic.fields import FieldInfo
-
+from kcore.settings import Setting
 from kstore.standalone import sources
 from kubeling.cluster.settings.components import ENTRIES, Entry
 from kubeling.cluster.settings.layout import Role
@@ -22,11 +21,11 @@ TITLES: dict[Role, str] = {
 }
 
 
-def default(field: FieldInfo) -> str:
+def default(field: Setting) -> str:
     """A setting's default as a cell of the table, in the form that its flag takes."""
     if field.is_required():
         return 'required'
-    value = field.get_default(call_default_factory=True)
+    value = field.default
     match value:
         case bool():
             return 'on' if value else 'off'
@@ -39,9 +38,9 @@ def default(field: FieldInfo) -> str:
     return '' if value in {None, ''} else f'`{value}`'
 
 
-def meaning(field: FieldInfo) -> str:
+def meaning(field: Setting) -> str:
     """A setting's description as a cell of the table, with its choices."""
-    text = re.sub(r'[|<*]', r'\\\g<0>', field.description or '')
+    text = re.sub(r'[|<*]', r'\\\g<0>', field.description)
     if get_origin(field.annotation) is Literal:
         text += f' One of {", ".join(f"`{value}`" for value in get_args(field.annotation))}.'
     return text
@@ -50,7 +49,7 @@ def meaning(field: FieldInfo) -> str:
 def section(title: str, entry: Entry) -> Iterator[str]:
     _, settings = entry.load()
     yield f'## {title}\n'
-    yield f'Command: `python -m {entry.package}`. Variables: `{settings.model_config["env_prefix"]}*`.\n'
+    yield f'Command: `python -m {entry.package}`. Variables: `{settings.env_prefix}*`.\n'
     yield '| flag | default | meaning |\n|---|---|---|'
     for name, field in settings.model_fields.items():
         negation = '[no-]' if field.annotation is bool else ''

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, Field, model_validator
-from pydantic_settings import SettingsConfigDict
-
-from kcore.config import Config
 from kcore.contracts.simulation import NODES_MAX, node_name, nodes_of, simulator_of
 from kcore.meta import quantity
+from kcore.settings import Config, Field, relation
+from kcore.validation import After
 
 
 def _amount(text: str) -> str:
@@ -22,14 +20,14 @@ def _amount(text: str) -> str:
 class FleetConfig(Config):
     """Simulate up to a thousand nodes and their pods."""
 
-    model_config = SettingsConfigDict(env_prefix='KSIMULATOR_', frozen=True, extra='forbid')
+    env_prefix = 'KSIMULATOR_'
 
     kubeconfig: Path = Field(description='Kubeconfig of the simulator.')
     nodes: int = Field(ge=1, le=NODES_MAX, description='Simulated nodes of the whole cluster.')
     number: int = Field(1, ge=1, description='Which thousand of them this process runs.')
     taint: bool = Field(False, description='Give the nodes the taint kubeling.dev/simulated:NoSchedule.')
-    cpu: Annotated[str, AfterValidator(_amount)] = Field('32', description='CPU capacity of each node.')
-    memory: Annotated[str, AfterValidator(_amount)] = Field('256Gi', description='Memory capacity of each node.')
+    cpu: Annotated[str, After(_amount)] = Field('32', description='CPU capacity of each node.')
+    memory: Annotated[str, After(_amount)] = Field('256Gi', description='Memory capacity of each node.')
     pods: int = Field(110, ge=1, le=250, description='Pod capacity of each node.')
     devices: tuple[str | dict[str, Any], ...] = Field(
         (),
@@ -44,8 +42,7 @@ class FleetConfig(Config):
     def names(self) -> list[str]:
         return [node_name(n) for n in nodes_of(self.number, self.nodes)]
 
-    @model_validator(mode='after')
-    def _has_nodes(self) -> Self:
+    @relation
+    def _has_nodes(self) -> None:
         if not nodes_of(self.number, self.nodes):
             raise ValueError(f'--number must be at most {simulator_of(self.nodes)} for {self.nodes} nodes')
-        return self

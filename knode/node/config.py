@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, Field, model_validator
-from pydantic_settings import SettingsConfigDict
-
-from kcore.config import Address, Config, IpAddress
 from kcore.contracts import nodemounts
 from kcore.contracts.clusterdns import DOMAIN
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
 from kcore.contracts.programs import MachinePrograms, StandInWrites
 from kcore.ip import IPV6, families_of
 from kcore.meta import quantity
+from kcore.settings import Address, Config, Field, IpAddress, relation
+from kcore.validation import After
 from knode.node.thresholds import thresholds
 
 
@@ -36,7 +34,7 @@ def shutdown_phases(text: str) -> dict[int, float]:
 class NodeConfig(Config):
     """Kubeling node agent: registers a node and runs its pods as processes."""
 
-    model_config = SettingsConfigDict(env_prefix='KNODE_')
+    env_prefix = 'KNODE_'
 
     name: str = Field(min_length=1, max_length=253, description='Name of the Node object.')
     kubeconfig: Path = Field(description='Kubeconfig of the agent.')
@@ -84,7 +82,7 @@ class NodeConfig(Config):
     devices: tuple[str | dict[str, Any], ...] = Field(
         (), description='Devices for ResourceClaims: NAME=COUNT or a YAML file, with commas; see `kctl help devices`.'
     )
-    labels: dict[str, str] = Field(default_factory=dict, description='Additional node labels: a=b,c=d.')
+    labels: dict[str, str] = Field({}, description='Additional node labels: a=b,c=d.')
     register_with_taints: tuple[str, ...] = Field(
         (), description='Taints of a Node that the agent creates: KEY[=VALUE]:EFFECT,...'
     )
@@ -114,7 +112,7 @@ class NodeConfig(Config):
     stand_in_writes: StandInWrites = Field(
         'layer', description='Where stand-ins write outside their volumes: to their own layer, or to the machine.'
     )
-    pod_pids_limit: Annotated[int, AfterValidator(lambda limit: max(limit, 0))] = Field(
+    pod_pids_limit: Annotated[int, After(lambda limit: max(limit, 0))] = Field(
         0, ge=-1, description='Maximum processes per pod; 0 or -1: no limit. Needs control groups.'
     )
     max_container_restart_period_s: float = Field(
@@ -181,7 +179,7 @@ class NodeConfig(Config):
         None, description="A directory that gets a copy of the node's gaps while it exists. A strict run sets this."
     )
     registry_mirrors: dict[str, str] = Field(
-        default_factory=dict,
+        {},
         description='Mirrors to try before a registry: docker.io=https://a https://b,ghcr.io=https://c.',
     )
     insecure_registries: tuple[str, ...] = Field(
@@ -268,8 +266,8 @@ class NodeConfig(Config):
         urls = {'elasticsearch': self.log_forward_elasticsearch, 'loki': self.log_forward_loki}
         return {name: url for name, url in urls.items() if url}
 
-    @model_validator(mode='after')
-    def _network(self) -> Self:
+    @relation
+    def _network(self) -> None:
         for text in self.publish:
             Published.parse(text)
         if self.pod_network == 'private':
@@ -278,10 +276,9 @@ class NodeConfig(Config):
             raise ValueError('IPv6 needs pod_network private')
         if self.proxy_mode == 'none' and (self.publish or self.pod_network == 'private'):
             raise ValueError('publish and pod_network private need proxy_mode userspace')
-        return self
 
-    @model_validator(mode='after')
-    def _log_store(self) -> Self:
+    @relation
+    def _log_store(self) -> None:
         try:
             size = quantity.value(self.log_store_size)
         except ValueError as e:
@@ -295,13 +292,11 @@ class NodeConfig(Config):
                     f'log_forward_{name} must be a URL like https://HOST:PORT{example}; '
                     'credentials belong in log_forward_headers_file'
                 )
-        return self
 
-    @model_validator(mode='after')
-    def _node_mounts(self) -> Self:
+    @relation
+    def _node_mounts(self) -> None:
         if [nodemounts.parse(text) for text in self.node_mounts] and self.pod_network != 'private':
             raise ValueError('node_mounts needs pod_network private; otherwise a hostPath is a path of the machine')
-        return self
 
     @property
     def volume_store(self) -> Path:
@@ -311,8 +306,8 @@ class NodeConfig(Config):
     def layer_store(self) -> Path:
         return (self.image_dir or self.data_dir / 'layers').absolute()
 
-    @model_validator(mode='after')
-    def _relations(self) -> Self:
+    @relation
+    def _relations(self) -> None:
         thresholds(
             self.eviction_hard, self.eviction_soft, self.eviction_soft_grace_period, self.eviction_minimum_reclaim
         )
@@ -343,4 +338,3 @@ class NodeConfig(Config):
         given = [self.tls_cert, self.tls_key, self.client_ca]
         if any(given) and not all(given):
             raise ValueError('tls_cert, tls_key and client_ca go together')
-        return self

@@ -15,7 +15,7 @@ from typing import Any
 
 import structlog
 
-from kcore.config import is_address
+from kcore.settings import is_address
 from kstore.command import Action, Command
 from kstore.errors import BadRequest, NotLeader, Refused, StoreError, Timeout
 from kstore.member.barrier import ReadBarrier

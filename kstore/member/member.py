@@ -13,10 +13,10 @@ from typing import Any, NoReturn
 
 import structlog
 
-from kcore.config import is_address
 from kcore.env import Env
 from kcore.ip import is_loopback, split_address
 from kcore.network.tls import ClientTls
+from kcore.settings import is_address
 from kcore.tasks import set_within, start_essential
 from kstore import __version__
 from kstore.config import StoreConfig

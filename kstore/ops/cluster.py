@@ -12,12 +12,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pydantic import ValidationError
+from pydantic_core import ValidationError
 
 from kcore import gitignore
-from kcore.config import explain
 from kcore.env import Env
 from kcore.ip import join_address
+from kcore.settings import explain
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.datadir import IDENTITY

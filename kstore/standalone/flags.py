@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import copy
 import math
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field, field_validator, model_validator
-from pydantic_settings import PydanticBaseSettingsSource, SettingsConfigDict
-
-from kcore.config import Config
 from kcore.ip import split_address
+from kcore.log import Level
 from kcore.meta.times import duration_ns
+from kcore.settings import Config, Field, relation
+from kcore.validation import After, Before
 from kstore.config import StoreConfig
 from kstore.urls import address_of, check_url, is_secure
 
@@ -28,18 +26,22 @@ def _seconds(value: Any) -> Any:
 
 
 def _own(name: str) -> Any:
-    """Copy a field of `StoreConfig`, with its default, bounds and help, for use as one of etcd's flags."""
-    return copy.copy(StoreConfig.model_fields[name])
+    """A field of `StoreConfig`, with its default, bounds and help, for use as one of etcd's flags."""
+    return StoreConfig.model_fields[name]
 
 
-Urls = tuple[Annotated[str, AfterValidator(check_url)], ...]
-Seconds = Annotated[float, BeforeValidator(_seconds)]
+Urls = tuple[Annotated[str, After(check_url)], ...]
+Seconds = Annotated[float, Before(_seconds)]
+
+
+def _level(level: str) -> str:
+    """Our name for one of etcd's levels."""
+    return _LEVELS.get(level, level)
 
 
 class EtcdFlags(Config):
     """Run one member of the replicated store. `kstore help` lists the verbs that talk to running ones."""
 
-    model_config = SettingsConfigDict(env_prefix='ETCD_')
     latency_critical = True
 
     name: str = Field('default', max_length=255, description='Name of this member.')
@@ -109,19 +111,10 @@ class EtcdFlags(Config):
     bcrypt_cost: int = _own('bcrypt_cost')
     enable_pprof: bool = _own('pprof')
     log_outputs: str = Field('stderr', description='Where the log goes: stderr, stdout or one file.')
+    log_level: Annotated[Level, Before(_level)] = _own('log_level')
 
-    @classmethod
-    def settings_customise_sources(cls, *_: Any, **sources: Any) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Let pydantic use only the given values, because `kstore.standalone.sources` has read the environment."""
-        return (sources['init_settings'],)
-
-    @field_validator('log_level', mode='before')
-    @classmethod
-    def _level(cls, level: str) -> str:
-        return _LEVELS.get(level, level)
-
-    @model_validator(mode='after')
-    def _relations(self) -> Self:
+    @relation
+    def _relations(self) -> None:
         self._check_tls('', self.listen_client_urls, self.client_cert_auth)
         self._check_tls('peer-', self.listen_peer_urls, self.peer_client_cert_auth)
         if any(map(is_secure, self.listen_metrics_urls)):
@@ -135,7 +128,6 @@ class EtcdFlags(Config):
         if ',' in self.log_outputs:
             raise ValueError('--log-outputs supports only one target')
         self._compaction()
-        return self
 
     def _check_tls(self, side: str, urls: Urls, verify: bool) -> None:
         cert, key, ca, auto = (

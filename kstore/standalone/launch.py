@@ -11,14 +11,14 @@ import textwrap
 from collections.abc import Sequence
 
 import structlog
-from pydantic import ValidationError
+from pydantic_core import ValidationError
 
 from kcore import gitignore, process
-from kcore.config import explain
 from kcore.env import Env
 from kcore.etcd import VERSION
 from kcore.ip import split_address
 from kcore.network.tls import ClientTls
+from kcore.settings import explain
 from kcore.tasks import BadSetting, start
 from kstore import __version__, datadir, server
 from kstore.config import StoreConfig
@@ -204,7 +204,7 @@ def _help() -> str:
     for name, field in sources.SUPPORTED.items():
         default = ','.join(field.default) if isinstance(field.default, tuple) else field.default
         lines.append(f'  --{name}' + (f' ({default})' if default else ''))
-        lines += textwrap.wrap(field.description or '', 100, initial_indent=' ' * 6, subsequent_indent=' ' * 6)
+        lines += textwrap.wrap(field.description, 100, initial_indent=' ' * 6, subsequent_indent=' ' * 6)
     return '\n'.join(
         [*lines, '', '`python -m kstore --help` lists the flags that the members of a Kubeling cluster have.']
     )

@@ -12,17 +12,17 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import orjson
-from pydantic import ValidationError
+from pydantic_core import ValidationError
 
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
-from kcore.config import Config, explain
 from kcore.contracts.private import CLUSTER_CIDRS, SERVICE_CIDRS, default_ranges
 from kcore.contracts.simulation import USER as SIMULATOR
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.env.net import BACKLOG
 from kcore.ip import IPV6, families_of, join_address
+from kcore.settings import Config, explain
 from knode.agent import simulated_machine
 from knode.images.door.directories import remove_tree, temporary_directory
 from knode.node.config import NodeConfig
@@ -127,10 +127,9 @@ class Site:
             for key, value in given.items():
                 values[key] = values.get(key, {}) | value if isinstance(value, dict) else value
         try:  # `model(...)` would read KAPI_* and the like, which are meant for other clusters
-            config: C = model.__pydantic_validator__.validate_python(values, self_instance=model.__new__(model))
+            return model.model_validate(values)
         except ValidationError as e:
             raise UsageError(f'settings of {role}: {"; ".join(explain(e))}') from None
-        return config
 
     def _named_ranges(self) -> Overrides:
         """The ranges in the test's `settings`, which say the IP families and their order to all components."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from pydantic import ValidationError
+from pydantic_core import ValidationError
 
 from kapi.authz.components import may_speak_for
-from kapi.catchup.messages import Answer
+from kapi.catchup.messages import ANSWERS
 from kapi.catchup.wait import Wait
 from kapi.errors import BadRequest, Denied, Forbidden, MethodNotAllowed, Unavailable, UnknownPath
 from kapi.registry.options import text
@@ -84,7 +84,7 @@ async def _take_answer(ctx: Context) -> None:
     if not component:
         raise Forbidden(f'User "{ctx.user.name}" cannot answer for "{ctx.headers.get(catchup.HEADER, "")}"')
     try:
-        answer = Answer.model_validate_json(await bodies.read_body(ctx))
+        answer = ANSWERS.validate_json(await bodies.read_body(ctx))
     except ValidationError as e:
         raise BadRequest(f'invalid answer: {describe(e)}') from None
     if ctx.server.relay.takes_answers:

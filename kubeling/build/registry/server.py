@@ -11,15 +11,13 @@ from pathlib import Path
 
 import structlog
 from aiohttp import web
-from pydantic import Field
-from pydantic_settings import SettingsConfigDict
 
-from kcore.config import Config
 from kcore.contracts.registry import FOLDER
 from kcore.env import Env
 from kcore.ip import IPV6, split_address
 from kcore.network.serving import running
 from kcore.process import Ready
+from kcore.settings import Config, Field
 from kcore.tasks import BadSetting
 from kubeling.build.registry.access import LOCALHOST, Guard, socket_of
 from kubeling.build.registry.api import Api
@@ -36,7 +34,7 @@ SHUTDOWN_S = 1.0
 class RegistryConfig(Config):
     """Serve a registry on localhost, from which the nodes of this machine take images."""
 
-    model_config = SettingsConfigDict(env_prefix='KREGISTRY_', frozen=True, extra='forbid')
+    env_prefix = 'KREGISTRY_'
 
     port: int = Field(ge=1, le=65535, description='Port on 127.0.0.1 and ::1.')
     image_dir: Path = Field(description="The nodes' --image-dir.")

@@ -6,10 +6,10 @@ import re
 import sys
 from collections.abc import Callable, Sequence
 
-from pydantic import ValidationError
+from pydantic_core import ValidationError
 
 from kcore import goflags
-from kcore.config import explain
+from kcore.settings import explain
 from kcore.tasks import BadSetting
 from kubeling.cluster.compat.nearest import Warn
 

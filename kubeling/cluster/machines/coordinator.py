@@ -14,19 +14,17 @@ from pathlib import Path
 from typing import NoReturn
 
 import structlog
-from pydantic import Field
-from pydantic_settings import SettingsConfigDict
 
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.informer import Informer
-from kcore.config import Config
 from kcore.contracts.machines import NO_PODS_TAINT, ROLE_LABEL, taint_of
 from kcore.env import Env
 from kcore.env.net import BACKLOG
 from kcore.meta.gvk import CONFIGMAPS, NODES
 from kcore.meta.objects import annotations_of
 from kcore.process import Ready
+from kcore.settings import Config, Field
 from kcore.tasks import start_essential, start_restarting
 from knode.agent.discovery import JoinError
 from kstore.errors import StoreError
@@ -56,7 +54,7 @@ PERIOD_S, RETRY_S = 5.0, 0.5
 class CoordinatorConfig(Config):
     """Run the coordinator of a machine of `kctl server` or `kctl agent`."""
 
-    model_config = SettingsConfigDict(env_prefix='KCOORDINATOR_')
+    env_prefix = 'KCOORDINATOR_'
 
     data_dir: Path = Field(description='Data directory of the machine.')
     listener: int | None = Field(None, description='Descriptor of the listening socket of the balancer.')

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import ssl
 
-from kcore.config import Config
+from kcore.settings import Config
 from kingress.config import IngressConfig
 from kubeling.cluster.settings.components import ENTRIES
 
@@ -22,10 +22,10 @@ NAMES = frozenset(
 def kept() -> dict[str, str]:
     """The variables to keep.
 
-    Settings and proxies count in any case. Source: pydantic-settings, urllib's `getproxies`.
+    Settings and proxies count in any case. See `kcore.settings` and urllib's `getproxies`.
     """
     configs: list[type[Config]] = [IngressConfig, *(entry.load()[1] for entry in ENTRIES.values())]
-    prefixes = ('PIP_', *(config.model_config['env_prefix'] for config in configs))
+    prefixes = ('PIP_', *(config.env_prefix for config in configs))
     openssl = ssl.get_default_verify_paths()
     names = NAMES | {openssl.openssl_cafile_env, openssl.openssl_capath_env}
     return {

@@ -16,7 +16,7 @@ from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, SCH
 from kubeling.cluster.settings.systems import IS_LINUX
 
 if TYPE_CHECKING:
-    from kcore.config import Config
+    from kcore.settings import Config
 
 
 @dataclass(frozen=True, slots=True)

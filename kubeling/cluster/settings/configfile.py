@@ -29,7 +29,7 @@ from kubeling.cluster.settings.components import ENTRIES, Component
 from kubeling.cluster.settings.layout import API_SERVER, CONFIG_FILE, Role
 
 if TYPE_CHECKING:
-    from kcore.config import Config
+    from kcore.settings import Config
 
 SECTIONS: tuple[Role, ...] = ('store', 'api', 'manager', 'node')
 PASSED_ON = frozenset({'volume-dir'})
@@ -174,7 +174,7 @@ def _export(file: ConfigFile) -> None:
             value = section[key] if types[key] in _TEXT_SETTINGS else file.values[role][key]
             if value is None or '\0' in _text(value):
                 raise ClusterError(f'{file.path}: {role}.{key} needs a value.')
-            variable = settings.model_config['env_prefix'] + key.replace('-', '_').upper()
+            variable = settings.env_prefix + key.replace('-', '_').upper()
             os.environ.setdefault(variable, _text(_anchored(key, value, types[key], file.path)))
 
 

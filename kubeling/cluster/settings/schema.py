@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from pydantic.json_schema import GenerateJsonSchema
+from pydantic_core import to_jsonable_python
+
 from kcore.meta.objects import Obj
+from kcore.settings import Setting
+from kcore.validation import schema_of
 from kubeling.cluster.settings.configfile import SECTIONS, Key, config_class
 from kubeling.cluster.settings.declaration import UNLIMITED
 from kubeling.cluster.settings.layout import CONFIG_FILE, Role
@@ -42,14 +47,19 @@ def _of_option(key: Key) -> Obj:
 
 
 def _of_section(role: Role) -> Obj:
-    model = config_class(role).model_json_schema(ref_template=f'#/properties/{role}/definitions/{{model}}')
+    settings = config_class(role).model_fields
     return {
         'description': f'Settings of the component `{role}`; see `kctl help flags`.',
         'type': ['object', 'null'],
-        'properties': {name.replace('_', '-'): _of_flag(flag) for name, flag in model['properties'].items()},
+        'properties': {name.replace('_', '-'): _of_setting(setting) for name, setting in settings.items()},
         'additionalProperties': False,
-        'definitions': model.get('$defs', {}),
     }
+
+
+def _of_setting(setting: Setting) -> Obj:
+    flag = GenerateJsonSchema().generate(schema_of(setting.declared_type, setting.bounds))
+    default = {} if setting.is_required() else {'default': to_jsonable_python(setting.default)}
+    return _of_flag(flag) | default | {'description': setting.description}
 
 
 def _of_flag(flag: Obj) -> Obj:

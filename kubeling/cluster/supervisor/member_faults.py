@@ -20,7 +20,7 @@ from kubeling.cluster.settings.components import everyone
 from kubeling.cluster.settings.layout import Layout
 
 if TYPE_CHECKING:
-    from kcore.config import Config
+    from kcore.settings import Config
 
 
 class _MemberFaults:

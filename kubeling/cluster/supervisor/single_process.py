@@ -32,7 +32,7 @@ from kubeling.cluster.supervisor.hosting import ComponentTask, stop_in_stages
 from kubeling.cluster.supervisor.warm import Warm
 
 if TYPE_CHECKING:
-    from kcore.config import Config
+    from kcore.settings import Config
 
 MESSAGE_BYTES_MAX = 1 << 17
 
@@ -46,7 +46,7 @@ def main(layout: Layout, components: Sequence[Component], line: socket.socket, o
     linux.prefer_memory_to_speed()  # saves 11 MB of an idle cluster
     warm = Warm()
     warm.load(components)  # a later import would stall the components that run
-    from kcore.config import Config  # noqa: PLC0415 — the supervisor imports this module, and needs no pydantic
+    from kcore.settings import Config  # noqa: PLC0415 — the supervisor imports this module, and needs no pydantic
 
     levels: list[log.Level] = [config.log_level for config in warm.settings()] or ['info']
     level = min(levels, key=get_args(log.Level).index)

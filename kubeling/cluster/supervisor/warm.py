@@ -21,9 +21,9 @@ from kubeling.cluster.settings.components import ENTRIES, Component
 from kubeling.cluster.settings.model import PRIVATE
 
 if TYPE_CHECKING:
-    from kcore.config import Config
+    from kcore.settings import Config
 
-LIBRARIES = ('aiohttp.web', 'kcore.config', 'kcore.env.loop', 'kcore.metrics')
+LIBRARIES = ('aiohttp.web', 'kcore.settings', 'kcore.env.loop', 'kcore.metrics')
 """Libraries that several roles use, also if no role is imported before the first fork."""
 LATE_MODULES = {
     'api': 'kapi.storage.kstore',

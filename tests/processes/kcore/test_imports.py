@@ -18,8 +18,8 @@ UNUSED = {
         'cryptography kapi kcontrol kstore knode.pods'
     ),
     'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
-    'kstore.__main__': 'rich',
-    'kubeling.testing': 'time_machine kstore h2 jsonschema_rs',
+    'kstore.__main__, kstore.server, kstore.standalone.launch': 'rich pydantic aiohttp',
+    'kubeling.testing': 'time_machine kstore h2 jsonschema_rs pydantic',
     'kubeling.testing.nodes': (
         'knode.agent.network knode.runtime.process knode.network.netns.nft knode.images.registry.images'
     ),

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import pickle
+from copy import deepcopy
 from pathlib import Path
 
 import pytest
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
+from kcore import settings
 from kcore.config import Address, Config
 
 
-class Example(Config):
+class Released(Config):
     """An example process."""
 
     model_config = SettingsConfigDict(env_prefix='EXAMPLE_')
@@ -24,17 +27,31 @@ class Example(Config):
     fast: bool = False
 
 
-def load(*argv: str) -> Example:
-    return Example.load(argv, prog='example')
+class Own(settings.Config):
+    """The same settings, as our own processes declare theirs."""
+
+    env_prefix = 'EXAMPLE_'
+
+    id: int = settings.Field(gt=0, description='Number of this member.')
+    listen: settings.Address = settings.Field('127.0.0.1:0', description='')
+    data_dir: Path = settings.Field(Path('data'), description='')
+    peers: dict[int, str] = settings.Field({}, description='')
+    servers: tuple[str, ...] = settings.Field((), description='')
+    fast: bool = settings.Field(False, description='')
 
 
-def test_flags_become_typed_fields() -> None:
+@pytest.fixture(params=[Own, Released])
+def load(request):
+    return lambda *argv: request.param.load(argv, prog='example')
+
+
+def test_flags_become_typed_fields(load) -> None:
     config = load('--id', '2', '--peers', '1=a:1,2=b:2', '--servers', 'x, y', '--fast', '--data-dir', '/d')
     assert (config.id, config.peers, config.servers, config.fast) == (2, {1: 'a:1', 2: 'b:2'}, ('x', 'y'), True)
     assert config.data_dir == Path('/d')
 
 
-def test_the_environment_supplies_settings_and_a_flag_overrides_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_supplies_settings_and_a_flag_overrides_it(load, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv('EXAMPLE_ID', '7')
     assert load().id == 7
     assert load('--id', '8').id == 8
@@ -49,7 +66,7 @@ def test_the_environment_supplies_settings_and_a_flag_overrides_it(monkeypatch: 
     ],
 )
 def test_a_mistake_is_one_line_that_names_the_flag(
-    argv: tuple[str, ...], line: str, capsys: pytest.CaptureFixture[str]
+    load, argv: tuple[str, ...], line: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as exit_:
         load(*argv)
@@ -57,19 +74,35 @@ def test_a_mistake_is_one_line_that_names_the_flag(
     assert capsys.readouterr().err.strip() == line
 
 
-def test_an_unknown_flag_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unknown_flag_is_refused(load, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         load('--id', '1', '--nonsense', '3')
     assert '--nonsense' in capsys.readouterr().err
 
 
-def test_settings_are_frozen() -> None:
-    with pytest.raises(ValueError, match='frozen'):
-        load('--id', '1').id = 2  # type: ignore[misc]
+@pytest.mark.parametrize(('kind', 'error'), [(Own, AttributeError), (Released, ValueError)])
+def test_settings_are_frozen(kind, error) -> None:
+    with pytest.raises(error, match='frozen'):
+        kind(id=1).id = 2
+
+
+def test_settings_can_be_compared_shown_pickled_and_dumped(load):
+    config = load('--id=1', '--data-dir=/d')
+    assert pickle.loads(pickle.dumps(config)) == deepcopy(config) == config != load('--id=2', '--data-dir=/d')
+    assert "(log_level='info', id=1, listen='127.0.0.1:0'," in repr(config)
+    assert config.model_dump(mode='json', include={'data_dir', 'servers'}) == {'data_dir': '/d', 'servers': []}
+    assert config.model_dump_json(exclude_unset=True) == '{"id":1,"data_dir":"/d"}'
+
+
+def test_a_default_map_is_not_shared():
+    config = Own(id=1)
+    for peers in (Own(id=1).peers, Own.model_construct().peers, config.model_dump()['peers']):
+        peers[1] = 'changed'
+    assert config.peers == Own(id=1).peers == {}
 
 
 @pytest.mark.parametrize(('servers', 'peers'), [('[::1]:1,b', '1=x'), ('["[::1]:1", "b"]', '{"1": "x"}')])
-def test_variables_take_lists_as_flags_do_and_as_json(monkeypatch, servers, peers):
+def test_variables_take_lists_as_flags_do_and_as_json(load, monkeypatch, servers, peers):
     monkeypatch.setenv('EXAMPLE_SERVERS', servers)
     monkeypatch.setenv('EXAMPLE_PEERS', peers)
     found = load('--id', '1')
@@ -77,9 +110,17 @@ def test_variables_take_lists_as_flags_do_and_as_json(monkeypatch, servers, peer
 
 
 @pytest.mark.parametrize(('flag', 'value'), [('--fast=true', True), ('--fast=T', True), ('--fast=0', False)])
-def test_a_switch_takes_a_value_as_in_go(flag: str, value: bool) -> None:
+def test_a_switch_takes_a_value_as_in_go(load, flag: str, value: bool) -> None:
     assert load('--id=1', '--no-fast' if value else '--fast', flag).fast is value
 
 
-def test_a_repeated_list_keeps_all_its_items() -> None:
+def test_a_repeated_list_keeps_all_its_items(load) -> None:
     assert load('--id=1', '--servers=a,b', '--servers', '["c,d"]').servers == ('a', 'b', 'c,d')
+
+
+def test_a_variable_counts_as_given_in_any_case_and_so_does_a_change_in_a_copy(load, monkeypatch):
+    monkeypatch.setenv('example_Fast', 'true')
+    config = load('--id=1')
+    copy = config.model_copy(update={'servers': ('a',)})
+    assert (config.servers, config.model_fields_set) == ((), {'id', 'fast'})
+    assert (copy.servers, copy.model_fields_set) == (('a',), {'id', 'fast', 'servers'})

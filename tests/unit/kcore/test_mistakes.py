@@ -32,7 +32,9 @@ def test_no_wrong_value_of_any_field_shows_the_words_of_the_validator(model):
     texts = set()
     for value in values:
         with pytest.raises(ValidationError) as raised:
-            model.model_validate({field.alias or name: value for name, field in model.model_fields.items()})
+            model.model_validate(
+                {getattr(field, 'alias', None) or name: value for name, field in model.model_fields.items()}
+            )
         texts.update(map(str, mistakes(raised.value)))
     assert sorted(filter(FOREIGN.search, texts)) == []
 

@@ -8,12 +8,12 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, get_args
 
-from pydantic import ValidationError
+from pydantic_core import ValidationError
 
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
-from kcore.config import Config, explain
 from kcore.env import Env
+from kcore.settings import Config, explain
 from kcore.tasks import BadSetting
 from knode.node.config import NodeConfig
 from kubeling.cluster.compat import apiserver

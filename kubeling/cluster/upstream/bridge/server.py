@@ -7,15 +7,11 @@ import contextlib
 import os
 from pathlib import Path
 
-from pydantic import Field
-from pydantic_settings import SettingsConfigDict
-
 from kapi.server.kubelet import Kubelets
 from kapi.usage.figures import Figures
 from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
 from kclient.kubeconfig import load
-from kcore.config import Config, IpAddress, Networks
 from kcore.contracts.private import PrivateRanges, api_address
 from kcore.env import Env
 from kcore.ip import ip_range
@@ -23,6 +19,7 @@ from kcore.meta.gvk import NODES
 from kcore.network.serving import running
 from kcore.network.tls import Identity
 from kcore.process import Ready
+from kcore.settings import Config, Field, IpAddress, Networks
 from kcore.tasks import start_essential
 from kubeling.cluster.upstream.bridge import EGRESS_SOCKET, METRICS_SOCKET, addons
 from kubeling.cluster.upstream.bridge.egress import Egress
@@ -34,7 +31,7 @@ SHUTDOWN_S = 0.1
 class BridgeConfig(Config):
     """Join upstream's API server to Kubeling's nodes."""
 
-    model_config = SettingsConfigDict(env_prefix='KBRIDGE_', frozen=True, extra='forbid')
+    env_prefix = 'KBRIDGE_'
 
     kubeconfig: Path = Field(description="An administrator's kubeconfig.")
     socket_dir: Path = Field(description='Directory of the two sockets. Other users are locked out of it.')

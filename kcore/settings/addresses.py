@@ -1,0 +1,42 @@
+"""The types of the settings that are network addresses."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from kcore.ip import ip_address, ip_range
+from kcore.validation import After
+
+
+def is_address(value: str) -> bool:
+    host, _, port = value.rpartition(':')
+    return bool(host) and port.isdecimal() and int(port) <= 65535
+
+
+def check_address(value: str) -> str:
+    if not is_address(value):
+        raise ValueError('must be HOST:PORT, for example 127.0.0.1:6443')
+    return value
+
+
+Address = Annotated[str, After(check_address)]
+"""`HOST:PORT`; port 0 picks a free one where the process listens."""
+
+
+def check_network(value: str) -> str:
+    return str(ip_range(value))
+
+
+Networks = tuple[Annotated[str, After(check_network)], ...]
+"""IP networks in CIDR notation."""
+
+
+def check_ip(value: str) -> str:
+    try:
+        return str(ip_address(value)) if value else ''
+    except ValueError:
+        raise ValueError(f'must be an IP address, not {value!r}') from None
+
+
+IpAddress = Annotated[str, After(check_ip)]
+"""An IP address, or nothing."""

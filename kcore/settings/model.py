@@ -1,0 +1,164 @@
+"""The base class of settings. Its members have the names of those of pydantic's models. See `kcore.validation`."""
+
+from __future__ import annotations
+
+import copy
+import inspect
+import os
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import cache, partial
+from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Self, TypeVar, Unpack, get_args, get_origin
+
+from pydantic_core import InitErrorDetails, SchemaValidator, ValidationError, core_schema, to_json, to_jsonable_python
+
+from kcore.log import Level
+from kcore.settings import flags
+from kcore.validation import Bounds, schema_of
+
+C = TypeVar('C', bound='Config')
+
+
+class Setting(NamedTuple):
+    """The declaration of one field of a `Config`."""
+
+    default: Any
+    """`...` if the setting is required."""
+    description: str
+    bounds: Bounds
+    declared_type: Any = None
+
+    @property
+    def annotation(self) -> Any:
+        """The type without the checks of an `Annotated`."""
+        return get_args(self.declared_type)[0] if get_origin(self.declared_type) is Annotated else self.declared_type
+
+    def is_required(self) -> bool:
+        return self.default is ...
+
+
+def Field(default: object = ..., *, description: str, **bounds: Unpack[Bounds]) -> Any:
+    """Declare a setting. Without a default it is required."""
+    return Setting(default, description, bounds)
+
+
+def relation(method: Callable[[C], None]) -> Callable[[C], None]:
+    """Mark a method that checks several settings together, once each is valid. It raises ValueError."""
+    vars(method)['is_relation'] = True
+    return method
+
+
+class Config:
+    """The settings that every process has."""
+
+    env_prefix: ClassVar[str] = ''
+    """What the names of the environment variables begin with. Without a prefix, no variable is read."""
+    latency_critical: ClassVar[bool] = False
+    """Whether the component's process asks the kernel for prompt scheduling."""
+    model_fields: ClassVar[Mapping[str, Setting]] = {
+        'log_level': Setting('info', 'Lowest level that is logged.', {}, Level)
+    }
+    _relations_to_check: ClassVar[Sequence[Callable[[Any], None]]] = ()
+
+    log_level: Level
+    model_fields_set: frozenset[str]
+    """The names of the settings that were given."""
+
+    def __init_subclass__(cls) -> None:
+        fields = dict(cls.model_fields)
+        for name, annotation in inspect.get_annotations(cls, eval_str=True).items():
+            fields[name] = vars(cls)[name]._replace(declared_type=annotation)
+            delattr(cls, name)
+        cls.model_fields = fields
+        own = [member for member in vars(cls).values() if hasattr(member, 'is_relation')]
+        cls._relations_to_check = (*cls._relations_to_check, *own)
+
+    def __init__(self, /, **given: object) -> None:
+        """Make settings from the given values and the environment. Raises ValidationError."""
+        vars(self).update(vars(self.model_validate(self._from_environment() | given)))
+
+    @classmethod
+    def load(cls, argv: Sequence[str] | None = None, *, prog: str) -> Self:
+        """Read flags; on a mistake print one line that names the flag and exit with code 2."""
+        return flags.load(cls, cls.model_fields, argv, prog)
+
+    @classmethod
+    def model_validate(cls, given: Mapping[str, object]) -> Self:
+        """Make settings from the given values alone. Raises ValidationError."""
+        config = cls.__new__(cls)
+        vars(config).update(cls._validator().validate_python(given), model_fields_set=frozenset(given))
+        try:
+            for check in cls._relations_to_check:
+                check(config)
+        except ValueError as e:
+            mistake = InitErrorDetails(type='value_error', input=given, ctx={'error': e})
+            raise ValidationError.from_exception_data(cls.__name__, [mistake]) from None
+        return config
+
+    @classmethod
+    def model_construct(cls, **given: object) -> Self:
+        """Make settings without any check. Required ones may be missing."""
+        defaults = {name: field.default for name, field in cls.model_fields.items() if not field.is_required()}
+        config = cls.__new__(cls)
+        vars(config).update(copy.deepcopy(defaults) | given, model_fields_set=frozenset(given))
+        return config
+
+    def model_copy(self, *, update: Mapping[str, object] | None = None) -> Self:
+        """A copy with some other values, which are not checked."""
+        config = copy.copy(self)
+        if update:
+            vars(config).update(update, model_fields_set=self.model_fields_set.union(update))
+        return config
+
+    def model_dump(
+        self,
+        *,
+        mode: Literal['python', 'json'] = 'python',
+        include: Collection[str] | None = None,
+        exclude_unset: bool = False,
+    ) -> dict[str, Any]:
+        """Copies of the values, by their names. `exclude_unset` keeps only those that were given."""
+        names = self.model_fields_set if exclude_unset else self.model_fields.keys()
+        return {
+            name: to_jsonable_python(value) if mode == 'json' else copy.deepcopy(value)
+            for name, value in vars(self).items()
+            if name in names and (include is None or name in include)
+        }
+
+    def model_dump_json(self, *, exclude_unset: bool = False) -> str:
+        return to_json(self.model_dump(exclude_unset=exclude_unset)).decode()
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, type(self)) and self.model_dump() == other.model_dump()
+
+    def __hash__(self) -> int:
+        return hash(frozenset(self.model_dump().items()))
+
+    def __repr__(self) -> str:
+        values = ', '.join(f'{name}={value!r}' for name, value in self.model_dump().items())
+        return f'{type(self).__name__}({values})'
+
+    def __setattr__(self, name: str, value: object) -> None:
+        raise AttributeError(f'{name} cannot be set, because settings are frozen')
+
+    @classmethod
+    def _from_environment(cls) -> dict[str, object]:
+        """The settings that environment variables give. The case of their names does not matter."""
+        if not cls.env_prefix:
+            return {}
+        names = {cls.env_prefix + name.upper(): name for name in cls.model_fields}
+        return {names[variable.upper()]: text for variable, text in os.environ.items() if variable.upper() in names}
+
+    @classmethod
+    @cache
+    def _validator(cls) -> SchemaValidator:
+        fields = {name: _field_schema(field) for name, field in cls.model_fields.items()}
+        return SchemaValidator(core_schema.typed_dict_schema(fields, extra_behavior='forbid'), {'title': cls.__name__})
+
+
+def _field_schema(field: Setting) -> core_schema.TypedDictField:
+    from_text = partial(flags.from_text, field.annotation)
+    schema = core_schema.no_info_before_validator_function(from_text, schema_of(field.declared_type, field.bounds))
+    if field.is_required():
+        return core_schema.typed_dict_field(schema)
+    with_default = core_schema.with_default_schema(schema, default=field.default, validate_default=True)
+    return core_schema.typed_dict_field(with_default, required=False)
