@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, cast
 from weakref import WeakSet
 
 from kapi.storage.base import Versioned
+from kcore import imports
 from kcore.env import RealDisk
 from kcore.env.simulated.loop import EPOCH
 from kcore.meta.objects import uid_of
@@ -319,6 +320,7 @@ def _template(shape: Shape) -> Snapshot:
         if key not in _templates:
             if len(_templates) >= TEMPLATES_MAX:
                 del _templates[next(iter(_templates))]
-            with ThreadPoolExecutor(1) as thread:
+            # Like an import, the first boot loads schemas and tables that stay.
+            with imports.as_library(), ThreadPoolExecutor(1) as thread:
                 _templates[key] = thread.submit(run, boot()).result()
         return _templates[key]
