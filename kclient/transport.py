@@ -27,8 +27,9 @@ from kcore.contracts.causes import HEADER as CAUSE
 from kcore.env import Env
 from kcore.network import http
 from kcore.network.deadlines import Deadline, Deadlines
-from kcore.network.route import QuickRoute, Route, open_route
-from kcore.network.shared_route import PROTOCOLS, SharedRoute
+from kcore.network.dialer import Dialer
+from kcore.network.route import Route, open_route
+from kcore.network.shared_route import SharedRoute
 
 log = structlog.get_logger('kclient.transport')
 
@@ -145,21 +146,18 @@ class HttpTransport:
     def _watch_route(self) -> SharedRoute:
         plain = self._route(WATCHES, self.server)
         if self.server not in self._watch_routes:
-            self._watch_routes[self.server] = SharedRoute(self._http2_route(), plain)
+            self._watch_routes[self.server] = SharedRoute(self._dialer(), plain)
         return self._watch_routes[self.server]
 
-    def _http2_route(self) -> QuickRoute | None:
-        """A route that offers HTTP/2 to the current server, if this client can speak it there."""
-        # aiohttp would offer HTTP/2 to a proxy too, and then speak HTTP/1.1 to it.
+    def _dialer(self) -> Dialer | None:
+        """The dialer of HTTP/2 connections to the current server; None without TLS, or through a proxy."""
         is_direct = self.server.startswith('https:') and not proxy_for(self.server, self.config.proxy)
         tls = self.config.ssl_context() if is_direct else None
         if tls is None:
             return None
-        tls.set_alpn_protocols(PROTOCOLS)
-        offering = open_route(
+        return Dialer(
             self._session(WATCHES), self._env.clock, self.server, tls=tls, server_name=self.config.server_name
         )
-        return offering if isinstance(offering, QuickRoute) else None
 
     def _session(self, lane: str) -> aiohttp.ClientSession:
         if not self._sessions:

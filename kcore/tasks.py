@@ -196,3 +196,12 @@ async def first(*waits: Coroutine[Any, Any, object]) -> None:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
         await stop(*tasks)
+
+
+def inlined_subtasks(*, awaited: bool) -> contextlib.AbstractContextManager[None]:
+    """Keep the tasks that the running task starts within the block out of a test's seeded order.
+
+    `awaited` says whether it waits for each of them. Only the loop of tests heeds this. See `kcore.sim.inlining`.
+    """
+    inlining = getattr(asyncio.get_running_loop(), 'inlining', None)
+    return inlining(awaited=awaited) if inlining else contextlib.nullcontext()

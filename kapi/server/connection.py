@@ -18,7 +18,7 @@ log = structlog.get_logger('kapi.listener')
 Answer = web.StreamResponse | bytes
 """A handler's result.
 
-Bytes are a whole response for a `QuickConnection`, which then stays open. On HTTP/2 they are empty, because the
+Bytes are a whole response for a `Connection`, which then stays open. On HTTP/2 they are empty, because the
 response has been sent.
 """
 Serve = Callable[[HttpRequest], Awaitable[Answer]]
@@ -33,7 +33,7 @@ class Connection(BoundedConnection):
     It also holds a new request unparsed while its flow has had its share of the event-loop turn.
     """
 
-    __slots__ = '_held', '_multiplex', '_reads', '_serve', 'flow', 'head_since'
+    __slots__ = '_held', '_multiplex', '_reads', '_serve', 'flow', 'head_since', 'is_full'
 
     def __init__(
         self,
@@ -50,6 +50,8 @@ class Connection(BoundedConnection):
         self._multiplex = multiplex
         self._reads = reads
         self._held = b''
+        self.is_full = False
+        """Whether the client is so far behind that no more should be written."""
         self.flow = ''
         """The flow of the last request; empty before the first one and for exempt flows."""
         self.head_since: float | None = asyncio.get_running_loop().time()
@@ -62,6 +64,14 @@ class Connection(BoundedConnection):
         else:
             super().connection_made(transport)
 
+    def pause_writing(self) -> None:
+        self.is_full = True
+        super().pause_writing()
+
+    def resume_writing(self) -> None:
+        self.is_full = False
+        super().resume_writing()
+
     def data_received(self, data: bytes) -> None:
         if not data:  # aiohttp's own call, with which it lets a paused parser go on
             super().data_received(data)
@@ -73,7 +83,7 @@ class Connection(BoundedConnection):
             if len(self._held) >= HELD_BYTES_MAX and self.transport is not None:
                 self.transport.pause_reading()
         elif self.busy or not self.flow or self._reads is None or self._reads.may(self.flow):
-            super().data_received(data)
+            self._parse(data)
         else:
             self._held = data
             self._reads.hold(self.flow, self)
@@ -86,7 +96,10 @@ class Connection(BoundedConnection):
             return  # the client left
         if len(held) >= HELD_BYTES_MAX:
             self.transport.resume_reading()  # before the parser runs, which may have its own reason to pause
-        super().data_received(held)
+        self._parse(held)
+
+    def _parse(self, data: bytes) -> None:
+        super().data_received(data)
 
     async def serve(self, request: web.BaseRequest) -> Answer:
         """Run the server's handler for a request of this connection."""
@@ -101,16 +114,3 @@ class Connection(BoundedConnection):
         if self.transport is not None:
             log.info('connection was closed', why=why, peer=str(self.transport.get_extra_info('peername')))
             self.transport.abort()
-
-
-async def serve_on_its_connection(request: web.BaseRequest) -> web.StreamResponse:
-    """The handler for aiohttp's own loop over the requests of a `Connection`."""
-    connection = request.protocol
-    assert isinstance(connection, Connection)
-    try:
-        response = await connection.serve(request)
-    except ConnectionResetError:  # aiohttp would log it as an error of the server
-        connection.abort('its client left')
-        return web.Response()  # aiohttp needs a response, and drops it
-    assert not isinstance(response, bytes)
-    return response

@@ -15,7 +15,6 @@ from aiohttp import web
 
 from kapi.flow.turns import Reads
 from kapi.server.connection import Connection, Serve
-from kapi.server.quick_connection import QuickConnection
 from kapi.server.streamed import Streamed
 from kcore import tasks
 from kcore.network.http2.fields import Head
@@ -162,7 +161,7 @@ def outlet_of(request: HttpRequest) -> Callable[[bytes], bool] | None:
         return None
     if isinstance(request, StreamRequest):
         return partial(_offer_to_stream, request.stream)
-    return partial(_offer_to_connection, protocol) if isinstance(protocol, QuickConnection) else None
+    return partial(_offer_to_connection, protocol) if isinstance(protocol, Connection) else None
 
 
 def _offer_to_stream(stream: Stream, chunk: bytes) -> bool:
@@ -172,9 +171,9 @@ def _offer_to_stream(stream: Stream, chunk: bytes) -> bool:
     return True
 
 
-def _offer_to_connection(connection: QuickConnection, chunk: bytes) -> bool:
+def _offer_to_connection(connection: Connection, chunk: bytes) -> bool:
     transport = connection.transport
-    if transport is None or transport.is_closing() or connection.writing_paused:
+    if transport is None or transport.is_closing() or connection.is_full:
         return False
     transport.write(b'%x\r\n%b\r\n' % (len(chunk), chunk))
     return True

@@ -8,19 +8,21 @@ serving it. So new connections, and the bytes of busy flows, wait for their turn
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
+import socket
 import ssl
 import sys
 from collections.abc import Callable
 from typing import NoReturn
 
-import aiohttp
 import structlog
 from aiohttp import web
 
 from kapi.flow.turns import LoopBudget
-from kapi.server.connection import Connection, Serve, serve_on_its_connection
+from kapi.server.connection import Connection, Serve
 from kapi.server.http2 import Http2Connection, Shared
+from kapi.server.public_connection import PublicConnection, serve_on_its_connection
 from kapi.server.quick_connection import QuickConnection
 from kcore import routine, tasks
 from kcore.env import aiohttp_internals, common_port
@@ -79,7 +81,7 @@ class Listener(web.Server):
         self._sweeping: routine.Timer | None = None
 
     def __call__(self) -> Connection:
-        kind = QuickConnection if aiohttp_internals.ALLOWED else Connection
+        kind = QuickConnection if aiohttp_internals.ALLOWED else PublicConnection
         return kind(
             self,
             self._serve,
@@ -98,7 +100,8 @@ class Listener(web.Server):
         self._admit(transport)
 
     def _multiplex(self, transport: asyncio.Transport) -> None:
-        aiohttp.tcp_helpers.tcp_nodelay(transport, True)
+        with contextlib.suppress(OSError):  # the client has left
+            transport.get_extra_info('socket').setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         Http2Connection(transport, self._http2)
         self._admit(transport)
 

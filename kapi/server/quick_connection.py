@@ -8,13 +8,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import Any
 
 import aiohttp
 import structlog
 from aiohttp import web
 
-from kapi.server.connection import Answer, Connection, Serve
+from kapi.server.connection import Answer, Connection
 
 log = structlog.get_logger('kapi.listener')
 
@@ -22,25 +21,9 @@ _ServeHttp1 = Callable[[web.BaseRequest], Awaitable[Answer]]
 
 
 class QuickConnection(Connection):
-    """A connection whose requests are served one after another by a single task. A handler may answer with bytes."""
+    """A connection whose requests are served one after another by a single task."""
 
-    __slots__ = ('_has_paused',)
-
-    def __init__(self, manager: web.Server, serve: Serve, **options: Any) -> None:
-        super().__init__(manager, serve, **options)
-        self._has_paused = False
-
-    def pause_reading(self) -> None:
-        self._has_paused = True
-        super().pause_reading()
-
-    def resume_reading(self, resume_parser: bool = True) -> None:
-        """Resume reading, but only if a large body has paused it.
-
-        aiohttp calls this twice for each body, and would run the parser again each time.
-        """
-        if self._has_paused:
-            super().resume_reading(resume_parser)
+    __slots__ = ()
 
     async def start(self) -> None:
         """Serve the connection's requests.
@@ -93,8 +76,8 @@ class QuickConnection(Connection):
             if self.transport is None:
                 return False
             self.transport.write(answer)
-            if self._paused:
-                await self._drain_helper()
+            if self.is_full:
+                await writer.drain()
             return self.body.is_eof() or await self._discard_body()
         finally:
             self._current_request = None

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 import zlib
 from collections.abc import Iterable
-from email.utils import formatdate
 from http import HTTPStatus
 from typing import Any
 
@@ -21,17 +21,16 @@ from kapi.registry.kind import Kind
 from kapi.registry.options import flag, text
 from kapi.schemas import protoencode
 from kapi.server import websockets
-from kapi.server.connection import Answer
+from kapi.server.connection import Answer, Connection
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
-from kapi.server.quick_connection import QuickConnection
 from kapi.server.streamed import Streamed
 from kapi.storage.base import FutureRevision
 from kapi.storage.entries import Entry
 from kcore import goyaml
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
-from kcore.network.served_request import StreamRequest
+from kcore.network.served_request import StreamRequest, http_date
 
 INTERACTIVE_AGENTS = ('curl', 'Wget', 'Mozilla/5.0')
 """The User-Agents that get indented JSON, as upstream."""
@@ -54,6 +53,8 @@ _STATUS_WITHOUT_TABLE = {
     ('resource.k8s.io', 'resourceclaims'),
 }
 _REVIEW_GROUPS = {'authentication.k8s.io', 'authorization.k8s.io'}
+_SERVER = f'Python/{sys.version_info.major}.{sys.version_info.minor} aiohttp/{aiohttp.__version__}'
+"""The header `Server`, as aiohttp writes it in the other responses."""
 _USUAL_STARTS = {
     (code, media): f'HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: {media}\r\n'
     for code in (200, 201, 404, 409)
@@ -247,14 +248,14 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
     if raw.method in {'HEAD', 'CONNECT'} or raw.version < HttpVersion11 or 'Upgrade' in raw.headers:
         return None
     if not isinstance(raw, StreamRequest):
-        if not (isinstance(raw.protocol, QuickConnection) and raw.keep_alive):
+        if not (isinstance(raw.protocol, Connection) and raw.keep_alive):
             return None
         more = ''
         for name, value in ctx.answer_headers.items():
             more += f'{name}: {value}\r\n'
         return (
             f'{start}Audit-Id: {ctx.audit_id}\r\nCache-Control: no-cache, private\r\n{more}Content-Length: {len(body)}'
-            f'\r\nDate: {aiohttp.helpers.rfc822_formatted_time()}\r\nServer: {aiohttp.http.SERVER_SOFTWARE}\r\n\r\n'
+            f'\r\nDate: {http_date()}\r\nServer: {_SERVER}\r\n\r\n'
         ).encode() + body
     raw.stream.begin(
         [
@@ -264,7 +265,7 @@ def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
             (b'cache-control', b'no-cache, private'),
             *[(name.lower().encode(), value.encode()) for name, value in ctx.answer_headers.items()],
             (b'content-length', b'%d' % len(body)),
-            (b'date', formatdate(usegmt=True).encode()),
+            (b'date', http_date().encode()),
         ]
     )
     raw.stream.end(body)

@@ -11,12 +11,13 @@ import asyncio
 import io
 import ssl
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NoReturn
 
 import aiohttp
 from multidict import CIMultiDict, CIMultiDictProxy
 from yarl import URL
 
+from kcore import tasks
 from kcore.env import Clock, aiohttp_internals
 from kcore.network.http import HEAD_LIMITS, verified_as_go
 
@@ -42,19 +43,33 @@ def open_route(
     proxy: str = '',
 ) -> Route:
     """Prepare requests to one server. Needs a running loop. Raises InvalidURL."""
-    options = {'ssl': tls or True, 'server_hostname': server_name or None, 'proxy': _parse(proxy) if proxy else None}
-    if aiohttp_internals.ALLOWED:
-        return QuickRoute(session, clock, server, options)
-    return Route(session, server, options)
+    options = {'ssl': tls or True, 'server_hostname': server_name or None, 'proxy': parse_url(proxy) if proxy else None}
+    kind = QuickRoute if aiohttp_internals.ALLOWED else Route
+    return kind(session, clock, server, options)
+
+
+class _Unsent(Exception):
+    """Carries a prepared request out of its session, which has no other public way to make one."""
+
+
+async def _withhold(request: aiohttp.ClientRequest, send: object) -> NoReturn:
+    raise _Unsent(request)
 
 
 class Route:
     """Sends requests to one server through the session. `options` are arguments of `ClientSession.request`."""
 
-    def __init__(self, session: aiohttp.ClientSession, server: str, options: Mapping[str, Any]) -> None:
+    def __init__(self, session: aiohttp.ClientSession, clock: Clock, server: str, options: Mapping[str, Any]) -> None:
+        assert session.connector is not None
+        self._connector = session.connector
+        self._clock = clock
+        self._loop = asyncio.get_running_loop()
         self._session = session
         self._server = server
         self._options = options
+        self._is_absolute = parse_url(server).scheme == 'http' and options.get('proxy') is not None
+        """Whether the request line has the whole URL, as a proxy needs it."""
+        self._model: aiohttp.ClientRequest | None = None
 
     async def request(
         self, method: str, path: str, params: Mapping[str, str], headers: Mapping[str, str], body: bytes | None
@@ -62,31 +77,60 @@ class Route:
         """Send a request, and follow no redirect. The caller reads or releases the body. Raises ClientError."""
         # aiohttp 3.14.1 would repeat a request with a bare BytesIO from its end, and so with an empty body.
         data = aiohttp.BytesIOPayload(io.BytesIO(body)) if body and len(body) > PLAIN_BODY_BYTES_MAX else body
-        return await self._session.request(
-            method,
-            self._server + path,
-            params=params,
-            headers=headers,
-            data=data,
-            allow_redirects=False,
-            **self._options,
-        )
+        with tasks.inlined_subtasks(awaited=False):
+            return await self._session.request(
+                method,
+                self._server + path,
+                params=params,
+                headers=headers,
+                data=data,
+                allow_redirects=False,
+                **self._options,
+            )
+
+    async def model(self) -> aiohttp.ClientRequest:
+        """A request that is never sent. It selects the pooled connections, and has the headers of all requests."""
+        if self._model is None:
+            try:
+                await self._session.get(self._server, middlewares=(_withhold,), **self._options)
+            except _Unsent as e:
+                [self._model] = e.args
+        assert self._model is not None
+        return self._model
+
+    def url(self, path: str, params: Mapping[str, str]) -> URL:
+        """The URL of a request. Raises InvalidURL."""
+        url = parse_url(self._server + path)
+        return url.extend_query(params) if params else url
+
+    async def connect(self) -> aiohttp.connector.Connection:
+        """An idle or a new connection, which the caller releases or closes. Raises ClientError."""
+        return await verified_as_go(self._clock, self._model or await self.model(), self._connect)
+
+    async def _connect(self, model: aiohttp.ClientRequest) -> aiohttp.connector.Connection:
+        try:
+            return await self._connector.connect(model, [], self._session.timeout)
+        except TimeoutError as e:
+            raise aiohttp.ConnectionTimeoutError(f'Connection timeout to host {self._server}') from e
+        except aiohttp.ClientError:
+            raise
+        except OSError as e:
+            raise aiohttp.ClientOSError(*e.args) from e
+
+    def headers(self, method: str, given: Mapping[str, str], body: bytes | None) -> CIMultiDict[str]:
+        """All headers of a request. Call `connect` or `model` first."""
+        assert self._model is not None
+        headers = self._model.headers.copy()  # after connecting, which adds the proxy's credentials
+        headers.update(given)
+        if body is not None or method not in _WITHOUT_BODY:
+            headers['Content-Length'] = str(len(body or b''))
+        if body is not None or method in _WITH_TYPE:
+            headers.setdefault('Content-Type', 'application/octet-stream')
+        return headers
 
 
 class QuickRoute(Route):
     """Sends the same requests, with the parts that they have in common prepared once."""
-
-    def __init__(self, session: aiohttp.ClientSession, clock: Clock, server: str, options: Mapping[str, Any]) -> None:
-        super().__init__(session, server, options)
-        assert session.connector is not None
-        self._connector = session.connector
-        self._clock = clock
-        self._loop = asyncio.get_running_loop()
-        self._model = session._request_class(
-            'GET', _parse(server), headers=session.headers, loop=self._loop, session=session, **options
-        )
-        """A template request, which selects the pooled connections and holds the headers common to all requests."""
-        self._is_absolute = options['proxy'] is not None and not self._model.is_ssl()
 
     async def request(
         self, method: str, path: str, params: Mapping[str, str], headers: Mapping[str, str], body: bytes | None
@@ -103,35 +147,6 @@ class QuickRoute(Route):
                 if not (may_repeat and isinstance(e, _BROKEN)):
                     raise
                 may_repeat = False
-
-    def url(self, path: str, params: Mapping[str, str]) -> URL:
-        """The URL of a request. Raises InvalidURL."""
-        url = _parse(self._server + path)
-        return url.extend_query(params) if params else url
-
-    async def connect(self) -> aiohttp.connector.Connection:
-        """An idle or a new connection, which the caller releases or closes. Raises ClientError."""
-        return await verified_as_go(self._clock, self._model, self._connect)
-
-    async def _connect(self, model: aiohttp.ClientRequest) -> aiohttp.connector.Connection:
-        try:
-            return await self._connector.connect(model, [], self._session.timeout)
-        except TimeoutError as e:
-            raise aiohttp.ConnectionTimeoutError(f'Connection timeout to host {self._server}') from e
-        except aiohttp.ClientError:
-            raise
-        except OSError as e:
-            raise aiohttp.ClientOSError(*e.args) from e
-
-    def headers(self, method: str, given: Mapping[str, str], body: bytes | None) -> CIMultiDict[str]:
-        """All headers of a request."""
-        headers = self._model.headers.copy()  # after connecting, which adds the proxy's credentials
-        headers.update(given)
-        if body is not None or method not in _WITHOUT_BODY:
-            headers['Content-Length'] = str(len(body or b''))
-        if body is not None or method in _WITH_TYPE:
-            headers.setdefault('Content-Type', 'application/octet-stream')
-        return headers
 
     async def _exchange(
         self,
@@ -169,7 +184,8 @@ class QuickRoute(Route):
             raise
 
 
-def _parse(text: str) -> URL:
+def parse_url(text: str) -> URL:
+    """Parse a URL with a host. Raises InvalidURL."""
     try:
         url = URL(text)
     except ValueError as e:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from email.utils import formatdate
+from functools import lru_cache
 from http import HTTPStatus
 from typing import Any
 
@@ -16,6 +17,7 @@ from aiohttp import HttpVersion, web
 from multidict import CIMultiDict, CIMultiDictProxy
 from yarl import URL
 
+from kcore.env import RealClock
 from kcore.network.http2.fields import OF_CONNECTION, Field, Head
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import Stream
@@ -23,6 +25,16 @@ from kcore.network.http2.streams import Stream
 UNREAD_BYTES_MAX = 64 * 1024
 """With more unread bytes than this, a request's body gives the client no further window."""
 _WITHOUT_BODY = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
+
+
+def http_date() -> str:
+    """The header `Date` of a response. As in aiohttp's responses, it is the machine's time."""
+    return _formatted(int(RealClock().wall().timestamp()))
+
+
+@lru_cache(maxsize=1)
+def _formatted(second: int) -> str:
+    return formatdate(second, usegmt=True)
 
 
 class RequestBody:
@@ -147,7 +159,7 @@ class StreamRequest:
             raise ConnectionResetError('the stream was reset')
         self._sends_body = self.method != 'HEAD' and status not in _WITHOUT_BODY
         headers = CIMultiDict(given)
-        headers.setdefault('Date', formatdate(usegmt=True))
+        headers.setdefault('Date', http_date())
         if status in _WITHOUT_BODY:
             headers.popall('Content-Length', None)
         if self._sends_body and headers.get('Content-Length') != '0':

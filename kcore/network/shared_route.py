@@ -2,31 +2,29 @@
 
 With HTTP/1.1 each of them would keep a connection. The controller manager has about a hundred watches, and their TLS
 handshakes would be a quarter of a cluster's start.
-
-aiohttp still opens the connections, so certificates, timeouts and their errors are the same as for any request. It has
-no HTTP/2, so it passes the bytes on as it does for a WebSocket. That needs its internals.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import Any, cast
+from typing import cast
 
 import aiohttp
 from multidict import CIMultiDict
 from yarl import URL
 
+from kcore.network.dialer import Dialer
 from kcore.network.http2.client import ClientConnection
 from kcore.network.http2.fields import OF_CONNECTION, Field, Fields
 from kcore.network.http2.frames import PING, Code, StreamViolation, frame
 from kcore.network.http2.streams import Limits, Stream
-from kcore.network.route import QuickRoute, Route
+from kcore.network.route import Route
 
 LIMITS = Limits(window=1 << 20, credits=1_000)
 """The HTTP/2 limits of a client. The budget of frames is large, since a server may send many small messages."""
-BUFFER_BYTES = 256 * 1024
-"""With twice this many unread bytes, an answer gives the server no further window."""
+UNREAD_BYTES_MAX = 512 * 1024
+"""With more unread bytes than this, an answer gives the server no further window."""
 AGE_S_MAX = 300.0
 """An older connection gets no new streams. Otherwise a balancer could never move its client to another server."""
 PING_S = 15.0
@@ -34,8 +32,50 @@ PING_S = 15.0
 
 That finds a frozen process behind an address of several servers within 45 s, as client-go does.
 """
-PROTOCOLS = ('h2', 'http/1.1')
-"""What a client offers in its TLS handshake."""
+
+
+class _Body:
+    """The body of an answer, as it arrives. Its methods are a part of those of aiohttp's StreamReader."""
+
+    def __init__(self, stream: Stream) -> None:
+        self._stream = stream
+        self._unread = bytearray()
+        self._changed = asyncio.Event()
+        self._has_ended = False
+        self._failure: BaseException | None = None
+
+    def is_eof(self) -> bool:
+        """Whether the whole body has arrived."""
+        return self._has_ended
+
+    async def readany(self) -> bytes:
+        """Wait for the next bytes; there are none at the end. Raises what `set_exception` was given."""
+        while not (self._unread or self._has_ended or self._failure):
+            self._changed.clear()
+            await self._changed.wait()
+        if self._failure and not self._unread:
+            raise self._failure
+        data = bytes(self._unread)
+        self._unread.clear()
+        if len(data) > UNREAD_BYTES_MAX:
+            self._stream.throttle(on=False)
+        return data
+
+    def feed_data(self, data: bytes) -> None:
+        if self._failure:
+            return
+        self._unread += data
+        if len(self._unread) > UNREAD_BYTES_MAX:
+            self._stream.throttle(on=True)
+        self._changed.set()
+
+    def feed_eof(self) -> None:
+        self._has_ended = True
+        self._changed.set()
+
+    def set_exception(self, failure: BaseException) -> None:
+        self._failure = failure
+        self._changed.set()
 
 
 class StreamResponse:
@@ -47,7 +87,7 @@ class StreamResponse:
         self.reason = ''
         """HTTP/2 has no reason phrase."""
         self.headers: CIMultiDict[str] = CIMultiDict()
-        self.content = aiohttp.StreamReader(cast(Any, self), BUFFER_BYTES, loop=asyncio.get_running_loop())
+        self.content = _Body(stream)
         self._connection = connection
         self._stream = stream
         self._begun = asyncio.Event()
@@ -62,7 +102,10 @@ class StreamResponse:
 
     async def read(self) -> bytes:
         """The whole body. Raises ClientPayloadError."""
-        return b''.join([chunk async for chunk in self.content.iter_any()])
+        chunks = []
+        while chunk := await self.content.readany():
+            chunks.append(chunk)
+        return b''.join(chunks)
 
     def close(self) -> None:
         """End the stream, unless it has ended. The other streams of the connection go on."""
@@ -103,33 +146,16 @@ class StreamResponse:
     def _why_lost(self) -> str:
         return self._connection.failure or 'the stream was reset'
 
-    # — called by `content`, to which this object is the connection. Source: aiohttp 3.14, streams.py —
-
-    @property
-    def connected(self) -> bool:
-        return not self._stream.is_closed
-
-    def pause_reading(self) -> None:
-        self._stream.throttle(on=True)
-
-    def resume_reading(self, resume_parser: bool = True) -> None:
-        self._stream.throttle(on=False)
-
 
 class _SharedConnection(ClientConnection):
     """HTTP/2 on a connection of aiohttp's pool. It closes with its last stream, or with the pool."""
 
-    def __init__(self, below: aiohttp.connector.Connection) -> None:
+    def __init__(self) -> None:
         super().__init__(LIMITS)
-        assert below.protocol is not None
-        assert below.transport is not None
-        self._below = below
         self._opened_at = self._loop.time()
         self._is_ending = True  # so that `_on_ending` looks whether a stream that closes was the last
         self._silent_periods = 0
         self._silence = self._loop.call_later(PING_S, self._check_silence)
-        self.connection_made(below.transport)
-        below.protocol.set_parser(self, None)
 
     @property
     def has_room(self) -> bool:
@@ -162,7 +188,6 @@ class _SharedConnection(ClientConnection):
     def close(self, reason: str) -> None:
         super().close(reason)
         self._silence.cancel()
-        self._below.close()
 
     def _check_silence(self) -> None:
         if self._silent_periods > 1:
@@ -180,24 +205,18 @@ class _SharedConnection(ClientConnection):
             if end:
                 stream.receive_end()
 
-    # — called by aiohttp, to which this object is a WebSocket's parser. Source: aiohttp 3.14, client_proto.py —
-
-    def feed_data(self, data: bytes) -> tuple[bool, bytes]:
+    def data_received(self, data: bytes) -> None:
         self._silent_periods = 0
-        self.data_received(data)
-        return False, b''  # no error, and no bytes are left over
-
-    def feed_eof(self) -> None:
-        self.connection_lost(None)
+        super().data_received(data)
 
 
 class SharedRoute:
     """Sends GET requests on shared connections. If the server has no HTTP/2, each gets a connection of its own."""
 
-    def __init__(self, offering: QuickRoute | None, plain: Route) -> None:
-        """Both routes lead to the same server."""
-        self._offering = offering
-        """The route whose TLS context offers PROTOCOLS; None if HTTP/2 cannot be used with this server."""
+    def __init__(self, dialer: Dialer | None, plain: Route) -> None:
+        """Both lead to the same server."""
+        self._dialer = dialer
+        """None if HTTP/2 cannot be used with this server."""
         self._plain = plain
         self._connections: list[_SharedConnection] = []
         self._opening = asyncio.Lock()
@@ -208,19 +227,19 @@ class SharedRoute:
         self, path: str, params: Mapping[str, str], headers: Mapping[str, str]
     ) -> aiohttp.ClientResponse | StreamResponse:
         """Send a request, and follow no redirect. The caller reads or closes the body. Raises ClientError."""
-        offering = self._offering
-        if offering is not None:
-            url = offering.url(path, params)
+        if self._dialer is not None:
+            url = self._plain.url(path, params)
+            await self._plain.model()
             connection = await self._with_room()
             if connection is not None:
-                return await connection.get(url, offering.headers('GET', headers, None))
+                return await connection.get(url, self._plain.headers('GET', headers, None))
         return await self._plain.request('GET', path, params, headers, None)
 
     async def _with_room(self) -> _SharedConnection | None:
         """A connection that takes another stream; None if the server has no HTTP/2. Raises ClientError."""
         earlier_failure = self._failure
         async with self._opening:
-            if self._offering is None:
+            if self._dialer is None:
                 return None
             self._connections = [connection for connection in self._connections if not connection.failure]
             for connection in self._connections:
@@ -229,24 +248,20 @@ class SharedRoute:
             if self._failure is not None and self._failure is not earlier_failure:
                 raise self._failure  # or the waiting requests would each wait for a timeout, one after another
             try:
-                return await self._open(self._offering)
+                return await self._open(self._dialer)
             except aiohttp.ClientError as e:
                 self._failure = e
                 raise
 
-    async def _open(self, offering: QuickRoute) -> _SharedConnection | None:
-        below = await offering.connect()
-        if below.transport is None:
-            below.close()
-            raise aiohttp.ServerDisconnectedError
-        tls = below.transport.get_extra_info('ssl_object')
-        if tls is None or tls.selected_alpn_protocol() != 'h2':
-            self._offering = None
-            below.transport.abort()  # an orderly TLS close could outlast the event loop
-            below.close()
+    async def _open(self, dialer: Dialer) -> _SharedConnection | None:
+        dialled = await dialer.dial()
+        if dialled is None:
+            self._dialer = None
             return None
-        self._connections.append(_SharedConnection(below))
-        return self._connections[-1]
+        connection = _SharedConnection()
+        dialled.hand_over(connection)
+        self._connections.append(connection)
+        return connection
 
 
 def _bytes(text: str) -> bytes:

@@ -23,6 +23,7 @@ from typing import Any, Literal
 from weakref import WeakSet
 
 from kcore.env.simulated.loop import HOST, Deadlock, SimClock, SimLoop, host_of, is_step
+from kcore.sim.inlining import Inliner, Subtask
 from kcore.sim.outside import ANSWER_S, REACTION_S, CountedSocket, Outside
 
 TICKS_PER_S = 1 << 20
@@ -61,6 +62,7 @@ class LiveLoop(SimLoop):
         self._tasks: defaultdict[str, WeakSet[asyncio.Task[Any]]] = defaultdict(WeakSet)
         """The tasks of each host. `asyncio.all_tasks` would also visit those of all clusters that await collection."""
         self._timers: list[tuple[float, int, asyncio.TimerHandle]] = []
+        self._inliner = Inliner()
         self._numbers = itertools.count()
         self._purge_at = 1_000
         self._idlers: list[asyncio.Future[None]] = []
@@ -84,6 +86,11 @@ class LiveLoop(SimLoop):
             yield
         finally:
             self._count(mode, -1)
+
+    def inlining(self, *, awaited: bool) -> contextlib.AbstractContextManager[None]:
+        """See `kcore.tasks.inlined_subtasks`."""
+        self._ready.divert = self._inliner.take  # a loop that never inlines does without this call for each callback
+        return self._inliner.as_parent(awaited=awaited)
 
     def _count(self, mode: Mode, change: int) -> None:
         self.modes[mode] += change
@@ -123,6 +130,9 @@ class LiveLoop(SimLoop):
         if self.interrupts:
             raise self.interrupts.pop()
         ready = self._ready
+        inliner = self._inliner
+        if inliner.due:  # a task was cancelled while the loop did not run
+            inliner.run_due()
         next_s = self._take_due()
         if ready or self._stopping:  # type: ignore[attr-defined]
             self._work_on()
@@ -133,6 +143,8 @@ class LiveLoop(SimLoop):
             handle = ready.popleft()
             if not handle.cancelled():
                 handle._run()
+                if inliner.due:
+                    inliner.run_due()
 
     def _shuffled(self, ready: list[asyncio.Handle]) -> list[asyncio.Handle]:
         """Shuffle neighbouring task steps of the `shuffled` hosts.
@@ -247,6 +259,8 @@ class LiveLoop(SimLoop):
     # --- what starts work outside
 
     def _make_task(self, _: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> Any:
+        if self._inliner.parents and asyncio.current_task(self) in self._inliner.parents:
+            return Subtask(self, coro, options)
         task: Any = super()._make_task(self, coro, **options)
         self._tasks[HOST.get()].add(task)
         return task

@@ -68,7 +68,7 @@ def test_a_missing_package_is_found_even_if_only_an_extra_needs_it() -> None:
 
 
 def test_the_locked_aiohttp_is_one_whose_internals_are_used() -> None:
-    """With any other, the tests of the internals and of HTTP/2 would be skipped."""
+    """With any other, the tests of the internals would be skipped."""
     assert locked((ROOT / 'requirements.lock').read_text())['aiohttp'] in TESTED_RELEASES
     assert f'pip install aiohttp=={TESTED_RELEASES[-1]}' in (ROOT / 'docs/start/install.md').read_text()
 

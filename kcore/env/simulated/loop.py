@@ -13,6 +13,7 @@ import random
 import selectors
 import threading
 from collections import deque
+from collections.abc import Callable
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -81,6 +82,8 @@ class _ReadyQueue(deque[asyncio.Handle]):
         super().__init__()
         self.held: dict[str, list[asyncio.Handle]] = {}
         self._holding = threading.RLock()
+        self.divert: Callable[[asyncio.Handle], bool] | None = None
+        """It is offered each callback, and returns whether it will run that itself."""
 
     def append(self, handle: asyncio.Handle) -> None:
         if self.held:
@@ -89,7 +92,8 @@ class _ReadyQueue(deque[asyncio.Handle]):
                 if held is not None:
                     held.append(handle)
                     return
-        super().append(handle)
+        if self.divert is None or not self.divert(handle):
+            super().append(handle)
 
     def release(self, host: str) -> None:
         """Queue the callbacks that were put aside, before any that another thread is adding for this host."""

@@ -15,7 +15,7 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.contracts.simulation import REAL_NODES, node_name, nodes_of
-from kcore.env import Env
+from kcore.env import Env, aiohttp_internals
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.times import human_duration
 from kstore.client import StoreClient
@@ -145,6 +145,8 @@ def show_release(layout: Layout, env: Env) -> None:
         print(f'\nThe cluster serves {choice}.')
     if layout.settings.is_upstream:
         print(f"Its control plane is upstream's, from {layout.settings.control_plane_dir}.")
+    if not aiohttp_internals.ALLOWED:
+        print(aiohttp_internals.notice())
 
 
 def show_damage(layout: Layout, env: Env) -> None:

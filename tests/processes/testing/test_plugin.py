@@ -165,7 +165,7 @@ def run_pytest(tmp_path):
     env = {k: v for k, v in os.environ.items() if not k.startswith('PYTEST_')} | OFFLINE
     env |= {'PYTEST_DISABLE_PLUGIN_AUTOLOAD': '1', 'PYTHONPATH': str(ROOT), 'TMPDIR': str(tmp_path / 'tmp')}
 
-    def run(text: str, words: str, code: int = 0) -> str:
+    def run(text: str, words: str, code: int = 0, **variables: str) -> str:
         (tmp_path / 'test_it.py').write_text(text)
         argv = [
             sys.executable,
@@ -174,7 +174,7 @@ def run_pytest(tmp_path):
             *('-p', 'kubeling.pytest_plugin'),
             *('-p', 'tests.support.testing.thread_switches'),
         ]
-        done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+        done = subprocess.run(argv, cwd=tmp_path, env=env | variables, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr
         assert [left.info['cmdline'] for left in psutil.wait_procs(processes_below(tmp_path), timeout=30)[1]] == []
         assert code < 0 or not list(tmp_path.glob('tmp/kubeling-*'))
@@ -194,8 +194,9 @@ def test_every_snippet_of_the_tutorial_runs_and_simulated_pods_need_no_linux(run
 def test_beside_other_async_plugins_a_failure_prints_the_command_that_replays_it(run_pytest):
     first = run_pytest(MIXED, '-p pytest_asyncio.plugin -p anyio.pytest_plugin -p pytest_timeout', 1)
     assert re.search('(?s)Failed: Timeout.*= 1 failed, 4 passed, .*1 error', first)
-    again = run_pytest(MIXED, re.search('replay: pytest (.*)', first)[1], 1)
+    again = run_pytest(MIXED, re.search('replay: pytest (.*)', first)[1], 1, KUBELING_PUBLIC_AIOHTTP='1')
     assert re.search(r'ValueError: drawn-\w+', first)[0] in again
+    assert 'uses only the public API of aiohttp' in again
 
 
 def test_a_mistake_fails_its_test_and_shows_only_the_users_lines(run_pytest):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from dataclasses import replace
 
 import pytest
 
@@ -16,11 +17,12 @@ from kclient.kubeconfig import ClientConfig
 from kcore import tasks
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from kcore.network import shared_route
+from kcore.network import http, shared_route
+from kcore.network.dialer import Dialer
+from kcore.network.http2 import frames
 from kcore.network.http2.streams import STREAMS_MAX
 from scripts.lab.waiting import until
 
-pytestmark = pytest.mark.needs('tested-aiohttp')
 EVENT = b'{"type": "ADDED", "object": {}}\n'
 
 
@@ -75,7 +77,7 @@ async def end(*watches):
         await watch.aclose()
 
 
-async def test_watches_fill_one_connection_after_another_and_the_last_one_closes_it(world, authority):
+async def test_watches_fill_one_connection_after_another_and_the_last_one_closes_it(aiohttp_way, world, authority):
     server = Watched()
     async with connected(world, authority, server.answer) as (listener, client):
         first, *others = await begun(client, STREAMS_MAX + 1)
@@ -108,7 +110,7 @@ async def test_a_watch_that_is_not_read_holds_up_only_itself_and_loses_nothing(w
             )
         await client.create(SECRETS, {'metadata': {'name': 'other', 'namespace': 'default'}})
         assert (await anext(other)).object['metadata']['name'] == 'other'
-        buffered = unread.ag_frame.f_locals['response'].content.total_bytes
+        buffered = len(unread.ag_frame.f_locals['response'].content._unread)
         assert buffered < 2 * shared_route.LIMITS.window < len(names) * size
         assert [(await anext(unread)).object['metadata']['name'] for _ in names] == names
         await end(unread, other)
@@ -196,3 +198,23 @@ async def test_watches_that_wait_for_a_connection_share_its_failure(authority, m
     ):
         ends = await asyncio.gather(*(begun(client) for _ in range(5)), return_exceptions=True)
     assert ([type(error) for error in ends], len(accepted)) == ([Unavailable] * 5, 1)
+
+
+@pytest.mark.parametrize('wrong', [{'server_name': 'another.example'}, {'ca_data': b''}], ids=['name', 'authority'])
+async def test_a_watch_verifies_the_certificate_of_its_server(world, authority, wrong):
+    config = replace(client_of(authority, world.base).config, **wrong)
+    async with Client(config, Env.real(), user_agent='test') as client:
+        with pytest.raises(Unavailable, match='certificate verify failed'):
+            await begun(client)
+
+
+async def test_the_bytes_that_directly_follow_the_handshake_are_not_lost(world, authority):
+    env = Env.real()
+    tls = client_of(authority, world.base).config.ssl_context()
+    async with http.session(env) as session:
+        dialled = await Dialer(session, env.clock, world.base, tls=tls, server_name='').dial()
+        await until(lambda: dialled._early)
+        reader = asyncio.StreamReader()
+        dialled.hand_over(asyncio.StreamReaderProtocol(reader))
+    frame_type = (await reader.read())[3]
+    assert frame_type == frames.SETTINGS

@@ -141,7 +141,6 @@ async def test_a_held_watch_still_ends(shared_cluster, monkeypatch, end):
     await events.aclose()
 
 
-@pytest.mark.needs('tested-aiohttp')
 async def test_an_answer_over_http2_does_not_wait_for_its_held_event(shared_cluster):
     cluster = shared_cluster
     config = yaml.safe_load(cluster.kubeconfig.read_text())
