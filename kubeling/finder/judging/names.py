@@ -12,8 +12,10 @@ from kubeling.finder.judging.records import Effect, Key, Record
 
 RANDOM_CHARS_MIN = 4
 """A shorter part that differs is an ordinal."""
-_HASH = re.compile(r'(?<=[-.])(?:[0-9a-f]{4,}|[0-9bcdfghjklmnpqrstvwxz]{5,})\b')
+_HASH = re.compile(r'(?<=[-.])(?:[0-9a-f]{6,}|[0-9bcdfghjklmnpqrstvwxz]{5,})\b')
 """A part of a name that is hexadecimal, or that has no vowels, as Kubernetes' own hashes."""
+_SHORT_HASH = re.compile(r'(?<=[-.])[0-9a-f]{4,5}\b')
+"""A part that may also be a port or a year. It joins findings, but must not hide one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +35,8 @@ class Names:
             name, count = re.subn(rf'\b{re.escape(sample.name)}\b', f'<{sample.resource}>', name, count=1)
             if count:
                 break
-        return replace(effect, key=effect.key._replace(name=without_hashes(name))).id
+        name = _SHORT_HASH.sub('*', without_hashes(name))
+        return replace(effect, key=effect.key._replace(name=name)).id
 
     def general(self, key: Key) -> Key:
         """The name that this object has in every run."""

@@ -233,3 +233,8 @@ def test_every_rule_is_tested_and_is_in_the_manual() -> None:
     assert {case[0] for case in (*OF_FAULTS, *OF_CHANGES)} == set(Mask)
     page = (ROOT / 'docs/test/finding-bugs.md').read_text()
     assert [mask for mask in Mask if f'| `{mask.label}` | {mask.value} |' not in page] == []
+
+
+@pytest.mark.parametrize(('old', 'new', 'expected'), [('6d4b8f7c9', '57fd96bcc', 'history'), ('8080', '8081', 'alarm')])
+def test_a_config_map_may_stay_if_its_name_has_a_hash_but_not_a_port(old: str, new: str, expected: str) -> None:
+    assert replacing(run(site(), f'configmaps/web-{old}'), f'configmaps/web-{new}') == expected
