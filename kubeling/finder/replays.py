@@ -134,7 +134,8 @@ def _judged(case: cases.Case, first: FirstRun) -> Result:
         effects.sort(key=lambda effect: effect.id != case.id)
         if effects and effects[0].id == case.id:
             trial = replace(trial, outcome='alarm', finding=case.id)
-            finding = finding_of([Alarm(case.plan, trial, record, case.controls, tuple(effects))], case.names)
+            alarm = Alarm(case.plan, trial, record, case.controls, tuple(effects))
+            finding = finding_of([alarm], case.names, first.start)
             verdict = Verdict.FINDINGS if is_alarming(effects[:1]) else Verdict.PASSED
             result = Result(verdict=verdict, findings=(finding,), trials=(trial,))
             break

@@ -166,7 +166,7 @@ class _Search:
         if not scenario.steps and not project.samples:
             raise UsageError(
                 'the manifests have no sample; add a custom resource with -f, or pass --scenario. An object of a '
-                'built-in kind is a sample if its folder is named samples, or if its file has "sample" in its name'
+                'built-in kind is a sample if its folder is named samples'
             )
         self._remarks += [*project.remarks, *scenario.remarks]
         if scenario.steps:
@@ -241,7 +241,8 @@ class _Search:
         return grouped([*self._faultless, *varied, *self._tally.alarms], self._tally.baseline.names)
 
     def _findings(self) -> tuple[Finding, ...]:
-        return tuple(finding_of(group, self._tally.baseline.names) for group in self._groups())
+        start = self._first.start if self._first else None
+        return tuple(finding_of(group, self._tally.baseline.names, start) for group in self._groups())
 
     def _report(self, step: str = '') -> None:
         if self._on_progress is None:

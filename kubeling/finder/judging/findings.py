@@ -47,7 +47,8 @@ def grouped(alarms: Iterable[Alarm], names: Names) -> list[list[Alarm]]:
     return sorted(groups.values(), key=lambda group: group[0].effects[0].severity.rank)
 
 
-def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
+def finding_of(group: Sequence[Alarm], names: Names, start: Record | None = None) -> Finding:
+    """The finding of a group, with the evidence of its first alarm. `start` is the operator's undisturbed start."""
     alarm = group[0]
     worst = alarm.effects[0]
     events = alarm.run.events
@@ -70,6 +71,10 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
         further[EFFECTS_MAX:] = [f'and {len(further) - EFFECTS_MAX} more']
     around_s = events[place].time_s if alarm.controls and place is not None else None
     since_s = next((event.time_s for event in events if event.actor == 'scenario'), 0.0)
+    log = _without_frames(alarm.run.log)
+    if start and alarm.controls:  # many faults restart the operator, and what it prints at each start explains nothing
+        usual = {_STAMP.sub('', text) for _, text in start.log}
+        log = [(time_s, text) for time_s, text in log if _STAMP.sub('', text) not in usual]
     return Finding(
         id=worst.id,
         severity=worst.severity,
@@ -78,7 +83,7 @@ def finding_of(group: Sequence[Alarm], names: Names) -> Finding:
         trials=tuple(replace(member.trial, finding=worst.id) for member in group),
         first_difference=sentence,
         causes=tuple(faulted[index] for index in causes),
-        log=worst.log or _log(_without_frames(alarm.run.log), since_s, around_s),
+        log=worst.log or _log(log, since_s, around_s),
         undisturbed=_timeline(control, lacking)[:TIMELINE_MAX],
         faulted=faulted[:TIMELINE_MAX],
         aliases=tuple(sorted({member.effects[0].id for member in group} - {worst.id})),

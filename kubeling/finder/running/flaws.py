@@ -71,7 +71,10 @@ def _as_requested(key: Key) -> Key:
 
 def _cause(message: str) -> str:
     """The part of an error after the object's name."""
-    return _REFUSED_NAME.split(without_padding(message), maxsplit=1)[-1].lstrip('[')[:MESSAGE_CHARS_MAX]
+    cause = _REFUSED_NAME.split(without_padding(message), maxsplit=1)[-1]
+    if cause.startswith('['):  # a list of several errors
+        cause = cause[1:].removesuffix(']')
+    return cause[:MESSAGE_CHARS_MAX]
 
 
 def unobserved(state: State) -> Iterator[Effect]:

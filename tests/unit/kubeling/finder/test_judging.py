@@ -318,3 +318,11 @@ def test_the_log_of_a_finding_has_the_distinct_lines_of_its_step(stamp: str) -> 
     record = replace(begun_by_the_scenario(run(site(), 'pods/a')), log=((-3, 'starting'), *enumerate(lines)))
     alarm = Alarm(RunPlan(0, ()), Trial(None, '', '', 'alarm'), record, (), (behind(Key('sites', 'default', 'web')),))
     assert finding_of([alarm], Names()).log == (lines[0], lines[3])
+
+
+def test_the_log_after_a_restart_lacks_what_each_start_prints() -> None:
+    start = replace(EMPTY, log=((0, '00:00:01 caches are synced'),))
+    record = replace(run('pods/a'), log=((0, '00:13:54 caches are synced'), (0, '00:13:55 a conflict')))
+    found = tuple(compare(record, [EMPTY], Names()))
+    alarm = Alarm(RunPlan(0, ()), Trial(None, '', '', 'alarm'), record, (EMPTY,), found)
+    assert finding_of([alarm], Names(), start).log == ('00:13:55 a conflict',)
