@@ -173,7 +173,7 @@ async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> Non
 
 
 def _warn_if_untried(version: str) -> None:
-    """Say that nobody has tried this release. A quiet start says so too, since it may explain a failure."""
+    """Warn of a release that was never tested. A quiet start warns too, since it may explain a failure."""
     release = version.rpartition('.')[0]
     if release not in TRIED_UPSTREAM:
         tried = ' and '.join(TRIED_UPSTREAM)

@@ -14,7 +14,9 @@ from kubeling.build.platforms import Platform
 from kubeling.cluster.compat.kind import config, plan
 from kubeling.cluster.directory.logs import LOG_BYTES_MAX
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.lifecycle import readiness
 from kubeling.cluster.lifecycle.preparation import layout_for
+from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings import stored
 from kubeling.cluster.settings.layout import API_SERVER, PROGRAMS, SCHEDULER
 from kubeling.cluster.settings.overrides import override
@@ -191,6 +193,16 @@ def test_a_configuration_of_authorizers_replaces_the_mode(layout, tmp_path):
 def test_a_mounted_path_inside_a_file_is_refused_with_its_flag_and_its_replacement(tmp_path):
     with pytest.raises(ClusterError, match=f'apiServer.extraArgs: --admission-control-.*write {tmp_path}/limits'):
         with_a_mounted_file(tmp_path, 'apiServer', 'admission-control-config-file', 'plugins: [{path: /mnt/limits}]')
+
+
+@pytest.mark.parametrize(('version', 'lines'), [('1.34.9', 0), ('1.35.2', 1)])
+async def test_even_a_quiet_start_that_fails_names_an_untested_release(layout, tmp_path, capsys, version, lines):
+    install(tmp_path / 'path', version)
+    reports, supervisor = os.pipe()
+    os.close(supervisor)
+    with pytest.RaisesGroup(ClusterError):
+        await readiness.up(layout(), reports, Env.real(), Progress(Env.real(), quiet=True))
+    assert capsys.readouterr().err.count("never tested with upstream's programs") == lines
 
 
 def test_a_full_log_is_rotated_under_its_writer(tmp_path):
