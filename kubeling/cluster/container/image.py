@@ -12,6 +12,7 @@ import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import IO
 
 from kcore.env import Env
 from kubeling.cluster.container import surroundings
@@ -57,20 +58,24 @@ def ensure(engine: Engine, base: str, env: Env, say: Callable[[str], None]) -> s
         files['surroundings.json'] = surroundings.collect(engine, env, lambda _warning: None)
         # The context goes in by standard input, since Docker from a snap cannot read the temporary directory.
         with tempfile.TemporaryFile() as stream:
-            with tarfile.open(fileobj=stream, mode='w') as archive:
-                # Each user must be able to enter the folders, whatever the engine's default is.
-                for folder in sorted({str(parent) for name in files for parent in Path(name).parents[:-1]}):
-                    entry = tarfile.TarInfo(folder)
-                    entry.type = tarfile.DIRTYPE
-                    entry.mode = 0o755
-                    archive.addfile(entry)
-                for name, content in files.items():
-                    entry = tarfile.TarInfo(name)
-                    entry.size = len(content)
-                    archive.addfile(entry, io.BytesIO(content))
+            _write_archive(files, stream)
             stream.seek(0)
             engine.run('build', '--force-rm', *engine.build_options(), '--tag', image, '-', stdin=stream)
     return image
+
+
+def _write_archive(files: dict[str, bytes], stream: IO[bytes]) -> None:
+    with tarfile.open(fileobj=stream, mode='w') as archive:
+        # Each user must be able to enter the folders, whatever the engine's default is.
+        for folder in sorted({str(parent) for name in files for parent in Path(name).parents[:-1]}):
+            entry = tarfile.TarInfo(folder)
+            entry.type = tarfile.DIRTYPE
+            entry.mode = 0o755
+            archive.addfile(entry)
+        for name, content in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size = len(content)
+            archive.addfile(entry, io.BytesIO(content))
 
 
 def context(base: str, env: Env, root: Path = ROOT) -> dict[str, bytes]:
