@@ -1,7 +1,7 @@
 """Carries the locks of flock(2) from a file of the image to its copy.
 
 Such a lock belongs to an open file, which several processes may share. So the tracer opens and locks the copy once,
-before anybody else can, and sends that open file to each of those processes over a Unix socket.
+before any process can, and sends that open file to each of those processes over a Unix socket.
 """
 
 from __future__ import annotations
