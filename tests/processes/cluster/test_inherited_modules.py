@@ -10,7 +10,7 @@ import pytest
 from kubeling.packages import PACKAGES
 
 LAUNCHER = 'import kctl.main, kctl.verbs.cluster, kubeling.cluster.lifecycle.start\n'
-MODULES_MAX = {'store': 244, 'node': 537}
+MODULES_MAX = {'store': 238, 'node': 537}
 """How many of our modules a fork may have, with those of `kctl`. The number of others depends on Python's release."""
 
 
