@@ -27,6 +27,11 @@ BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.
 REASONS = 'bench/regressions.toml'
 GROWTH_MAX = 1.03
 """The factor by which a count of instructions may exceed the last release's without a recorded reason."""
+ON_ANY_AIOHTTP = [
+    *('env', 'KUBELING_PUBLIC_AIOHTTP=1', 'scripts/test'),
+    *('tests/processes/mission', 'tests/servers/kclient', 'tests/servers/kapi/server', 'tests/servers/testing'),
+]
+"""Runs the tests of the core without aiohttp's internals, which users lose with its next release."""
 
 
 class StepFailed(Exception):
@@ -118,6 +123,7 @@ def release(into: Path, *, with_tests: bool) -> None:
     run('scripts/dependencies', 'wheels')
     # These run also for a commit that has passed all tests, because other projects may have made releases since then.
     commands = [['scripts/dependencies', 'lowest'], ['scripts/dependencies', 'newest']]
+    commands.append(ON_ANY_AIOHTTP)
     if with_tests:
         npm = ['npm', '--prefix', 'scripts/ui']
         if not shutil.which('npm'):
