@@ -265,9 +265,11 @@ class Call(ABC):
             found = _TIMEOUT(self.metadata[b'grpc-timeout'])
             if not found:
                 raise GrpcError(Code.INTERNAL, 'malformed grpc-timeout')
-            late = GrpcError(Code.DEADLINE_EXCEEDED, 'context deadline exceeded')
-            self.when_closed(client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self.end, late).cancel)
+            self.when_closed(client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self._expire).cancel)
         client.server.serve(path, self)
+
+    def _expire(self) -> None:
+        self.end(GrpcError(Code.DEADLINE_EXCEEDED, 'context deadline exceeded'))
 
     def _write(self, *parts: bytes) -> None:
         exchange = self._exchange

@@ -7,24 +7,19 @@ import zlib
 from abc import abstractmethod
 from collections.abc import Sequence
 
-import structlog
-
 from kcore.network.grpc.calls import Call, ClientState, GrpcServer, Share
+from kcore.network.grpc.pings import Pings
 from kcore.network.grpc.status import CONTENT_TYPE, PREFIX, Code, GrpcError, prefixed, trailers_of
 from kcore.network.http2 import fields, frames
-from kcore.network.http2.fields import Head
+from kcore.network.http2.fields import Field, Head
 from kcore.network.http2.frames import StreamViolation
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import Limits, Stream
-
-log = structlog.get_logger('kcore.grpc')
 
 CREDITS = 10
 """The factor on HTTP/2's usual budget of control frames. Go's clients may cancel thousands of calls at once."""
 JOINED_BYTES_MAX = 1024 * 1024
 """The size up to which the pieces of a reply are joined before they are sent."""
-_TIMER_S = 0.01
-"""Timers may fire this early."""
 _GZIP = 16 + zlib.MAX_WBITS
 _HEADERS = fields.encode([(b':status', b'200'), (b'content-type', CONTENT_TYPE)])
 _OK = fields.encode([(b'grpc-status', b'0')])
@@ -35,35 +30,18 @@ class GrpcConnection(ServerConnection):
         super().__init__(transport, Limits(streams_max, credits=CREDITS))
         self.client = ClientState(server, transport)
         self._share = Share(server.streams)
-        self._heard_at = self._loop.time()
-        self._keepalive: asyncio.TimerHandle | None = None
-        if server.ping_interval_s:
-            self._ping_when_silent()
+        self._pings = Pings(server, self._output)
 
     def data_received(self, data: bytes) -> None:
-        self._heard_at = self._loop.time()
+        self._pings.heard_at = self._loop.time()
         super().data_received(data)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        if self._keepalive is not None:
-            self._keepalive.cancel()
+        self._pings.close()
         super().connection_lost(exc)
 
-    def _ping_when_silent(self) -> None:
-        server = self.client.server
-        left_s = self._heard_at + server.ping_interval_s - self._loop.time()
-        if left_s > _TIMER_S:
-            self._keepalive = self._loop.call_later(left_s, self._ping_when_silent)
-        else:
-            self._output.add(frames.frame(frames.PING, 0, 0, bytes(8)))
-            self._keepalive = self._loop.call_later(server.ping_timeout_s, self._end_if_silent, self._heard_at)
-
-    def _end_if_silent(self, since: float) -> None:
-        if self._heard_at > since:
-            self._ping_when_silent()
-        else:
-            log.info('connection was closed', why='the client has not answered a ping')
-            self.transport.abort()
+    def _on_ping(self, payload: bytes) -> None:
+        self._pings.answer(payload)
 
     def on_request(self, stream: Stream, head: Head) -> None:
         self._count_streams()
@@ -88,7 +66,47 @@ class GrpcConnection(ServerConnection):
 
 
 class GrpcCall(Call):
+    _exchange: Stream
     _has_begun = False
+    _is_read = False
+    """Whether the handler got the whole request from `on_data`."""
+
+    def on_data(self, data: bytes) -> None:
+        """Take a part of the request. The usual request is one plain message in one frame, which needs no buffer."""
+        server = self._client.server
+        size = len(data) - PREFIX.size
+        is_all = self._exchange.is_received and not (self._buffer or self.streams_requests)
+        if is_all and 0 <= size <= server.message_bytes_max and data.startswith(PREFIX.pack(0, size)) and self.writable:
+            self._is_read = True
+            server.bytes_received += len(data)
+            self.run(self.on_message, data[PREFIX.size :])
+        else:
+            super().on_data(data)
+
+    def on_end(self, trailers: Sequence[Field]) -> None:
+        if not self._is_read:
+            super().on_end(trailers)
+
+    def send_all(self, messages: Sequence[bytes]) -> None:
+        """Send the messages as one piece of the body, and copy each only once."""
+        if messages and not self.is_closed:
+            self._begin()
+            parts: list[bytes] = []
+            for message in messages:
+                parts += PREFIX.pack(0, len(message)), message
+            self._write(b''.join(parts))
+
+    def reply(self, message: bytes) -> None:
+        """Answer the call. The usual reply is short, and leaves in one piece with its headers and trailers."""
+        stream = self._exchange
+        size = PREFIX.size + len(message)
+        if self.is_closed or self._has_begun or not (stream.is_received and stream.has_room(size)):
+            super().reply(message)
+            return
+        stream.respond(_HEADERS, prefixed(message), _OK)
+        self._client.server.bytes_sent += size
+        self.code = Code.OK
+        self._close()
 
     def reply_parts(self, parts: Sequence[bytes]) -> None:
         size = sum(map(len, parts))

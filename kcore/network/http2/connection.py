@@ -149,12 +149,15 @@ class Connection(asyncio.Protocol, ABC):
         return at
 
     def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        frames.check(kind, number, len(payload))
+        if kind > frames.HEADERS or not number:  # DATA and HEADERS only need a stream
+            frames.check(kind, number, len(payload))
         if not self._has_settings and kind != frames.SETTINGS:
             raise Violation('the first frame must have the settings')
         if self._block_stream != (number if kind == frames.CONTINUATION else 0):
             raise Violation('the frames of a block of headers must follow each other')
-        if kind == frames.HEADERS:
+        if kind == frames.HEADERS and flags & ~END_STREAM == frames.END_HEADERS:  # the frame is just a whole block
+            self._on_whole_block(flags, number, payload)
+        elif kind == frames.HEADERS:
             self._on_headers(flags, number, frames.unpadded(flags, payload))
         elif kind == frames.DATA:
             self._on_data(flags, number, payload)
@@ -174,7 +177,7 @@ class Connection(asyncio.Protocol, ABC):
                     stream.is_received = True
                     stream.lose()
             case frames.PING if not flags & frames.ACK:
-                self._output.add(frame(frames.PING, frames.ACK, 0, payload))
+                self._on_ping(payload)
             case frames.SETTINGS if flags & frames.ACK:
                 if payload:
                     raise Violation('an acknowledgement has settings', Code.FRAME_SIZE_ERROR)
@@ -184,6 +187,9 @@ class Connection(asyncio.Protocol, ABC):
                 raise Violation('a stream depends on itself')
             case frames.GOAWAY:
                 self._on_ending()
+
+    def _on_ping(self, payload: bytes) -> None:
+        self._output.add(frame(frames.PING, frames.ACK, 0, payload))
 
     def _on_headers(self, flags: int, number: int, payload: bytes) -> None:
         self._block_stream = number
@@ -207,10 +213,11 @@ class Connection(asyncio.Protocol, ABC):
         number = self._block_stream
         self._block = b''
         self._block_stream = 0
+        self._on_whole_block(self._block_flags, number, block)
+
+    def _on_whole_block(self, flags: int, number: int, block: bytes) -> None:
         self.head_since = None
-        self._on_fields(
-            number, self._decoded.get(block) or self._decode(block), end=bool(self._block_flags & END_STREAM)
-        )
+        self._on_fields(number, self._decoded.get(block) or self._decode(block), end=bool(flags & END_STREAM))
 
     def _decode(self, block: bytes) -> Fields:
         if fields.RESIZES_THRICE(block):
@@ -235,10 +242,9 @@ class Connection(asyncio.Protocol, ABC):
             self._unacknowledged = 0
         stream = self._receiving(number)
         if stream:
-            stream.receive(data, len(payload))
-            if flags & END_STREAM:
-                stream.receive_end()
-            elif not data:
+            is_last = bool(flags & END_STREAM)
+            stream.receive(data, len(payload), is_last=is_last)
+            if not (data or is_last):
                 self._output.charge(1)
 
     def _on_window(self, number: int, size: int) -> None:
@@ -286,7 +292,7 @@ class Connection(asyncio.Protocol, ABC):
 
     def _receiving(self, number: int) -> Stream | None:
         """The stream that a frame is for; None if we closed it and the peer may not know yet. Raises Violation."""
-        stream = self._stream(number)
+        stream = self.streams.get(number) or self._stream(number)
         if stream is None:
             if number not in self._abandoned:
                 raise Violation(f'stream {number} is closed', Code.STREAM_CLOSED)

@@ -89,10 +89,11 @@ class Output:
         if self._size >= FLUSH_BYTES:
             self.flush()
 
-    def add_fields(self, number: int, headers: Block, *, end: bool) -> None:
+    def header_frames(self, number: int, headers: Block, *, end: bool) -> bytes:
+        """Encode a block of headers. Blocks must be added in the order in which they were encoded."""
         block = self._table_size + (headers if isinstance(headers, bytes) else fields.encode(headers))
         self._table_size = b''
-        self.add(frames.header_frames(number, block, end=end))
+        return frames.header_frames(number, block, end=end)
 
     def flush(self) -> None:
         parts = self._parts
@@ -125,7 +126,7 @@ class Stream:
         self.number = number
         self.receiver = IGNORED
         self.is_received = is_received
-        """Whether the request has ended."""
+        """Whether the request has ended. It is already set when the receiver gets the data of the last frame."""
         self.is_closed = self.was_reset = self._is_answered = False
         self.unsent = 0
         self.on_drained: Callable[[], None] | None = None
@@ -145,7 +146,7 @@ class Stream:
     def begin(self, headers: Block, *, end: bool = False) -> None:
         """Send the response's headers. They start with `:status`, and their names are in lower case."""
         if not self.is_closed:
-            self._output.add_fields(self.number, headers, end=end)
+            self._output.add(self._output.header_frames(self.number, headers, end=end))
             if end:
                 self._finish()
 
@@ -156,14 +157,31 @@ class Stream:
         if not size or self.is_closed:
             return
         output.credit += 2
-        is_large = size > self._window or size > output.window or size > output.frame_bytes_max
-        if is_large or self.unsent or output.is_full:
+        if self.has_room(size):
+            self._write(data)
+        else:
             self._chunks.append(data)
             self.unsent += size
             output.ready[self] = None
             output.pump()
-        else:
-            self._write(data)
+
+    def has_room(self, size: int) -> bool:
+        """Whether this much of the body can leave now, in one frame."""
+        output = self._output
+        fits = size <= self._window and size <= output.window and size <= output.frame_bytes_max
+        return fits and not (self.unsent or output.is_full)
+
+    def respond(self, headers: Block, body: bytes, trailers: bytes) -> None:
+        """Send a whole response on an open stream that has room for its body. The trailers must fit into one frame."""
+        output = self._output
+        output.credit += 2
+        self._use_windows(len(body))
+        output.add(
+            output.header_frames(self.number, headers, end=False)
+            + frame(DATA, 0, self.number, body)
+            + frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, self.number, trailers)
+        )
+        self._finish()
 
     def end(self, data: bytes = b'', trailers: Block = ()) -> None:
         self._trailers = trailers
@@ -197,7 +215,7 @@ class Stream:
 
     # — called by the connection —
 
-    def receive(self, data: bytes, size: int) -> None:
+    def receive(self, data: bytes, size: int, *, is_last: bool) -> None:
         """Take a part of the request's body. `size` includes the padding. Raises StreamViolation."""
         self._unacknowledged += size
         if self._unacknowledged > self._output.limits.window:
@@ -206,9 +224,13 @@ class Stream:
             self._due -= len(data)
             if self._due < 0:
                 raise StreamViolation('the body is longer than its Content-Length')
+        self.is_received = is_last and not self._due
         if data:
             self.receiver.on_data(data)
-        self._acknowledge()
+        if is_last:
+            self.receive_end()
+        else:
+            self._acknowledge()
 
     def receive_end(self, trailers: Sequence[Field] = ()) -> None:
         """Take the end of the request. Raises StreamViolation."""
@@ -249,15 +271,17 @@ class Stream:
         if on_drained is not None:
             on_drained()
 
-    def _write(self, chunk: bytes | memoryview) -> None:
+    def _use_windows(self, size: int) -> None:
         output = self._output
-        size = len(chunk)
         self._window -= size
         output.window -= size
         output.unreturned += 2 * size
         output.credit += size >> 9
+
+    def _write(self, chunk: bytes | memoryview) -> None:
+        self._use_windows(len(chunk))
         is_last = not self.unsent and self._trailers is not None
-        output.add(frame(DATA, frames.END_STREAM if is_last and not self._trailers else 0, self.number, chunk))
+        self._output.add(frame(DATA, frames.END_STREAM if is_last and not self._trailers else 0, self.number, chunk))
         if is_last and self._trailers:
             self.begin(self._trailers, end=True)
         elif is_last:

@@ -12,6 +12,7 @@ import pytest
 from kcore.network.grpc import calls
 from kcore.network.grpc.calls import MIB, Call, GrpcServer, MemoryBudget
 from kcore.network.grpc.client import WINDOW_BYTES, Channel
+from kcore.network.grpc.pings import BDP_DELAY_S, BDP_PING
 from kcore.network.grpc.server import GrpcConnection
 from kcore.network.grpc.status import PREFIX, Code, Ended, GrpcError, prefixed
 from kcore.network.http2 import frames
@@ -338,3 +339,45 @@ async def test_damaged_requests_and_replies_raise_nothing_and_leave_nothing_behi
         assert app.held == (0, 0, 0)
         assert all(call.is_closed for call in app.calls)
         assert all(call.end for call in opened)
+
+
+@simulated
+async def test_only_the_ping_with_which_go_measures_bandwidth_is_answered_late(app):
+    def answers(payload: bytes) -> int:
+        return wire.written.count(frames.frame(frames.PING, frames.ACK, 0, payload))
+
+    wire = Wire()
+    connection = Connection(wire, app.server, 100)
+    connection.data_received(requests([], []))
+    keepalive = bytes(8)
+    for earlier in range(2):
+        for payload in (BDP_PING, keepalive):
+            connection.data_received(frames.frame(frames.PING, 0, 0, payload))
+        await asyncio.sleep(BDP_DELAY_S / 2)
+        assert (answers(BDP_PING), answers(keepalive)) == (earlier, earlier + 1)
+        await asyncio.sleep(BDP_DELAY_S)
+        assert answers(BDP_PING) == earlier + 1
+
+
+async def test_short_replies_keep_to_the_window_of_the_connection():
+    app = App()
+    wire = Wire()
+    reply = b'~' * 10_000
+    app.server.serve = lambda _, call: setattr(call, 'on_message', lambda _: call.reply(reply))
+    connection = Connection(wire, app.server, 100)
+    connection.data_received(requests([b'/short'] * 10, [b't'] * 10))
+    await asyncio.sleep(0)
+    assert wire.written.count(b'~') == frames.FIRST_WINDOW - 7 * PREFIX.size
+    connection.data_received(frames.frame(frames.WINDOW_UPDATE, 0, 0, MIB.to_bytes(4)))
+    await asyncio.sleep(0)
+    assert wire.written.count(b'~') == 10 * len(reply)
+    assert app.held == (0, 0, 0)
+
+
+@simulated
+async def test_a_request_of_one_frame_keeps_to_the_limit_of_messages(app):
+    app.server.message_bytes_max = 4
+    channel = await app.connect()
+    assert await channel.unary(b'/echo', b'four') == b'four'
+    assert (app.server.bytes_received, app.server.bytes_sent, app.calls[0].code) == (9, 9, Code.OK)
+    assert (await status(channel.unary(b'/echo', b'four!')))[0] == Code.RESOURCE_EXHAUSTED
