@@ -112,14 +112,13 @@ class KeyValues:
         guard: bytes | None = None,
     ) -> None:
         """Replicate a write, and reply with its encoded result. `size` is the estimated size of that result."""
+        self._propose(call, action, arguments, partial(call.run, self._reply, call, encode), size=size, guard=guard)
+
+    def _reply(self, call: Call, encode: Callable[[Any], bytes], packed: bytes) -> None:
         api = self._api
-
-        def reply(packed: bytes) -> None:
-            result = outcome(packed)
-            api.acknowledged = max(api.acknowledged, result[0])
-            call.reply(api.header_field(result[0]) + encode(result))
-
-        self._propose(call, action, arguments, partial(call.run, reply), size=size, guard=guard)
+        result = outcome(packed)
+        api.acknowledged = max(api.acknowledged, result[0])
+        call.reply(api.header_field(result[0]) + encode(result))
 
     def _propose(
         self, call: Call, action: Action, arguments: Sequence[Any], respond: Respond, *, size: int, guard: bytes | None

@@ -6,8 +6,10 @@ router can then repeat a write whose outcome is unknown, where etcd answers with
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from kcore.env import Env
@@ -21,6 +23,8 @@ from kstore.wire import WRITE, failure
 WINDOW = SESSION_RESULTS_MAX // 2 - 1
 """How far a session's numbers may run ahead of its oldest unanswered write. Further writes get a new session."""
 _UNSETTLED = (NoLeader.code, Timeout.code, SessionExpired.code)
+_Again = tuple[Action, Sequence[Any], Respond, Caller | None, bytes | None] | None
+"""The arguments with which a write may be proposed once more; None if it has been."""
 
 
 @dataclass(slots=True)
@@ -35,7 +39,8 @@ class _Write:
 class _Session:
     id: int
     sequence: int = 0
-    unanswered: dict[int, None] = field(default_factory=dict)
+    unanswered: OrderedDict[int, None] = field(default_factory=OrderedDict)
+    """The numbers of the writes under way. A plain dict would search through its deleted entries for the oldest."""
     known: bool = False
     """Whether the state machine has the session. It refuses a retry in a session that it does not know."""
     held: list[_Write] = field(default_factory=list)
@@ -77,27 +82,30 @@ class Proposer:
         command = Command(action, arguments, session.id, sequence, acked, caller=caller).encode()
         session.sequence = sequence
         session.unanswered[sequence] = None
-
-        def answered(result: bytes) -> None:
-            if result[0] == ResultTooLarge.code:  # this member has the result too, once it has applied the command
-                sessions = self._member.fsm.sessions
-                self._member.barrier.read(lambda _: finish(sessions.result(session.id, sequence) or result))
-            else:
-                finish(result)
-
-        def finish(result: bytes) -> None:
-            del session.unanswered[sequence]
-            if result[0] == Outdated.code and not is_resent:  # the store's level has been raised for it
-                self.propose(action, arguments, respond, caller, guard, is_resent=True)
-            else:
-                respond(result)
-
+        again = None if is_resent else (action, arguments, respond, caller, guard)
+        # Closures would leave a dozen objects for the garbage collector to visit, for each write under way.
+        answered = partial(self._answered, session, sequence, respond, again)
         if len(command) > COMMAND_BYTES_MAX:
             answered(failure(too_large(command)))
         elif session.known:
             self._submit(command, answered, guard)
         else:
             self._hold(session, _Write(command, answered, guard, self._now()))
+
+    def _answered(self, session: _Session, sequence: int, respond: Respond, again: _Again, result: bytes) -> None:
+        if result[0] == ResultTooLarge.code:
+            self._member.barrier.read(partial(self._answer_from_state, session, sequence, respond, result))
+            return
+        del session.unanswered[sequence]
+        if result[0] == Outdated.code and again:  # the store's level has been raised for it
+            self.propose(*again, is_resent=True)
+        else:
+            respond(result)
+
+    def _answer_from_state(self, session: _Session, sequence: int, respond: Respond, error: bytes, _: object) -> None:
+        """Answer with a result that was too large to be forwarded. This member has it too, once it has caught up."""
+        del session.unanswered[sequence]
+        respond(self._member.fsm.sessions.result(session.id, sequence) or error)
 
     def _new_session(self) -> _Session:
         return _Session(self._rng.getrandbits(63) + 1)

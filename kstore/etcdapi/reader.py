@@ -10,8 +10,6 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-import msgpack
-
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.network.grpc.status import Code, GrpcError
@@ -25,7 +23,7 @@ from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
 from kstore.mvcc.reading import UNLIMITED, AnswerLimits, RangeResult, Reading
 from kstore.mvcc.steps import LONG_READS_MAX, Job, Steps
-from kstore.mvcc.store import Store
+from kstore.mvcc.store import Store, is_one
 from kstore.mvcc.walk import Moment, cost_of
 
 REPLY_BYTES_MAX = 192 * 1024 * 1024
@@ -68,7 +66,7 @@ class Reply:
         found.kvs.reverse()
         while found.kvs:
             kv = found.kvs.pop()  # so they are freed in steps too
-            translation.add_key_values(response.kvs, [msgpack.unpackb(kv)])
+            translation.fill_key_value(response.kvs.add(), kv)
             self._left -= len(kv)
             size += cost_of(kv)
             if size >= PART_ROWS:
@@ -93,13 +91,18 @@ class RangeReader:
 
     def range(self, call: Call, request: pb.RangeRequest) -> None:
         query = translation.query(request)
-        plan = partial(self._range, self._api.caller(call), query)
-        self._when_readable(call, plan, serializable=request.serializable)
+        caller = self._api.caller(call)
+        if is_one(query):
+            read = partial(self._read_one, call, caller, query)
+        else:
+            read = partial(self._read, call, partial(self._range, caller, query))
+        self._when_readable(call, read, serializable=request.serializable)
 
     def txn(self, call: Call, asked: translation.Transaction, *, serializable: bool) -> None:
         """Serve a transaction whose operations are all ranges."""
         transaction = operations.parse(*asked)
-        self._when_readable(call, partial(self._txn, self._api.caller(call), transaction), serializable=serializable)
+        plan = partial(self._txn, self._api.caller(call), transaction)
+        self._when_readable(call, partial(self._read, call, plan), serializable=serializable)
 
     def _range(self, caller: Caller | None, query: RangeQuery) -> Steps[Parts]:
         self._member.fsm.auth.check_read(caller, query.key, query.end)
@@ -130,7 +133,7 @@ class RangeReader:
                     responses += embedded(3, embedded(1, [header, *encoded]))
         return [self._api.header_field(revision), message((2, succeeded)), *responses]
 
-    def _when_readable(self, call: Call, plan: Plan, *, serializable: bool) -> None:
+    def _when_readable(self, call: Call, read: Callable[[], None], *, serializable: bool) -> None:
         """Read once the local state is new enough and the client can take the answer.
 
         As in etcd, a serializable read sees the writes that this member has answered, unless there is no leader.
@@ -138,7 +141,7 @@ class RangeReader:
 
         def passed(error: StoreError | None) -> None:
             if error is None or serializable:
-                call.when_writable(partial(self._read, call, plan))
+                call.when_writable(read)
             else:
                 call.end(error)
 
@@ -146,6 +149,16 @@ class RangeReader:
             passed(None)
         else:
             self._member.barrier.read(passed)
+
+    def _read_one(self, call: Call, caller: Caller | None, query: RangeQuery) -> None:
+        """Answer a get of one key, which needs neither steps nor pieces."""
+        self._member.fsm.auth.check_read(caller, query.key, None)
+        found = self._store.read_one(query)
+        response = pb.RangeResponse()
+        response.count = found.total
+        for kv in found.kvs:
+            translation.fill_key_value(response.kvs.add(), kv)
+        call.reply(self._api.header_field(found.revision) + response.SerializeToString())
 
     def _read(self, call: Call, plan: Plan) -> None:
         job = Job(plan())

@@ -16,11 +16,10 @@ from functools import cached_property, partial
 from itertools import groupby
 from typing import Protocol
 
-import msgpack
-
 from kcore.etcd import messages as pb
 from kstore.errors import Compacted, Corrupt
 from kstore.etcdapi.core import EtcdApi
+from kstore.etcdapi.translation import fill_key_value
 from kstore.model import WatchFlag
 from kstore.mvcc.encoding import FRAGMENT_BYTES, Encoding, Fragments, Scope
 from kstore.mvcc.store import Change, Store
@@ -92,11 +91,6 @@ def _bundles(groups: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
     yield bundle
 
 
-def _fill(kv: pb.KeyValue, packed: bytes) -> None:
-    """Set the fields of a key-value in place. A message that is passed to another is encoded and parsed again."""
-    kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease = msgpack.unpackb(packed)
-
-
 class _Protobuf(Encoding):
     """Encodes watch events for etcd's clients, each as an `events` field of a WatchResponse."""
 
@@ -106,13 +100,13 @@ class _Protobuf(Encoding):
     def event(self, store: Store, change: Change, flags: int) -> bytes:
         response = pb.WatchResponse()
         event = response.events.add()
-        _fill(event.kv, change.key_value)
+        fill_key_value(event.kv, change.key_value)
         if not change.is_put:
             event.type = pb.Event.DELETE
         if flags & _PREV_KV:
             previous = store.previous(change)
             if previous:
-                _fill(event.prev_kv, previous)
+                fill_key_value(event.prev_kv, previous)
         return bytes(response.SerializeToString())
 
     def past_event(self, store: Store, change: Change, flags: int) -> bytes:

@@ -73,7 +73,7 @@ def _counter(tables: Tables, name: bytes, default: int) -> int:
     return default if raw is None else int(_U64.unpack(raw)[0])
 
 
-def _is_one(query: RangeQuery) -> bool:
+def is_one(query: RangeQuery) -> bool:
     """Whether the query is a plain read of one key's newest version."""
     return query.end is None and query.revision <= 0 and not select.is_special(query)
 
@@ -176,8 +176,8 @@ class Store:
 
         written: from within a transaction that has already written something, at the revision after the present one.
         """
-        if _is_one(query):
-            return self._one(query)
+        if is_one(query):
+            return self.read_one(query)
         self.check_revision(query.revision)
         select.check_sort(query)
         revision = query.revision if query.revision > 0 else self.revision + written
@@ -188,7 +188,8 @@ class Store:
         """Read a range of keys at once, without the pauses of `reading`."""
         return at_once(self.reading(query))
 
-    def _one(self, query: RangeQuery) -> RangeResult:
+    def read_one(self, query: RangeQuery) -> RangeResult:
+        """Answer a query for which `is_one` holds. Raises Stopped."""
         self.check_whole()
         kv = self.current(query.key)
         if kv is None:
