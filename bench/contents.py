@@ -51,6 +51,7 @@ _SETUPS = {
 _ONE = '1 clients'
 _HUNDRED = '100 clients'
 _THOUSAND = '1000 clients'
+_FEW = '1 watchers, 16 writers', '100 watchers, 16 writers'
 _CROWD = '1000 watchers, 16 writers'
 _OWN = '1000 watchers, own connections, 16 writers'
 _ETCD, _GRPC, _BUSY = (f'--vs etcd{more} --seconds 1.5' for more in ('', ' --protocol etcd', ' --beside 4'))
@@ -123,8 +124,8 @@ TABLES = {
         [
             f'put {_GRPC} {_only(_ONE, _HUNDRED, _THOUSAND)}',
             f'get {_GRPC} {_only(_HUNDRED)}',
-            f'watch {_GRPC} {_only("1000 watchers", _CROWD, _OWN)}',
-            f'failover --vs etcd --protocol etcd {_only("kill -9 leader, 20 trials")}',
+            f'watch {_GRPC} {_only("1000 watchers", *_FEW, _CROWD, _OWN)}',
+            f'failover --vs etcd --protocol etcd --runs 1 {_only("kill -9 leader, 20 trials")}',
         ],
         View(f'{_RATE} p99_ms server_us median_ms'),
     ),

@@ -81,9 +81,13 @@ STORE = (
 )
 ETCD_PROTOCOL = (
     Goal('put', '100 clients', 'ops_per_s', 1),
+    Goal('put', '1000 clients', 'ops_per_s', 1.2),
+    Goal('get-serializable', '100 clients', 'ops_per_s', 1.2),
     *WATCH_LATENCY,
     Goal('watch', '1000 watchers', 'events_per_s', 2),
-    Goal('watch', '1000 watchers, 16 writers', 'events_per_s', 2),
+    Goal('watch', '1 watchers, 16 writers', 'events_per_s', 2),
+    Goal('watch', '100 watchers, 16 writers', 'events_per_s', 2.5),
+    Goal('watch', '1000 watchers, 16 writers', 'events_per_s', 3),
     Goal('watch', '1000 watchers, own connections, 16 writers', 'events_per_s', 2),
     Goal('failover', FAILOVER, 'median_ms', 0.1),
 )
@@ -147,8 +151,10 @@ KUBERNETES = (
     ),
     *(Goal('control-plane', row, 'ops_per_s', 4) for row in ('deployments', '[!w]*-pods', '*-alone', '[!w]*-custom')),
     *(Goal('control-plane', row, 'ops_per_s', 5) for row in ('watch-pods', 'watch-custom')),
+    Goal('control-plane', 'watch-pods/json-http1', 'ops_per_s', 3.5),
+    Goal('control-plane', 'get-pods/json-http1', 'ops_per_s', 3),  # also with KUBELING_PUBLIC_AIOHTTP=1
 )
-"""The targets against the control plane of Kubernetes, with each side's best wire."""
+"""The targets against the control plane of Kubernetes. A case that names no wire has each side's best."""
 BUSY = (Goal('*', '*', '*_per_s', 1),)
 """The target beside busy loops: no rate falls behind the peer's."""
 
