@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from kapi.storage.cache import Cache
+from kapi.storage.delayed import DelayedCopy
 from kcore.caches import FILE_BYTES_MAX, sized_cache
 from kcore.contracts.private import PrivateRanges
 from kcore.contracts.simulation import is_simulated_address
@@ -40,6 +41,8 @@ _X509_V_FLAG_NO_CHECK_TIME = 0x200000
 _SERVICES = '/registry/services/'
 _ENDPOINTS = '/registry/endpoints/'
 _SLICES = '/registry/discovery.k8s.io/endpointslices/'
+ROUTES = (_SERVICES, _ENDPOINTS, _SLICES)
+"""The resources from which a Service is resolved."""
 
 
 class EndpointUnknown(Exception):
@@ -134,7 +137,7 @@ def _cleaned(path: str) -> str:
 class Resolver:
     """Resolves Services to addresses, from the watch cache."""
 
-    def __init__(self, cache: Cache, rng: random.Random) -> None:
+    def __init__(self, cache: Cache | DelayedCopy, rng: random.Random) -> None:
         self._cache = cache
         self._rng = rng
 
@@ -179,7 +182,7 @@ class Transport:
 
     def __init__(
         self,
-        cache: Cache,
+        cache: Cache | DelayedCopy,
         env: Env,
         pods: Network,
         private: PrivateRanges,

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Annotated
 
 from kapi import addons as manifests
+from kcore.contracts.pace import PACE_HELP, PaceName
 from kcore.contracts.programs import MachinePrograms
 from kcore.ip import ip_ranges, join_ranges
 from kcore.settings import Address, Config, Field, Networks, relation
@@ -110,6 +111,7 @@ class ApiConfig(Config):
     machine_programs: MachinePrograms = Field(
         'allow', description='Whether pods may have host:, py:// and venv: images.'
     )
+    pace: PaceName = Field('kubeling', description=PACE_HELP)
     addons: bool = Field(False, description='Install the built-in add-ons, such as the default StorageClass.')
     disable_addons: Annotated[tuple[str, ...], After(_known_addons)] = Field(
         (), description='Add-ons that --addons leaves out.'

@@ -100,11 +100,11 @@ class Client:
         view._deadline_s = deadline_s
         return view
 
-    def lane(self, name: str, at_once: int = REQUESTS_AT_ONCE) -> Client:
+    def lane(self, name: str, at_once: int | Turns = REQUESTS_AT_ONCE) -> Client:
         """A view with its own limit on concurrent requests. It shares connections only with views of the same name."""
         view = copy.copy(self)
         view._lane = name
-        view._turns = Turns(at_once, PATIENCE_S)
+        view._turns = Turns(at_once, PATIENCE_S) if isinstance(at_once, int) else at_once
         return view
 
     def of_component(self, name: str) -> Client:

@@ -9,6 +9,7 @@ from typing import Annotated
 from kclient.election import Timing
 from kcontrol import aliases
 from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.pace import NAMESPACE, PACE_HELP, PaceName
 from kcore.contracts.private import NODE_PREFIX, node_capacity
 from kcore.ip import IPV4, family_of, ip_ranges, join_ranges
 from kcore.settings import Address, Config, Field, IpAddress, Networks, relation
@@ -95,8 +96,9 @@ class ControlConfig(Config):
     node_startup_grace_period_s: float = Field(
         60.0, gt=0, description='Time that a new node has for its first heartbeat.'
     )
+    pace: PaceName = Field('kubeling', description=PACE_HELP)
     namespace_deletion_delay_s: float = Field(
-        5.0, ge=0, description='Time between the deletion of a namespace and that of its content.'
+        NAMESPACE.seconds, ge=0, description='Time between the deletion of a namespace and that of its content.'
     )
     terminated_pod_gc_threshold: int = Field(12_500, description='Number of finished pods to keep; 0 or less: all.')
 

@@ -27,11 +27,13 @@ from kcontrol.controller import Controller, Ctx, Keys, Loop, Result, Terminal, c
 from kcontrol.figures import RUNNING
 from kcontrol.metrics import Metrics
 from kcontrol.templates import FEDERATION, WORKLOAD_CONTROLLERS, Templates
+from kcontrol.throttle import Throttle
 from kcontrol.triggers import Triggers, trigger_of
 from kcore.contracts.causes import Cause, reference
+from kcore.contracts.pace import AUTOSCALER, JOB, KUBERNETES
 from kcore.env import Env
-from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, Resource
-from kcore.meta.objects import Obj, key_of
+from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
+from kcore.meta.objects import Obj, key_of, status_of
 from kcore.tasks import start, start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol')
@@ -77,8 +79,9 @@ class Runner:
             recorder = EventRecorder(client, env, component_of(declared.name))
             queue: WorkQueue[str] = WorkQueue(env)
             client.progress.track(f'{declared.name} controller', queue.has_work)
+            limit = Throttle(declared.name, REQUESTS_AT_ONCE) if config.pace == KUBERNETES else REQUESTS_AT_ONCE
             ctx = Ctx(
-                client.lane('controllers', REQUESTS_AT_ONCE),
+                client.lane('controllers', limit),
                 env,
                 self._informers,
                 recorder,
@@ -298,8 +301,19 @@ def component_of(name: str) -> str:
     return _COMPONENTS.get(name, f'{name}-controller')
 
 
+def _upstream_delay_s(controller: str, resource: Resource, old: Obj | None, new: Obj | None) -> float:
+    """How long upstream's controller lets a change wait before it reconciles."""
+    if controller == 'horizontalpodautoscaler' and new is not None:
+        return AUTOSCALER.seconds
+    # The Job controller's own writes to pods do not wait: ours takes several passes where upstream's takes one.
+    if controller == 'job' and resource == PODS and old and new and status_of(old) != status_of(new):
+        return JOB.seconds
+    return 0.0
+
+
 def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
     """Register the informer handlers that turn changes of the watched resources into keys in the controller's queue."""
+    is_paced = ctx.config.pace == KUBERNETES
 
     def follow(resource: Resource, keys: Keys) -> None:
         primary = resource == declared.primary
@@ -307,9 +321,10 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
         def changed(old: Obj | None, new: Obj | None) -> None:
             found = keys(ctx, old, new)
             if found:
+                delay_s = _upstream_delay_s(declared.name, resource, old, new) if is_paced else 0.0
                 for key in sorted(found):  # a set has another order in each process
                     triggers.add(key, trigger_of(resource, old, new, primary=primary))
-                    ctx.queue.add(key)
+                    ctx.queue.add_after(key, delay_s)
 
         if keys is not no_keys:
             ctx.informer(resource).on_change(changed)

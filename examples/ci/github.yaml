@@ -16,7 +16,7 @@ jobs:
         env:
           KUBELING: ${{ vars.KUBELING }}
       # For real pods, remove `--pods simulated --accept simulated-pods`. See also `kctl help strict`.
-      - run: kctl cluster run --strict --pods simulated --accept simulated-pods --logs cluster-logs -- go test -count=1 -p 1 ./...
+      - run: kctl cluster run --strict --pod-network private --pace kubernetes --pods simulated --accept simulated-pods --logs cluster-logs -- go test -count=1 -p 1 ./...
       - if: failure()
         uses: actions/upload-artifact@v4
         with: {name: cluster-logs, path: cluster-logs}

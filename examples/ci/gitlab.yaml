@@ -12,7 +12,7 @@ test:
     - export PATH="$PATH:/tmp/kubeling/bin"
   script:
     # For real pods, remove `--pods simulated --accept simulated-pods`. See also `kctl help strict`.
-    - kctl cluster run --strict --pods simulated --accept simulated-pods --logs cluster-logs -- go test -count=1 -p 1 ./...
+    - kctl cluster run --strict --pod-network private --pace kubernetes --pods simulated --accept simulated-pods --logs cluster-logs -- go test -count=1 -p 1 ./...
   artifacts:
     when: on_failure
     paths: [cluster-logs]

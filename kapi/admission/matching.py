@@ -14,6 +14,7 @@ from kapi.admission.chain import Attributes
 from kapi.faults.resource import FAULTRULES
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
+from kapi.storage.delayed import DelayedCopy
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError, from_label_selector
@@ -74,8 +75,10 @@ def _resource(pattern: str, plural: str, subresource: str) -> bool:
 class WriteMatcher:
     """Matches writes against rules and selectors, using the cached namespaces and the served versions."""
 
-    def __init__(self, cache: Cache, equivalents: Equivalents, static: Static) -> None:
+    def __init__(self, cache: Cache, equivalents: Equivalents, static: Static, policies: Cache | DelayedCopy) -> None:
         self.static = static
+        self.policies = policies
+        """The source of the policies and bindings that are in force, besides the static ones."""
         self._cache = cache
         self._equivalents = equivalents
 

@@ -20,6 +20,12 @@ from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.selectors import from_label_selector
 
+POLICY_RESOURCES = tuple(
+    f'/registry/{CONFIGURATION_GROUP}/{phase}admission{ending}/'
+    for phase in ('mutating', 'validating')
+    for ending in ('policies', 'policybindings')
+)
+
 
 class PolicyError(CelError):
     """A policy is misconfigured in a way that affects all of its bindings."""
@@ -65,7 +71,7 @@ class Policies:
         self._kind = kind
         stem = f'/registry/{CONFIGURATION_GROUP}/{kind.lower().removesuffix("policy")}'
         self._policies = f'{stem}policies/'
-        self._bindings = cache.resource(f'{stem}policybindings/')
+        self._bindings = selection.policies.resource(f'{stem}policybindings/')
         self._selection = selection
         self.configuration = None if kind in selection.static else self._bindings
 
@@ -82,7 +88,7 @@ class Policies:
             policies = static[self._kind]
             yield from ((policies[b['spec']['policyName']], b) for b in static[f'{self._kind}Binding'].values())
         for entry in () if exempt(a) else self._bindings.select(self._bindings.prefix):
-            found = self._cache.peek(f'{self._policies}{spec_of(entry.obj).get("policyName")}')
+            found = self._selection.policies.peek(f'{self._policies}{spec_of(entry.obj).get("policyName")}')
             if found is not None:
                 yield found.obj, entry.obj
 

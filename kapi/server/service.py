@@ -11,6 +11,7 @@ from aiohttp import web
 from kapi import kinds, requestinfo
 from kapi.admission import plugins
 from kapi.admission.chain import Chain
+from kapi.admission.policies import POLICY_RESOURCES
 from kapi.admission.switches import Switches
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.aggregation.aggregator import Aggregator
@@ -23,7 +24,7 @@ from kapi.authz.node import NodeAuthorizer
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Authorizers
 from kapi.authz.webhook import WebhookAuthorizer
-from kapi.backends import Transport
+from kapi.backends import ROUTES, Transport
 from kapi.catchup.relay import Relay
 from kapi.config import ApiConfig
 from kapi.crd.registrar import Registrar
@@ -63,9 +64,11 @@ from kapi.server.schemas import Schemas
 from kapi.server.services import Services
 from kapi.storage.base import Storage, StorageError
 from kapi.storage.cache import Cache
+from kapi.storage.delayed import DelayedCopy
 from kapi.ui import files as ui
 from kapi.usage.figures import Figures
 from kapi.usage.trends import Trends
+from kcore.contracts.pace import KUBERNETES, POLICY, WEBHOOK, Delay
 from kcore.contracts.private import PrivateRanges
 from kcore.env import Env
 from kcore.features.choice import Choice
@@ -108,8 +111,10 @@ class ApiServer(Services):
         self.tokens = self.authentication.tokens
         self.kubelets = Kubelets(config, env)
         self.pods = pods = NamedPods(env.net, self.cache, self.kubelets, PrivateRanges(config.private_ranges))
-        self.transport = Transport(self.cache, env, pods, pods.private, config.proxy_client_pair)
-        self.webhooks = WebhookClient(Transport(self.cache, env, pods, pods.private, detours=self.transport.detours))
+        self._copies: list[DelayedCopy] = []
+        routes = self._paced(ROUTES, WEBHOOK, ticks=False)
+        self.transport = Transport(routes, env, pods, pods.private, config.proxy_client_pair)
+        self.webhooks = WebhookClient(Transport(routes, env, pods, pods.private, detours=self.transport.detours))
         self.manifests = manifests.load(config, env, self.catalog, self.schemas)
         self.admission = self._admission_chain()
         self.registry = Registry(self.cache, env, self.admission, self.schemas.node, self.catalog)
@@ -142,6 +147,13 @@ class ApiServer(Services):
         self.ready_checks = {'ping': _ping, 'storage': self._storage_check, 'watch-cache': self._cache_check}
         self._bootstrapped = False
 
+    def _paced(self, prefixes: tuple[str, ...], delay: Delay, *, ticks: bool) -> Cache | DelayedCopy:
+        """The cache, or at Kubernetes' pace a delayed copy of these resources."""
+        if self.config.pace != KUBERNETES:
+            return self.cache
+        self._copies.append(DelayedCopy(self.cache, self.env.clock, prefixes, delay, ticks=ticks))
+        return self._copies[-1]
+
     def _admission_chain(self) -> Chain:
         config = self.config
         needs = plugins.Needs(
@@ -159,6 +171,7 @@ class ApiServer(Services):
             kinds=self.catalog,
             gates=self.gates,
             static=self.manifests.objects if self.manifests else {},
+            policies=self._paced(POLICY_RESOURCES, POLICY, ticks=True),
         )
         switches = Switches(
             config.enable_admission_plugins,
@@ -170,6 +183,8 @@ class ApiServer(Services):
 
     async def bootstrap(self, *, written: bool = False) -> None:
         """Write the default objects, unless they are known to be written. Raises StorageUnavailable."""
+        for copy in self._copies:  # a cache that was copied from a snapshot has told no observer
+            copy.reloaded()
         self.defaults.policy_is_complete = written
         if not written:
             await self.defaults.ensure()

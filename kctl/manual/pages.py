@@ -57,10 +57,12 @@ def with_reference(text: str, kctl: click.Command) -> str:
 
 
 def _reference(name: str, kctl: click.Command) -> str:
-    from kctl.manual import commands, flags, gates, traced_calls  # noqa: PLC0415 — few pages need what these import
+    from kctl.manual import commands, delays, flags, gates, traced_calls  # noqa: PLC0415 — few pages need these
 
     if name == 'commands':
         return commands.reference(kctl)
+    if name == 'delays':
+        return delays.reference()
     return {'flags': flags.reference, 'gates': gates.reference, 'calls': traced_calls.reference}[name]()
 
 

@@ -15,6 +15,7 @@ from kctl.verbs.lib.clusters import from_options
 from kctl.verbs.lib.settings import settings_options, user_defaults
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command
+from kubeling.cluster.settings.model import PACE_VARIABLE
 from kubeling.cluster.settings.overrides import Overrides, with_user_defaults
 
 LINUX = sys.platform == 'linux'
@@ -73,6 +74,8 @@ def run(
     except ValueError as e:
         fail(NO_CLUSTER, f'--accept: {e}.')
     os.environ.update(policy.variables())  # for this cluster, and for those that the command starts
+    if 'pace' in given:
+        os.environ[PACE_VARIABLE] = given.values.pace
     foreground.exit_on_signals()
     try:
         given = with_user_defaults(given, user_defaults(), is_copy=source is not None)

@@ -182,6 +182,7 @@ class AgentParts:
             self._keeper.known_node,
             metrics=self._metrics,
             sync_frequency_s=config.sync_frequency_s,
+            is_paced=config.pace == 'kubernetes',
             pod_pids=config.pod_pids_limit,
             memory=Memory.open(config.memory_dir, config.data_dir),
             cluster_dns=cluster_dns,

@@ -18,6 +18,7 @@ from kclient.informer import Informer, strip_managed_fields
 from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
 from kcore.contracts.clusterset import CARRIER_ANNOTATION
+from kcore.contracts.pace import KUBERNETES, SERVICE
 from kcore.contracts.private import Published, api_address
 from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
@@ -142,6 +143,7 @@ class ServiceNetwork:
             machines=self._links,
             listeners=listeners,
             traced=self._traced,
+            min_sync_s=SERVICE.seconds if config.pace == KUBERNETES else 0.0,
         )
         client.progress.track('Service proxy', self._proxier.has_work)
         keeper.informer.on_change(lambda old, new: self._proxier.look())

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 
 from kcore.contracts import nodemounts
 from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.pace import MOUNTED_CHANGE, PACE_HELP, PaceName
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, Published, check_ranges
 from kcore.contracts.programs import MachinePrograms, StandInWrites
 from kcore.ip import IPV6, families_of
@@ -214,8 +215,11 @@ class NodeConfig(Config):
     maximum_image_ttl_s: float = Field(
         0.0, ge=0, description='An image that is unused for this long is removed even if there is space; 0: never.'
     )
+    pace: PaceName = Field('kubeling', description=PACE_HELP)
     sync_frequency_s: float = Field(
-        60.0, gt=0, description='Polling interval for mounted ConfigMaps and Secrets that cannot be watched.'
+        MOUNTED_CHANGE.seconds,
+        gt=0,
+        description='Polling interval for mounted ConfigMaps and Secrets that cannot be watched.',
     )
     shutdown_grace_period_s: float = Field(
         0.0, ge=0, description='Time for pods to terminate when the agent stops; 0: pods keep running.'

@@ -98,6 +98,8 @@ class Host:
     probe_metrics: ProbeMetrics = field(default_factory=ProbeMetrics)
     sync_frequency_s: float = 60.0
     """How long a running pod may see an old token, or an old ConfigMap or Secret that could not be watched."""
+    is_paced: bool = False
+    """Whether pods get a kubelet's delays; see `kcore.contracts.pace`."""
     pod_pids: int = 0
     """Most processes of one pod, where the kernel can count them; 0: any number."""
     memory: Memory = field(default_factory=Memory)

@@ -104,6 +104,8 @@ class View:
     """How often all containers were restarted; see `knode.pods.restarts`."""
     paused_until: float | None = None
     """The time in wall seconds at which containers may start after a restart of them all; None once it has passed."""
+    is_paced: bool = False
+    """Whether the pod gets a kubelet's delays."""
 
     @property
     def spec(self) -> Obj:

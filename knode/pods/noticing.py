@@ -3,11 +3,13 @@
 A kubelet learns of a start at its next look at the runtime, which comes once a second. So a program that exits at once
 is rarely shown as running, and its pod is rarely Ready. The agent learns of a start at once, and therefore waits for
 `NOTICE_S`. That delays only the report: the pod's next container starts without it.
+At Kubernetes' pace the pod's whole worker waits for such a look.
 Source: pkg/kubelet/pleg/generic.go.
 """
 
 from __future__ import annotations
 
+from kcore.contracts.pace import RELIST_S
 from knode.pods.model import View
 from knode.runtime.driver import NS
 from knode.runtime.facts import NOTICE_S
@@ -24,6 +26,14 @@ def notice_times(view: View) -> dict[str, float]:
         if is_young and record.started_ns >= last_exit_ns and not record.facts.noticed_at_once:
             found[record.id] = started_s + NOTICE_S
     return found
+
+
+def until_relist_s(view: View) -> float:
+    """The time until a kubelet's look would show the pod's latest start or exit; 0 if one has shown it."""
+    records = [r for attempts in view.records.values() for r in attempts]
+    changed_at = max((max(r.started_ns / NS + NOTICE_S, r.finished_s) for r in records), default=0.0)
+    left_s = (changed_at // RELIST_S + 1) * RELIST_S - view.now
+    return left_s if 0 < left_s < 2 * RELIST_S else 0.0  # a longer time means that the clock was set back
 
 
 def unnoticed(view: View) -> frozenset[str]:

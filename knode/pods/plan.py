@@ -10,6 +10,9 @@ client-go util/flowcontrol/backoff.go.
 
 from __future__ import annotations
 
+from random import Random
+
+from kcore.contracts.pace import RELIST_S, RESTART, first_sync_after
 from kcore.meta.objects import Obj
 from kcore.meta.restarts import restart_policy
 from knode.pods.model import (
@@ -169,6 +172,9 @@ def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wake
         backoff_s = next_backoff(r, view.backoff_cap_s)
     if due > view.now + view.backoff_cap_s + 1:  # the clock was ahead when it ended, or is behind now
         due = 0.0
+    if view.is_paced and r is not None and due > r.finished_s:
+        # A kubelet's retries begin when it has seen the exit. The id as the seed gives each decision the same time.
+        due = first_sync_after(due, r.finished_s + RELIST_S, RESTART.seconds, Random(r.id))  # noqa: S311
     wait = view.waits.get(name)
     if wait is not None:
         due = max(due, wait.retry_at)

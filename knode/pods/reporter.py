@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, cast
 
+from kcore.contracts.pace import TERMINAL_PHASE
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time, parse_time
 from knode.pods.host import Host
@@ -13,7 +14,7 @@ from knode.pods.messages import termination_message
 from knode.pods.model import WHERE, Kind, View, containers_of
 from knode.pods.state import PodState
 from knode.pods.static.manifest import is_static
-from knode.pods.status import TERMINAL, Place, status
+from knode.pods.status import TERMINAL, Place, before_the_end, status
 from knode.runtime.facts import Facts
 from knode.runtime.tracer.filesystem.layers import UNKNOWN_OWNER
 
@@ -60,6 +61,17 @@ class Reporter:
             if freed:
                 self._freed()
         self.begun.set()
+
+    async def delay_end(self, view: View) -> None:
+        """If the pod has just ended by itself, report only its last exit, and wait as a kubelet does."""
+        state = self._state
+        if state.ending or state.ended or state.reported is None:
+            return
+        final = status(view, self._place(view))
+        if final['phase'] in TERMINAL:
+            state.reported = before_the_end(state.reported, final)
+            self._host.statuses.push(state.pod, state.reported, finished=False)
+            await asyncio.sleep(TERMINAL_PHASE.seconds)
 
     def observe(self, pod: Obj, pulls_s: float) -> None:
         """Measure how long the pod took until the API shows that all of it runs.

@@ -28,6 +28,7 @@ from knode.pods.host import Host
 from knode.pods.lifecycle import Lifecycle
 from knode.pods.logs import collect_log, finish_logs, remove_logs
 from knode.pods.model import Action, Checks, CloseSandbox, Decision, OpenSandbox, Resize, Start, Stop, Verdict, View
+from knode.pods.noticing import until_relist_s
 from knode.pods.paths import Paths
 from knode.pods.plan import decide
 from knode.pods.probes.manager import Prober
@@ -200,6 +201,8 @@ class PodWorker:
 
     async def _turn(self) -> bool:
         """Run one iteration of the loop. Returns True when the worker is finished for good."""
+        if self._host.is_paced:
+            await asyncio.sleep(until_relist_s(self.view()))
         self._wake.clear()
         began = self._env.clock.monotonic()
         kind = 'sync' if self.state.handle else 'create'
@@ -210,11 +213,14 @@ class PodWorker:
             self._backoff.reset()
         except (NodeError, ClientError, OSError) as e:
             log.warning('pod sync failed', err=f'{type(e).__name__}: {e}')
-            decision = Decision(wake_at=self._now() + self._backoff.next())
+            decision = Decision(wake_at=self._now() + (self._volumes.back_off_s() or self._backoff.next()))
         except Exception:  # a bug must not cost the node its other pods
             log.exception('pod sync crashed')
             decision = Decision(wake_at=self._now() + self._backoff.next())
         self._host.metrics.synced(kind, self._env.clock.monotonic() - began)
+        if self._host.is_paced:
+            await asyncio.sleep(until_relist_s(self.view()))
+            await self.reporter.delay_end(self.view())
         view = self.view()
         self._prober.adjust(view)
         view = replace(view, checks=self._checks())  # a container whose probes have just begun has passed none
@@ -237,7 +243,8 @@ class PodWorker:
         await self._look_after_sandbox()
         view = self.view()
         decision = decide(view)
-        if decision.restarts:
+        # At Kubernetes' pace, the report after a start comes too late to show ContainerCreating.
+        if decision.restarts or (view.is_paced and self.state.reported is None and OpenSandbox() in decision.actions):
             self.reporter.report(view, done=False)
         if not view.sandbox and (self.state.ending or finished(view)):
             await self._host.claims.unprepare(self.state)
@@ -290,6 +297,7 @@ class PodWorker:
                 case Start():
                     if action.kind == 'ephemeral' and action.container.get('volumeMounts'):
                         await self._volumes.refresh(self.state.pod)  # they lack its mount points
+                    await self._volumes.sync()
                     record = await self._starter.start(action)
                     if record is not None and record.started_ns:
                         self._lifecycle.started(action, record)
@@ -364,5 +372,6 @@ class PodWorker:
             resize_error=self.resizer.error,
             resize_generation=self.resizer.generation,
             backoff_cap_s=self._host.backoff_cap_s,
+            is_paced=self._host.is_paced,
         )
         return with_round(view)

@@ -96,6 +96,8 @@ def node_flags(settings: ClusterSettings) -> dict[str, str]:
 
 def _further_flags(layout: Layout, role: Role, n: int) -> dict[str, str]:
     flags = layout.settings.flags_of(role, n)
+    if layout.settings.pace != 'kubeling' and role in {'api', 'manager', 'node'}:
+        flags['pace'] = layout.settings.pace
     return {flag: value.replace(OWN_ADDRESS, layout.node_address(n)) for flag, value in flags.items()}
 
 

@@ -24,6 +24,7 @@ from kcore.meta.objects import uid_of
 from kcore.process import GC_THRESHOLDS
 from kcore.sim.live import LiveLoop
 from knode.images.door.directories import remove_tree
+from kubeling.cluster.settings.model import PACE_VARIABLE
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.seeds import SEEDS
 from kubeling.testing import logs, systemtime
@@ -81,6 +82,7 @@ class Cluster(Access):
         devices: str | Sequence[str | Mapping[str, Any]] = (),
         from_file: str | os.PathLike[str] | None = None,
         trust: bool = False,
+        pace: Literal['kubeling', 'kubernetes'] | None = None,
     ) -> None:
         """
         nodes:      2 by default.
@@ -97,6 +99,7 @@ class Cluster(Access):
         devices:    the devices of each node for ResourceClaims, such as `'gpu=2'`.
         from_file:  start from a file of `kctl cluster save`. Its nodes, network, devices and release are the defaults.
         trust:      as `kctl cluster up --trust`.
+        pace:       `kubernetes` keeps upstream's delays. The default is $KUBELING_PACE, or else `kubeling`.
         """
         shape = Shape(
             2 if nodes is None else nodes,
@@ -118,8 +121,13 @@ class Cluster(Access):
 
             shape = shaped(shape, Path(from_file), trust=trust, nodes=nodes, pod_network=pod_network)
         if snapshot is not None and shape != Shape(kubernetes=kubernetes):
-            raise UsageError('a snapshot brings its own options; it takes only seed, allow_unmatched and kubernetes')
-        self._shape = snapshot.shape.moved_to(kubernetes) if snapshot else shape
+            raise UsageError(
+                'a snapshot brings its own options; it takes only seed, pace, allow_unmatched and kubernetes'
+            )
+        if snapshot:
+            self._shape = replace(snapshot.shape.moved_to(kubernetes), pace=pace or snapshot.shape.pace)
+        else:
+            self._shape = replace(shape, pace=pace or os.environ.get(PACE_VARIABLE) or shape.pace)
         self._origin = snapshot
         self.seed = SEEDS.draw() if seed is None else seed
         self._ledger = Ledger([allow_unmatched] if isinstance(allow_unmatched, str) else allow_unmatched)

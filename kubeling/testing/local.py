@@ -126,6 +126,7 @@ def local_cluster(
     from_file: str | os.PathLike[str] | None = None,
     trust: bool = False,
     control_plane: str | None = None,
+    pace: str | None = None,
 ) -> Iterator[LocalCluster]:
     """Start a cluster, and delete it at the end of the block.
 
@@ -135,6 +136,7 @@ def local_cluster(
     kubernetes:  the release to serve; by default the newest.
     from_file:   a file of `kctl cluster save`, whose settings are then the defaults. trust: as `--trust`.
     control_plane: `kubeling` or `upstream`, which has the private network and the release of its programs.
+    pace:        `kubernetes` keeps upstream's delays. The default is $KUBELING_PACE, or else `kubeling`.
     flags:       further ones of `kctl cluster up`.
 
     Raises CommandFailed.
@@ -150,6 +152,7 @@ def local_cluster(
         'control-plane': control_plane,
         'ip-family': ip_family,
         'nodes': nodes,
+        'pace': pace,
         'stores': stores,
         'pod-network': pod_network,
         'kubernetes-version': kubernetes or None,

@@ -43,6 +43,7 @@ class Shape:
     devices: str | Sequence[str | Mapping[str, Any]] = ()
     from_file: Source | None = None
     ip_family: str = 'ipv4'
+    pace: str = ClusterSettings().pace
 
     def __post_init__(self) -> None:
         for name, value in self.overrides.by_name.items():
@@ -76,7 +77,9 @@ class Shape:
     @property
     def overrides(self) -> Overrides:
         """The options that are settings of every cluster."""
-        return override(nodes=self.nodes, stores=self.stores, pod_network=self.pod_network, ip_family=self.ip_family)
+        return override(
+            nodes=self.nodes, stores=self.stores, pod_network=self.pod_network, ip_family=self.ip_family, pace=self.pace
+        )
 
     @property
     def node_names(self) -> list[str]:

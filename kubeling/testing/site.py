@@ -16,6 +16,7 @@ from pydantic_core import ValidationError
 
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
+from kcore.contracts.pace import KUBERNETES, NAMESPACE
 from kcore.contracts.private import CLUSTER_CIDRS, SERVICE_CIDRS, default_ranges
 from kcore.contracts.simulation import USER as SIMULATOR
 from kcore.contracts.users import NODE_USER, NODES_GROUP
@@ -97,7 +98,8 @@ class Site:
     def manager_config(self) -> ControlConfig:
         controllers = tuple(self._shape.controllers)
         # Without the delay, the objects of an `isolated` block do not reach into the next one.
-        return self._config(ControlConfig, 'manager-1', controllers=controllers, namespace_deletion_delay_s=0)
+        delay_s = NAMESPACE.seconds if self._shape.pace == KUBERNETES else 0
+        return self._config(ControlConfig, 'manager-1', controllers=controllers, namespace_deletion_delay_s=delay_s)
 
     def node_config(self, name: str) -> NodeConfig:
         devices = {'devices': self._shape.devices} if self._shape.devices else {}
@@ -122,7 +124,7 @@ class Site:
 
     def _config(self, model: type[C], name: str, **more: Any) -> C:
         role = name.partition('-')[0]
-        values = self._settings[name] | more
+        values = self._settings[name] | more | {'pace': self._shape.pace}
         for given in (self._shape.settings.get(key, {}) for key in (role, name)):
             for key, value in given.items():
                 values[key] = values.get(key, {}) | value if isinstance(value, dict) else value

@@ -49,6 +49,7 @@ from kapi.authz.rbac import Rbac
 from kapi.authz.union import Authorizers
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
+from kapi.storage.delayed import DelayedCopy
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
@@ -76,13 +77,14 @@ class Needs:
     kinds: Iterable[Kind]
     gates: Gates
     static: Static
+    policies: Cache | DelayedCopy
 
 
 def chain(needs: Needs, switches: Switches) -> Chain:
     """Build the admission chain from the enabled plugins. Raises BadSetting, BadModule."""
     cache = needs.cache
     authz = needs.authz
-    selection = WriteMatcher(cache, needs.equivalents, needs.static)
+    selection = WriteMatcher(cache, needs.equivalents, needs.static, needs.policies)
     return Chain(
         switches.chosen(
             (

@@ -14,6 +14,7 @@ from kapi.registry.options import text
 from kapi.server import bodies
 from kapi.server.context import Context, Reply
 from kcore.contracts import catchup
+from kcore.contracts.pace import KUBERNETES, POLICY, WEBHOOK
 from kcore.meta import status
 from kcore.meta.times import parse_duration
 from kcore.mistakes import describe
@@ -66,6 +67,8 @@ async def _wait(ctx: Context) -> None:
         raise Denied(message, reason=status.TIMEOUT, details={}, code=504) from None
     if not has_caught_up:
         raise Unavailable('the API server is stopping', headers={'Retry-After': '1'})
+    if server.config.pace == KUBERNETES:  # each API server renews its delayed copies within this time
+        await asyncio.sleep(max(POLICY.seconds, WEBHOOK.seconds))
 
 
 def _timeout_s(ctx: Context) -> float:

@@ -18,6 +18,7 @@ from kcontrol.controllers.disruption.plan import (
 from kcontrol.kinds import PODDISRUPTIONBUDGETS, REPLICATIONCONTROLLERS, STATEFULSETS
 from kcontrol.pods import with_disruption
 from kcontrol.selecting import selected, selecting
+from kcore.contracts.pace import KUBERNETES
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
     Obj,
@@ -47,6 +48,8 @@ def budgets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 def budgets_of_owner(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """The budgets that cover an owner's pods, when the owner's size has changed."""
+    if c.config.pace == KUBERNETES:  # upstream watches no owners
+        return ()
     obj = new if new is not None else old
     if obj is None or (old is not None and new is not None and _size(old) == _size(new)):
         return ()

@@ -1,7 +1,7 @@
 """The garbage collector: watches every kind that discovery names, and works the graph's queue.
 
 Kinds that appear later (custom resources) are found by looking at discovery again, each SYNC_S and whenever a
-CustomResourceDefinition changes.
+CustomResourceDefinition changes. At Kubernetes' pace each look waits for upstream's timer.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.gc import graph as g
 from kcontrol.figures import GC_SYNC_ERRORS
 from kcore import routine
+from kcore.contracts.pace import KUBERNETES, NEW_KIND
 from kcore.meta.gvk import CRDS, Resource
 from kcore.meta.objects import Obj
 from kcore.tasks import start_essential, start_restarting
@@ -54,7 +55,8 @@ class Collector:
         self._watched: set[Resource] = set()
         self._absent: set[tuple[str, str]] = set()
         self._look_again = Wakeup()
-        c.client.progress.track('gc discovery', self._look_again.has_work)
+        if c.config.pace != KUBERNETES:  # `caught_up` waits for no timer
+            c.client.progress.track('gc discovery', self._look_again.has_work)
 
     async def run(self) -> NoReturn:
         async with asyncio.TaskGroup() as group:
@@ -115,6 +117,8 @@ class Collector:
                     await self._look_again.wait()
             except TimeoutError:
                 pass
+            if self._c.config.pace == KUBERNETES:
+                await asyncio.sleep(NEW_KIND.until_tick(self._c.env.clock.monotonic()))
             self._look_again.clear()
             await self.sync()
 

@@ -22,6 +22,7 @@ from kcontrol.volumes import (
     reservation,
 )
 from kcore.contracts.localvolumes import claim_key
+from kcore.contracts.pace import KUBERNETES, PENDING_CLAIM
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,
@@ -35,8 +36,6 @@ from kcore.meta.objects import (
     uid_of,
 )
 
-RETRY_S = 15.0
-"""Claims that wait are looked at again after this, as upstream's resync does."""
 BYPASSED = 'The pod sets nodeName itself. Kubernetes leaves this claim pending; use a nodeSelector instead.'
 
 
@@ -45,7 +44,10 @@ def claims_for_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]
     volume = new or old or {}
     yield from map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _by_volume, name_of(volume)))
     key = claim_key(volume)
-    yield from (key,) if key else map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _unbound, ''))
+    if key:
+        yield key
+    elif c.config.pace != KUBERNETES:
+        yield from map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _unbound, ''))
 
 
 def _by_volume(claim: Obj) -> Iterable[str]:
@@ -119,7 +121,14 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
     if step.bind is not None:
         claim = await _bind(c, claim, step.bind)
     await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, p.claim_status(claim, step.bind, step.phase))
-    return None if step.phase in ('Bound', 'Lost') else Result(RETRY_S)
+    return None if step.phase in ('Bound', 'Lost') else Result(_resync_s(c))
+
+
+def _resync_s(c: Ctx) -> float:
+    """The time until a waiting claim is looked at again. Upstream has one timer for all claims."""
+    if c.config.pace == KUBERNETES:
+        return PENDING_CLAIM.until_tick(c.env.clock.monotonic())
+    return PENDING_CLAIM.seconds
 
 
 def _returns_to_another(c: Ctx, volume: Obj, claim: Obj) -> bool:

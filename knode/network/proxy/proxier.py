@@ -95,11 +95,14 @@ class Proxier:
         machines: Sequence[Machines] = (),
         listeners: Listeners | None = None,
         traced: TracedNetwork | None = None,
+        min_sync_s: float = 0.0,
     ) -> None:
         """slices: indexed by SERVICE_INDEX. pods: this node's. prefix: length of a node's podCIDR.
 
         side: serves pods with their own networks; None if there are none.
+        min_sync_s: the pause after each sync that has changed something.
         """
+        self._min_sync_s = min_sync_s
         self._side = side
         self._traced = traced
         self._machines = machines
@@ -199,7 +202,7 @@ class Proxier:
         retry_at = clock.monotonic() + RETRY_S
         while True:
             self._wake.clear()
-            await self._sync(ports, work)
+            had_changes = await self._sync(ports, work)
             if self._traced is not None and not self._planned.is_set():
                 self._traced.routes.sweep()
             self._planned.set()
@@ -210,6 +213,8 @@ class Proxier:
                 for frontend in ports.to_retry():
                     ports.settle(frontend)
                     await self._slicer.pause()
+            if had_changes and self._min_sync_s:
+                await asyncio.sleep(self._min_sync_s)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(retry_at - clock.monotonic()):
                     await self._wake.wait()
@@ -233,8 +238,11 @@ class Proxier:
         self._health.clear()
         self._health_of.clear()
 
-    async def _sync(self, ports: Ports, work: Work) -> None:
-        """Plan the changed Services again. Namespaces take turns, and other tasks run between the frontends."""
+    async def _sync(self, ports: Ports, work: Work) -> bool:
+        """Plan the changed Services again, and return whether there were any.
+
+        Namespaces take turns, and other tasks run between the frontends.
+        """
         began = self._env.clock.monotonic()
         facts = self._facts()
         if facts != self._planned_for:
@@ -245,7 +253,7 @@ class Proxier:
             self._mark(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
         waiting = set(self._dirty)
         if not waiting:
-            return
+            return False
         while waiting:  # what changes meanwhile has set `_wake`
             key = self._dirty.take()
             waiting.discard(key)
@@ -257,6 +265,7 @@ class Proxier:
             await self._slicer.pause()
         self._metrics.sync.observe(self._env.clock.monotonic() - began)
         self._metrics.synced_at.set(self._env.clock.wall().timestamp())
+        return True
 
     def _warn(self, key: str, warnings: tuple[str, ...]) -> None:
         self._told.pop(key, None)

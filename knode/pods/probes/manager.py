@@ -127,7 +127,7 @@ class Prober:
         pause_s = self._first_pause_s(key, probe, r, period_s)
         due = clock.monotonic() + pause_s
         await asyncio.sleep(pause_s)
-        is_first_sync = key == 'readinessProbe' and not pause_s and not self._pod.driver.capabilities.simulated
+        is_first_sync = key == 'readinessProbe' and not pause_s and self._keeps_ticks
         good = bad = 0
         while not self._is_over(key, state):
             due = schedule.tick_after(clock.monotonic(), due, period_s)
@@ -146,13 +146,18 @@ class Prober:
             sleep = routine.sleep if is_steady else asyncio.sleep
             await sleep(max(0.0, due - clock.monotonic()))
 
+    @property
+    def _keeps_ticks(self) -> bool:
+        """Whether first probes come as late as a kubelet's. In a simulated pod no program races with them."""
+        return self._host.is_paced or not self._pod.driver.capabilities.simulated
+
     def _first_pause_s(self, key: str, probe: Obj, r: Record, period_s: float) -> float:
         """The time from now to a probe's first run."""
         now = self._host.env.clock.wall().timestamp()
         # Both starts lie in the future if the clock has been set back.
         origin = min(self._first_start_ns / NS, now)
         delayed_until = min(r.started_ns / NS, now) + float(probe.get('initialDelaySeconds') or 0)
-        if self._pod.driver.capabilities.simulated:  # no program races with the probe, so a test need not wait
+        if not self._keeps_ticks:
             return max(0.0, delayed_until - now)
         if key == 'readinessProbe':
             return schedule.first_readiness_run(now, delayed_until, period_s) - now

@@ -17,6 +17,7 @@ import structlog
 
 from kclient.errors import ClientError
 from kcore import routine
+from kcore.contracts.pace import MISSING_VOLUME, MOUNT_RETRY_MAX_S, first_sync_after
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.restarts import restart_policy
@@ -60,6 +61,11 @@ class Volumes:
         self._unwritten: dict[Path, Callable[[Path], object]] = {}
         self._sizes: dict[str, int] = {}
         self._nested: dict[str, set[str]] = {}
+        self._synced_at = host.env.clock.monotonic()
+        self._next_sync: asyncio.TimerHandle | None = None
+        """At Kubernetes' pace, the timer for which a change of a mounted object waits."""
+        self._retry_at = 0.0
+        self._retry_s = MISSING_VOLUME.seconds
 
     def path(self, name: str) -> Path:
         return self._paths.volumes / name
@@ -77,10 +83,21 @@ class Volumes:
                         raise ClaimError(f'volume {name} has volumeMode Filesystem, but is specified in volumeDevices')
                 except (NodeError, ClientError, OSError) as e:
                     if name in mounted or name in devices:
+                        if self._host.is_paced and any(kind in volume for kind in CONTENT_KINDS):
+                            self._back_off()
                         raise VolumeError(_failure(name, e)) from e
                     log.info('unused volume not set up', volume=name, err=str(e))  # a kubelet does not even try
             self._made = True
             self._follow()
+
+    def _back_off(self) -> None:
+        if not self.back_off_s():  # an early attempt, as after a change of the pod, does not prolong the pause
+            self._retry_at = self._host.env.clock.monotonic() + self._retry_s
+            self._retry_s = min(2 * self._retry_s, MOUNT_RETRY_MAX_S)
+
+    def back_off_s(self) -> float:
+        """At Kubernetes' pace, the time until a volume that has failed is tried again; otherwise 0."""
+        return 0.0 if self._made else max(0.0, self._retry_at - self._host.env.clock.monotonic())
 
     async def fill(self) -> None:
         """Write the volumes that a new sandbox holds. Raises VolumeError."""
@@ -103,6 +120,7 @@ class Volumes:
     def release(self) -> None:
         """Stop following the volumes' sources, because no container reads them any more."""
         self._made = False
+        self._cancel_sync()
         self._read.clear()
         self._unwritten.clear()
         self._certificates.close()
@@ -116,8 +134,26 @@ class Volumes:
 
     def _on_change(self, ref: Ref, resource_version: str) -> None:
         known = self._read.get(ref)
-        if known is None or known['metadata'].get('resourceVersion') != resource_version:
+        if known is not None and known['metadata'].get('resourceVersion') == resource_version:
+            return
+        if not self._host.is_paced:
             self.stale.set()
+        elif self._next_sync is None:
+            env = self._host.env
+            now = env.clock.monotonic()
+            due = first_sync_after(now, self._synced_at, self._host.sync_frequency_s, env.rng)
+            self._next_sync = asyncio.get_running_loop().call_later(due - now, self.stale.set)
+
+    async def sync(self) -> None:
+        """Apply the changes that wait for the pod's next sync. A kubelet starts each container within one."""
+        self._synced_at = self._host.env.clock.monotonic()
+        if self._next_sync is not None and not await self.refresh(self._state.pod):
+            self.stale.set()
+
+    def _cancel_sync(self) -> None:
+        if self._next_sync is not None:
+            self._next_sync.cancel()
+            self._next_sync = None
 
     def _on_certificate(self) -> None:
         if self._made:
@@ -206,6 +242,8 @@ class Volumes:
 
         False if one failed and keeps its old files. As upstream, a mounted subPath never changes.
         """
+        self._synced_at = self._host.env.clock.monotonic()
+        self._cancel_sync()
         complete = True
         async with self._writing:
             self._nested = nesting.mount_points(pod['spec'])

@@ -33,6 +33,7 @@ OWN_ADDRESS = '{address}'
 UPSTREAM = 'upstream'
 CONTROL_PLANE_VARIABLE = 'KUBELING_CONTROL_PLANE'
 PROGRAMS_VARIABLE = 'KUBELING_CONTROL_PLANE_DIR'
+PACE_VARIABLE = 'KUBELING_PACE'
 HERE = 'here'
 ENGINES = ('docker', 'podman')
 
@@ -137,6 +138,13 @@ class ClusterSettings(_KindSettings):
         'Show the components as mirror pods in kube-system, with their logs. A new cluster does not.',
         commands=_LOCAL | Command.SERVER,
         travels=True,
+    )
+    pace: str = setting(
+        'kubeling',
+        'kubernetes: keep its delays, so that a test which forgets to wait fails here too (kubeling).',
+        commands=_LOCAL | Command.TERMINAL | Command.KIND,
+        variable=PACE_VARIABLE,
+        choices=('kubeling', 'kubernetes'),
     )
 
     # The control plane

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from kctl.main import VERBS
+from kctl.manual import delays
 from kctl.manual.pages import GROUPS, headings, slug, topics
 from tests.support.manual.pages import DOCS, PACKAGES, PAGES, name, prose, sources, spans, text_of
 from tests.support.paths import ROOT
@@ -150,3 +151,9 @@ def test_each_figure_of_the_readme_stands_in_the_section_that_it_links_to() -> N
         sections = (ROOT / path).read_text().split('\n## ')
         [section] = [text for text in sections if slug(text.partition('\n')[0]) == anchor]
         assert set(NUMBER.findall(row)) - set(NUMBER.findall(section)) == set(), f'update README.md from {link}'
+
+
+def test_the_repository_shows_the_generated_table_of_delays():
+    page = (ROOT / 'docs/reference/divergences.md').read_text()
+    table = page.partition('<!-- generated delays -->')[2].partition('<!-- end -->')[0]
+    assert table.strip() == delays.reference(), 'paste the result of kctl.manual.delays.reference() into the page'

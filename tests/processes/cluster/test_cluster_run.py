@@ -179,6 +179,7 @@ OWN_CLUSTER = """
 export XDG_DATA_HOME="$KUBELING_RUN_DIR/data" KUBECONFIG="$KUBELING_RUN_DIR/other" HOME="$KUBELING_RUN_DIR"
 kctl kind create cluster --image-sources=catalogue
 trap 'kctl kind delete cluster' EXIT
+cat "$XDG_DATA_HOME/kubeling/kind/kind/cluster.json"
 kubectl run missing --image=nginx:no-such-tag
 kubectl run web --image=web --override-type=strategic --overrides='{"spec": {"containers": [
   {"name": "web", "image": "host:/bin/sleep", "args": ["600"],
@@ -190,12 +191,13 @@ kubectl get pod/missing -o "$message"
 """
 
 
-def test_a_strict_run_judges_a_cluster_that_its_command_has_created_and_deleted(start):
-    process = start('--pods=simulated', '--strict', 'sh', '-ec', OWN_CLUSTER)
+def test_a_strict_run_judges_and_paces_a_cluster_that_its_command_has_created_and_deleted(start):
+    process = start('--pods=simulated', '--strict', '--pace=kubernetes', 'sh', '-ec', OWN_CLUSTER)
     out, err = process.communicate()
     assert process.returncode == UNCHECKED, err
     assert 'a strict run uses no stand-ins' in out
     assert 'security-context' in gaps_in(err)
+    assert '"pace":"kubernetes"' in out.replace(' ', '')
 
 
 def test_a_strict_shell_judges_its_clusters_since_the_last_setup_and_the_run_around_it_sees_them_all(start):

@@ -67,6 +67,11 @@ async def test_for_ever(cluster):
     while True:
         await cluster.clock.advance('1h')
 """
+HASTY = """
+async def test_hasty(cluster):
+    await cluster.kubectl('run', 'web', '--image=web')
+    await cluster.eventually('pod/web', 'Ready', within=0.3)
+"""
 SHARED = """
 import pytest
 
@@ -197,6 +202,12 @@ def test_beside_other_async_plugins_a_failure_prints_the_command_that_replays_it
     again = run_pytest(MIXED, re.search('replay: pytest (.*)', first)[1], 1, KUBELING_PUBLIC_AIOHTTP='1')
     assert re.search(r'ValueError: drawn-\w+', first)[0] in again
     assert 'uses only the public API of aiohttp' in again
+
+
+def test_the_option_of_the_pace_fails_a_hasty_test_and_is_part_of_its_replay(run_pytest):
+    said = run_pytest(HASTY, '--kubeling-pace=kubernetes', 1)
+    assert 'was not met within' in said
+    assert re.search('replay: .* --kubeling-pace=kubernetes', said)
 
 
 def test_a_mistake_fails_its_test_and_shows_only_the_users_lines(run_pytest):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from kcore.tasks import BadSetting
 from kubeling.cluster.compat import apiserver, nearest
 from kubeling.cluster.compat.envtest.switches import highest
 from kubeling.cluster.compat.flags import Flags
+from kubeling.cluster.settings.model import PACE_VARIABLE
 
 HARMLESS = ('advertise-address', 'allow-privileged', 'insecure-port', 'insecure-bind-address', 'v')
 
@@ -56,4 +58,5 @@ def settings(flags: Flags, cert_dir: Path, warn: nearest.Warn) -> ApiConfig:
     if not found.get('client_ca'):
         raise BadSetting('--client-ca-file is required')
     flags.warn_of_rest(HARMLESS, warn)
+    found['pace'] = os.environ.get(PACE_VARIABLE, '')
     return ApiConfig(**{name: value for name, value in found.items() if value != ''})

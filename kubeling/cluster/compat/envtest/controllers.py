@@ -12,6 +12,7 @@ from kapi.config import ApiConfig
 from kcontrol import manager
 from kcontrol.config import ControlConfig
 from kcore import tasks
+from kcore.contracts.pace import KUBERNETES, NAMESPACE
 from kcore.contracts.private import CLUSTER_CIDRS, default_ranges
 from kcore.env import Env
 from kcore.ip import families_of
@@ -61,7 +62,9 @@ class Controllers:
             'identity': 'envtest',
             'controllers': COLLECTORS if switch == 'gc' else ('*',),
             'scheduler': pods,
-            'namespace_deletion_delay_s': 0,  # Gomega's `Eventually` waits for only 1 s by default
+            'pace': api.pace,
+            # Gomega's `Eventually` waits for only 1 s by default.
+            'namespace_deletion_delay_s': NAMESPACE.seconds if api.pace == KUBERNETES else 0,
             'cluster_cidr': default_ranges(CLUSTER_CIDRS, families),
             'cluster_signing_cert_file': authority.file,
             'cluster_signing_key_file': folder / 'ca.key',

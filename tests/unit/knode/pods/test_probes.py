@@ -72,7 +72,7 @@ class Subject:
         async def main() -> None:
             metrics = ProbeMetrics()
             host = SimpleNamespace(
-                env=self.env, emit=self._emit, probe_metrics=metrics, node_network=None, gates=DEFAULT
+                env=self.env, emit=self._emit, probe_metrics=metrics, node_network=None, gates=DEFAULT, is_paced=False
             )
             self.prober = Prober(host, self, lambda: None)  # type: ignore[arg-type]
             view = View(self.pod, {'c': [self.record]}, self.began, 's')

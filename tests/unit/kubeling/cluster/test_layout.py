@@ -288,6 +288,7 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'is_kind': True, 'component_flags': ('node=pods=9',), 'cluster_domain': 'c.test'}
         | {'node_mounts': ('node-1=/c:/d',), 'registry_logins': '{}'},
         {'stand_in_writes': 'machine'},
+        {'pace': 'kubernetes'},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
@@ -304,6 +305,19 @@ def test_a_single_process_has_one_manager_and_one_api_server_until_the_option_ch
         start(tmp_path, apis=2)
     assert start(tmp_path, single_process=False, apis=2).settings.managers == 2
     assert not start(tmp_path, in_terminals=True).settings.single_process
+
+
+def test_the_pace_is_kept_until_the_option_changes_and_the_default_is_not_stored(tmp_path: Path) -> None:
+    def paced_roles(**options: str) -> set[str]:
+        layout = start(tmp_path, nodes=1, stores=1, **options)
+        Plan(layout, ENV).prepare()
+        layout.save(ENV)
+        return {c.role for c in Plan(layout, ENV).components() if '--pace kubernetes' in c.command}
+
+    assert paced_roles() == set()
+    assert paced_roles(pace='kubernetes') == paced_roles() == {'api', 'manager', 'node'}
+    assert paced_roles(pace='kubeling') == set()
+    assert 'pace' not in read_state(ENV.disk, tmp_path / 'cluster.json')
 
 
 def test_a_registry_and_its_port_are_kept_until_the_options_change(tmp_path: Path) -> None:

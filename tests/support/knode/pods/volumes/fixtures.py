@@ -43,6 +43,7 @@ def volumes(env, tmp_path, make_state):
         env=env,
         objects=objects,
         sync_frequency_s=60.0,
+        is_paced=False,
         downward=lambda address: Downward((address,), ('127.0.0.1',), 'n1'),
         memory=Memory(tmp_path / 'memory'),
         cluster_dns='',

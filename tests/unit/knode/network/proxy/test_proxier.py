@@ -30,7 +30,7 @@ POD = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}.103'
 
 
 @pytest.fixture
-async def world(env: Env) -> Any:
+async def world(env: Env, request: pytest.FixtureRequest) -> Any:
     client: Any = SimpleNamespace(env=env)
     made = SimpleNamespace(
         services=Informer(client, SERVICES),
@@ -50,6 +50,7 @@ async def world(env: Env) -> Any:
         pods=made.pods,
         events=events,
         registry=made.registry,
+        min_sync_s=getattr(request, 'param', 0.0),
     )
     made.proxier, serial = proxier, iter(range(1, 1000))
 
@@ -98,6 +99,18 @@ def pod(*, ready: bool = True, **spec: Any) -> dict[str, Any]:
 def listens(ip: str, port: int) -> bool:
     with socket.socket() as client:
         return client.connect_ex((ip, port)) == 0
+
+
+@pytest.mark.parametrize('world', [3600.0], indirect=True)
+async def test_a_change_right_after_a_sync_waits_for_the_pause_and_counts_as_work(world):
+    world.slice(POD)
+    world.service()
+    await until(lambda: listens(VIP, 18080))
+    world.slice()
+    for _ in range(100):  # a sync needs only turns of the loop
+        await asyncio.sleep(0)
+    assert listens(VIP, 18080)
+    assert world.proxier.has_work()
 
 
 async def test_frontends_follow_changes_of_services_slices_and_the_nodes_own_facts(world):

@@ -65,6 +65,13 @@ def test_a_deleted_namespace_is_emptied_without_the_delay_that_gomega_would_not_
     assert controllers._manager.namespace_deletion_delay_s == 0
 
 
+def test_the_variable_of_the_pace_reaches_the_server_and_the_controllers(request, monkeypatch):
+    monkeypatch.setenv('KUBELING_PACE', 'kubernetes')
+    paced = request.getfixturevalue('controllers')
+    assert paced.api.pace == paced._manager.pace == 'kubernetes'
+    assert paced._manager.namespace_deletion_delay_s == 5
+
+
 async def test_the_failure_of_the_server_is_not_lost_beside_controllers(controllers, monkeypatch):
     async def fail(*_):
         raise OSError('the port is taken')

@@ -1,0 +1,15 @@
+"""The table of what happens sooner than on Kubernetes, generated from `kcore/contracts/pace.py`."""
+
+from __future__ import annotations
+
+from kcore.contracts.pace import DELAYS
+
+
+def reference() -> str:
+    """The Markdown of the table."""
+    lines = ['| here | on Kubernetes | source | what to do | `--pace kubernetes` |', '|---|---|---|---|---|']
+    for delay in DELAYS.values():
+        there = delay.there.format(f'{delay.seconds:g} s')
+        covered = 'covers it' if delay.is_covered else '**does not cover it**'
+        lines.append(f'| {delay.here} | {there} | `{delay.source}` | {delay.advice} | {covered} |')
+    return '\n'.join(lines)
