@@ -12,6 +12,7 @@ MODES = {
     'controllers': 'generated.command',
     'churn': 'churn',
     'pods': 'pods.command',
+    'races': 'races.command',
     'planted': 'pods.planted',
 }
 

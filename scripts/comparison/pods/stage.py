@@ -46,10 +46,11 @@ CLOSING = build('wait for the Events', {'steps': [{'until': 'ready, event Starte
 
 
 @contextlib.contextmanager
-def our_cluster(kind: str, release: str, checkout: Path = ROOT) -> Iterator[Path]:
+def our_cluster(kind: str, release: str, checkout: Path = ROOT, *, flags: Sequence[str] = ()) -> Iterator[Path]:
     """Run a cluster of one node from the code in `checkout`, and yield its kubeconfig."""
     command = [sys.executable, '-m', 'kctl', 'cluster', 'run', '--nodes', '1', '--kubernetes-version', release]
-    command += [*KINDS_OF_PODS[kind], '--', 'sh', '-c', 'echo "$KUBECONFIG"; exec cat']  # it lasts as its input does
+    command += [*KINDS_OF_PODS[kind], *flags]
+    command += ['--', 'sh', '-c', 'echo "$KUBECONFIG"; exec cat']  # it lasts as its input does
     environment = {**os.environ, **OFFLINE, 'PYTHONPATH': str(checkout)}
     pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=checkout, env=environment, stdin=pipe, stdout=pipe, text=True) as cluster:

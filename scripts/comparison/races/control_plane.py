@@ -1,0 +1,119 @@
+"""Races with the timers of the controllers and the API server."""
+
+from __future__ import annotations
+
+import asyncio
+import operator
+
+from kcontrol.kinds import HORIZONTALPODAUTOSCALERS, JOBS, PODDISRUPTIONBUDGETS, STATEFULSETS
+from kcore.meta.gvk import (
+    CONFIGMAPS,
+    CRDS,
+    DEPLOYMENTS,
+    NAMESPACES,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    PODS,
+    Resource,
+)
+from kcore.meta.objects import Obj, condition_is, get_path, name_of, uid_of
+from scripts.comparison.races.attempt import Attempt, Race
+
+ADMISSION = 'admissionregistration.k8s.io'
+POLICIES = Resource(ADMISSION, 'v1', 'validatingadmissionpolicies', 'ValidatingAdmissionPolicy', False)
+BINDINGS = Resource(ADMISSION, 'v1', 'validatingadmissionpolicybindings', 'ValidatingAdmissionPolicyBinding', False)
+NEW_SECRETS = [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['CREATE'], 'resources': ['secrets']}]
+MANY_PODS = 150
+
+
+def _unscheduled(a: Attempt) -> Obj:
+    return {'containers': [a.container()], 'schedulerName': 'none'}
+
+
+async def new_kind(a: Attempt) -> float:
+    """From the deletion of an object of a new CRD until its ConfigMap is gone."""
+    owners = Resource(f'{a.name}.example.com', 'v1', 'owners', 'Owner')
+    version = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': {'type': 'object'}}}
+    names = {'plural': owners.plural, 'kind': owners.kind}
+    spec = {'group': owners.group, 'scope': 'Namespaced', 'names': names, 'versions': [version]}
+    await a.create(CRDS, {'metadata': {'name': owners.qualified}, 'spec': spec})
+
+    async def is_established() -> bool:
+        return condition_is(await a.get(CRDS, owners.qualified), 'Established')
+
+    await a.require(is_established)
+    owner = await a.create(owners, {})
+    reference = {'apiVersion': owners.api_version, 'kind': owners.kind, 'name': a.name, 'uid': uid_of(owner)}
+    await a.create(CONFIGMAPS, {'metadata': {'ownerReferences': [reference]}})
+    await a.client.delete(owners, a.name, a.name)
+    return await a.time(a.shows(CONFIGMAPS, operator.not_))
+
+
+async def policy(a: Attempt) -> float:
+    """From the creation of a policy's binding until it denies a request."""
+    constraints = {'resourceRules': NEW_SECRETS, 'namespaceSelector': {'matchLabels': a.labels}}
+    await a.create(POLICIES, {'spec': {'matchConstraints': constraints, 'validations': [{'expression': 'false'}]}})
+    await a.create(BINDINGS, {'spec': {'policyName': a.name, 'validationActions': ['Deny']}})
+    return await a.time(a.refusal)
+
+
+async def pending_claim(a: Attempt) -> float:
+    """From the creation of a volume until a pending claim is bound."""
+    size = {'storage': '1Mi'}
+    common = {'accessModes': ['ReadWriteOnce'], 'storageClassName': a.name}
+    await a.create(PERSISTENTVOLUMECLAIMS, {'spec': {**common, 'resources': {'requests': size}}})
+    await asyncio.sleep(1)
+    await a.create(PERSISTENTVOLUMES, {'spec': {**common, 'capacity': size, 'hostPath': {'path': '/unused'}}})
+    return await a.time(a.has(PERSISTENTVOLUMECLAIMS, 'status.phase', 'Bound'))
+
+
+async def requests(a: Attempt) -> float:
+    """From the creation of a large Deployment until it has all its pods."""
+    await a.create(DEPLOYMENTS, a.workload(MANY_PODS, _unscheduled(a)))
+    return await a.time(a.has(DEPLOYMENTS, 'status.replicas', MANY_PODS))
+
+
+async def budget(a: Attempt) -> float:
+    """From the scaling of a StatefulSet that can add no pod until its budget expects more."""
+    await a.create(STATEFULSETS, a.workload(1, _unscheduled(a)))
+    await a.create(PODDISRUPTIONBUDGETS, {'spec': {'maxUnavailable': 1, 'selector': {'matchLabels': a.labels}}})
+    await a.require(a.has(PODDISRUPTIONBUDGETS, 'status.expectedPods', 1))
+    await asyncio.sleep(1)
+    await a.client.patch(STATEFULSETS, a.name, {'spec': {'replicas': 3}}, a.name)
+    return await a.time(a.has(PODDISRUPTIONBUDGETS, 'status.expectedPods', 3), limit_s=5)
+
+
+async def job(a: Attempt) -> float:
+    """From the success of a Job's pod until the Job is complete."""
+    await a.create(JOBS, {'spec': {'template': {'spec': {**_unscheduled(a), 'restartPolicy': 'Never'}}}})
+    await a.require(a.has(JOBS, 'status.active', 1))
+    await asyncio.sleep(3)
+    [pod] = await a.client.list(PODS, a.name)
+    await a.client.patch(PODS, name_of(pod), {'status': {'phase': 'Succeeded'}}, a.name, subresource='status')
+    return await a.time(a.shows(JOBS, lambda found: condition_is(found, 'Complete')))
+
+
+async def autoscaler(a: Attempt) -> float:
+    """From the creation of an autoscaler until it has a condition."""
+    target = {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'absent'}
+    await a.create(HORIZONTALPODAUTOSCALERS, {'spec': {'scaleTargetRef': target, 'maxReplicas': 2}})
+    return await a.time(a.shows(HORIZONTALPODAUTOSCALERS, lambda found: get_path(found, 'status.conditions')))
+
+
+async def namespace(a: Attempt) -> float:
+    """From the deletion of a namespace until its ConfigMap is gone."""
+    await a.create(CONFIGMAPS, {})
+    await a.client.delete(NAMESPACES, a.name)
+    return await a.time(a.shows(CONFIGMAPS, operator.not_))
+
+
+RACES = (
+    Race(new_kind, 3),
+    Race(policy, 0.1, round=1),
+    Race(pending_claim, 2),
+    Race(requests, 4),
+    Race(budget, 2),
+    Race(job, 0.5, round=1),
+    Race(autoscaler, 5),
+    Race(namespace, 3),
+)
