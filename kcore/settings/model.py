@@ -5,11 +5,17 @@ from __future__ import annotations
 import copy
 import inspect
 import os
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
-from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Self, TypeVar, Unpack, get_args, get_origin
+from typing import Annotated, Any, ClassVar, NamedTuple, Self, TypedDict, TypeVar, Unpack, get_args, get_origin
 
-from pydantic_core import InitErrorDetails, SchemaValidator, ValidationError, core_schema, to_json, to_jsonable_python
+from pydantic_core import (
+    InitErrorDetails,
+    SchemaSerializer,
+    SchemaValidator,
+    ValidationError,
+    core_schema,
+)
 
 from kcore.log import Level
 from kcore.settings import flags
@@ -34,6 +40,16 @@ class Setting(NamedTuple):
 
     def is_required(self) -> bool:
         return self.default is ...
+
+
+class DumpOptions(TypedDict, total=False):
+    """The usual options of pydantic's `model_dump`. Its core takes these, and the others too."""
+
+    include: set[str]
+    exclude: set[str]
+    exclude_unset: bool
+    exclude_defaults: bool
+    exclude_none: bool
 
 
 def Field(default: object = ..., *, description: str, **bounds: Unpack[Bounds]) -> Any:
@@ -102,30 +118,24 @@ class Config:
         vars(config).update(copy.deepcopy(defaults) | given, model_fields_set=frozenset(given))
         return config
 
-    def model_copy(self, *, update: Mapping[str, object] | None = None) -> Self:
+    def model_copy(self, *, update: Mapping[str, object] | None = None, deep: bool = False) -> Self:
         """A copy with some other values, which are not checked."""
-        config = copy.copy(self)
+        config = copy.deepcopy(self) if deep else copy.copy(self)
         if update:
             vars(config).update(update, model_fields_set=self.model_fields_set.union(update))
         return config
 
-    def model_dump(
-        self,
-        *,
-        mode: Literal['python', 'json'] = 'python',
-        include: Collection[str] | None = None,
-        exclude_unset: bool = False,
-    ) -> dict[str, Any]:
-        """Copies of the values, by their names. `exclude_unset` keeps only those that were given."""
-        names = self.model_fields_set if exclude_unset else self.model_fields.keys()
-        return {
-            name: to_jsonable_python(value) if mode == 'json' else copy.deepcopy(value)
-            for name, value in vars(self).items()
-            if name in names and (include is None or name in include)
-        }
+    def model_dump(self, *, mode: str = 'python', **options: Unpack[DumpOptions]) -> dict[str, Any]:
+        """Copies of the values, by their names."""
+        values: dict[str, Any] = self._serializer().to_python(self._to_dump(options), mode=mode, **options)
+        return values
 
-    def model_dump_json(self, *, exclude_unset: bool = False) -> str:
-        return to_json(self.model_dump(exclude_unset=exclude_unset)).decode()
+    def model_dump_json(self, *, indent: int | None = None, **options: Unpack[DumpOptions]) -> str:
+        return self._serializer().to_json(self._to_dump(options), indent=indent, **options).decode()
+
+    def _to_dump(self, options: DumpOptions) -> dict[str, object]:
+        names = self.model_fields_set if options.get('exclude_unset') else self.model_fields.keys()
+        return {name: value for name, value in vars(self).items() if name in names}
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, type(self)) and self.model_dump() == other.model_dump()
@@ -153,6 +163,15 @@ class Config:
     def _validator(cls) -> SchemaValidator:
         fields = {name: _field_schema(field) for name, field in cls.model_fields.items()}
         return SchemaValidator(core_schema.typed_dict_schema(fields, extra_behavior='forbid'), {'title': cls.__name__})
+
+    @classmethod
+    @cache
+    def _serializer(cls) -> SchemaSerializer:
+        fields = {}
+        for name, field in cls.model_fields.items():
+            with_default = core_schema.with_default_schema(core_schema.any_schema(), default=field.default)
+            fields[name] = core_schema.typed_dict_field(with_default, required=False)
+        return SchemaSerializer(core_schema.typed_dict_schema(fields))
 
 
 def _field_schema(field: Setting) -> core_schema.TypedDictField:

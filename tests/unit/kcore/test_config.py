@@ -92,6 +92,9 @@ def test_settings_can_be_compared_shown_pickled_and_dumped(load):
     assert "(log_level='info', id=1, listen='127.0.0.1:0'," in repr(config)
     assert config.model_dump(mode='json', include={'data_dir', 'servers'}) == {'data_dir': '/d', 'servers': []}
     assert config.model_dump_json(exclude_unset=True) == '{"id":1,"data_dir":"/d"}'
+    assert config.model_dump(exclude={'id'}, exclude_defaults=True, by_alias=True) == {'data_dir': Path('/d')}
+    assert config.model_dump_json(include={'id'}, indent=1) == '{\n "id": 1\n}'
+    assert config.model_copy(deep=True).peers is not config.peers
 
 
 def test_a_default_map_is_not_shared():
