@@ -15,5 +15,5 @@
 - row: A `Recreate` rollout goes on beside a finished pod
   text: '^step: .*Recreate.*\n(step: .*\n)*(both: Pod .*=(Failed|Succeeded) .*\n)+(both: ReplicaSet .*\n)+real: Deployment .*\nours: Deployment .* updatedReplicas'
 # Two pods fail in one step, and ours replaces the first before it sees the second.
-- row: The Job controller reacts at once
+- row: A Job follows its pods at once
   text: '^step: .*advance.*\n(both: .*\n)*real: Job .*BackoffLimit.*\nours: Job .*BackoffLimit.*(\nours: Pod .*=Pending .*deleting=true)+\Z'
