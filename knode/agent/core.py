@@ -23,6 +23,7 @@ from kclient.informer import Informer
 from kcore.contracts import catchup
 from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
 from kcore.contracts.localvolumes import SIMULATED, STORE
+from kcore.contracts.pace import KUBERNETES
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.tasks import BadSetting, first, start, start_detached, start_essential, start_restarting, stop
@@ -182,7 +183,7 @@ class AgentParts:
             self._keeper.known_node,
             metrics=self._metrics,
             sync_frequency_s=config.sync_frequency_s,
-            is_paced=config.pace == 'kubernetes',
+            is_paced=config.pace == KUBERNETES,
             pod_pids=config.pod_pids_limit,
             memory=Memory.open(config.memory_dir, config.data_dir),
             cluster_dns=cluster_dns,
