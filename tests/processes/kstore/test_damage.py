@@ -27,6 +27,7 @@ from kstore.ops import backup
 from kubeling.cluster.directory.intact import has_data
 from scripts.lab.waiting import until
 from tests.support.kstore.damage import overwrite
+from tests.support.kstore.fixtures import flushed
 
 ROWS = {b'/key/%04d' % n: b'value %d' % n * 4 for n in range(0, 400, 2)} | {b'/big': b'x' * 9_000}
 PAGE = os.sysconf('SC_PAGESIZE')
@@ -38,10 +39,9 @@ async def with_canary(stores: Any, members: int = 1, **options: Any) -> Any:
     client = await store.client()
     for key, value in ((b'/a', b'1'), (b'/canary', b'CANARY-1000'), (b'/z', b'1')):
         await client.put(key, value)
-    index = (await client.status())['applied_index']
     for endpoint in store.endpoints:
         one = await store.client(endpoints=[endpoint], follow_leader=False)
-        await until(one.status, lambda status: status['durable_index'] >= index)
+        await flushed(one)
     return store
 
 

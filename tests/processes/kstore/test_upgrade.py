@@ -23,7 +23,7 @@ from kstore.model import Do
 from kstore.ops import backup
 from scripts.lab.waiting import until
 from tests.support.kstore.damage import overwrite
-from tests.support.kstore.fixtures import LocalStores
+from tests.support.kstore.fixtures import LocalStores, flushed
 from tests.support.releases import COMMITS, LAST, check_out
 
 
@@ -76,10 +76,6 @@ async def mixed(env: Env, directory: Path, members: int, release: str = '0.2.0')
         yield store
     finally:
         await store.close()
-
-
-async def flushed(client: Any) -> None:
-    await until(client.status, lambda status: status['durable_index'] >= status['applied_index'])
 
 
 @pytest.mark.needs('history')
@@ -196,7 +192,6 @@ async def test_damage_from_before_the_upgrade_is_found_by_comparing_with_the_lea
         client = await store.one(1)
         odd = await store.one(2)
         await client.put(b'/canary', b'CANARY-1000')
-        await odd.revision()
         await flushed(odd)
         store.kill_old(2)
         overwrite(tmp_path / '2' / 'state' / 'data.mdb', b'CANARY-1000', b'CANARY-9000')

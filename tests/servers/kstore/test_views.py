@@ -12,7 +12,7 @@ from kcore.env import Env
 from kstore.engine import disk
 from kstore.errors import Refused
 from kstore.ops import backup
-from scripts.lab.waiting import until
+from tests.support.kstore.fixtures import flushed
 
 
 @pytest.fixture(autouse=True)
@@ -26,7 +26,7 @@ async def test_a_stalled_backup_fails_with_the_reason_and_the_member_goes_on(sto
     async def write(count: int) -> None:
         for n in range(count):
             await client.put(b'/%d' % n, bytes(600_000))
-        await until(client.status, lambda status: status['durable_index'] >= status['applied_index'])
+        await flushed(client)
 
     async def stalled() -> AsyncIterator[bytes]:
         chunks = client.snapshot()

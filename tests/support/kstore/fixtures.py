@@ -19,6 +19,7 @@ from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.mvcc.store import Store
+from scripts.lab.waiting import until
 from tests.support.ports import free_port
 
 
@@ -31,6 +32,13 @@ def env() -> Env:
 def store() -> Store:
     """The versions of all keys, in memory."""
     return Store(Engine(MemoryBackend()))
+
+
+async def flushed(client: StoreClient) -> None:
+    """Wait until the tables of the client's only member hold every acknowledged write."""
+    await client.revision()  # a follower may answer a forwarded write before it applies it, but not this read
+    index = (await client.status())['applied_index']
+    await until(client.status, lambda status: status['durable_index'] >= index)
 
 
 class LocalStores:
