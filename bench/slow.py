@@ -69,7 +69,7 @@ class Trial:
         for machine in self._machines:
             await self._insist(machine, 'KV/Put', key=b'ready')
         for machine in self._machines:
-            self._slow_down(machine)
+            await self._slow_down(machine)
         writers = [tasks.start_detached('writer', self._write(machine)) for machine in self._machines]
         try:
             return await self._events()
@@ -114,7 +114,8 @@ class Trial:
         ]
         self._processes[machine] = machine.start(*self._command, *flags, log='member.log')
 
-    def _slow_down(self, machine: Machine) -> None:
+    async def _slow_down(self, machine: Machine) -> None:
+        """Make a member's link or disk slow, and return once it is. Raises CannotRun."""
         if self._hardware.mbit:
             shaping = f'tc qdisc replace dev eth0 root tbf rate {self._hardware.mbit}mbit burst 32kb latency 20ms'
             machine.run(*shaping.split())
@@ -125,6 +126,11 @@ class Trial:
         argv = ['strace', '-qqf', '--output=/dev/null', *delay, f'--attach={member.pid}']
         tracer = self._stack.enter_context(subprocess.Popen(argv, stderr=subprocess.DEVNULL))
         self._stack.callback(tracer.kill)
+        status = Path(f'/proc/{member.pid}/status')
+        while f'TracerPid:\t{tracer.pid}\n' not in status.read_text():
+            if tracer.poll() is not None:
+                raise CannotRun('strace could not attach to a member, so its syncs would not be slow')
+            await asyncio.sleep(RETRY_S)
 
     async def _leader(self) -> Machine:
         address, _ = await etcd_leader([(machine.address, PORT) for machine in self._processes])
@@ -138,7 +144,7 @@ class Trial:
         self._start(machine)
         await self._insist(machine, 'Maintenance/Status')
         if self._hardware.sync_ms:
-            self._slow_down(machine)
+            await self._slow_down(machine)
         await self._insist(machine, 'KV/Range', key=b'after')  # a linearizable read waits until it has caught up
 
     # -- clients -------------------------------------------------------------------------------------------------

@@ -115,6 +115,14 @@ def test_the_benchmark_of_slow_hardware_measures_each_event():
     assert {'large_value_s', 'failover_s', 'catching_up_s'} <= {figure['metric'] for figure in bench('slow')}
 
 
+@pytest.mark.needs('lab')
+def test_slow_disks_are_not_measured_if_strace_cannot_attach(tmp_path, monkeypatch):
+    (tmp_path / 'strace').symlink_to('/bin/false')
+    monkeypatch.setenv('PATH', str(tmp_path), prepend=os.pathsep)
+    with pytest.raises(AssertionError, match='strace could not attach'):
+        bench('slow')
+
+
 @pytest.mark.needs('chromium')
 @pytest.mark.repetition
 def test_the_dashboard_benchmark_opens_a_list():
