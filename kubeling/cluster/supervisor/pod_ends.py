@@ -11,6 +11,13 @@ from typing import Any
 
 import psutil
 
+import kcore
+
+if kcore.__version__ == '0.4.0':  # the files were replaced under this process, so the imports below would fail
+    from kubeling.cluster.supervisor import earlier_fork
+
+    earlier_fork.restart()
+
 from kcore.env import Env
 from knode.agent.termination import Termination, needs_order
 from knode.localvolumes.pause import resume_abandoned

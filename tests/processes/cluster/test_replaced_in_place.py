@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
@@ -12,6 +13,7 @@ from functools import cache, partial
 import pytest
 
 from kcore import __version__
+from kubeling.cluster.settings.layout import Layout
 from kubeling.packages import PACKAGES
 from scripts.imports import ROOT
 from scripts.lab.cluster import LabCluster, until
@@ -133,6 +135,9 @@ def outlive_an_upgrade(cluster, machine, installation, components):
     kctl('apply', '-f', '-', input=POD)
     kctl('wait', '--for=condition=Ready', 'pod/p', f'--timeout={WAIT_S}s')
     assert kctl('exec', 'p', '--', 'echo', 'here') == 'here\n'
+    # A restart in the middle of `kcore.imports.quickly` could leave the CA bundle hidden.
+    pid = json.loads(Layout(data).pid_file('api-1').read_text())['pid']
+    assert 'SSL_CERT_FILE' not in machine.run('cat', f'/proc/{pid}/environ').stdout
 
     earlier = set(machine.home.glob('backups/*.backup'))
 

@@ -43,6 +43,29 @@ upkeep.stop_pods(['node-1'])
 """
 """Does what a supervisor does after its files were replaced by a release of which it can import nothing."""
 
+SINGLE_PROCESS = """
+import os, sys
+from pathlib import Path
+import kcore
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.supervisor import single_process
+
+def report(*_):
+    print([name for name in sys.modules.keys() - loaded if name.startswith('k')])
+    sys.exit()
+
+loaded = set(sys.modules)
+kcore.__version__ = '0.0.0'
+os.execv = report
+single_process.process.main = lambda *_: sys.exit('it did not restart')
+single_process.main(Layout(Path()), [], sys.stdout, None)
+"""
+"""Begins a single process after the files were replaced. It prints which of our modules it loads before its restart."""
+
+
+def test_a_single_process_restarts_before_it_imports_anything_of_a_later_release():
+    assert subprocess.check_output([sys.executable, '-c', SINGLE_PROCESS], text=True) == '[]\n'
+
 
 def test_a_supervisor_goes_on_and_ends_its_pods_after_its_files_were_replaced(tmp_path):
     Plan(Layout(tmp_path), Env.real()).prepare()
