@@ -51,8 +51,10 @@ def _execute(arguments: Mapping[str, Any]) -> None:
     """Continue the call that has these arguments in a new interpreter, with the same process id and descriptors."""
     import pickle  # noqa: PLC0415 — no other process needs it
 
+    from kcore import hidden_bundle  # noqa: PLC0415 — no other process needs it
     from kcore.linux import memory_file  # noqa: PLC0415 — all these releases have it
 
+    hidden_bundle.restore()
     if 'line' in arguments:
         call = 'host', arguments['components'], arguments['line'].fileno()
     else:

@@ -13,10 +13,13 @@ import psutil
 
 import kcore
 
-if kcore.__version__ == '0.4.0':  # the files were replaced under this process, so the imports below would fail
-    from kubeling.cluster.supervisor import earlier_fork
+if kcore.__version__ == '0.4.0':
+    # The files were replaced under this process, so the imports below would fail. The single process of 0.4.0 imports
+    # this module before it looks for a newer release.
+    from kcore import hidden_bundle, replaced_files
 
-    earlier_fork.restart()
+    hidden_bundle.restore()
+    replaced_files.restart_stale_fork()
 
 from kcore.env import Env
 from knode.agent.termination import Termination, needs_order
