@@ -51,10 +51,8 @@ def _execute(arguments: Mapping[str, Any]) -> None:
     """Continue the call that has these arguments in a new interpreter, with the same process id and descriptors."""
     import pickle  # noqa: PLC0415 — no other process needs it
 
-    from kcore import hidden_bundle  # noqa: PLC0415 — no other process needs it
     from kcore.linux import memory_file  # noqa: PLC0415 — all these releases have it
 
-    hidden_bundle.restore()
     if 'line' in arguments:
         call = 'host', arguments['components'], arguments['line'].fileno()
     else:
@@ -67,4 +65,8 @@ def _execute(arguments: Mapping[str, Any]) -> None:
     os.execv(sys.executable, [sys.executable, '-P', '-m', 'kctl.local', str(request)])  # noqa: S606 — this installation
 
 
+if kcore.__version__ in ('0.2.1', '0.3.0'):  # their forks restart here, in the middle of an import
+    from kcore import hidden_bundle
+
+    hidden_bundle.restore()
 restart_stale_fork()

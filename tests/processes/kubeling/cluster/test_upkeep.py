@@ -46,7 +46,7 @@ upkeep.stop_pods(['node-1'])
 SINGLE_PROCESS = """
 import os, sys
 from pathlib import Path
-import kcore.hidden_bundle  # the restart itself needs it, and it imports nothing of ours
+import kcore
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor import single_process
 
