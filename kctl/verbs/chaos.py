@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -31,16 +30,7 @@ BITS_PER_S_MIN = 8e3
 RUN_S = 60.0
 
 
-@contextlib.contextmanager
-def _with_reason() -> Iterator[None]:
-    """Show why a flag's value is refused. Older releases of click replace the text of a ValueError by the value."""
-    try:
-        yield
-    except ValueError as e:
-        raise click.BadParameter(str(e)) from None
-
-
-@_with_reason()
+@flags.refusing_bad_values()
 def _duration(text: str) -> float:
     seconds = durations.seconds(text)
     if seconds < 0.001:
@@ -48,7 +38,7 @@ def _duration(text: str) -> float:
     return seconds
 
 
-@_with_reason()
+@flags.refusing_bad_values()
 def _slowness(text: str) -> float:
     seconds = _duration(text)
     if seconds > SLOWNESS_MAX_S:
@@ -56,7 +46,7 @@ def _slowness(text: str) -> float:
     return seconds
 
 
-@_with_reason()
+@flags.refusing_bad_values()
 def _bandwidth(text: str) -> float:
     bits_per_s = parse_rate(text)
     if bits_per_s < BITS_PER_S_MIN:

@@ -5,8 +5,9 @@ Source: the README of spf13/pflag, "Command line flag syntax".
 
 from __future__ import annotations
 
+import contextlib
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 import click
@@ -27,6 +28,18 @@ class Option(click.Option):
     def __init__(self, *args: Any, alone: str, **options: Any) -> None:
         super().__init__(*args, **options)
         self.alone = alone
+
+
+@contextlib.contextmanager
+def refusing_bad_values() -> Iterator[None]:
+    """Turn a parser's ValueError into the refusal of a flag's value, with the error's text as the reason.
+
+    Click does not catch that error in a callback. In a flag's type it does, but its older releases drop the text.
+    """
+    try:
+        yield
+    except ValueError as e:
+        raise click.BadParameter(str(e)) from None
 
 
 def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = False) -> list[str]:

@@ -13,6 +13,7 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.verbs.lib.clusters import EXISTING_FILE
+from kctl.verbs.lib.flags import refusing_bad_values
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command, Setting, Value
 from kubeling.cluster.settings.layout import CONFIG_FILE
@@ -48,13 +49,11 @@ class SettingOption(click.Option):
         )
 
     def _parse(self, _ctx: click.Context, _option: click.Parameter, given: Value | None) -> Value | None:
-        try:
+        with refusing_bad_values():
             if isinstance(given, tuple):  # an empty text clears a remembered list
                 return self.setting.parse_all(tuple(filter(None, given))) if given else None
             if isinstance(given, str) and self.setting.parse:
                 return self.setting.parse(given)
-        except ValueError as e:
-            raise click.BadParameter(str(e)) from None
         return given
 
 
