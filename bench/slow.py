@@ -28,6 +28,7 @@ from kcore.env import Env
 from kcore.etcd.client import Client
 from kcore.network.grpc.status import GrpcError
 from scripts.lab.machines import Lab, Machine, Process, unavailable
+from scripts.lab.waiting import until
 
 PORT = 2379
 LARGE_BYTES = 900_000
@@ -127,10 +128,13 @@ class Trial:
         tracer = self._stack.enter_context(subprocess.Popen(argv, stderr=subprocess.DEVNULL))
         self._stack.callback(tracer.kill)
         status = Path(f'/proc/{member.pid}/status')
-        while f'TracerPid:\t{tracer.pid}\n' not in status.read_text():
+
+        def is_attached() -> bool:
             if tracer.poll() is not None:
                 raise CannotRun('strace could not attach to a member, so its syncs would not be slow')
-            await asyncio.sleep(RETRY_S)
+            return f'TracerPid:\t{tracer.pid}\n' in status.read_text()
+
+        await until(is_attached, what='strace to attach to a member', failure=CannotRun)
 
     async def _leader(self) -> Machine:
         address, _ = await etcd_leader([(machine.address, PORT) for machine in self._processes])
