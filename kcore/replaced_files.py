@@ -6,7 +6,7 @@ interpreter instead. No other process is affected.
 
 Today's supervisor calls `restart_stale_fork` itself. Those of 0.2.1 and 0.3.0 do not, so importing this module makes
 the call too. It must therefore be the first import of what such a fork loads, and it may import nothing that differs
-between the releases.
+between the releases. The single process of 0.4.0 makes the call too late, so `pod_ends` makes it for that process.
 """
 
 from __future__ import annotations
