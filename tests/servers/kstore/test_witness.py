@@ -36,7 +36,8 @@ async def test_an_emptied_member_that_starts_first_stops_for_good_and_no_write_i
     await store.kill(2)
     shutil.rmtree(store.directory / '2')
 
-    await store.start(2, 3)
+    await store.start(2)  # it listens before its witness starts, which stops it at once
+    await store.start(3)
     with pytest.raises(Unusable, match=r'member 3 knows that this member has run before .* remove this member'):
         await store.ended(2)
     await store.kill(3)
