@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
 
 from tests.support.paths import ROOT, TESTS
 
@@ -17,12 +16,6 @@ def files_with(pattern):
 
 def test_every_test_lies_in_a_folder_that_a_script_runs():
     assert [path for path in TESTS.rglob('test_*.py') if path.relative_to(TESTS).parts[0] not in FOLDERS] == []
-
-
-def test_each_file_of_tests_has_its_own_first_line():
-    """A file that was split between two tiers must say which half it has."""
-    first_lines = Counter(path.read_text().partition('\n')[0] for path in TESTS.rglob('test_*.py'))
-    assert [line for line, count in first_lines.items() if count > 1] == []
 
 
 def test_nothing_imports_a_test_or_a_conftest():

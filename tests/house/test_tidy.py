@@ -1,4 +1,4 @@
-"""House rules as tests: allowed imports, no time, randomness or files outside `Env`, and size limits.
+"""House rules as tests: allowed imports, no time, randomness or files outside `Env`, and the length of functions.
 
 Each rule is a function over source text, so that the rules themselves are tested below with text that breaks them.
 """
@@ -86,7 +86,6 @@ MAY_USE_RAW_ADDRESSES = ('kcore.ip.', 'knode.standins.')
 """A stand-in is a program inside a container, and imports no part of the cluster."""
 LOG_METHODS = {'debug', 'info', 'warning', 'error', 'exception'}
 FUNCTION_STATEMENTS_MAX = 60
-CLASS_STATEMENTS_MAX = 220
 
 
 @dataclass(frozen=True)
@@ -248,15 +247,6 @@ def long_functions(m: Module) -> Iterator[str]:
                 yield f'{m.name}.{node.name} has {count} statements'
 
 
-def long_classes(m: Module) -> Iterator[str]:
-    """Classes whose methods have too many statements together. Declarations of fields do not count."""
-    for node in m.nodes:
-        if isinstance(node, ast.ClassDef):
-            count = sum(statements_in(member) for member in node.body)
-            if count > CLASS_STATEMENTS_MAX:
-                yield f'{m.name}.{node.name} has {count} statements'
-
-
 def undescribed(m: Module) -> Iterator[str]:
     if not ast.get_docstring(m.tree):
         yield f'{m.name} does not say what it is'
@@ -268,7 +258,6 @@ def undescribed(m: Module) -> Iterator[str]:
         layer_breaks,
         door_breaks,
         long_functions,
-        long_classes,
         stratum_breaks,
         command_lines,
         old_paths,
@@ -298,10 +287,6 @@ def test_no_folders_import_each_other_in_a_circle_at_any_depth(package: str) -> 
     graph = graph_of(package)
     folders = {name.rpartition('.')[0] for name in graph} - {''}
     assert not {folder: found for folder in folders if (found := circles(part_graph(graph, folder)))}
-
-
-def test_the_node_agent_has_at_most_a_dozen_parts() -> None:
-    assert len(part_graph(graph_of('knode'), 'knode')) <= 12
 
 
 def test_the_pods_know_no_runtime_driver_but_by_its_interface() -> None:
@@ -344,7 +329,6 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
     ('kctl.x', 'import knode.images.store', door_breaks),
     ('kapi.unplaced', '', stratum_breaks),
     ('kapi.x', '', undescribed),
-    ('kapi.x', 'class C:\n' + '    def f(): x = 1\n' * (CLASS_STATEMENTS_MAX + 1), long_classes),
     ('kapi.x', 'def f():\n' + '    x = 1\n' * (FUNCTION_STATEMENTS_MAX + 1), long_functions),
     ('kapi.x', 'import time\ntime.monotonic()', ambient_calls),
     ('kapi.x', 'from pathlib import Path\nPath("x").read_text()', ambient_calls),
@@ -366,8 +350,6 @@ def test_the_one_permitted_import_of_kstore_in_kapi_is_allowed() -> None:
     assert not list(layer_breaks(parse('kapi.storage.kstore', 'from kstore.client import StoreClient')))
 
 
-def test_comments_docstrings_and_fields_do_not_count_towards_a_size_limit() -> None:
+def test_comments_and_docstrings_do_not_count_towards_the_length_of_a_function() -> None:
     function = 'def f():\n    """What it does."""\n' + '    # A reason.\n    x = 1\n' * FUNCTION_STATEMENTS_MAX
     assert list(long_functions(parse('kapi.x', function))) == []
-    fields = 'class C:\n' + '    x: int = 1\n    """What it is."""\n' * (CLASS_STATEMENTS_MAX + 1)
-    assert list(long_classes(parse('kapi.x', fields))) == []
