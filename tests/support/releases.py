@@ -7,7 +7,14 @@ from pathlib import Path
 
 from scripts.imports import ROOT
 
-COMMITS = {'0.1.0': '7cb9d41', '0.2.0': '7e61afc', '0.2.1': '5ae80fc9', '0.3.0': 'f4368b80', '0.4.0': 'f6df9a57'}
+COMMITS = {
+    '0.1.0': '7cb9d41',
+    '0.2.0': '7e61afc',
+    '0.2.1': '5ae80fc9',
+    '0.3.0': 'f4368b80',
+    '0.4.0': 'f6df9a57',
+    '0.5.0': '3227fc3b',
+}
 LAST = list(COMMITS)[-1]
 
 
